@@ -9,6 +9,7 @@
 //! |---|---|---|
 //! | `serve` | hands the messages of other nodes to the rooms | |
 //! | `upkeep` | what a node does unasked: expiry, leaders, removal, counts | |
+//! | `reshape` | splits, moves and merges partitions | |
 //! | `backups` | backups, recovery to past seconds, restores | exports, imports and bulk puts |
 //! | [`readers`] | carries changes of items to indexes, streams and the archive | another Region (ADR 0024) |
 //! | [`transactions`] | all actions on several items, or none | |
@@ -19,7 +20,7 @@
 //! | [`status`] | reports about nodes and the cluster | |
 //! | `routing` | finds the leader, and retries | |
 //! | [`handle`] | what the node holds in memory | |
-//! | [`group`] | leads a replica group: checks, confirms, logs | splitting and moving partitions (ADR 0024) |
+//! | [`group`] | leads a replica group: checks, confirms, logs | |
 //! | [`catalog`] | tables, partitions, groups and nodes | |
 //! | [`message`] | what nodes say to each other, as data | |
 //!
@@ -37,6 +38,7 @@ pub mod transactions;
 
 mod backups;
 mod exposition;
+mod reshape;
 mod routing;
 mod serve;
 mod throughput;
@@ -48,6 +50,7 @@ mod testing;
 pub use self::catalog::{Catalog, Table};
 pub use self::control::tables::PARTITIONS_DEFAULT;
 pub use self::group::state as group_state;
+pub use self::handle::load::PartitionLimits;
 pub use self::handle::metrics::ClusterMetrics;
 pub use self::handle::scrub::{Scrub, ScrubOptions};
 pub use self::handle::second_store::SecondStoreOptions;

@@ -17,7 +17,7 @@ use stator_model::wording::Wording;
 
 pub use self::backup_copies::BackupCopyArgs;
 pub use self::backups::BackupArgs;
-use crate::cluster::{ScrubOptions, Upkeep};
+use crate::cluster::{PartitionLimits, ScrubOptions, Upkeep};
 use crate::throttle::Throttling;
 
 /// The port of node-to-node RPC, unless told otherwise.
@@ -187,6 +187,15 @@ pub struct UpkeepArgs {
     /// Seconds for which a node may be away before other nodes get its replicas, if they have room. Use the same on all nodes.
     #[arg(long, env = "STATOR_REBUILD_AFTER_SECONDS", default_value_t = 900, value_parser = clap::value_parser!(u64).range(10..=31_536_000))]
     pub rebuild_after_seconds: u64,
+    /// Bytes of items above which a partition is split. Use the same on all nodes.
+    #[arg(long, env = "STATOR_PARTITION_SIZE_BYTES", default_value_t = PartitionLimits::default().size_bytes, value_parser = clap::value_parser!(u64).range(65_536..=1 << 50))]
+    pub partition_size_bytes: u64,
+    /// Writes a second above which a partition is split. Three reads count as one write. Use the same on all nodes.
+    #[arg(long, env = "STATOR_PARTITION_WRITES", default_value_t = PartitionLimits::default().writes, value_parser = clap::value_parser!(u64).range(1..=1_000_000_000))]
+    pub partition_writes: u64,
+    /// Seconds over which the requests of a partition are counted. Partitions merge 288 such windows after a split at the earliest.
+    #[arg(long, env = "STATOR_PARTITION_WINDOW_SECONDS", default_value_t = PartitionLimits::default().window.as_secs(), value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    pub partition_window_seconds: u64,
     /// Seconds within which the node reads all its data once, to find damage. With 0 it does so on request only.
     #[arg(long, env = "STATOR_SCRUB_SECONDS", default_value_t = 604_800, value_parser = clap::value_parser!(u64).range(0..=31_536_000))]
     pub scrub_seconds: u64,
@@ -207,6 +216,11 @@ impl UpkeepArgs {
             scrub: ScrubOptions {
                 period: Duration::from_secs(self.scrub_seconds),
                 repairs: self.scrub_repair,
+            },
+            partitions: PartitionLimits {
+                size_bytes: self.partition_size_bytes,
+                writes: self.partition_writes,
+                window: Duration::from_secs(self.partition_window_seconds),
             },
             ..Upkeep::default()
         }

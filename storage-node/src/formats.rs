@@ -38,6 +38,8 @@ impl FormatLevel {
 
     /// The first level at which replicas are compared, and a damaged node is repaired.
     pub const COMPARISONS: Self = Self(2);
+    /// Partitions split, move and merge from this level on, and a cluster gets more groups.
+    pub const RESHAPES: Self = Self(2);
 
     /// The newest level that this program reads and writes. Whoever raises it describes in `docs/formats.md` what the
     /// level brings.

@@ -60,6 +60,12 @@ pub(crate) fn hold_row<R: Row>() {
     hold::<R>(&kind, |row| row.encode().to_vec(), |bytes| R::decode(bytes).ok());
 }
 
+/// Compares a row that begins with level 2.
+pub(crate) fn hold_row_of_level_2<R: Row>() {
+    let kind = format!("{} row, version {}", R::KIND, R::VERSION);
+    hold_of_level_2::<R>(&kind, |row| row.encode().to_vec(), |bytes| R::decode(bytes).ok());
+}
+
 /// Compares one value of a format that is not in postcard.
 pub(crate) fn hold_bytes(kind: &str, name: &str, bytes: &[u8]) {
     if let Err(problem) = level_1().hold_bytes(kind, name, bytes) {

@@ -80,6 +80,7 @@ impl Admin {
             .route("/v1/nodes/{name}/keep", post(keep_node))
             .route("/v1/format-level/{level}", post(raise_formats))
             .route("/v1/scrub", post(scrub))
+            .route("/v1/tables/{name}/partitions", get(partitions))
             .route("/v1/restore-table", post(restore::restore_table))
             .route("/v1/recoverable", get(restore::recoverable))
             .route("/v1/restored", get(restore::restored))
@@ -182,6 +183,14 @@ async fn drain_leaders(State(admin): State<Arc<Admin>>, Path(name): Path<String>
     match cluster.drain_leaders_of(node).await {
         Some(moved_leaders) => Json(DrainLeadersResponse { moved_leaders }).into_response(),
         None => plain(StatusCode::BAD_GATEWAY, "the node does not answer"),
+    }
+}
+
+async fn partitions(State(admin): State<Arc<Admin>>, Path(name): Path<String>) -> Response {
+    let Some(cluster) = admin.cluster.get() else { return ask_another() };
+    match cluster.partitions_of(&name, Instant::now() + NODES_TIMEOUT).await {
+        Ok(None) => plain(StatusCode::NOT_FOUND, "no table of this name"),
+        report => answer_with(report),
     }
 }
 

@@ -1,27 +1,36 @@
 //! DescribeStream.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use bytes::Bytes;
 use stator_model::error::ApiError;
 use stator_model::operations::{
     DescribeStreamRequest, DescribeStreamResponse, Operation, SequenceNumberRange, Shard,
+    StreamStatus,
 };
+use tokio::time::{Instant, sleep};
 
 use super::request::{authorize, newest_catalog};
 use super::service::Call;
 use super::streams::find_stream;
 use crate::cluster::message::ShardOutcome;
+use crate::cluster::streams::StreamSource;
 use crate::table::shards::{sequence_number, shard_id};
+
+const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
     let request = DescribeStreamRequest::parse(&call.body)?;
     authorize(&call, Operation::DescribeStream.action(), &request.stream_arn)?;
-    newest_catalog(&call).await?;
-    let source = find_stream(&call, &request.stream_arn).await?;
-    let by_partition = call.cluster.stream_shards(&source, call.deadline).await?;
-    let mut shards: Vec<Shard> = by_partition
-        .iter()
-        .flat_map(|(partition, shards)| shards.iter().map(|outcome| shard(*partition, outcome)))
-        .collect();
+    let (source, by_partition) = whole_lineage(&call, &request.stream_arn).await?;
+    let mut shards = Vec::new();
+    for (partition, outcomes) in &by_partition {
+        let predecessor = source.predecessor_of(*partition).map(|row| row.partition.partition_id);
+        let last = predecessor.and_then(|id| Some((id, by_partition.get(&id)?.last()?)));
+        let mut inherited = last.map(|(id, outcome)| shard_id(outcome.start_millis, id));
+        shards.extend(outcomes.iter().map(|outcome| shard(*partition, outcome, inherited.take())));
+    }
     shards.sort_by(|a, b| a.shard_id.cmp(&b.shard_id));
     if let Some(parent) = &request.child_shards_of {
         shards.retain(|shard| shard.parent_shard_id.as_ref() == Some(parent));
@@ -46,7 +55,31 @@ pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
     Ok(response.to_json().into())
 }
 
-fn shard(partition_id: u64, outcome: &ShardOutcome) -> Shard {
+/// The stream with its shards by partition. A partition ends a moment before the catalog names its successors. This waits for them,
+/// because the KCL takes a closed shard without children for a fault.
+async fn whole_lineage(
+    call: &Call<'_>,
+    arn: &str,
+) -> Result<(StreamSource, BTreeMap<u64, Vec<ShardOutcome>>), ApiError> {
+    loop {
+        newest_catalog(call).await?;
+        let source = find_stream(call, arn).await?;
+        let shards = call.cluster.stream_shards(&source, call.deadline).await?;
+        let shards: BTreeMap<_, _> = shards.into_iter().collect();
+        let mut last =
+            source.partitions.iter().filter_map(|row| shards.get(&row.partition_id)?.last());
+        if source.status != StreamStatus::Enabled || last.all(|shard| shard.ending.is_none()) {
+            return Ok((source, shards));
+        }
+        if Instant::now() + LOOK_AGAIN >= call.deadline {
+            return Err(ApiError::internal("the shards of the stream did not settle in time"));
+        }
+        sleep(LOOK_AGAIN).await;
+    }
+}
+
+/// `inherited` is the parent if that lies in another partition.
+fn shard(partition_id: u64, outcome: &ShardOutcome, inherited: Option<String>) -> Shard {
     let parent = outcome.parent_start_millis;
     Shard {
         shard_id: shard_id(outcome.start_millis, partition_id),
@@ -54,7 +87,7 @@ fn shard(partition_id: u64, outcome: &ShardOutcome) -> Shard {
             starting_sequence_number: sequence_number(outcome.starting),
             ending_sequence_number: outcome.ending.map(sequence_number),
         },
-        parent_shard_id: parent.map(|parent| shard_id(parent, partition_id)),
+        parent_shard_id: parent.map(|parent| shard_id(parent, partition_id)).or(inherited),
     }
 }
 

@@ -162,7 +162,7 @@ pub struct GroupManifest {
     pub partitions: Vec<PartitionMark>,
 }
 
-/// How far the files of changes of a partition reach.
+/// How far the files of changes of a partition reach. For one that has ended, this is `lineage/<partition>-end.json`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PartitionMark {
@@ -170,6 +170,13 @@ pub struct PartitionMark {
     /// The end of its last file.
     #[serde(with = "place")]
     pub through: ChangePosition,
+}
+
+/// `lineage/<partition>-<successor>.json`: the successor may have later changes of the partition's items.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SuccessorManifest {
+    pub partition: u64,
+    pub successor: u64,
 }
 
 macro_rules! manifests {
@@ -185,6 +192,8 @@ manifests! {
     BackupManifest "stator-backup",
     TableManifest "stator-table",
     GroupManifest "stator-group",
+    SuccessorManifest "stator-successor",
+    PartitionMark "stator-end",
 }
 
 /// The file of a manifest.

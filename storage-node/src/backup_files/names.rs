@@ -48,6 +48,32 @@ pub fn changes(span: &str, partition: u64) -> String {
     format!("{span}/changes/{partition}")
 }
 
+/// The folder that says which partitions have followed which, within a span.
+#[must_use]
+pub fn lineage(span: &str) -> String {
+    format!("{span}/lineage")
+}
+
+/// The file that names one successor of a partition.
+#[must_use]
+pub fn lineage_successor(span: &str, partition: u64, successor: u64) -> String {
+    format!("{}/{partition}-{successor}.json", lineage(span))
+}
+
+/// The file that says where the changes of a partition end.
+#[must_use]
+pub fn lineage_end(span: &str, partition: u64) -> String {
+    format!("{}/{partition}-end.json", lineage(span))
+}
+
+/// The partition in the path of either file, with the successor if it names one.
+#[must_use]
+pub fn parse_lineage(path: &str) -> Option<(u64, Option<u64>)> {
+    let (partition, next) = path.rsplit('/').next()?.strip_suffix(".json")?.split_once('-')?;
+    let successor = if next == "end" { None } else { Some(next.parse().ok()?) };
+    Some((partition.parse().ok()?, successor))
+}
+
 /// The file that says until when the changes of a group's partitions are in the store.
 #[must_use]
 pub fn group(group: u32) -> String {

@@ -7,6 +7,7 @@
 //! | [`due`], `driver` | what there is to do by the catalog, and one task for each piece of it |
 //! | `backup`, `held`, `copying`, [`assemble`] | make and remove a backup |
 //! | `archives`, `recovery` | keep the archives of tables: spans, copies, what is too old |
+//! | `lineage` | how an archive goes on when partitions split and move |
 //! | [`window`] | between which times a table can be restored |
 //! | [`source`], `changes`, [`reading`] | find and merge the files that make a table at a moment |
 //! | `restore`, [`load`] | fill a new table |
@@ -33,6 +34,7 @@ mod disaster;
 mod driver;
 mod due;
 mod held;
+mod lineage;
 mod recovery;
 mod request;
 mod restore;

@@ -5,6 +5,7 @@
 //! older than the leader's. So a request that misses a table first brings it up to date (`routing/barrier.rs`), and the leader
 //! of a data group checks each route by the group's own state.
 
+pub mod bounds;
 pub mod rows;
 pub mod sizes;
 pub mod table;
@@ -19,10 +20,11 @@ use tokio::sync::watch;
 
 use self::rows::{
     ARCHIVE_PREFIX, ArchiveRow, BACKUP_PREFIX, BackupIdRow, BackupRow, CLUSTER_KEY, COUNTERS_KEY,
-    ClusterRow, CountersRow, DROPPED_PREFIX, DroppedRow, FORMATS_KEY, FormatsRow, GROUP_PREFIX,
-    GlobalIndexRow, GroupRow, IndexStatusRow, JOB_PREFIX, JobRow, LastChange, NODE_PREFIX, NodeRow,
-    REPLACEMENT_PREFIX, ReplacementRow, Row, RowError, TABLE_PREFIX, TRANSFER_PREFIX, TableRow,
-    TableStatusRow, TransferRow, archive_key, backup_key, job_key, table_key, transfer_key,
+    ClusterRow, CountersRow, DROPPED_PREFIX, DroppedRow, FORMATS_KEY, FORMING_KEY, FormatsRow,
+    FormingRow, GROUP_PREFIX, GlobalIndexRow, GroupRow, IndexStatusRow, JOB_PREFIX, JobRow,
+    LastChange, NODE_PREFIX, NodeRow, REPLACEMENT_PREFIX, ReplacementRow, Row, RowError,
+    TABLE_PREFIX, TRANSFER_PREFIX, TableRow, TableStatusRow, TransferRow, archive_key, backup_key,
+    job_key, table_key, transfer_key,
 };
 pub use self::table::Table;
 use crate::engine::{Direction, Engine, EngineError, EngineSnapshot, Keyspace};
@@ -52,6 +54,7 @@ pub struct CatalogState {
     pub nodes: Arc<BTreeMap<u64, NodeRow>>,
     /// By id.
     pub groups: Arc<BTreeMap<u32, GroupRow>>,
+    pub forming: Option<FormingRow>,
     /// The names whose node was replaced.
     pub replacements: Arc<BTreeMap<String, ReplacementRow>>,
     /// Deleted tables and indexes whose data is still being removed, by storage id.
@@ -271,6 +274,7 @@ fn whole(state: &dyn EngineSnapshot, version: u64) -> Result<CatalogState, Catal
         version,
         cluster,
         formats: read(state, FORMATS_KEY)?.unwrap_or_default(),
+        forming: read(state, FORMING_KEY)?,
         tables: Arc::new(tables),
         nodes: Arc::new(nodes.into_iter().map(|row| (row.node_id, row)).collect()),
         groups: Arc::new(groups.into_iter().map(|row| (row.group_id, row)).collect()),

@@ -8,6 +8,7 @@
 
 mod answer;
 mod backup_plan;
+pub(super) mod balance;
 mod capacity_plan;
 pub mod describe;
 mod describe_backup;
@@ -21,6 +22,7 @@ pub(super) mod node_plan;
 pub(super) mod placement;
 mod recovery_plan;
 pub(super) mod replace_plan;
+pub(super) mod reshape_plan;
 mod restore_plan;
 mod settings_plan;
 mod stream_plan;
@@ -41,13 +43,13 @@ use bytes::Bytes;
 use stator_model::error::ApiError;
 use tokio::time::{Instant, timeout_at};
 
-use crate::cluster::catalog::rows::{COUNTERS_KEY, CountersRow, LastChange, Row};
-use crate::cluster::catalog::{CatalogState, read};
+use crate::cluster::catalog::rows::{COUNTERS_KEY, CountersRow, LastChange, Row, TableRow};
+use crate::cluster::catalog::{CatalogState, Table, read};
 use crate::cluster::group::changes::Changes;
 use crate::cluster::group::leader::{Entry, Place, Unconfirmed};
 use crate::cluster::handle::Cluster;
 use crate::cluster::message::{ControlMessage, ControlOperation, DataAnswer, DataRequest, Refusal};
-use crate::cluster::routing::{Routed, millis_until};
+use crate::cluster::routing::{REQUEST_TIMEOUT, Routed, millis_until};
 use crate::engine::Keyspace;
 use crate::formats::FormatLevel;
 use crate::replication::{EngineWrite, GroupId, RequestId};
@@ -120,10 +122,13 @@ impl Cluster {
             true => self.store_seen.settled(deadline).await,
             false => self.store_seen.unavailable(),
         };
+        // That is the last one, and it has no leader yet.
+        let forming = usize::from(self.catalog.current().forming.is_some());
         let planner = tables::Planner {
             now_millis: self.now_millis(),
             table_id: self.request_id(),
-            groups: u32::try_from(self.voters_of_groups().len().saturating_sub(1)).unwrap_or(1),
+            groups: u32::try_from(self.voters_of_groups().len().saturating_sub(1 + forming))
+                .unwrap_or(1),
             unbacked: self.unbacked,
             is_alone: self.is_alone(),
             sizes: &sizes,
@@ -134,6 +139,25 @@ impl Cluster {
             planner.plan(message.operation, &message.body, state, counters)
         })
         .await
+    }
+
+    /// Gives a table the row that `plan` makes of its newest one, as the leader of the meta group. Returns whether there was one.
+    pub(super) async fn change_table(
+        &self,
+        table: &TableRow,
+        plan: impl FnOnce(&CatalogState, &Table, &mut CountersRow) -> Option<TableRow> + Send,
+    ) -> Result<bool, Refusal> {
+        let (mut is_changed, deadline) = (false, Instant::now() + REQUEST_TIMEOUT);
+        let changed =
+            self.change_catalog(RequestId(self.request_id()), deadline, |state, counters| {
+                let newest = state.tables.get(table.name.as_str());
+                let newest = newest.filter(|newest| newest.row.storage_id == table.storage_id);
+                let row = newest.and_then(|newest| plan(state, newest, counters));
+                is_changed = row.is_some();
+                Ok(row.map_or_else(Change::default, |row| tables::change_of(&row, Vec::new())))
+            });
+        changed.await?;
+        Ok(is_changed)
     }
 
     /// Plans a change from the applied catalog and logs it, as the leader of the meta group.

@@ -12,12 +12,14 @@
 //! - [`archive`], [`tasks`]: how far the group's archive is, and the background work that ends with the group.
 //! - [`state`], [`transaction_rows`], [`outcome`], [`purge`]: what the group keeps on disk beside items, and its removal.
 //!
-//! Changing the members of a group, and splitting or moving a partition, are steps of a leader and belong here. ADR 0024 has the rows for them.
+//! [`stage`], [`fence`] and [`copying`] are what the leader needs to hand a partition to its successors (`reshape.rs`).
 
 pub(in crate::cluster) mod archive;
 pub(in crate::cluster) mod backlog;
 pub(in crate::cluster) mod changes;
 pub(in crate::cluster) mod close;
+pub(in crate::cluster) mod copying;
+pub(in crate::cluster) mod fence;
 pub(in crate::cluster) mod guard;
 pub mod latch;
 pub(in crate::cluster) mod leader;
@@ -27,6 +29,7 @@ pub(in crate::cluster) mod partition;
 pub(in crate::cluster) mod purge;
 pub(in crate::cluster) mod refusal;
 pub(in crate::cluster) mod replica;
+pub(in crate::cluster) mod stage;
 pub mod state;
 pub(in crate::cluster) mod tasks;
 pub mod transaction_rows;
@@ -39,6 +42,8 @@ use tokio::time::Instant;
 
 use self::archive::GroupArchive;
 use self::backlog::Backlog;
+use self::copying::{Copier, Watch};
+use self::fence::Fenced;
 use self::guard::GroupGuard;
 use self::latch::{Latch, Latches};
 use self::locks::GroupLocks;
@@ -68,6 +73,10 @@ pub(super) struct LocalGroup {
     pub(super) tasks: GroupTasks,
     /// Held while partitions are told their readers.
     pub(super) telling_readers: Mutex<()>,
+    /// Held while the leader copies or ends partitions.
+    pub(super) reshaping: Arc<Mutex<Option<Copier>>>,
+    pub(super) watch: Watch,
+    fenced: Fenced,
 }
 
 impl LocalGroup {
@@ -90,6 +99,9 @@ impl LocalGroup {
             archive: GroupArchive::default(),
             tasks: GroupTasks::default(),
             telling_readers: Mutex::default(),
+            reshaping: Arc::default(),
+            watch: Watch::default(),
+            fenced: Fenced::default(),
         }
     }
 

@@ -5,6 +5,7 @@
 //! [`archive`] how far the archive is, [`backups`] whether the cluster can back up, and [`second_store`] whether backups can be
 //! copied.
 
+pub mod load;
 pub mod metrics;
 pub mod nodes;
 pub mod obstacle;
@@ -38,6 +39,7 @@ use self::clocks::Clocks;
 use self::disks::ShortDisks;
 use self::fitness::judge::Judge;
 use self::groups::Groups;
+use self::load::{Loads, PartitionLimits};
 use self::metrics::ClusterMetrics;
 use self::reach::Reach;
 use self::running::Running;
@@ -75,6 +77,7 @@ pub struct Upkeep {
     /// dropped.
     pub archive_waiting_bytes_max: u64,
     pub scrub: ScrubOptions,
+    pub partitions: PartitionLimits,
 }
 
 impl Default for Upkeep {
@@ -89,6 +92,7 @@ impl Default for Upkeep {
             // An hour of one megabyte a second.
             archive_waiting_bytes_max: 4 << 30,
             scrub: ScrubOptions::default(),
+            partitions: PartitionLimits::default(),
         }
     }
 }
@@ -177,6 +181,9 @@ pub struct Cluster {
     pub(super) scratch: PathBuf,
     /// Number and bytes of the items of all tables, as last counted.
     pub(super) sizes: parking_lot::Mutex<Arc<Sizes>>,
+    pub(super) loads: Loads,
+    /// Set by the leader of the meta group when the cluster needs another group: how many groups it has then.
+    pub(super) wants_group_beside: parking_lot::Mutex<Option<usize>>,
     /// The leader of the meta group holds it while it changes the catalog.
     pub(super) catalog_latch: Arc<Mutex<()>>,
     /// Set while this node hands its leaderships away and takes no new ones.
@@ -251,6 +258,8 @@ impl Cluster {
             recovery_days,
             scratch,
             sizes: parking_lot::Mutex::default(),
+            loads: Loads::new(upkeep.partitions),
+            wants_group_beside: parking_lot::Mutex::default(),
             catalog_latch: Arc::default(),
             draining: AtomicBool::new(false),
             drained_at: parking_lot::Mutex::default(),

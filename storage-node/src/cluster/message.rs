@@ -17,6 +17,7 @@ pub mod count;
 mod items;
 pub mod load;
 mod readers;
+pub mod reshape;
 pub mod scrub;
 mod streams;
 pub mod transactions;
@@ -33,6 +34,7 @@ use self::load::{LoadAnswer, LoadMessage};
 pub use self::readers::{
     BackfillMessage, BackfillProgress, Parcel, ParcelChange, SetReadersMessage,
 };
+use self::reshape::{ReshapeAnswer, ReshapeMessage};
 use self::scrub::{ScrubAnswer, ScrubRequest};
 pub use self::streams::{
     ShardOutcome, StreamAnswer, StreamAsk, StreamMessage, StreamPage, StreamPlace,
@@ -123,6 +125,8 @@ pub enum DataRequest {
     Metrics,
     /// Check your data, or help to check that of the asking node.
     Scrub(ScrubRequest),
+    /// Something about partitions that split, move or merge. Since format level 2.
+    Reshape(ReshapeMessage),
 }
 
 /// The answer of another node.
@@ -179,6 +183,8 @@ pub enum DataAnswer {
     Metrics(String),
     /// To `Scrub`.
     Scrub(ScrubAnswer),
+    /// To `Reshape`.
+    Reshape(ReshapeAnswer),
 }
 
 /// Why a node did not do what it was asked.

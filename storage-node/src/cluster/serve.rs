@@ -92,6 +92,10 @@ impl Cluster {
             DataRequest::Members { group, deadline_millis } => {
                 self.members_for_router(group, deadline_millis).await.map(DataAnswer::Members)
             }
+            DataRequest::Reshape(message) => {
+                let deadline = deadline_in(message.deadline_millis);
+                self.reshape_as_leader(&message, deadline).await.map(DataAnswer::Reshape)
+            }
             DataRequest::Scrub(ask) => self.scrub_for_peer(ask).await.map(DataAnswer::Scrub),
             DataRequest::Archive(request) => {
                 Box::pin(self.archive_for_router(request)).await.map(DataAnswer::Archive)

@@ -318,6 +318,18 @@ impl TestNodes {
         }
     }
 
+    /// Drops the calls of one node to one other for a while, again and again. So answers get lost, and mostly the leaders stay.
+    pub(in crate::cluster) async fn disturb_calls(&self, until: Instant) {
+        let node = || usize::try_from(self.random.below(3)).unwrap();
+        while Instant::now() < until {
+            let (from, to) = (node(), node());
+            self.cut_calls(from, to, true);
+            sleep(Duration::from_millis(self.random.below(300))).await;
+            self.cut_calls(from, to, false);
+            sleep(Duration::from_millis(self.random.below(600))).await;
+        }
+    }
+
     /// Gives a group other voters, by the catalog.
     pub(in crate::cluster) async fn assign(&self, group: GroupId, voters: &[u64]) {
         self.eventually("led", || self.leader_of(GroupId::META).is_some()).await;

@@ -7,6 +7,8 @@ mod disks;
 mod expiry;
 mod fitness;
 mod formats;
+mod former;
+mod forming;
 mod hosting;
 mod indexes;
 pub(super) mod joining;
@@ -62,6 +64,8 @@ enum Chore {
     Replacement,
     /// Spread the groups over the nodes that there are.
     Placement,
+    /// Remove what is left of partitions that have split, moved or merged.
+    Former,
 }
 
 impl Cluster {
@@ -85,6 +89,8 @@ impl Cluster {
             node.tend_catalog(Chore::Replacement).await;
         });
         self.run("tend placement", |node| async move { node.tend_catalog(Chore::Placement).await });
+        self.run("tend former", |node| async move { node.tend_catalog(Chore::Former).await });
+        self.run("tend partitions", |node| async move { node.tend_partitions().await });
         self.run("tend indexes", |node| async move { node.tend_indexes().await });
         self.run("tend backups", |node| async move { node.tend_backups().await });
 
@@ -93,6 +99,8 @@ impl Cluster {
             self.start_group(local);
         }
         self.run("host groups", |node| async move { node.host_groups().await });
+        self.run("begin new groups", |node| async move { node.begin_new_groups().await });
+        self.run("watch partitions", |node| async move { node.watch_partitions().await });
         self.run("sweep transactions", |node| async move { node.sweep_transactions().await });
         self.run("tend change logs", |node| async move { node.tend_change_logs().await });
         self.run("expire items", |node| async move { node.expire_items().await });
@@ -166,6 +174,7 @@ impl Cluster {
                     Chore::Formats => self.tend_formats().await,
                     Chore::Replacement => self.tend_replacement().await,
                     Chore::Placement => self.tend_placement().await,
+                    Chore::Former => self.tend_former_partitions().await,
                 }
             }
             tokio::select! {
@@ -190,10 +199,12 @@ impl Cluster {
         // A deleted table stays until its last backup is complete.
         let must_go = |table: &Table| {
             let waits = self.archive.has_store() && state.is_backed_up(table.row.table_id);
-            is_deleting(table) && !waits
+            is_deleting(table) && !waits && table.row.extras.layout.reshape.is_none()
         };
+        // Successors begin with the readers that their sources had when the hand-over began. They are told afterwards.
+        let must_tell = |table: &Table| !table.row.readers_settled && !table.row.is_handing_over();
         let tables = state.tables.values();
-        let unsettled = tables.filter(|table| must_go(table) || !table.row.readers_settled);
+        let unsettled = tables.filter(|table| must_go(table) || must_tell(table));
         let unsettled: Vec<(bool, Arc<Table>)> =
             unsettled.map(|table| (must_go(table), Arc::clone(table))).collect();
         let steps = unsettled.into_iter().map(|(must_go, table)| async move {

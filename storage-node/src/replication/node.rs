@@ -9,7 +9,7 @@ use openraft::errors::{InitializeError as RaftInitializeError, RaftError};
 
 use super::group::GroupHandle;
 use super::groups::Groups;
-use super::ids::GroupId;
+use super::ids::{GroupId, NodeId};
 use super::start::Starter;
 use super::wire::{self, Answer, Request};
 use crate::rpc::RpcError;
@@ -97,7 +97,20 @@ impl Replication {
             return Ok(());
         }
         let group = self.groups.get(group).ok_or(InitializeError::UnknownGroup)?;
-        let voters: BTreeSet<u64> = group.config.voters.iter().map(|node| node.0).collect();
+        self.initialize_new_group(group.config.id, group.config.voters.iter().copied()).await
+    }
+
+    /// Begins a group that has come to this node, unless its replica has voted or has a log.
+    ///
+    /// # Errors
+    /// [`InitializeError`].
+    pub async fn initialize_new_group(
+        &self,
+        group: GroupId,
+        voters: impl Iterator<Item = NodeId>,
+    ) -> Result<(), InitializeError> {
+        let group = self.groups.get(group).ok_or(InitializeError::UnknownGroup)?;
+        let voters: BTreeSet<u64> = voters.map(|node| node.0).collect();
         match group.handle.raft().initialize(voters).await {
             Ok(()) | Err(RaftError::APIError(RaftInitializeError::NotAllowed(_))) => Ok(()),
             Err(RaftError::APIError(RaftInitializeError::NotInMembers(_))) => {

@@ -105,6 +105,8 @@ pub enum MarkKind {
     Rolled,
     /// The stream ends here. Later records of it do not count.
     Closed,
+    /// The partition begins here, and continues the stream of another one. Since format level 2.
+    Inherited,
 }
 
 /// Where a shard of a stream begins or ends.

@@ -16,6 +16,7 @@ use super::change_log::{
 use super::change_record::{ChangeRecord, key_attributes};
 use super::codec::{CodecError, attributes_to_bytes};
 use super::index::IndexDefinition;
+use super::keys::in_epoch;
 use super::stored::StoredItem;
 use crate::engine::Keyspace;
 use crate::hlc::Hlc;
@@ -105,10 +106,10 @@ pub fn owed(change: ItemChange<'_>, readers: &Readers<'_>) -> Result<Owed, Codec
         };
         owed.index_units.push(entry.units(index));
         if let Some(key) = entry.remove {
-            owed.writes.push(items_write(key, None));
+            owed.writes.push(items_write(in_epoch(key, change.epoch), None));
         }
         if let Some((key, value)) = entry.put {
-            owed.writes.push(items_write(key, Some(value)));
+            owed.writes.push(items_write(in_epoch(key, change.epoch), Some(value)));
         }
     }
     for index in &readers.global {

@@ -1,16 +1,20 @@
 //! The keys of items in `Keyspace::Items`.
 //!
 //! ```text
-//! storage id     8 bytes, big endian: allocated by the catalog for a table, never used again
+//! epoch - 1      3 bytes, big endian: zero unless the partition is a copy (ADR 0032)
+//! storage id     5 bytes, big endian: allocated by the catalog for a table, never used again
 //! partition hash 8 bytes, big endian: XXH3-64 of the partition key (model::key)
 //! partition key  memcomparable: tag, bytes, end
 //! sort key       memcomparable; absent in a table without one
 //! ```
 //! So a partition of a table is one contiguous range, and a Query reads one range inside it. A new table with the name of a
-//! deleted one shares no key with it.
+//! deleted one shares no key with it. Neither does a partition with its copy in another group, which may lie on the same node.
+//!
+//! Requests and records for indexes have keys of the first epoch. Whoever knows the partition gives them its epoch.
 
 use std::ops::Bound;
 
+use bytes::Bytes;
 use stator_model::expression::SortCondition;
 use stator_model::key::PrimaryKey;
 use stator_model::value::AttributeValue;
@@ -20,6 +24,62 @@ use stator_model::value::AttributeValue;
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize,
 )]
 pub struct StorageId(pub u64);
+
+/// That of the first partitions of a table.
+pub const FIRST_EPOCH: u64 = 1;
+pub const EPOCH_MAX: u64 = 1 << 24;
+const STORAGE_ID_BITS: u32 = 40;
+
+impl StorageId {
+    /// The prefix of the keys in a partition of this epoch.
+    #[must_use]
+    pub fn in_epoch(self, epoch: u64) -> Self {
+        let id = self.0 & ((1 << STORAGE_ID_BITS) - 1);
+        Self(epoch.saturating_sub(FIRST_EPOCH) << STORAGE_ID_BITS | id)
+    }
+
+    /// The epoch in a prefix.
+    #[must_use]
+    pub fn epoch(self) -> u64 {
+        (self.0 >> STORAGE_ID_BITS) + FIRST_EPOCH
+    }
+}
+
+/// Makes a key that of a partition of this epoch.
+pub fn set_epoch(key: &mut [u8], epoch: u64) {
+    let [high, middle, low, ..] = StorageId(0).in_epoch(epoch).0.to_be_bytes();
+    if let Some(prefix) = key.first_chunk_mut() {
+        *prefix = [high, middle, low];
+    }
+}
+
+/// The same for a shared key, which is copied only if it changes.
+#[must_use]
+pub fn in_epoch(key: Bytes, epoch: u64) -> Bytes {
+    if epoch_of(&key) == epoch {
+        return key;
+    }
+    let mut key = key.to_vec();
+    set_epoch(&mut key, epoch);
+    key.into()
+}
+
+#[must_use]
+pub fn epoch_of(key: &[u8]) -> u64 {
+    storage_id_of(key).map_or(FIRST_EPOCH, StorageId::epoch)
+}
+
+/// A key without epoch and storage id. Partitions are ranges of such positions.
+#[must_use]
+pub fn position_of_key(key: &[u8]) -> &[u8] {
+    key.get(8..).unwrap_or_default()
+}
+
+/// The hash at the beginning of a position.
+#[must_use]
+pub fn hash_of(position: &[u8]) -> Option<u64> {
+    position.first_chunk().map(|hash| u64::from_be_bytes(*hash))
+}
 
 /// Bytes before the partition key: storage id and hash.
 pub const PREFIX_LEN: usize = 16;
@@ -59,6 +119,42 @@ pub fn hash_prefix(storage: StorageId, hash: u64) -> Vec<u8> {
 
 /// An engine range: lower and upper bound.
 pub type KeyRange = (Bound<Vec<u8>>, Bound<Vec<u8>>);
+
+/// The bounds as an engine takes them.
+#[must_use]
+pub fn borrowed((lower, upper): &KeyRange) -> (Bound<&[u8]>, Bound<&[u8]>) {
+    (lower.as_ref().map(Vec::as_slice), upper.as_ref().map(Vec::as_slice))
+}
+
+/// The keys that are in both ranges. `None` if the bounds show that there are none.
+#[must_use]
+pub fn common(one: &KeyRange, other: &KeyRange) -> Option<KeyRange> {
+    // A bound as the place between two keys: before or after its own.
+    fn place(bound: &Bound<Vec<u8>>, is_upper: bool) -> Option<(&[u8], bool)> {
+        match bound {
+            Bound::Included(key) => Some((key, is_upper)),
+            Bound::Excluded(key) => Some((key, !is_upper)),
+            Bound::Unbounded => None,
+        }
+    }
+    let lower = std::cmp::max_by_key(&one.0, &other.0, |bound| place(bound, false));
+    let upper = std::cmp::min_by_key(&one.1, &other.1, |bound| {
+        (matches!(bound, Bound::Unbounded), place(bound, true))
+    });
+    let is_empty =
+        place(lower, false).zip(place(upper, true)).is_some_and(|(low, high)| low >= high);
+    (!is_empty).then(|| (lower.clone(), upper.clone()))
+}
+
+/// The bound of the keys on the other side of `bound`.
+#[must_use]
+pub fn beyond(bound: Bound<Vec<u8>>) -> Bound<Vec<u8>> {
+    match bound {
+        Bound::Included(key) => Bound::Excluded(key),
+        Bound::Excluded(key) => Bound::Included(key),
+        Bound::Unbounded => Bound::Unbounded,
+    }
+}
 
 /// All items of `storage` whose hash lies in `first..=last`.
 pub fn hash_range(storage: StorageId, first: u64, last: u64) -> KeyRange {

@@ -45,6 +45,10 @@ pub fn shards(
                 shard.start = *position;
                 open = Some(shard);
             }
+            // By this time its name comes after that of its parent.
+            MarkKind::Inherited => {
+                open = Some(StreamShard { start_millis: mark.millis, start: *position, ..shard });
+            }
             MarkKind::Rolled | MarkKind::Closed => {
                 rolled = true;
                 shard.end = Some(*position);
@@ -73,7 +77,9 @@ pub fn needless_marks(
     marks: &[(ChangePosition, ShardMark)],
     horizon_millis: u64,
 ) -> Vec<ChangePosition> {
-    let ended = |mark: &ShardMark| mark.kind != MarkKind::Opened && mark.millis < horizon_millis;
+    let ended = |mark: &ShardMark| {
+        matches!(mark.kind, MarkKind::Rolled | MarkKind::Closed) && mark.millis < horizon_millis
+    };
     marks
         .iter()
         .enumerate()
@@ -108,7 +114,7 @@ const INDEX_BITS: u32 = 64;
 /// The sequence number of a record: 25 digits or more, ascending with positions.
 #[must_use]
 pub fn sequence_number(position: ChangePosition) -> String {
-    // An epoch has at most 48 bits here. It starts at 1 and grows by one with every move of the partition.
+    // An epoch has at most 48 bits here. It starts at 1, and a copy of a partition has a greater one.
     let epoch = u128::from(position.epoch) << (INDEX_BITS + NUMBER_BITS);
     let index = u128::from(position.log_index) << NUMBER_BITS;
     format!("{:021}", epoch | index | u128::from(position.number))

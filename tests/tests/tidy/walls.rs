@@ -36,9 +36,10 @@ const ROOMS: &[(&str, &str)] = &[
     ("transactions", "catalog::rows message catalog group handle routing throughput items"),
     ("readers", "catalog::rows message catalog group handle routing control"),
     ("backups", "catalog::rows message catalog group handle routing status control items readers"),
+    ("reshape", "catalog::rows message catalog group handle routing control readers"),
     (
         "upkeep",
-        "catalog::rows message catalog group handle routing status control items readers backups",
+        "catalog::rows message catalog group handle routing status control items readers backups reshape",
     ),
     ("serve", "message handle routing"),
 ];

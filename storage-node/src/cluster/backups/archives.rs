@@ -15,8 +15,8 @@ use super::patience::{Later, Obstacle};
 use crate::backup_files::manifest::{TableManifest, write};
 use crate::backup_files::names;
 use crate::cluster::catalog::rows::{
-    ArchiveReaderRow, ArchiveRow, CountersRow, Row as _, SpanRow, UnaskedRecoveryRow, archive_key,
-    table_key,
+    ArchiveReaderRow, ArchiveRow, CountersRow, FormerStateRow, Row as _, SpanRow,
+    UnaskedRecoveryRow, archive_key, table_key,
 };
 use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::control::{Change, table_uuid};
@@ -84,8 +84,8 @@ impl Cluster {
                 && (span.told == 0 || (span.ended.is_none() && span.told != hash))
         };
         let outdated: Vec<SpanRow> = archive.spans.iter().filter(outdated).cloned().collect();
-        let groups = table.row.partitions.iter().map(|partition| partition.group_id);
-        let groups: BTreeSet<u32> = groups.collect();
+        let groups = table.groups_for_store();
+        self.await_new_group(table).await.map_err(Obstacle::from)?;
         for span in &outdated {
             let manifest = TableManifest {
                 table: table.record(state.recovery_of(table).map(|(days, _)| days)),
@@ -115,7 +115,8 @@ impl Cluster {
     pub(super) async fn find_gaps(&self) -> Result<Done, Later> {
         let state = self.catalog.current();
         let archived = state.tables.values().filter(|table| table.row.extras.archive.is_some());
-        let groups = archived.flat_map(|table| &table.row.partitions);
+        let groups =
+            archived.flat_map(|table| table.row.archived_partitions(FormerStateRow::Archived));
         let groups: BTreeSet<u32> = groups.map(|partition| partition.group_id).collect();
         let mut gaps = Vec::new();
         for group in groups {
@@ -208,8 +209,11 @@ fn switched(state: &CatalogState, table_id: u128, now_millis: u64, version: u64)
 fn ended_spans(state: &CatalogState, gaps: &[Gap]) -> Vec<(u128, u64, u64)> {
     let ended = |table: &std::sync::Arc<Table>| {
         let span = table.row.extras.archive?.span_millis;
-        let ids: BTreeSet<u64> =
-            table.row.partitions.iter().map(|part| part.partition_id).collect();
+        let ids: BTreeSet<u64> = table
+            .row
+            .archived_partitions(FormerStateRow::Archived)
+            .map(|part| part.partition_id)
+            .collect();
         let of_table =
             gaps.iter().filter(|gap| gap.span_millis == span && ids.contains(&gap.partition_id));
         let after = of_table.map(|gap| gap.after).min()?;

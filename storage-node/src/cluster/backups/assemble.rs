@@ -1,18 +1,19 @@
 //! Putting the files of a backup into its folder: the changes beside the copy, and the manifest.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use tokio::time::Instant;
 
-use super::changes::{Wanted, find};
 use super::copying::TableCopy;
+use super::lineage::Lineage;
 use super::patience::{Failure, Obstacle, Patience, persist};
 use super::recovery::copy_folder;
 use super::source::groups;
 use crate::backup_files::manifest::{BackupManifest, CopyManifest, PartitionFiles, load, write};
 use crate::backup_files::{BackupStore, FileEntry, FileError, StoreError, names};
 use crate::cluster::catalog::Table;
+use crate::cluster::catalog::rows::FormerStateRow;
 use crate::cluster::control::table_uuid;
 use crate::cluster::handle::Cluster;
 use crate::cluster::routing::REQUEST_TIMEOUT;
@@ -102,29 +103,29 @@ impl Folder<'_> {
         if open != Some(self.span_millis) {
             return Ok(false);
         }
+        let ids =
+            self.table.row.archived_partitions(FormerStateRow::Archived).map(|row| row.group_id);
+        let ids = Vec::from_iter(ids.collect::<BTreeSet<u32>>());
+        let groups = persist(|| groups(self.store, &ids)).await?;
+        let span = self.span();
+        let lineage = persist(|| Lineage::of(self.store, &span)).await?;
         for files in partitions {
-            files.changes = self.changes_of(files, cut).await?;
+            let found = persist(|| lineage.changes(self.store, files, cut, &groups)).await?;
+            files.changes.clear();
+            for (id, found) in found {
+                files.changes.extend(self.take_changes(id, found).await?);
+            }
         }
         Ok(true)
     }
 
-    /// The changes of one partition that belong to the backup, copied into its folder.
-    async fn changes_of(
+    /// Copies files with changes of one partition into the backup's folder.
+    async fn take_changes(
         &self,
-        files: &PartitionFiles,
-        cut: Hlc,
+        id: u64,
+        mut found: Vec<FileEntry>,
     ) -> Result<Vec<FileEntry>, Failure> {
-        let id = files.partition;
-        let row = self.table.row.partitions.iter().find(|row| row.partition_id == id);
-        let group = [row.map_or(0, |row| row.group_id)];
-        let group = persist(|| groups(self.store, &group)).await?;
-        let mut marks = group.iter().flat_map(|group| &group.partitions);
-        let mark = marks.find(|mark| mark.partition == id);
-        let last = mark.map(|mark| mark.through);
-        let wanted = Wanted { from: files.from, began: files.began, cut, last };
         let from = names::changes(&self.span(), id);
-        let found = persist(|| find(self.store, &from, wanted)).await?;
-        let mut found = found.map_err(|missing| Failure(format!("{from}: {missing}")))?;
         for file in &mut found {
             file.path = file.path.rsplit('/').next().unwrap_or_default().to_owned();
         }

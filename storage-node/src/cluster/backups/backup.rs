@@ -171,6 +171,7 @@ impl Cluster {
             if let Some(span) = open.filter(|span| Some(*span) != lost)
                 && recorded == open
                 && table.row.readers_settled
+                && !table.row.is_handing_over()
             {
                 return Ok((Arc::clone(table), span));
             }

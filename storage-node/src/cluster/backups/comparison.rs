@@ -29,7 +29,7 @@ use crate::cluster::routing::{REQUEST_TIMEOUT, RouteError, Routed};
 use crate::engine::{Direction, Engine, Keyspace};
 use crate::replication::{GroupId, RequestId};
 use crate::table::StoredItem;
-use crate::table::keys::{KeyRange, hash_range};
+use crate::table::keys::KeyRange;
 
 /// Partitions that are counted side by side, for each table.
 const PARTITIONS_AT_ONCE: usize = 4;
@@ -74,6 +74,7 @@ impl Cluster {
     pub(super) async fn compare_restored(&self, id: u128) -> Result<Done, Later> {
         let state = self.catalog.current();
         let found = state.table_by_id(id).zip(state.jobs.get(&id));
+        let found = found.filter(|(table, _)| !table.row.is_handing_over());
         let Some((table, job)) = found else { return Ok(Done::default()) };
         let partitions = table.row.partitions.iter();
         let counts: Vec<_> = partitions.map(|part| self.count_partition(table, part)).collect();
@@ -139,7 +140,7 @@ impl Cluster {
         let leader = local.lead()?;
         leader.check(&partition)?;
         let term = leader.term();
-        let range = hash_range(table.storage_id(), partition.first_hash, partition.last_hash);
+        let range = partition.stored_range(table.storage_id());
         let (engine, after) = (Arc::clone(&self.engine), message.after.clone());
         let counted = self.tasks.spawn_blocking("count items", move || {
             count(&*engine, &range, after.as_deref(), STEP_TIME)

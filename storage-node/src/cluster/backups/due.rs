@@ -113,10 +113,10 @@ impl Memory {
     }
 }
 
-/// A hash of what a table's record says. Never 0.
+/// A hash of what `table.json` says. Never 0.
 pub(super) fn settings_hash(table: &Table, state: &CatalogState) -> u64 {
     let record = table.record(state.recovery_of(table).map(|(days, _)| days));
-    let text = serde_json::to_vec(&record).unwrap_or_default();
+    let text = serde_json::to_vec(&(record, table.groups_for_store())).unwrap_or_default();
     xxhash_rust::xxh3::xxh3_64(&text).max(1)
 }
 
@@ -207,6 +207,7 @@ fn of_table(
         let recovery = state.recovery_of(table).filter(|_| table.is_active());
         if let Some((_, since_millis)) = recovery
             && table.row.readers_settled
+            && !table.row.is_handing_over()
             && needs_copy(span, since_millis, now_millis, memory.grown.get(&id).copied())
         {
             works.push(Work::CopyTable(id));

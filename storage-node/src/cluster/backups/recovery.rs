@@ -9,6 +9,7 @@ use std::time::Duration;
 use super::changes::{for_each_file, size_behind};
 use super::driver::Done;
 use super::due::needs_archive_files;
+use super::lineage::Lineage;
 use super::patience::{Later, Obstacle, Patience};
 use crate::backup_files::manifest::{CopyManifest, load, write};
 use crate::backup_files::read::FileError;
@@ -41,7 +42,9 @@ impl Cluster {
         let archive = state.archives.get(&table_id);
         let span = archive.and_then(|row| row.open_span());
         let begun = span.and_then(|span| Some((span.began_millis, span.copying_millis?)));
-        let (Some(table), Some((span, name))) = (state.table_by_id(table_id), begun) else {
+        // No hand-over begins from here on.
+        let table = state.table_by_id(table_id).filter(|table| !table.row.is_handing_over());
+        let (Some(table), Some((span, name))) = (table, begun) else {
             return Ok(Done::default());
         };
         let uuid = table_uuid(table_id);
@@ -133,9 +136,12 @@ impl Cluster {
         let mut grown = None;
         if let Some((span, copy)) = open.and_then(|span| Some((span, span.copies.last()?))) {
             let mut bytes = 0;
-            for files in &copy.manifest.partitions {
-                let folder = names::changes(&span.folder, files.partition);
-                bytes += size_behind(store, &folder, files.from).await.map_err(Obstacle::from)?;
+            let lineage = Lineage::of(store, &span.folder).await.map_err(Obstacle::from)?;
+            for (id, from) in
+                copy.manifest.partitions.iter().flat_map(|files| lineage.family(files))
+            {
+                let folder = names::changes(&span.folder, id);
+                bytes += size_behind(store, &folder, from).await.map_err(Obstacle::from)?;
             }
             grown = Some((table_id, bytes));
         }
@@ -243,7 +249,9 @@ pub(super) fn copy_folder(span: &str, copy: &CopyRow) -> String {
 /// Removes the oldest files of changes, which no copy needs.
 async fn remove_changes(store: &BackupStore, span: &Span, oldest: Hlc) -> Result<(), Later> {
     let partitions = span.copies.iter().flat_map(|copy| &copy.manifest.partitions);
-    let ids: BTreeSet<u64> = partitions.map(|files| files.partition).collect();
+    let lineage = Lineage::of(store, &span.folder).await.map_err(Obstacle::from)?;
+    let ids: BTreeSet<u64> =
+        partitions.map(|files| files.partition).chain(lineage.partitions()).collect();
     for id in ids {
         let mut paths = Vec::new();
         for_each_file(store, &names::changes(&span.folder, id), String::new(), |files| {

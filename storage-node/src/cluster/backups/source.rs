@@ -4,7 +4,7 @@
 
 use stator_model::operations::stream_label;
 
-use super::changes::{Wanted, find};
+use super::lineage::Lineage;
 use super::patience::Obstacle;
 use crate::backup_files::manifest::{
     BackupManifest, CopyManifest, GroupManifest, PartitionFiles, TableManifest, TableRecord, load,
@@ -111,6 +111,7 @@ impl Source {
             Some(_) => Vec::new(),
             None => groups(cluster, &span.manifest.groups).await?,
         };
+        let lineage = Lineage::of(cluster, &span.folder).await?;
         let within = copy.folder.strip_prefix(&span.folder).unwrap_or_default();
         let within = within.trim_start_matches('/');
         let mut partitions = copy.manifest.partitions.clone();
@@ -118,14 +119,9 @@ impl Source {
             for entry in &mut files.items {
                 entry.path = names::within(within, &entry.path);
             }
-            let marks = marks.iter().flat_map(|group| &group.partitions);
-            let last =
-                marks.filter(|mark| mark.partition == files.partition).map(|mark| mark.through);
-            let wanted = Wanted { from: files.from, began: files.began, cut, last: last.max() };
-            let folder = names::changes(&span.folder, files.partition);
-            let found = find(cluster, &folder, wanted).await?;
-            let found = found.map_err(|missing| Obstacle::Final(format!("{folder}: {missing}")))?;
-            files.changes = relative(found, &span.folder);
+            let found = lineage.changes(cluster, files, cut, &marks).await?;
+            files.changes =
+                relative(found.into_iter().flat_map(|(_, files)| files).collect(), &span.folder);
         }
         Ok(Self {
             store: cluster.folder(&span.folder)?,
@@ -170,24 +166,38 @@ pub(super) async fn spans(cluster: &BackupStore, table_id: &str) -> Result<Vec<S
     let mut spans = Vec::new();
     for name in folders(cluster, &root).await? {
         let folder = format!("{root}/{name}");
-        let manifest: TableManifest =
-            match load(cluster, &names::within(&folder, "table.json")).await {
-                Ok(manifest) => manifest,
-                // It has just begun, or is just being removed.
-                Err(FileError::Store(StoreError::Missing { .. })) => continue,
-                Err(problem) => return Err(problem.into()),
-            };
-        let through = match manifest.ended_millis {
-            Some(millis) => last_of(millis),
-            None => {
-                let groups = groups(cluster, &manifest.groups).await?;
-                groups.iter().map(|group| group.closed).min().unwrap_or_default()
-            }
-        };
+        // Without a manifest it has just begun, or is just being removed.
+        let Some((manifest, through)) = reach(cluster, &folder).await? else { continue };
         let copies = copies(cluster, &folder).await?;
         spans.push(Span { folder, manifest, through, copies });
     }
     Ok(spans)
+}
+
+/// The manifest of a span, and the last stamp to which the span can be restored.
+async fn reach(
+    cluster: &BackupStore,
+    span: &str,
+) -> Result<Option<(TableManifest, Hlc)>, Obstacle> {
+    let mut asked: Option<(Vec<u32>, Hlc)> = None;
+    loop {
+        let manifest: TableManifest = match load(cluster, &names::within(span, "table.json")).await
+        {
+            Ok(manifest) => manifest,
+            Err(FileError::Store(StoreError::Missing { .. })) => return Ok(None),
+            Err(problem) => return Err(problem.into()),
+        };
+        if let Some(millis) = manifest.ended_millis {
+            return Ok(Some((manifest, last_of(millis))));
+        }
+        // The answer holds only if no partition has gone to another group meanwhile.
+        if let Some((_, through)) = asked.filter(|(ids, _)| *ids == manifest.groups) {
+            return Ok(Some((manifest, through)));
+        }
+        let through =
+            groups(cluster, &manifest.groups).await?.iter().map(|group| group.closed).min();
+        asked = Some((manifest.groups, through.unwrap_or_default()));
+    }
 }
 
 async fn copies(cluster: &BackupStore, span: &str) -> Result<Vec<ArchivedCopy>, Obstacle> {

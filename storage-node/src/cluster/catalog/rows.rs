@@ -12,6 +12,7 @@
 //! 0x0b to 0x0d                  backups and their like, see `backups.rs`
 //! 0x0e                          exports, imports and bulk puts, see `transfers.rs`
 //! 0x10 | node name              nodes that joined, left or were replaced, see `replacements.rs`
+//! 0x11                          FormingRow     a new group, see `layout.rs`
 //! ```
 //! Numbers in keys are big endian. A row is a format version byte and postcard. A newer version is refused. An older version is
 //! read, with the values that the older release assumed for missing fields (`older.rs`). What format level 2 has added stands
@@ -21,6 +22,7 @@
 mod backups;
 mod contents;
 mod extras;
+mod layout;
 mod older;
 mod replacements;
 mod table_parts;
@@ -44,6 +46,10 @@ pub use self::backups::{
 };
 pub use self::contents::{ComparisonRow, ContentsRow};
 pub use self::extras::{ArchiveReaderRow, NodeExtras, TableExtras};
+pub use self::layout::{
+    Cuts, FORMING_KEY, FormerRow, FormerStateRow, FormingRow, HeritageRow, LayoutRow, ReshapeRow,
+    StepRow,
+};
 pub use self::replacements::{REPLACEMENT_PREFIX, ReplacementRow, replacement_key};
 pub use self::table_parts::{
     GlobalIndexRow, IndexBillingRow, IndexStatusRow, InsightsRow, LocalIndexRow, ProjectionRow,
@@ -183,6 +189,15 @@ impl Row for TableRow {
 impl Row for DroppedRow {
     const KIND: &'static str = "dropped table";
     const VERSION: u8 = 2;
+    const VERSION_WITH_EXTRAS: u8 = 3;
+
+    fn extras(&self) -> Option<Vec<u8>> {
+        self.extras_to_bytes()
+    }
+
+    fn set_extras(&mut self, bytes: &[u8]) -> Option<()> {
+        self.take_extras(bytes)
+    }
 
     fn decode_older(version: u8, body: &[u8]) -> Option<Self> {
         older::dropped(version, body)
@@ -337,7 +352,7 @@ pub struct BillingRow {
     pub max_write_request_units: Option<i64>,
 }
 
-/// A contiguous range of the hashes of a table or global index, and the group that holds it.
+/// A contiguous range of the keys of a table or global index, and the group that holds it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionRow {
     /// Never reused.
@@ -347,8 +362,11 @@ pub struct PartitionRow {
     /// Last hash, inclusive.
     pub last_hash: u64,
     pub group_id: u32,
-    /// Version of range and group.
+    /// 1, or greater for a partition that was copied and for its parts. It is in the prefix of its keys.
     pub epoch: u64,
+    /// Since format level 2. They are stored apart (`extras.rs`), and messages do not have them.
+    #[serde(skip)]
+    pub cuts: Cuts,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -431,6 +449,9 @@ pub struct DroppedRow {
     pub streams: Vec<StreamRow>,
     /// Only the records of its streams are left.
     pub only_streams_left: bool,
+    /// Since format level 2.
+    #[serde(skip)]
+    pub former: Vec<FormerRow>,
 }
 
 impl DroppedRow {
@@ -457,6 +478,15 @@ pub struct PartitionStateRow {
     pub local_indexes: Vec<u64>,
     /// The readers of every later change.
     pub readers: ReadersRow,
+}
+
+impl PartitionStateRow {
+    /// The partition as the catalog has it, but without its cuts.
+    #[must_use]
+    pub fn partition(&self, group_id: u32, partition_id: u64) -> PartitionRow {
+        let Self { first_hash, last_hash, epoch, .. } = *self;
+        PartitionRow { partition_id, first_hash, last_hash, group_id, epoch, cuts: Cuts::default() }
+    }
 }
 
 /// Key of the [`ClusterRow`].

@@ -48,11 +48,11 @@ impl Sizes {
         self.0.iter().map(|(storage_id, size)| (*storage_id, *size))
     }
 
-    /// Counts one more item.
-    pub(in crate::cluster) fn add(&mut self, storage_id: u64, item_size_bytes: usize) {
+    /// Counts more items.
+    pub(in crate::cluster) fn add(&mut self, storage_id: u64, more: Size) {
         let size = self.0.entry(storage_id).or_default();
-        size.items += 1;
-        size.bytes += u64::try_from(item_size_bytes).unwrap_or(u64::MAX);
+        size.items += more.items;
+        size.bytes += more.bytes;
     }
 
     /// Completes the count of a node with estimates for the partitions that it does not hold.

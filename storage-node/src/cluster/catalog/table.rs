@@ -12,6 +12,7 @@ use stator_model::expression::ConditionExpression;
 use stator_model::key::{KeyAttribute, KeySchema, PrimaryKey, ScalarType};
 use stator_model::operations::stream_label;
 
+use super::bounds::{holder_of, holders_of};
 use super::rows::{
     ClusterRow, GlobalIndexRow, KeyRow, KeyTypeRow, LocalIndexRow, PartitionRow, ProjectionRow,
     ReadersRow, StreamViewRow, TableRow, TableStatusRow,
@@ -20,7 +21,7 @@ use crate::cluster::message::Route;
 use crate::table::ItemRules;
 use crate::table::changes::{Readers, StreamView};
 use crate::table::index::{IndexDefinition, Projection};
-use crate::table::keys::StorageId;
+use crate::table::keys::{StorageId, item_key, position_of_key};
 
 /// Capacity units, which may be halves.
 pub(crate) type Units = Counter<f64, AtomicU64>;
@@ -167,9 +168,9 @@ impl Table {
         StorageId(self.row.storage_id)
     }
 
-    /// The partition that holds `hash`.
-    pub fn partition_of(&self, hash: u64) -> Option<&PartitionRow> {
-        holder_of(&self.row.partitions, hash)
+    /// The key of an item as it lies in `partition`.
+    pub fn stored_key(&self, partition: &PartitionRow, key: &PrimaryKey) -> Vec<u8> {
+        item_key(self.storage_id().in_epoch(partition.epoch), key)
     }
 
     /// The partition that holds the item with this key.
@@ -177,20 +178,18 @@ impl Table {
     /// # Errors
     /// An internal error. The partitions of a table cover all hashes.
     pub fn partition_for(&self, key: &PrimaryKey) -> Result<&PartitionRow, ApiError> {
-        self.partition_of(key.partition_hash())
-            .ok_or_else(|| ApiError::internal("the table has no partition for the key"))
+        let hash = key.partition_hash();
+        let holder = match holders_of(&self.row.partitions, (hash, hash)) {
+            [only] => Some(only),
+            several => holder_of(several, position_of_key(&item_key(self.storage_id(), key))),
+        };
+        holder.ok_or_else(|| ApiError::internal("the table has no partition for the key"))
     }
 
     /// Where `partition` is, for a message.
     pub fn route(&self, partition: &PartitionRow) -> Route {
         route_to(self.storage_id(), partition)
     }
-}
-
-/// The partition that holds `hash`. `partitions` ascend.
-pub fn holder_of(partitions: &[PartitionRow], hash: u64) -> Option<&PartitionRow> {
-    let at = partitions.partition_point(|partition| partition.last_hash < hash);
-    partitions.get(at).filter(|partition| partition.first_hash <= hash)
 }
 
 /// Where a partition of a table or global index is, for a message.

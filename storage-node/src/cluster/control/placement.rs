@@ -116,6 +116,19 @@ pub(in crate::cluster) fn next_assignment(
         .or_else(|| map.spread_leaders())
 }
 
+/// The voters of a new group. `None` while a group is still to get its voters, or too few nodes are ready.
+pub(in crate::cluster) fn founders(state: &CatalogState, seen: &Observed) -> Option<Vec<u64>> {
+    if !state.groups.values().all(|row| seen.has_voters(row)) {
+        return None;
+    }
+    let (map, new) = (Map::new(state, seen), GroupRow { group_id: u32::MAX, voters: Vec::new() });
+    let mut voters = Vec::new();
+    while voters.len() < VOTERS {
+        voters.push(map.best(&new, &voters)?);
+    }
+    Some(voters)
+}
+
 /// Whether a node that leaves has no replica any more, except for that of the meta group, which every node follows. One that does not
 /// answer is asked for nothing: the groups have gone on without it.
 pub(in crate::cluster) fn has_left(state: &CatalogState, seen: &Observed, node: u64) -> bool {

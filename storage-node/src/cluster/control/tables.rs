@@ -16,7 +16,7 @@ use super::index_plan::check_one_online;
 use super::stream_plan::take_stream;
 use super::{Change, catalog_write, expiry_plan};
 use crate::cluster::catalog::rows::{
-    BillingRow, ClusterRow, CountersRow, IndexStatusRow, LastChange, PartitionRow, Row as _,
+    BillingRow, ClusterRow, CountersRow, Cuts, IndexStatusRow, LastChange, PartitionRow, Row as _,
     SettingsRow, TableExtras, TableRow, TableStatusRow, backup_key, table_key,
 };
 use crate::cluster::catalog::sizes::Sizes;
@@ -25,6 +25,7 @@ use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::handle::backups::BackupsUnavailable;
 use crate::cluster::handle::unbacked::UnbackedSettings;
 use crate::cluster::message::ControlOperation;
+use crate::table::keys::FIRST_EPOCH;
 
 /// Partitions of a new table. Four spread a table's load over four groups and cost four rows.
 pub const PARTITIONS_DEFAULT: u32 = 4;
@@ -193,7 +194,7 @@ impl Planner<'_> {
         let groups = u64::from(self.groups.max(1));
         let count = match billing_mode {
             // Some programs read only the first shard of a stream, and a small table of DynamoDB has only one. In a cluster
-            // of several nodes a table begins with more partitions, because they do not split yet.
+            // of several nodes a table begins with more partitions, so that its first load is spread.
             BillingMode::Provisioned if self.is_alone => 1,
             _ => PARTITIONS_DEFAULT,
         };
@@ -208,7 +209,8 @@ impl Planner<'_> {
                     first_hash,
                     last_hash,
                     group_id: u32::try_from(group).unwrap_or(1),
-                    epoch: 1,
+                    epoch: FIRST_EPOCH,
+                    cuts: Cuts::default(),
                 }
             })
             .collect()

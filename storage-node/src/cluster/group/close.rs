@@ -123,6 +123,12 @@ pub(in crate::cluster) mod faults {
         NothingLogged,
         /// The leader of a partition copies its items as they are later, although no changes are recorded then.
         NothingHeld,
+        /// A partition ends while a transaction has a lock in it.
+        HandedOverLocked,
+        /// A copy serves without the writes that came just before the hand-over.
+        LastWritesNotCopied,
+        /// A restore reads the changes of a partition, but not those of its successors.
+        SuccessorsIgnored,
     }
 
     #[cfg(test)]

@@ -9,9 +9,11 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::state::{partitions_of, retired_of};
-use crate::cluster::catalog::rows::ReadersRow;
+use super::stage::{Stage, stage_of, stages_of};
+use super::state::{partition_state_in, partitions_of, retired_of};
+use crate::cluster::catalog::rows::{PartitionStateRow, ReadersRow};
 use crate::engine::{Engine, EngineError};
+use crate::hlc::Hlc;
 use crate::replication::GroupId;
 
 #[derive(Debug, Default)]
@@ -24,6 +26,8 @@ struct Held {
     /// The term in which the rest was read. No leader's term is 0.
     term: u64,
     partitions: BTreeMap<u64, Known>,
+    /// A stage could not be read. Until the next term the leader serves no partition, because it may have ended.
+    is_damaged: bool,
 }
 
 /// What a led group knows of a partition.
@@ -38,8 +42,24 @@ pub(in crate::cluster) enum Known {
         /// Who reads the partition's changes.
         readers: Arc<ReadersRow>,
     },
+    /// Its successors have had its keys since this stamp. Its readers may still get its last changes.
+    Ended(Hlc),
     /// Closed for ever.
     Retired,
+}
+
+impl Known {
+    /// Whether its items may be missing or old.
+    pub(in crate::cluster) fn is_over(&self) -> bool {
+        matches!(self, Self::Ended(_) | Self::Retired)
+    }
+
+    fn of(row: PartitionStateRow, stage: Option<Stage>) -> Self {
+        match stage {
+            Some(Stage::Ended { hlc }) => Self::Ended(Hlc(hlc)),
+            _ => Self::Open { epoch: row.epoch, readers: Arc::new(row.readers) },
+        }
+    }
 }
 
 impl GroupGuard {
@@ -96,6 +116,23 @@ impl GroupGuard {
         }
     }
 
+    /// Reads partitions anew whose stages the leader of `term` may have changed. Later readers and a retirement stay as they are.
+    pub(in crate::cluster) fn follow(
+        &self,
+        engine: &dyn Engine,
+        group: GroupId,
+        term: u64,
+        ids: &[u64],
+    ) {
+        let mut held = self.held.lock();
+        if held.term == term
+            && let Err(problem) = held.follow(engine, group, ids)
+        {
+            tracing::error!(%problem, "the stage of a partition cannot be read");
+            held.is_damaged = true;
+        }
+    }
+
     /// From now on the leader of `term` refuses writes of these partitions. Call it before the retirement is proposed.
     pub(in crate::cluster) fn retire(
         &self,
@@ -114,24 +151,44 @@ impl GroupGuard {
 }
 
 impl Held {
+    fn follow(
+        &mut self,
+        engine: &dyn Engine,
+        group: GroupId,
+        ids: &[u64],
+    ) -> Result<(), EngineError> {
+        let state = engine.snapshot();
+        for id in ids {
+            let Some(row) = partition_state_in(&*state, group, *id)? else { continue };
+            let known = Known::of(row, stage_of(&*state, group, *id)?);
+            let held = self.partitions.entry(*id).or_insert(Known::New);
+            let stays = match (&*held, &known) {
+                (Known::Open { readers: held, .. }, Known::Open { readers, .. }) => {
+                    held.catalog_version > readers.catalog_version
+                }
+                (held, _) => *held == Known::Retired,
+            };
+            if !stays {
+                *held = known;
+            }
+        }
+        Ok(())
+    }
+
     fn load(&mut self, engine: &dyn Engine, group: GroupId, term: u64) -> Result<(), EngineError> {
         // A request of an older term has lost its leader meanwhile. Its entry is skipped when it is applied.
         if term <= self.term {
-            return Ok(());
+            let damaged = || EngineError::Io("the stage of a partition is not known".into());
+            return if self.is_damaged { Err(damaged()) } else { Ok(()) };
         }
         let state = engine.snapshot();
-        let open = partitions_of(&*state, group)?;
-        self.partitions = open
-            .into_iter()
-            .map(|(id, row)| {
-                let (epoch, readers) = (row.epoch, Arc::new(row.readers));
-                (id, Known::Open { epoch, readers })
-            })
-            .collect();
+        let stages = stages_of(&*state, group)?;
+        let known = |(id, row)| (id, Known::of(row, stages.get(&id).map(|row| row.stage)));
+        self.partitions = partitions_of(&*state, group)?.into_iter().map(known).collect();
         for id in retired_of(&*state, group)? {
             self.partitions.insert(id, Known::Retired);
         }
-        self.term = term;
+        (self.term, self.is_damaged) = (term, false);
         Ok(())
     }
 }

@@ -212,6 +212,8 @@ impl Leader {
     ) -> Result<T, Refusal> {
         let opened = std::mem::take(&mut entry.changes.opened);
         entry.changes.writes.extend(opened.iter().map(|opened| opened.row.clone()));
+        // In this order a copy knows of the keys before their latches are free.
+        let held = (self.local.watch.noting(&entry.changes.writes), held);
         let command = self.command(entry, answer.0.remember());
         let applied = self.local.replica.handle.propose_holding(command, deadline, held).await?;
         for partition in opened {

@@ -20,12 +20,13 @@ use crate::replication::{Cause, EngineWrite, GroupId};
 use crate::table::StoredItem;
 use crate::table::changes::{self, IndexUnits, ItemChange, Readers, owed};
 use crate::table::codec::CodecError;
+use crate::table::keys::in_epoch;
 
 /// A partition that its group holds in the epoch that the request names, or that the group has never written.
 #[derive(Debug, Clone)]
 pub(in crate::cluster) struct Checked {
     partition: PartitionRow,
-    /// Never [`Known::Retired`].
+    /// Never over.
     known: Known,
 }
 
@@ -68,6 +69,16 @@ impl Leader {
         Ok(self.local.guard.known(self.engine(), group, self.term(), partition_id)?)
     }
 
+    /// As [`Leader::check`], for a write that begins. The caller holds its latch.
+    ///
+    /// # Errors
+    /// Also [`Refusal::NotExecuted`] while the partition is being handed over.
+    pub(in crate::cluster) fn admit(&self, partition: &PartitionRow) -> Result<Checked, Refusal> {
+        // In this order: the leader learns that a partition has ended before it lifts the fence.
+        self.check_fence(partition.partition_id)?;
+        self.check(partition)
+    }
+
     /// Checks that the group may write a partition.
     ///
     /// # Errors
@@ -77,7 +88,7 @@ impl Leader {
             return Err(Refusal::StaleRoute);
         }
         match self.known(partition.partition_id)? {
-            Known::Retired => Err(Refusal::StaleRoute),
+            Known::Ended(_) | Known::Retired => Err(Refusal::StaleRoute),
             Known::Open { epoch, .. } if epoch != partition.epoch => Err(Refusal::StaleRoute),
             known => Ok(Checked { partition: partition.clone(), known }),
         }
@@ -103,7 +114,7 @@ impl Checked {
                 .ok_or(Refusal::StaleRoute)
         };
         let (table, is_new, readers) = match &self.known {
-            Known::Retired => return Err(Refusal::StaleRoute),
+            Known::Ended(_) | Known::Retired => return Err(Refusal::StaleRoute),
             Known::New => {
                 let table = newest()?;
                 if !table.row.readers_settled {
@@ -128,13 +139,26 @@ impl Checked {
         Ok(LedPartition { table, readers, partition: self.partition.clone(), is_new })
     }
 
+    /// Writes what another partition has, whose readers know of it.
+    pub(in crate::cluster) fn copied(&self, entries: &[(Bytes, Option<Bytes>)]) -> Changes {
+        let write = |(key, value): &(Bytes, Option<Bytes>)| EngineWrite {
+            keyspace: Keyspace::Items,
+            key: in_epoch(key.clone(), self.partition.epoch),
+            value: value.clone(),
+        };
+        Changes { writes: entries.iter().map(write).collect(), ..Changes::default() }
+    }
+
     /// Writes entries of a global index whose keys begin with `storage_id`. Nothing reads the changes of an index.
     pub(in crate::cluster) fn index_entries(
         &self,
         storage_id: u64,
         entries: Vec<EngineWrite>,
     ) -> Changes {
-        let mut changes = Changes { writes: entries, ..Changes::default() };
+        let epoch = self.partition.epoch;
+        let placed = |write: EngineWrite| EngineWrite { key: in_epoch(write.key, epoch), ..write };
+        let writes = entries.into_iter().map(placed).collect();
+        let mut changes = Changes { writes, ..Changes::default() };
         if self.known == Known::New {
             let readers: Arc<ReadersRow> = Arc::default();
             let row = partition_opened(&self.partition, storage_id, Vec::new(), &readers);

@@ -8,6 +8,7 @@
 //! 0x83 | partition id 8 | source 8            delivery mark: version 1, ChangePosition
 //! 0x88 | partition id 8 | index 8             BackfillRow (readers/indexes/backfill.rs)
 //! 0x8a | group id 4                           ArchivedRow (readers/archive/rows.rs), since format level 2
+//! 0x8b | group id 4 | partition id 8          StageRow (stage.rs), since format level 2
 //! ```
 //! `transaction_rows.rs` has the keys between. A partition row comes with the first write to the partition. A retirement has a
 //! key of its own, so that a first write that is logged after it cannot undo it. It is kept for ever.
@@ -22,11 +23,13 @@
 //! All these rows are part of the group's replicated state. [`GroupRanges`] derives from the partition rows which keys a
 //! snapshot of the group contains.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use bytes::Bytes;
 
 use super::latch::latch_of;
+use super::stage::{Stage, stages_of};
 use super::transaction_rows::{due_prefix, lock_prefix, record_prefix};
 use crate::cluster::catalog::rows::{PartitionRow, PartitionStateRow, ReadersRow, Row as _};
 use crate::engine::{Direction, Engine, EngineError, EngineSnapshot, Keyspace};
@@ -36,7 +39,7 @@ use crate::table::change_log::{
     ChangePosition, change_prefix, mark_prefix as shard_mark_prefix, outbox_prefix, position_in,
     reader_prefix, stream_prefix, trimmed_key,
 };
-use crate::table::keys::{StorageId, after_prefix, hash_range};
+use crate::table::keys::{KeyRange, StorageId, after_prefix};
 
 const DELETION_MARK: u8 = 0x80;
 const PARTITION_STATE: u8 = 0x81;
@@ -45,6 +48,7 @@ const DELIVERY_MARK: u8 = 0x83;
 const BACKFILL: u8 = 0x88;
 // 0x89 is reserved, see ADR 0024.
 const ARCHIVED: u8 = 0x8a;
+pub(super) const STAGE: u8 = 0x8b;
 const MARK_VERSION: u8 = 1;
 
 /// The write that raises the deletion mark of `item_key` to `hlc`.
@@ -92,26 +96,26 @@ pub fn partition_opened(
         local_indexes,
         readers: readers.clone(),
     };
-    let key = partition_key(PARTITION_STATE, partition);
+    let key = partition_key(PARTITION_STATE, GroupId(partition.group_id), partition.partition_id);
     EngineWrite { keyspace: Keyspace::System, key, value: Some(row.encode()) }
 }
 
 /// Removes the row of a purged partition. Its retirement stays.
 pub fn partition_forgotten(partition: &PartitionRow) -> EngineWrite {
-    let key = partition_key(PARTITION_STATE, partition);
+    let key = partition_key(PARTITION_STATE, GroupId(partition.group_id), partition.partition_id);
     EngineWrite { keyspace: Keyspace::System, key, value: None }
 }
 
 /// The row that closes `partition` for ever.
 pub fn partition_retired(partition: &PartitionRow) -> EngineWrite {
-    let key = partition_key(RETIRED, partition);
+    let key = partition_key(RETIRED, GroupId(partition.group_id), partition.partition_id);
     let value = Some(Bytes::from_static(&[MARK_VERSION]));
     EngineWrite { keyspace: Keyspace::System, key, value }
 }
 
-fn partition_key(kind: u8, partition: &PartitionRow) -> Bytes {
-    let mut key = group_prefix(kind, GroupId(partition.group_id));
-    key.extend_from_slice(&partition.partition_id.to_be_bytes());
+pub(super) fn partition_key(kind: u8, group: GroupId, partition_id: u64) -> Bytes {
+    let mut key = group_prefix(kind, group);
+    key.extend_from_slice(&partition_id.to_be_bytes());
     Bytes::from(key)
 }
 
@@ -157,8 +161,24 @@ pub fn read_delivery_mark(
     let Some(value) = engine.get(Keyspace::System, key)? else {
         return Ok(None);
     };
+    decode_delivery_mark(&value).map(Some)
+}
+
+/// All delivery marks of a partition, by source.
+///
+/// # Errors
+/// The engine's, or a mark that cannot be read.
+pub fn delivery_marks_of(
+    engine: &dyn Engine,
+    partition_id: u64,
+) -> Result<Vec<(u64, ChangePosition)>, EngineError> {
+    let marks = rows_under(&*engine.snapshot(), &delivery_mark_prefix(partition_id))?;
+    marks.into_iter().map(|(source, value)| Ok((source, decode_delivery_mark(&value)?))).collect()
+}
+
+fn decode_delivery_mark(value: &[u8]) -> Result<ChangePosition, EngineError> {
     let position = value.strip_prefix(&[MARK_VERSION]).and_then(position_in);
-    position.map(Some).ok_or_else(|| EngineError::Io("a delivery mark is damaged".into()))
+    position.ok_or_else(|| EngineError::Io("a delivery mark is damaged".into()))
 }
 
 /// Prefix of a partition's backfill rows.
@@ -194,7 +214,15 @@ pub fn partition_state(
     state: &dyn EngineSnapshot,
     partition: &PartitionRow,
 ) -> Result<Option<PartitionStateRow>, EngineError> {
-    let key = partition_key(PARTITION_STATE, partition);
+    partition_state_in(state, GroupId(partition.group_id), partition.partition_id)
+}
+
+pub(super) fn partition_state_in(
+    state: &dyn EngineSnapshot,
+    group: GroupId,
+    partition_id: u64,
+) -> Result<Option<PartitionStateRow>, EngineError> {
+    let key = partition_key(PARTITION_STATE, group, partition_id);
     state
         .get(Keyspace::System, &key)?
         .map(|value| PartitionStateRow::decode(&value))
@@ -240,11 +268,7 @@ pub fn open_partition(
     group: GroupId,
     partition_id: u64,
 ) -> Result<Option<PartitionRow>, EngineError> {
-    let key = |kind| {
-        let mut key = group_prefix(kind, group);
-        key.extend_from_slice(&partition_id.to_be_bytes());
-        key
-    };
+    let key = |kind| partition_key(kind, group, partition_id);
     if engine.get(Keyspace::System, &key(RETIRED))?.is_some() {
         return Ok(None);
     }
@@ -253,13 +277,7 @@ pub fn open_partition(
     };
     let row =
         PartitionStateRow::decode(&row).map_err(|problem| EngineError::Io(Box::new(problem)))?;
-    Ok(Some(PartitionRow {
-        partition_id,
-        first_hash: row.first_hash,
-        last_hash: row.last_hash,
-        group_id: group.0,
-        epoch: row.epoch,
-    }))
+    Ok(Some(row.partition(group.0, partition_id)))
 }
 
 /// Ids of the partitions that `group` has retired.
@@ -270,16 +288,48 @@ pub fn retired_of(state: &dyn EngineSnapshot, group: GroupId) -> Result<Vec<u64>
     Ok(rows_of(state, RETIRED, group)?.into_iter().map(|(id, _)| id).collect())
 }
 
-fn rows_of(
+/// The keys of items and index entries that `group` holds. Each node removes those of other partitions by itself
+/// (`upkeep/leftovers.rs`).
+///
+/// # Errors
+/// The engine's, or a row that cannot be read.
+pub fn item_ranges(
+    state: &dyn EngineSnapshot,
+    group: GroupId,
+) -> Result<Vec<(StorageId, KeyRange)>, EngineError> {
+    let retired: BTreeSet<u64> = retired_of(state, group)?.into_iter().collect();
+    let mut stages = stages_of(state, group)?;
+    let mut ranges = Vec::new();
+    for (id, row) in partitions_of(state, group)? {
+        let stage = stages.remove(&id);
+        let has_ended = stage.as_ref().is_some_and(|row| matches!(row.stage, Stage::Ended { .. }));
+        if has_ended || retired.contains(&id) {
+            continue;
+        }
+        let cuts = stage.map(|row| row.cuts).unwrap_or_default();
+        let partition = PartitionRow { cuts, ..row.partition(group.0, id) };
+        for storage_id in std::iter::once(row.storage_id).chain(row.local_indexes) {
+            let prefix = StorageId(storage_id).in_epoch(row.epoch);
+            ranges.push((prefix, partition.range(prefix)));
+        }
+    }
+    Ok(ranges)
+}
+
+pub(super) fn rows_of(
     state: &dyn EngineSnapshot,
     kind: u8,
     group: GroupId,
 ) -> Result<Vec<(u64, Bytes)>, EngineError> {
-    let prefix = group_prefix(kind, group);
-    let end = after_prefix(prefix.clone());
+    rows_under(state, &group_prefix(kind, group))
+}
+
+/// Rows whose keys are a prefix and an id.
+fn rows_under(state: &dyn EngineSnapshot, prefix: &[u8]) -> Result<Vec<(u64, Bytes)>, EngineError> {
+    let end = after_prefix(prefix.to_vec());
     let rows = state.scan(
         Keyspace::System,
-        Bound::Included(&prefix),
+        Bound::Included(prefix),
         Bound::Excluded(&end),
         Direction::Forward,
     );
@@ -315,16 +365,13 @@ impl GroupData for GroupRanges {
         if group.0 == 0 {
             ranges.push((Keyspace::Catalog, Bound::Unbounded, Bound::Unbounded));
         }
-        let retired = retired_of(state, group)?;
-        for (partition_id, row) in partitions_of(state, group)? {
-            // Each node removes the items of a closed partition by itself (`upkeep/leftovers.rs`).
-            let open = !retired.contains(&partition_id);
-            let ids = std::iter::once(row.storage_id).chain(row.local_indexes);
-            for storage_id in ids.filter(|_| open) {
-                let (lower, upper) =
-                    hash_range(StorageId(storage_id), row.first_hash, row.last_hash);
-                ranges.push((Keyspace::Items, lower, upper));
-            }
+        // Even an empty range counts for the digests of a replica, which nodes of two versions compare.
+        if !rows_of(state, STAGE, group)?.is_empty() {
+            ranges.push(prefix_range(Keyspace::System, group_prefix(STAGE, group)));
+        }
+        let items = item_ranges(state, group)?.into_iter();
+        ranges.extend(items.map(|(_, (lower, upper))| (Keyspace::Items, lower, upper)));
+        for (partition_id, _) in partitions_of(state, group)? {
             let waiting = waiting_prefixes(partition_id);
             for prefix in waiting.into_iter().chain(stream_prefixes(partition_id)) {
                 ranges.push(prefix_range(Keyspace::Changes, prefix));

@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use stator_model::admin::DiskStatus;
 use stator_model::error::ApiError;
 
-use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::PartitionRow;
+use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::handle::Cluster;
 use crate::disk::shortage_text;
 use crate::replication::NodeId;
@@ -37,16 +37,24 @@ impl Cluster {
         table: &Table,
         partition: &PartitionRow,
     ) -> Result<(), ApiError> {
-        let others = Arc::clone(&self.short_disks.0.lock());
-        let mine = self.disk.status();
-        if !mine.is_short && others.is_empty() {
+        if !self.disk.status().is_short && self.short_disks.0.lock().is_empty() {
             return Ok(());
         }
-        let state = self.catalog.current();
-        let indexes = table.row.global_indexes.iter();
-        let of_indexes = indexes.flat_map(|index| &index.partitions);
-        for partition in std::iter::once(partition).chain(of_indexes) {
-            let group = state.groups.get(&partition.group_id);
+        let of_indexes = table.row.global_indexes.iter().flat_map(|index| &index.partitions);
+        let groups = std::iter::once(partition).chain(of_indexes).map(|row| row.group_id);
+        self.check_room_in(&self.catalog.current(), groups)
+    }
+
+    /// The same for the disks of some groups.
+    pub(in crate::cluster) fn check_room_in(
+        &self,
+        state: &CatalogState,
+        groups: impl IntoIterator<Item = u32>,
+    ) -> Result<(), ApiError> {
+        let others = Arc::clone(&self.short_disks.0.lock());
+        let mine = self.disk.status();
+        for group in groups {
+            let group = state.groups.get(&group);
             for voter in group.iter().flat_map(|group| &group.voters) {
                 let short = if *voter == self.node_id().0 {
                     Some(&mine).filter(|mine| mine.is_short)

@@ -53,6 +53,8 @@ const BACKUPS: &str = "backups";
 const BACKUP_COPIES: &str = "backup_copies";
 /// How long ago the oldest backup was requested that is complete and not copied: `stator_backup_uncopied_age_seconds`.
 const UNCOPIED_AGE: &str = "backup_uncopied_age";
+/// Splits, moves and merges that have ended: `stator_partition_changes_total{kind,result}`.
+const PARTITION_CHANGES: &str = "partition_changes";
 /// The operations that have pages.
 const PAGED: [&str; 3] = ["Query", "Scan", GET_RECORDS];
 const GET_RECORDS: &str = "GetRecords";
@@ -74,6 +76,7 @@ pub struct ClusterMetrics {
     backups: Family<OfResult, Counter>,
     backup_copies: Family<OfResult, Counter>,
     uncopied_age: Gauge<f64, AtomicU64>,
+    partition_changes: Family<[(&'static str, &'static str); 2], Counter>,
     pub(in crate::cluster) archive: ArchiveMetrics,
     pub(in crate::cluster) transfers: TransferMetrics,
     pub(in crate::cluster) surveyed: Surveyed,
@@ -187,6 +190,11 @@ impl ClusterMetrics {
             Unit::Seconds,
             metrics.index_delivery.0.clone(),
         );
+        registry.register(
+            PARTITION_CHANGES,
+            "Splits, moves and merges of partitions that have ended",
+            metrics.partition_changes.clone(),
+        );
         registry.register_collector(Box::new(metrics.surveyed.clone()));
         metrics.register_usage(registry);
         metrics
@@ -229,6 +237,15 @@ impl ClusterMetrics {
     /// Counts a backup.
     pub(in crate::cluster) fn backed_up(&self, result: &'static str) {
         self.backups.get_or_create(&OfResult { result }).inc();
+    }
+
+    pub(in crate::cluster) fn reshaped(&self, kind: &'static str, result: &'static str) {
+        self.partition_changes.get_or_create(&[("kind", kind), ("result", result)]).inc();
+    }
+
+    #[cfg(test)]
+    pub(in crate::cluster) fn reshapes(&self, kind: &'static str) -> u64 {
+        self.partition_changes.get_or_create(&[("kind", kind), ("result", "ok")]).get()
     }
 
     /// Counts an attempt to copy a backup.

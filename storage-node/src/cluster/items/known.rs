@@ -38,7 +38,7 @@ impl Cluster {
         partition: &PartitionRow,
         key: &'a Bytes,
     ) -> Result<Known<'a>, Refusal> {
-        let checked = leader.check(partition)?;
+        let checked = leader.admit(partition)?;
         Ok(Known { cluster: self, leader, table, checked, key })
     }
 

@@ -10,6 +10,7 @@ mod source;
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use stator_model::capacity::read_units;
@@ -23,11 +24,11 @@ use self::evaluate::Room;
 use self::routed::RoutedPage;
 pub use self::source::PageSource;
 use crate::cluster::catalog::Table;
+use crate::cluster::catalog::bounds::holders_of;
 use crate::cluster::catalog::rows::PartitionRow;
-use crate::cluster::catalog::table::holder_of;
 use crate::cluster::handle::Cluster;
 use crate::cluster::routing::RouteError;
-use crate::table::keys::{KeyRange, hash_range};
+use crate::table::keys::{KeyRange, beyond, common, hash_range, set_epoch};
 
 /// What a Query or Scan does with each item.
 #[derive(Debug, Default)]
@@ -84,7 +85,7 @@ pub struct Page {
 }
 
 impl Cluster {
-    /// A page of the items in `range`, which lies in the partition of `hash`.
+    /// A page of the items in `range`, which all have `hash`.
     ///
     /// # Errors
     /// A throttling error, or a 500 at the deadline or if a stored item cannot be read.
@@ -96,13 +97,7 @@ impl Cluster {
         query: &PageQuery,
         deadline: Instant,
     ) -> Result<Page, ApiError> {
-        let mut page = Page::default();
-        let partition = holder_of(source.partitions(), hash)
-            .ok_or_else(|| ApiError::internal("the table has no partition for the key"))?;
-        self.add_to_page(&mut page, source, partition, range, query, deadline)
-            .await
-            .map_err(|error| stale_is_gone(source.table, error))?;
-        Ok(page)
+        self.page(source, (hash, hash), range, query, deadline).await
     }
 
     /// A page of the items with a hash in `hashes` (inclusive) that come after `start` (a hash and an engine key), in hash
@@ -118,30 +113,76 @@ impl Cluster {
         query: &PageQuery,
         deadline: Instant,
     ) -> Result<Page, ApiError> {
-        let mut page = Page::default();
-        let first = start.as_ref().map_or(hashes.0, |(hash, _)| *hash);
-        for partition in source.partitions() {
-            if partition.last_hash < first || partition.first_hash > hashes.1 {
-                continue;
-            }
-            let (mut lower, upper) = hash_range(
-                source.storage_id(),
-                partition.first_hash.max(hashes.0),
-                partition.last_hash.min(hashes.1),
-            );
-            if let Some((_, key)) = start.as_ref().filter(|_| partition.first_hash <= first) {
-                lower = Bound::Excluded(key.clone());
-            }
-            let range = (lower, upper);
-            let stopped = self
-                .add_to_page(&mut page, source, partition, range, query, deadline)
-                .await
-                .map_err(|error| stale_is_gone(source.table, error))?;
-            if stopped {
-                break;
+        let (first, lower) = match start {
+            Some((hash, key)) => (hash.max(hashes.0), Bound::Excluded(key)),
+            None => (hashes.0, Bound::Unbounded),
+        };
+        let segment = hash_range(source.storage_id(), hashes.0, hashes.1);
+        match common(&segment, &(lower, Bound::Unbounded)) {
+            Some(range) => self.page(source, (first, hashes.1), range, query, deadline).await,
+            None => Ok(Page::default()),
+        }
+    }
+
+    /// A page of `range`, whose keys have `hashes`. If a partition ends meanwhile, it goes on with the successors.
+    async fn page(
+        &self,
+        source: PageSource<'_>,
+        hashes: (u64, u64),
+        mut range: KeyRange,
+        query: &PageQuery,
+        deadline: Instant,
+    ) -> Result<Page, ApiError> {
+        let (mut page, mut newer) = (Page::default(), None::<Arc<Table>>);
+        loop {
+            let source = match &newer {
+                Some(table) => source.in_table(table).ok_or_else(ApiError::not_found)?,
+                None => source,
+            };
+            match self.fill_page(&mut page, source, hashes, &mut range, query, deadline).await {
+                Ok(()) => return Ok(page),
+                Err(RouteError::Api(error)) => return Err(error),
+                Err(RouteError::Stale) => {
+                    // A page does not go on with another table of the same name, whatever its key.
+                    let gone = |error: ApiError| {
+                        if error.http_status() < 500 { ApiError::not_found() } else { error }
+                    };
+                    newer = Some(self.renewed(source.table, deadline).await.map_err(gone)?);
+                }
             }
         }
-        Ok(page)
+    }
+
+    /// Adds one partition after the other. After an error, `range` is what is left to read.
+    async fn fill_page(
+        &self,
+        page: &mut Page,
+        source: PageSource<'_>,
+        hashes: (u64, u64),
+        range: &mut KeyRange,
+        query: &PageQuery,
+        deadline: Instant,
+    ) -> Result<(), RouteError> {
+        let mut partitions = holders_of(source.partitions(), hashes).iter();
+        while let Some(partition) =
+            if query.backward { partitions.next_back() } else { partitions.next() }
+        {
+            let own = partition.range(source.storage_id());
+            let Some(mut part) = common(range, &own) else { continue };
+            for bound in [&mut part.0, &mut part.1] {
+                if let Bound::Included(key) | Bound::Excluded(key) = bound {
+                    set_epoch(key, partition.epoch);
+                }
+            }
+            if self.add_to_page(page, source, partition, part, query, deadline).await? {
+                break;
+            }
+            match query.backward {
+                true => range.1 = beyond(own.0),
+                false => range.0 = beyond(own.1),
+            }
+        }
+        Ok(())
     }
 
     /// Adds the items of one partition. Returns whether the page ends here.
@@ -215,17 +256,6 @@ impl Cluster {
         match source.global_index() {
             Some(index) => self.charge_index(table, &index.name, Usage::Read, partition, units),
             None => self.charge(table, Usage::Read, partition, units + fetched_units),
-        }
-    }
-}
-
-/// A page does not go on with another table of the same name.
-fn stale_is_gone(table: &Table, error: RouteError) -> ApiError {
-    match error {
-        RouteError::Api(error) => error,
-        RouteError::Stale => {
-            tracing::debug!(table = table.row.name, "page of a table that is gone");
-            ApiError::not_found()
         }
     }
 }

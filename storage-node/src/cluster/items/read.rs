@@ -14,14 +14,16 @@ use tokio::time::Instant;
 
 use crate::cluster::catalog::Table;
 use crate::cluster::group::LocalGroup;
-use crate::cluster::group::guard::Known;
+use crate::cluster::group::stage::check_whole;
 use crate::cluster::handle::Cluster;
 use crate::cluster::message::{DataAnswer, DataRequest, ReadMessage, Refusal};
 use crate::cluster::routing::{RouteError, Routed, deadline_in};
 use crate::engine::Keyspace;
 use crate::replication::GroupId;
 use crate::table::StoredItem;
-use crate::table::keys::item_key;
+use crate::table::keys::epoch_of;
+
+const UNREADABLE: &str = "a stored item cannot be read";
 
 /// Reads of one group.
 struct RoutedRead {
@@ -72,13 +74,15 @@ impl Cluster {
         let mut table = Arc::clone(table);
         loop {
             let partition = table.partition_for(key)?;
-            let engine_key = item_key(table.storage_id(), key);
+            let engine_key = table.stored_key(partition, key);
             if !consistent && let Some(local) = self.readable(GroupId(partition.group_id)) {
-                let bytes = self.engine.get(Keyspace::Items, &engine_key);
-                let item = open(bytes.map_err(|problem| unreadable(&problem))?);
-                // A snapshot may have begun to replace the group's data meanwhile.
-                if local.replica.is_readable() {
-                    return item;
+                match self.read_key(&local, partition.partition_id, &engine_key) {
+                    // A snapshot may have begun to replace the group's data meanwhile.
+                    Ok(bytes) if local.replica.is_readable() => return open(bytes),
+                    Err(Refusal::StorageFailed) if self.is_alone() => {
+                        return Err(ApiError::internal(UNREADABLE));
+                    }
+                    Ok(_) | Err(_) => {}
                 }
             }
             let routed = RoutedRead {
@@ -92,6 +96,23 @@ impl Cluster {
                 Err(RouteError::Stale) => table = self.renewed(&table, deadline).await?,
             }
         }
+    }
+
+    /// An item as this node's replica has it.
+    fn read_key(
+        &self,
+        local: &LocalGroup,
+        partition: u64,
+        key: &[u8],
+    ) -> Result<Option<Bytes>, Refusal> {
+        self.loads.read(partition, key);
+        if let Some(item) = self.engine.get(Keyspace::Items, key)? {
+            return Ok(Some(item));
+        }
+        // The partition may be on its way to this replica, or from it.
+        let state = self.engine.snapshot();
+        check_whole(&*state, local.replica.id(), partition, epoch_of(key))?;
+        Ok(state.get(Keyspace::Items, key)?)
     }
 
     /// This node's replica of `group`, if it may be read now.
@@ -141,7 +162,7 @@ impl Cluster {
         for (at, key) in keys.iter().enumerate() {
             let partition = table.partition_for(key)?;
             let group = GroupId(partition.group_id);
-            let key = (partition.partition_id, item_key(table.storage_id(), key).into());
+            let key = (partition.partition_id, table.stored_key(partition, key).into());
             match groups.iter_mut().find(|(read, _)| read.group == group) {
                 Some((read, places)) => {
                     read.keys.push(key);
@@ -177,14 +198,14 @@ impl Cluster {
             local.replica.read_index(deadline).await?;
             let leader = local.lead()?;
             for (partition, _) in keys {
-                if leader.known(*partition)? == Known::Retired {
+                if leader.known(*partition)?.is_over() {
                     return Err(Refusal::StaleRoute);
                 }
             }
         }
         let items = keys
             .iter()
-            .map(|(_, key)| self.engine.get(Keyspace::Items, key))
+            .map(|(partition, key)| self.read_key(&local, *partition, key))
             .collect::<Result<_, _>>()?;
         if !consistent {
             local.check_readable()?;
@@ -246,5 +267,5 @@ fn open(bytes: Option<Bytes>) -> Result<Option<StoredItem>, ApiError> {
 /// Logs why a stored item cannot be read. The caller gets an internal error.
 pub(in crate::cluster) fn unreadable(problem: &dyn std::error::Error) -> ApiError {
     tracing::error!(%problem, "a stored item cannot be read");
-    ApiError::internal("a stored item cannot be read")
+    ApiError::internal(UNREADABLE)
 }

@@ -28,7 +28,6 @@ use crate::cluster::message::{DataAnswer, DataRequest, Refusal, WriteMessage, Wr
 use crate::cluster::routing::{RouteError, Routed, deadline_in};
 use crate::replication::{GroupId, RequestId};
 use crate::table::WriteOperation;
-use crate::table::keys::item_key;
 
 /// A write of one item, parsed, validated, and checked against the table's schema.
 #[derive(Debug)]
@@ -105,18 +104,35 @@ impl Cluster {
         message: WriteMessage,
     ) -> Result<WriteOutcome, Refusal> {
         let deadline = deadline_in(message.deadline_millis);
-        let (table, partition) =
-            self.resolve_route(&message.table, message.route, deadline).await?;
+        let (table, partition) = match self
+            .resolve_route(&message.table, message.route, deadline)
+            .await
+        {
+            Err(Refusal::StaleRoute) => return self.answer_of_the_past(&message, deadline).await,
+            resolved => resolved?,
+        };
         let (key, operation) =
             from_message(&table, &message).map_err(|error| Refusal::api(&error))?;
         let write = LedWrite {
             table: &table,
             partition: &partition,
-            key: Bytes::from(item_key(table.storage_id(), &key)),
+            key: Bytes::from(table.stored_key(&partition, &key)),
             request_id: RequestId(message.request_id),
             operation: &operation,
         };
         self.write_as_leader(write, deadline).await
+    }
+
+    /// For a write to a partition that is gone. It may be the repetition of one that took effect there. The router must not take it
+    /// to another group then, which would not know that.
+    async fn answer_of_the_past(
+        &self,
+        message: &WriteMessage,
+        deadline: Instant,
+    ) -> Result<WriteOutcome, Refusal> {
+        let local = self.local_group(GroupId(message.route.group_id))?;
+        local.replica.read_index(deadline).await?;
+        local.lead()?.repeated(RequestId(message.request_id))?.ok_or(Refusal::StaleRoute)
     }
 
     async fn write_as_leader(
@@ -142,6 +158,8 @@ impl Cluster {
                 }
             };
         let partition_id = partition.partition_id;
+        let size_bytes = entry.as_ref().map_or(0, |entry| entry.changes.size_bytes());
+        self.loads.wrote(partition_id, &key, size_bytes);
         if entry.is_some() {
             self.charge_write(&led.table, partition_id, units, &index_units);
         }
@@ -194,7 +212,7 @@ impl Routed for RoutedWrite<'_> {
         let write = LedWrite {
             table: &self.table,
             partition: &self.partition,
-            key: Bytes::from(item_key(self.table.storage_id(), &self.write.key)),
+            key: Bytes::from(self.table.stored_key(&self.partition, &self.write.key)),
             request_id: self.request_id,
             operation: &self.write.operation,
         };

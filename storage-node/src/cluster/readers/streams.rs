@@ -7,6 +7,7 @@ mod read;
 mod upkeep;
 mod view;
 
+pub(in crate::cluster) use self::mark::mark_append;
 pub(crate) use self::view::no_such_shard;
 
 use std::sync::Arc;
@@ -16,10 +17,11 @@ use stator_model::operations::{StreamStatus, stream_label};
 
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{
-    DroppedRow, KeyRow, PartitionRow, StreamRow, TableRow, TableStatusRow,
+    DroppedRow, FormerRow, KeyRow, PartitionRow, StreamRow, TableRow, TableStatusRow,
 };
 use crate::cluster::catalog::table::key_schema;
 use crate::cluster::handle::Cluster;
+use crate::hlc::Hlc;
 
 /// A stream of a table, which may have been deleted not long ago.
 #[derive(Debug, Clone)]
@@ -31,6 +33,8 @@ pub struct StreamSource {
     pub storage_id: u64,
     /// Of the table.
     pub partitions: Vec<PartitionRow>,
+    /// Partitions that have ended and may have records of this stream.
+    pub former: Vec<FormerRow>,
     pub row: StreamRow,
     pub status: StreamStatus,
 }
@@ -39,6 +43,19 @@ impl StreamSource {
     #[must_use]
     pub fn label(&self) -> String {
         stream_label(self.row.enabled_millis)
+    }
+
+    /// The partition whose last shard is the parent of the first one of `partition_id`.
+    #[must_use]
+    pub fn predecessor_of(&self, partition_id: u64) -> Option<&FormerRow> {
+        self.former.iter().find(|former| former.successors.contains(&partition_id))
+    }
+
+    /// Whether the stream was disabled before the partition began. Within a minute, which covers the difference between the clocks
+    /// of two nodes, the partition rather shows an empty shard.
+    fn ended_before(&self, partition_id: u64) -> bool {
+        let began = self.predecessor_of(partition_id).map(|former| Hlc(former.ended).millis());
+        began.zip(self.row.disabled_millis).is_some_and(|(began, ended)| ended + 60_000 < began)
     }
 
     /// Whether it gets no more records.
@@ -61,6 +78,7 @@ impl StreamSource {
             key_schema: key_schema(&row.partition_key, row.sort_key.as_ref()),
             storage_id: row.storage_id,
             partitions: row.partitions.clone(),
+            former: with_records(&row.extras.layout.former, stream),
             row: stream.clone(),
             status,
         }
@@ -72,10 +90,15 @@ impl StreamSource {
             key_schema: key_schema(partition_key, row.sort_key.as_ref()),
             storage_id: row.storage_id,
             partitions: row.partitions.clone(),
+            former: with_records(&row.former, stream),
             row: stream.clone(),
             status: StreamStatus::Disabled,
         }
     }
+}
+
+fn with_records(former: &[FormerRow], stream: &StreamRow) -> Vec<FormerRow> {
+    former.iter().filter(|former| former.had_stream(stream)).cloned().collect()
 }
 
 impl Cluster {

@@ -19,9 +19,16 @@ impl Cluster {
     /// The table is gone or has another key, or the deadline is over.
     pub(in crate::cluster) async fn renewed(
         &self,
-        table: &Arc<Table>,
+        table: &Table,
         deadline: Instant,
     ) -> Result<Arc<Table>, ApiError> {
+        // A long job may hold a row that is older than this node's catalog. Its requests need not ask the meta group.
+        let held = self.catalog.table(&table.row.name).filter(|held| held.is_active());
+        if let Some(held) = held.filter(|held| held.row.storage_id == table.row.storage_id)
+            && held.row != table.row
+        {
+            return Ok(held);
+        }
         self.barrier(deadline).await?;
         let fresh = self.catalog.table(&table.row.name).filter(|table| table.is_active());
         let fresh = fresh.ok_or_else(ApiError::not_found)?;

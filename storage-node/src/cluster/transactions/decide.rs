@@ -23,7 +23,7 @@ use crate::hlc::Hlc;
 use crate::replication::Cause;
 use crate::table::codec::{attributes_to_bytes, decode_attributes};
 use crate::table::evaluate::Mutation;
-use crate::table::keys::item_key;
+
 use crate::table::{StoredItem, WriteOperation};
 
 /// An action, parsed, with the partition of its item.
@@ -72,7 +72,7 @@ impl Cluster {
             let (key, operation) =
                 from_message(&table, write).map_err(|error| Refusal::api(&error))?;
             ready.push(ReadyAction {
-                key: Bytes::from(item_key(table.storage_id(), &key)),
+                key: Bytes::from(table.stored_key(&partition, &key)),
                 table,
                 partition,
                 operation,
@@ -134,6 +134,7 @@ impl Cluster {
         self.charge_write(&allowed.led.table, partition.partition_id, units, &index_units);
         let old_size = allowed.old.as_ref().map_or(0, |stored| stored.size_bytes);
         let new_size = allowed.mutation.item().map_or(0, item_size_bytes);
+        self.loads.wrote(partition.partition_id, key, new_size);
         let size_bytes = u32::try_from(old_size.max(new_size)).unwrap_or(u32::MAX);
         Ok(Ok(Decided {
             led: allowed.led,

@@ -17,7 +17,7 @@ use stator_model::key::PrimaryKey;
 use tokio::time::Instant;
 
 use crate::cluster::catalog::Table;
-use crate::cluster::group::guard::Known;
+
 use crate::cluster::group::state::deletion_mark_of;
 use crate::cluster::group::transaction_rows::lock_key;
 use crate::cluster::handle::Cluster;
@@ -28,7 +28,6 @@ use crate::cluster::routing::RouteError;
 use crate::engine::{EngineSnapshot, Keyspace};
 use crate::replication::GroupId;
 use crate::table::StoredItem;
-use crate::table::keys::item_key;
 
 /// The reads of one group, with their places in the client's order.
 struct GroupReads {
@@ -97,7 +96,7 @@ impl Cluster {
             .map_err(|problem| unreadable(&problem))?;
         for ((table, key), item) in keys.iter().zip(&items) {
             let size = item.as_ref().map_or(0, |stored| stored.size_bytes);
-            if let Some(partition) = table.partition_of(key.partition_hash()) {
+            if let Ok(partition) = table.partition_for(key) {
                 let units = 2.0 * read_units(size, true);
                 self.charge(table, Usage::Read, partition.partition_id, units);
             }
@@ -111,7 +110,7 @@ impl Cluster {
         let mut reasons = Vec::with_capacity(keys.len());
         for (table, key) in keys {
             let admitted = table
-                .partition_of(key.partition_hash())
+                .partition_for(key)
                 .map_or(Ok(()), |partition| self.admit(table, Usage::Read, partition.partition_id));
             is_throttled |= admitted.is_err();
             reasons
@@ -151,12 +150,14 @@ impl Cluster {
         let local = self.local_group(GroupId(message.group))?;
         local.replica.read_index(deadline).await?;
         let leader = local.lead()?;
-        for (partition, _) in &message.keys {
-            if leader.known(*partition)? == Known::Retired {
+        // Before the check, so that it has the items of every partition that has not ended.
+        let state = self.engine.snapshot();
+        for (partition, key) in &message.keys {
+            if leader.known(*partition)?.is_over() {
                 return Err(Refusal::StaleRoute);
             }
+            self.loads.read(*partition, key);
         }
-        let state = self.engine.snapshot();
         message
             .keys
             .iter()
@@ -203,7 +204,7 @@ fn by_group(keys: &[(Arc<Table>, PrimaryKey)]) -> Result<Vec<GroupReads>, ApiErr
             },
             places: Vec::new(),
         });
-        let engine_key = Bytes::from(item_key(table.storage_id(), key));
+        let engine_key = Bytes::from(table.stored_key(partition, key));
         reads.message.keys.push((partition.partition_id, engine_key));
         reads.places.push(place);
     }

@@ -41,12 +41,12 @@ impl Cluster {
         };
         let mut tables: Vec<Arc<Table>> =
             request.actions.iter().map(|action| Arc::clone(&action.write.table)).collect();
+        // The same for all attempts, even if items move: only this group knows whether an earlier one has happened.
+        let mut coordinator = request.token.as_ref().and_then(|_| self.group_of_token(record));
         loop {
             let actions = messages(&request.actions, &tables)?;
-            let coordinator = match &request.token {
-                Some(_) => self.group_of_token(record),
-                None => actions.first().map(|action| action.write.route.group_id),
-            };
+            coordinator =
+                coordinator.or_else(|| actions.first().map(|action| action.write.route.group_id));
             let routed = RoutedRun(Arc::new(RunMessage {
                 request_id,
                 record,
@@ -69,11 +69,10 @@ impl Cluster {
     }
 
     /// The group that coordinates transactions with a token. It does not depend on their items, so a repeated request finds
-    /// the first one. Each data group hashes the record with its own id, and the greatest hash wins. So most tokens keep their
-    /// group when groups come or go.
+    /// the first one. Each data group hashes the record with its own id, and the greatest hash wins. Only the groups with which the
+    /// cluster began take part: a later one would not know the tokens that are in use.
     fn group_of_token(&self, record: u128) -> Option<u32> {
-        let catalog = self.catalog.current();
-        let groups = catalog.groups.keys().copied();
+        let groups = (0_u32..).take(self.identity.founding.groups.len());
         groups.filter(|group| *group != GroupId::META.0).max_by_key(|group| {
             let mut bytes = record.to_be_bytes().to_vec();
             bytes.extend_from_slice(&group.to_be_bytes());

@@ -22,7 +22,7 @@ use crate::cluster::routing::REQUEST_TIMEOUT;
 use crate::engine::{Direction, Keyspace};
 use crate::replication::GroupId;
 use crate::table::expiry::is_expired;
-use crate::table::keys::{StorageId, hash_range};
+use crate::table::keys::StorageId;
 use crate::table::{ReturnValues, StoredItem, WriteAction, WriteOperation};
 
 /// Items and bytes that one step reads.
@@ -77,8 +77,9 @@ impl Cluster {
             return Ok(());
         };
         let storage = StorageId(table.row.storage_id);
-        let (mut lower, upper) = hash_range(storage, partition.first_hash, partition.last_hash);
-        while local.replica.leads() && self.may_delete_by_time() {
+        let (mut lower, upper) = partition.stored_range(storage);
+        let is_led = || local.lead().and_then(|leader| leader.check(partition)).is_ok();
+        while is_led() && self.may_delete_by_time() {
             let started = Instant::now();
             let step = self.expired_items(&lower, &upper, attribute)?;
             let deletions = step.expired.into_iter().map(|key| async move {

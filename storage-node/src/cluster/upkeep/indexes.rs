@@ -57,7 +57,15 @@ impl Cluster {
         let state = self.catalog.current();
         let mut work = Vec::new();
         for table in state.tables.values() {
-            let settled = table.row.readers_settled && table.row.status != TableStatusRow::Deleting;
+            let settled = table.row.readers_settled
+                && table
+                    .row
+                    .extras
+                    .layout
+                    .reshape
+                    .as_ref()
+                    .is_none_or(|_| !table.row.is_losing_partitions())
+                && table.row.status != TableStatusRow::Deleting;
             for index in table.row.global_indexes.iter().filter(|_| settled) {
                 if matches!(index.status, IndexStatusRow::Backfilling | IndexStatusRow::Deleting) {
                     work.push((table, index));

@@ -29,10 +29,19 @@ impl Cluster {
         if state.formats.level < FormatLevel::MEMBERS {
             return;
         }
+        if let Some(forming) = &state.forming {
+            if let Err(refusal) = self.note_formed(&state, forming.group_id).await {
+                tracing::debug!(?refusal, "a new group is noted later");
+            }
+            return;
+        }
         let mut leavers = state.nodes.values().filter(|node| node.extras.is_leaving);
         let lost = self.reach.silent_for(self.upkeep.rebuild_after);
         let is_even = next_assignment(&state, &Observed::at_best(&state, lost)).is_none();
         if is_even && leavers.clone().next().is_none() {
+            if let Err(refusal) = self.add_group_if_wanted(&state).await {
+                tracing::debug!(?refusal, "a group is added later");
+            }
             return;
         }
         let seen = self.observe(&state).await;
@@ -48,7 +57,7 @@ impl Cluster {
         }
     }
 
-    async fn observe(&self, state: &CatalogState) -> Observed {
+    pub(super) async fn observe(&self, state: &CatalogState) -> Observed {
         let reports =
             state.nodes.keys().map(|id| async { (*id, self.report_of(NodeId(*id)).await) });
         let mut seen = Observed::default();
@@ -90,7 +99,7 @@ impl Cluster {
 
     /// Makes a change that was decided from the groups and nodes of `before`. Returns whether these are still the same: otherwise nothing
     /// happens.
-    async fn change_placement(
+    pub(super) async fn change_placement(
         &self,
         before: &CatalogState,
         change: Change,

@@ -30,7 +30,8 @@ impl Cluster {
     pub(in crate::cluster) async fn close_table(&self, row: &TableRow) -> Result<(), Refusal> {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         let of_indexes = row.global_indexes.iter().flat_map(|index| &index.partitions);
-        self.retire(row.partitions.iter().chain(of_indexes), deadline).await?;
+        let former = row.extras.layout.former.iter().map(|former| &former.partition);
+        self.retire(row.partitions.iter().chain(of_indexes).chain(former), deadline).await?;
         let (name, storage_id) = (row.name.clone(), row.storage_id);
         let freed = name.clone();
         let (now, horizon) = (self.now_millis(), self.removal_horizon_millis());
@@ -86,28 +87,12 @@ impl Cluster {
         if keep_streams && dropped.only_streams_left {
             return Ok(());
         }
-        for partition in &dropped.partitions {
-            let purge = Purge {
-                storage_id: dropped.storage_id,
-                partition: partition.clone(),
-                local_indexes: dropped.local_indexes.clone(),
-                keep_streams,
-            };
-            let token = self.tasks.token();
-            loop {
-                let started = Instant::now();
-                let deadline = started + REQUEST_TIMEOUT;
-                let more = self.route(&purge, deadline).await?;
-                if token.is_cancelled() {
-                    return Ok(());
-                }
-                if !more {
-                    break;
-                }
-                sleep(started.elapsed() * PAUSE_PER_BATCH).await;
-            }
-        }
+        let former = dropped.former.iter().map(|former| &former.partition);
         let storage_id = dropped.storage_id;
+        for partition in dropped.partitions.iter().chain(former) {
+            self.purge_partition(partition, storage_id, &dropped.local_indexes, keep_streams)
+                .await?;
+        }
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         self.change_catalog(RequestId(self.request_id()), deadline, move |state, _| {
             let Some(dropped) = state.dropped.get(&storage_id) else {
@@ -134,6 +119,28 @@ impl Cluster {
             "the data of a deleted table is removed"
         );
         Ok(())
+    }
+
+    /// Removes the rows that a closed partition has beside its items, batch by batch. Only a leader of release 0.1 needs the
+    /// storage ids.
+    pub(super) async fn purge_partition(
+        &self,
+        partition: &PartitionRow,
+        storage_id: u64,
+        local_indexes: &[u64],
+        keep_streams: bool,
+    ) -> Result<(), Refusal> {
+        let (partition, local_indexes) = (partition.clone(), local_indexes.to_vec());
+        let purge = Purge { storage_id, partition, local_indexes, keep_streams };
+        let token = self.tasks.token();
+        while !token.is_cancelled() {
+            let started = Instant::now();
+            if !self.route(&purge, started + REQUEST_TIMEOUT).await? {
+                return Ok(());
+            }
+            sleep(started.elapsed() * PAUSE_PER_BATCH).await;
+        }
+        Err(Refusal::NotExecuted)
     }
 
     /// Closes partitions of one group for ever, as its leader.
@@ -193,6 +200,7 @@ fn dropped_row(row: &TableRow, now_millis: u64, horizon_millis: u64) -> DroppedR
         sort_key: row.sort_key.clone(),
         streams,
         only_streams_left: false,
+        former: row.extras.layout.former.clone(),
     }
 }
 
@@ -207,6 +215,7 @@ pub(in crate::cluster) fn dropped_index(table: &str, index: &GlobalIndexRow) -> 
         sort_key: None,
         streams: Vec::new(),
         only_streams_left: false,
+        former: Vec::new(),
     };
     catalog_write(dropped_key(index.storage_id), &row)
 }

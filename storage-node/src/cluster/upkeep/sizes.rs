@@ -5,7 +5,7 @@
 //! takes over the figures of a node that has one.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,16 +17,9 @@ use crate::cluster::catalog::rows::PartitionRow;
 use crate::cluster::catalog::sizes::{Size, Sizes};
 use crate::cluster::handle::Cluster;
 use crate::cluster::message::{DataAnswer, DataRequest, Refusal, TableSize};
-use crate::engine::{Direction, Keyspace};
+use crate::cluster::reshape::measure::Pace;
 use crate::replication::{GroupId, NodeId};
-use crate::table::StoredItem;
-use crate::table::keys::storage_id_of;
 
-/// Items and bytes that one step reads.
-const STEP_ITEMS: usize = 512;
-const STEP_BYTES: usize = 1024 * 1024;
-/// A pause lasts this many times as long as the step before it, so that counting takes a tenth of a core.
-const PAUSE_PER_STEP: u32 = 9;
 /// How often other nodes are asked between two counts.
 const ASKS_PER_COUNT: u32 = 6;
 /// How long another node may take to report its figures.
@@ -93,44 +86,31 @@ impl Cluster {
 
     async fn count_items(&self) -> Result<Sizes, Refusal> {
         let mut sizes = Sizes::default();
-        let mut after = None;
-        loop {
-            let started = Instant::now();
-            after = self.count_step(after.as_deref(), &mut sizes)?;
-            if after.is_none() {
-                break;
+        let mut pace = Pace::default();
+        let names: Vec<_> = self.catalog.current().tables.keys().cloned().collect();
+        let mut counted = BTreeMap::new();
+        // Each by its newest row, because the count takes long and partitions move.
+        for table in names.iter().filter_map(|name| self.catalog.table(name)) {
+            for (owner, partition) in table.all_partitions().filter(|(_, row)| self.is_here(row)) {
+                sizes.add(
+                    owner.0,
+                    self.count_and_measure(&table, owner, partition, &mut pace).await?,
+                );
+                for index in table.local_indexes.iter().filter(|_| owner == table.storage_id()) {
+                    let entries =
+                        self.count_range(partition.stored_range(index.storage_id), &mut pace);
+                    sizes.add(index.storage_id.0, entries.await?.0);
+                }
             }
-            sleep(started.elapsed().max(Duration::from_millis(1)) * PAUSE_PER_STEP).await;
+            counted.insert(Arc::from(table.row.name.as_str()), table);
         }
-        sizes.extrapolate(&self.catalog.current(), |partition| self.is_here(partition));
+        let counted = CatalogState { tables: Arc::new(counted), ..CatalogState::default() };
+        sizes.extrapolate(&counted, |partition| self.is_here(partition));
         Ok(sizes)
     }
 
     fn is_here(&self, partition: &PartitionRow) -> bool {
         self.groups.get(GroupId(partition.group_id)).is_some()
-    }
-
-    /// Counts the next items. Returns the last key if there may be more.
-    fn count_step(
-        &self,
-        after: Option<&[u8]>,
-        sizes: &mut Sizes,
-    ) -> Result<Option<Vec<u8>>, Refusal> {
-        let lower = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let items = self.engine.scan(Keyspace::Items, lower, Bound::Unbounded, Direction::Forward);
-        let mut bytes = 0;
-        for (read, entry) in (1..).zip(items) {
-            let (key, value) = entry?;
-            bytes += value.len();
-            let stored = StoredItem::open(value)?;
-            if let Some(storage_id) = storage_id_of(&key) {
-                sizes.add(storage_id.0, stored.size_bytes);
-            }
-            if read >= STEP_ITEMS || bytes >= STEP_BYTES {
-                return Ok(Some(key.to_vec()));
-            }
-        }
-        Ok(None)
     }
 
     /// Asks for the sizes of tables and indexes that have no partition here. Each is asked of one voter after the other

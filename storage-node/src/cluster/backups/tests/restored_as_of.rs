@@ -10,16 +10,18 @@
 //!
 //! There are two kinds of histories, in turn. [`Kind`] says what they are good for.
 //!
-//! A switch puts a bug in: [`Fault`]. The last two tests expect that it is noticed. `STATOR_RESTORE_SEEDS=n` runs n histories.
+//! In every other pair of histories, the partitions of the table split and move meanwhile.
+//!
+//! A switch puts a bug in: [`Fault`]. The last three tests expect that it is noticed. `STATOR_RESTORE_SEEDS=n` runs n histories.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeBounds as _;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{join_all, join4};
+use futures::future::{join_all, join5};
 use serde_json::{Value, json};
 use stator_kit::rng::RandomSource as _;
 use stator_model::operations::{JobId, RestoreTableToPointInTimeRequest};
@@ -46,7 +48,7 @@ use crate::table::StoredItem;
 use crate::table::change_log::change_partition;
 use crate::table::change_record::ChangeRecord;
 use crate::table::codec::decode_attributes;
-use crate::table::keys::hash_range;
+use crate::table::keys::{FIRST_EPOCH, storage_id_of};
 
 const SEEDS: u64 = 4;
 /// A bug has to be noticed within so many dense histories.
@@ -79,13 +81,15 @@ fn name(item: &Item) -> String {
 
 /// All versions of a table's items that any node has had. Of removals only those that were recorded.
 pub(super) fn versions_of(nodes: &TestNodes, table: &Table) -> Versions {
-    let range = hash_range(table.storage_id(), 0, u64::MAX);
-    let partitions = table.row.partitions.iter();
-    let partitions: BTreeSet<u64> = partitions.map(|partition| partition.partition_id).collect();
+    let is_item = |key: &[u8]| {
+        storage_id_of(key).is_some_and(|id| id.in_epoch(FIRST_EPOCH) == table.storage_id())
+    };
+    // Successors have greater ids, and no later table is archived.
+    let first = table.row.partitions.iter().map(|partition| partition.partition_id).min();
     let mut versions = Versions::new();
     for (keyspace, key, value) in nodes.written.lock().iter() {
-        let is_change = change_partition(key).is_some_and(|id| partitions.contains(&id));
-        let (keys, hlc, item) = if *keyspace == Keyspace::Items && range.contains(&key.to_vec()) {
+        let is_change = change_partition(key) >= first;
+        let (keys, hlc, item) = if *keyspace == Keyspace::Items && is_item(key) {
             let stored = StoredItem::open(value.clone()).unwrap();
             let item = stored.item().unwrap();
             (item.clone(), stored.hlc, Some(item))
@@ -211,6 +215,7 @@ struct History {
     nodes: TestNodes,
     table: Arc<Table>,
     is_over: AtomicBool,
+    reshapes: bool,
 }
 
 impl History {
@@ -244,7 +249,8 @@ impl History {
         };
         nodes.eventually("recorded", is_recorded).await;
         let table = nodes.table("orders").await;
-        let history = Self { kind, nodes, table, is_over: AtomicBool::new(false) };
+        let history =
+            Self { kind, nodes, table, is_over: AtomicBool::new(false), reshapes: seed % 4 >= 2 };
         while kind == Kind::Dense && history.restore(None).await.is_err() {
             assert!(Instant::now() < soon, "there is no first copy");
             sleep(Duration::from_millis(100)).await;
@@ -290,6 +296,17 @@ impl History {
         }
         (0..3).for_each(|node| self.nodes.cut_off(node, false));
         self.nodes.cut_store_off(false);
+    }
+
+    async fn reshape(&self) {
+        while self.reshapes && self.goes_on() {
+            self.nodes.reshape_at_random("orders").await;
+            sleep(Duration::from_millis(50)).await;
+        }
+    }
+
+    fn lacks_reshapes(&self) -> bool {
+        self.reshapes && !self.nodes.has_split_and_moved("orders")
     }
 
     /// Waits until all is in the store that clients have asked for.
@@ -348,7 +365,7 @@ impl History {
     async fn restore_again_and_again(&self) -> Vec<Restored> {
         let (mut restored, mut moments) = (Vec::<Restored>::new(), BTreeSet::new());
         let began = Instant::now();
-        while began.elapsed() < HISTORY || moments.len() < MOMENTS {
+        while began.elapsed() < HISTORY || moments.len() < MOMENTS || self.lacks_reshapes() {
             assert!(began.elapsed() < SOON, "only {moments:?} can be restored");
             match self.restore(None).await {
                 Ok(latest) => restored.push(latest),
@@ -407,7 +424,8 @@ impl History {
         let body = Bytes::from(body.to_string());
         let mut ids = Vec::new();
         while self.goes_on() || ids.is_empty() {
-            sleep(HISTORY / 4).await;
+            // Partitions stay as they are while a backup is made.
+            sleep(if self.reshapes { HISTORY } else { HISTORY / 4 }).await;
             let (operation, deadline) = (ControlOperation::CreateBackup, Instant::now() + REQUEST);
             let asked = self.node().control(operation, body.clone(), deadline).await;
             // The node may be cut off.
@@ -451,14 +469,15 @@ async fn run(seed: u64, fault: Option<Fault>) -> Vec<String> {
     faults::set(fault);
     let clients = join_all((0..CLIENTS).map(|client| history.client(client)));
     let restored = history.restore_again_and_again();
-    let (_, (), mut restored, backups) =
-        join4(clients, history.disturb(), restored, history.back_up()).await;
-    faults::set(None);
+    let (_, (), (), mut restored, backups) =
+        Box::pin(join5(clients, history.disturb(), history.reshape(), restored, history.back_up()))
+            .await;
     history.settle().await;
+    faults::set(fault.filter(|fault| *fault == Fault::SuccessorsIgnored));
     let versions = versions_of(&history.nodes, &history.table);
     let mut found = parted_transactions(&versions);
     let cuts: BTreeSet<Hlc> = restored.iter().map(|restored| restored.cut).collect();
-    if fault.is_none() {
+    if matches!(fault, None | Some(Fault::SuccessorsIgnored)) {
         let changes: usize = versions.values().map(BTreeMap::len).sum();
         println!(
             "seed {seed}: {changes} changes, {} moments, {} backups",
@@ -475,6 +494,7 @@ async fn run(seed: u64, fault: Option<Fault>) -> Vec<String> {
         }
     }
     found.extend(restored.iter().filter_map(|restored| restored.violation(&versions)));
+    faults::set(None);
     history.nodes.stop().await;
     found
 }
@@ -490,7 +510,8 @@ async fn a_table_restored_to_a_moment_has_exactly_the_writes_up_to_it() {
 }
 
 async fn is_caught(fault: Fault) {
-    for seed in (0..).step_by(2).take(SEEDS_WITH_BUG) {
+    let first = if fault == Fault::SuccessorsIgnored { 2 } else { 0 };
+    for seed in (first..).step_by(4).take(SEEDS_WITH_BUG) {
         if let Some(violation) = run(seed, Some(fault)).await.first() {
             println!("{fault:?}, seed {seed}: {violation}");
             return;
@@ -507,4 +528,9 @@ async fn a_moment_that_was_closed_before_its_last_write_is_caught() {
 #[tokio::test(start_paused = true)]
 async fn a_moment_that_was_closed_over_a_transaction_is_caught() {
     is_caught(Fault::LocksIgnored).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_without_the_changes_of_successors_is_caught() {
+    is_caught(Fault::SuccessorsIgnored).await;
 }

@@ -3,11 +3,14 @@
 //! A row without extras is written as on level 1, so a table that uses nothing new keeps its bytes. A row with extras has the
 //! next version: the fields of the version before, and then the extras ([`Row::extras`](super::Row::extras)).
 
+use std::collections::BTreeMap;
+
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    BackupRow, IndexStatusRow, NodeRow, PartitionStateRow, RecordingRow, TableRow, TableStatusRow,
+    BackupRow, Cuts, DroppedRow, IndexStatusRow, LayoutRow, NodeRow, PartitionStateRow,
+    RecordingRow, TableRow, TableStatusRow,
 };
 
 /// What the row of a node has since level 2.
@@ -29,6 +32,9 @@ pub struct TableExtras {
     pub loading: Option<u128>,
     /// While partitions are told their readers: these differ from the readers before by the archive alone.
     pub tells_only_archive: bool,
+    /// It follows the fields above, together with the cuts of all partitions, unless it is the default.
+    #[serde(skip)]
+    pub layout: LayoutRow,
 }
 
 /// The archive of a table's changes, as partitions know it.
@@ -92,11 +98,36 @@ impl TableRow {
     }
 
     pub(super) fn extras_to_bytes(&self) -> Option<Vec<u8>> {
-        (self.extras != TableExtras::default()).then(|| to_bytes(&self.extras))
+        let mut bytes = (self.extras != TableExtras::default()).then(|| to_bytes(&self.extras))?;
+        if self.extras.layout != LayoutRow::default() {
+            let cut = self.cut_partitions().filter(|row| row.cuts != Cuts::default());
+            let cuts: BTreeMap<u64, &Cuts> = cut.map(|row| (row.partition_id, &row.cuts)).collect();
+            bytes.extend(to_bytes(&(&self.extras.layout, cuts)));
+        }
+        Some(bytes)
     }
 
     pub(super) fn take_extras(&mut self, bytes: &[u8]) -> Option<()> {
-        self.extras = from_bytes(bytes)?;
+        let (extras, rest) = postcard::take_from_bytes(bytes).ok()?;
+        self.extras = extras;
+        if !rest.is_empty() {
+            let (layout, cuts): (_, BTreeMap<u64, Cuts>) = from_bytes(rest)?;
+            self.extras.layout = layout;
+            for row in self.cut_partitions_mut() {
+                row.cuts = cuts.get(&row.partition_id).cloned().unwrap_or_default();
+            }
+        }
+        Some(())
+    }
+}
+
+impl DroppedRow {
+    pub(super) fn extras_to_bytes(&self) -> Option<Vec<u8>> {
+        (!self.former.is_empty()).then(|| to_bytes(&self.former))
+    }
+
+    pub(super) fn take_extras(&mut self, bytes: &[u8]) -> Option<()> {
+        self.former = from_bytes(bytes)?;
         Some(())
     }
 }
@@ -185,6 +216,13 @@ mod tests {
                 Some(WholePartition(row, archive))
             },
         );
+    }
+
+    #[test]
+    fn the_rows_of_reshapes_are_those_of_level_2() {
+        type Layout = (LayoutRow, BTreeMap<u64, Cuts>);
+        crate::frozen::hold_of_level_2::<Layout>("table row layout", to_bytes, from_bytes);
+        crate::frozen::hold_row_of_level_2::<super::super::FormingRow>();
     }
 
     #[test]

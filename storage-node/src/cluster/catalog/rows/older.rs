@@ -89,6 +89,7 @@ pub(super) fn dropped(version: u8, body: &[u8]) -> Option<DroppedRow> {
         sort_key: None,
         streams: Vec::new(),
         only_streams_left: false,
+        former: Vec::new(),
     })
 }
 

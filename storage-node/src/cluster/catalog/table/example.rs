@@ -13,7 +13,14 @@ pub(in crate::cluster) fn orders(index_group: u32) -> Table {
     let key = |name: &str| KeyRow { name: name.to_owned(), key_type: KeyTypeRow::S };
     let partitions = |group_id| {
         let (first_hash, last_hash) = (0, u64::MAX);
-        vec![PartitionRow { partition_id: 1, first_hash, last_hash, group_id, epoch: 1 }]
+        vec![PartitionRow {
+            partition_id: 1,
+            first_hash,
+            last_hash,
+            group_id,
+            epoch: 1,
+            cuts: Default::default(),
+        }]
     };
     let index = GlobalIndexRow {
         name: "by-g".to_owned(),

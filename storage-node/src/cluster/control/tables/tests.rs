@@ -69,7 +69,11 @@ fn a_new_table_covers_the_hash_space_in_partitions_over_all_groups() {
     let table = Table::new(row.clone(), &cluster());
     assert_eq!(row.partitions.len(), 4);
     for hash in [0, 1, u64::MAX / 4, u64::MAX / 2, u64::MAX] {
-        let partition = table.partition_of(hash).unwrap();
+        let partition = crate::cluster::catalog::bounds::holder_of(
+            &table.row.partitions,
+            &u64::to_be_bytes(hash),
+        )
+        .unwrap();
         assert!(partition.first_hash <= hash && hash <= partition.last_hash);
     }
     let groups: std::collections::BTreeSet<u32> =

@@ -1,6 +1,5 @@
 //! Evaluating a page inside one partition: read the next item, add its size, filter, project, write JSON.
 
-use std::ops::Bound;
 use std::time::Duration;
 
 use stator_model::capacity::read_units;
@@ -10,10 +9,10 @@ use tokio::time::Instant;
 use super::PageQuery;
 use super::source::Fetch;
 use crate::cluster::message::{PageOutcome, Refusal};
-use crate::engine::{Direction, Engine, Keyspace};
+use crate::engine::{Direction, EngineSnapshot, Keyspace};
 use crate::table::StoredItem;
 use crate::table::codec_json::item_to_json;
-use crate::table::keys::KeyRange;
+use crate::table::keys::{KeyRange, borrowed};
 
 /// How long one partition may work on a page before the page ends.
 const PAGE_TIME_MAX: Duration = Duration::from_millis(500);
@@ -30,16 +29,14 @@ pub(super) struct Room {
 }
 
 pub(super) async fn evaluate_page(
-    engine: &dyn Engine,
+    state: &dyn EngineSnapshot,
     range: &KeyRange,
     query: &PageQuery,
     room: Room,
     fetch: Option<Fetch<'_>>,
 ) -> Result<PageOutcome, Refusal> {
     let direction = if query.backward { Direction::Backward } else { Direction::Forward };
-    let (lower, upper) = (borrowed(&range.0), borrowed(&range.1));
-    // One snapshot, so that the entries of an index fit their items.
-    let state = engine.snapshot();
+    let (lower, upper) = borrowed(range);
     let mut entries = state.scan(Keyspace::Items, lower, upper, direction);
     let started = Instant::now();
     let mut out = PageOutcome::default();
@@ -53,7 +50,7 @@ pub(super) async fn evaluate_page(
         let (key, value) = entry?;
         let stored = StoredItem::open(value)?;
         let item = match fetch {
-            Some(fetch) => fetch.item(&*state, &key)?,
+            Some(fetch) => fetch.item(state, &key)?,
             None => None,
         };
         let size = size_of(&stored);
@@ -133,8 +130,4 @@ fn add_item(
         None => returned.write_json(items)?,
     }
     Ok(true)
-}
-
-fn borrowed(bound: &Bound<Vec<u8>>) -> Bound<&[u8]> {
-    bound.as_ref().map(Vec::as_slice)
 }

@@ -13,6 +13,7 @@ use super::evaluate::{Room, evaluate_page};
 use super::source::Fetch;
 use super::{PageQuery, PageSource, PageTexts};
 use crate::cluster::catalog::rows::PartitionRow;
+use crate::cluster::group::stage::check_whole;
 use crate::cluster::handle::Cluster;
 use crate::cluster::message::{DataAnswer, DataRequest, PageMessage, PageOutcome, Refusal};
 use crate::cluster::routing::{Routed, deadline_in};
@@ -43,7 +44,13 @@ impl Cluster {
             local.replica.read_index(deadline).await?;
             local.lead()?.check(partition)?;
         }
-        let outcome = evaluate_page(&*self.engine, range, query, room, fetch).await;
+        if let Bound::Included(key) | Bound::Excluded(key) = &range.0 {
+            self.loads.read(partition.partition_id, key);
+        }
+        // One snapshot, so that the entries of an index fit their items.
+        let state = self.engine.snapshot();
+        check_whole(&*state, local.replica.id(), partition.partition_id, partition.epoch)?;
+        let outcome = evaluate_page(&*state, range, query, room, fetch).await;
         if !query.consistent {
             local.check_readable()?;
         }

@@ -8,7 +8,7 @@ use crate::cluster::catalog::rows::PartitionRow;
 use crate::cluster::catalog::table::route_to;
 use crate::cluster::message::{Refusal, Route};
 use crate::engine::{EngineSnapshot, Keyspace};
-use crate::table::keys::{PREFIX_LEN, StorageId};
+use crate::table::keys::{PREFIX_LEN, StorageId, epoch_of};
 use crate::table::{IndexDefinition, StoredItem};
 
 /// A table or one of its indexes.
@@ -32,6 +32,16 @@ impl<'a> PageSource<'a> {
     #[must_use]
     pub fn storage_id(&self) -> StorageId {
         self.index.map_or_else(|| self.table.storage_id(), |index| index.storage_id)
+    }
+
+    /// The same by another row of the table. `None` for another table, or if the index is gone.
+    pub(super) fn in_table<'b>(&self, table: &'b Table) -> Option<PageSource<'b>> {
+        let index = match self.index {
+            Some(index) => Some(table.index(&index.name)?),
+            None => None,
+        };
+        let source = PageSource { table, index, fetches_items: self.fetches_items };
+        Some(source).filter(|source| source.storage_id() == self.storage_id())
     }
 
     pub(super) fn partitions(&self) -> &'a [PartitionRow] {
@@ -79,7 +89,8 @@ impl Fetch<'_> {
         state: &dyn EngineSnapshot,
         entry_key: &[u8],
     ) -> Result<Option<StoredItem>, Refusal> {
-        let Some(key) = self.index.item_key(entry_key, self.table) else {
+        let Some(key) = self.index.item_key(entry_key, self.table.in_epoch(epoch_of(entry_key)))
+        else {
             tracing::error!(index = self.index.name, "the key of an entry is damaged");
             return Err(Refusal::StorageFailed);
         };

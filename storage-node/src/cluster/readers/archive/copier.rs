@@ -26,7 +26,6 @@ use crate::hlc::Hlc;
 use crate::replication::GroupId;
 use crate::table::change_log::ChangePosition;
 use crate::table::codec::CodecError;
-use crate::table::keys::hash_range;
 
 /// Pause after a failure.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
@@ -244,8 +243,7 @@ impl<'a> Copier<'a> {
 
     /// The keys of the partition's items.
     fn range(&self) -> (Bound<Bytes>, Bound<Bytes>) {
-        let PartitionRow { first_hash, last_hash, .. } = *self.partition;
-        let (lower, upper) = hash_range(self.table.storage_id(), first_hash, last_hash);
+        let (lower, upper) = self.partition.stored_range(self.table.storage_id());
         (lower.map(Bytes::from), upper.map(Bytes::from))
     }
 

@@ -9,6 +9,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::checked_clock::APART_MAX;
 use crate::cluster::catalog::Table;
+use crate::cluster::catalog::rows::FormerStateRow;
 use crate::cluster::handle::Cluster;
 use crate::cluster::message::archive::{
     ArchiveAnswer, ArchiveRequest, GroupProgress, ProgressMessage,
@@ -20,6 +21,9 @@ use crate::replication::GroupId;
 
 /// An answer gets so much time to travel.
 const ANSWER_BEFORE: Duration = Duration::from_millis(100);
+
+/// The catalog gets so much time, also if waiting for the groups has taken all.
+const CATCH_UP_WITHIN: Duration = Duration::from_secs(1);
 
 /// Until when the changes of a table are in the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,7 +61,32 @@ impl Cluster {
         through: Hlc,
         deadline: Instant,
     ) -> Result<TableArchived, Refusal> {
-        let partitions = &table.row.partitions;
+        let mut newer = None;
+        loop {
+            let asked = newer.as_deref().unwrap_or(table);
+            let archived = self.partitions_archived_through(asked, through, deadline).await?;
+            // A partition may have moved to a group that was not asked. What moves after this has later stamps than all answers.
+            self.catch_up(deadline.max(Instant::now() + CATCH_UP_WITHIN)).await?;
+            let newest = self.catalog.table(&table.row.name);
+            let newest = newest.filter(|newest| newest.row.storage_id == table.row.storage_id);
+            let ids = |table: &Table| -> BTreeSet<u64> {
+                let partitions = table.row.archived_partitions(FormerStateRow::Closed);
+                partitions.map(|partition| partition.partition_id).collect()
+            };
+            match newest.filter(|newest| !ids(newest).is_subset(&ids(asked))) {
+                Some(newest) => newer = Some(newest),
+                None => return Ok(archived),
+            }
+        }
+    }
+
+    async fn partitions_archived_through(
+        &self,
+        table: &Table,
+        through: Hlc,
+        deadline: Instant,
+    ) -> Result<TableArchived, Refusal> {
+        let partitions: Vec<_> = table.row.archived_partitions(FormerStateRow::Closed).collect();
         let groups: BTreeSet<u32> = partitions.iter().map(|partition| partition.group_id).collect();
         let asked = groups.into_iter();
         let asked = asked.map(|group| self.archive_progress(GroupId(group), through, deadline));

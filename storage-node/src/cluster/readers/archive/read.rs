@@ -115,13 +115,7 @@ pub(super) fn survey(
         }
         let position = state.get(Keyspace::Changes, &reader_key(partition_id, READER))?;
         survey.places.push(Place {
-            partition: PartitionRow {
-                partition_id,
-                first_hash: row.first_hash,
-                last_hash: row.last_hash,
-                group_id: group.0,
-                epoch: row.epoch,
-            },
+            partition: row.partition(group.0, partition_id),
             storage_id: row.storage_id,
             reader,
             row: decoded(position)?,

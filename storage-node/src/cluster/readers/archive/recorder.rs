@@ -9,6 +9,7 @@ use super::overflow::{dropped, limit_bytes};
 use super::read::{Count, left_in_group};
 use super::round::{Progress, Work, read};
 use crate::backup_files::{StoreError, manifest, names};
+use crate::cluster::catalog::rows::FormerStateRow;
 use crate::cluster::group::archive::{GroupArchive, Reached};
 use crate::cluster::group::close::Closing;
 use crate::cluster::group::leader::Leader;
@@ -200,7 +201,9 @@ impl<'a> Recorder<'a> {
         let state = self.cluster.catalog.current();
         let mut archived = state.tables.values().filter(|table| table.row.extras.archive.is_some());
         let group = self.id().0;
-        archived.any(|table| table.row.partitions.iter().any(|part| part.group_id == group))
+        archived.any(|table| {
+            table.row.archived_partitions(FormerStateRow::Closed).any(|part| part.group_id == group)
+        })
     }
 
     /// Tells whoever asks how far the group is.

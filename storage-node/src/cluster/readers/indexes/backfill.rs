@@ -26,7 +26,7 @@ use crate::cluster::message::{
 use crate::cluster::routing::{Routed, deadline_in, millis_until};
 use crate::engine::{Direction, Keyspace};
 use crate::replication::{EngineWrite, GroupId};
-use crate::table::keys::{StorageId, hash_range};
+use crate::table::keys::StorageId;
 use crate::table::{IndexDefinition, changes};
 
 /// Items and bytes of one step. It is so small that no writer waits long for a latch.
@@ -204,8 +204,7 @@ impl Step<'_> {
 
     fn next_keys(&self, after: Option<&[u8]>) -> Result<Vec<Bytes>, Refusal> {
         let partition = self.partition;
-        let (lower, upper) =
-            hash_range(self.table.storage_id(), partition.first_hash, partition.last_hash);
+        let (lower, upper) = partition.stored_range(self.table.storage_id());
         let lower = match after {
             Some(after) => Bound::Excluded(after),
             None => lower.as_ref().map(Vec::as_slice),
@@ -298,7 +297,14 @@ mod tests {
     #[test]
     fn progress_is_the_part_of_all_hashes_before_the_cursor() {
         let (first_hash, last_hash) = (1 << 63, u64::MAX);
-        let half = PartitionRow { partition_id: 1, first_hash, last_hash, group_id: 1, epoch: 1 };
+        let half = PartitionRow {
+            partition_id: 1,
+            first_hash,
+            last_hash,
+            group_id: 1,
+            epoch: 1,
+            cuts: Default::default(),
+        };
         let percent = |row: BackfillRow| (row.part_passed(&half) * 100.0).round();
         let at = |hash| BackfillRow::Running { after: hash_prefix(StorageId(7), hash).into() };
         let done = BackfillRow::Carried { epoch: 1, log_index: 9 };

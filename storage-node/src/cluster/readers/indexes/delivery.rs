@@ -82,13 +82,16 @@ impl Cluster {
         let mark_key = delivery_mark_key(partition.partition_id, parcel.source);
         let latch = local.latch(&mark_key, deadline).await?;
         let leader = local.lead()?;
-        let checked = leader.check(&partition)?;
+        let checked = leader.admit(&partition)?;
         let mark = read_delivery_mark(&*self.engine, &mark_key)?;
         let (source, storage_id) = (parcel.source, parcel.route.storage_id);
         let Some((entries, last)) = parcel.remaining(mark) else {
             // The applied state says so. That was committed, whoever leads now.
             return Ok(());
         };
+        for EngineWrite { key, value, .. } in &entries {
+            self.loads.wrote(partition.partition_id, key, value.as_ref().map_or(0, Bytes::len));
+        }
         let mut changes = checked.index_entries(storage_id, entries);
         changes.add_row(delivery_mark(partition.partition_id, source, last));
         let entry = Entry::new(&partition, changes);

@@ -18,8 +18,8 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::cluster::catalog::bounds::holder_of;
 use crate::cluster::catalog::rows::{GlobalIndexRow, PartitionRow};
-use crate::cluster::catalog::table::holder_of;
 use crate::cluster::group::LocalGroup;
 use crate::cluster::group::changes::Changes;
 use crate::cluster::group::leader::Leader;
@@ -32,7 +32,7 @@ use crate::replication::{EngineWrite, GroupId};
 use crate::table::change_log::{
     ChangePosition, OutboxRecord, key_at, outbox_partition, outbox_prefix, position_of,
 };
-use crate::table::keys::after_prefix;
+use crate::table::keys::{after_prefix, position_of_key};
 
 #[cfg(test)]
 mod backlog_tests;
@@ -375,11 +375,8 @@ fn record_by_partition<'a>(
     partitions: &'a [PartitionRow],
     record: &OutboxRecord,
 ) -> Result<Vec<(&'a PartitionRow, EntryChange)>, Refusal> {
-    let holder = |key: &Bytes| {
-        let hash = key.get(8..16).unwrap_or_default();
-        let hash = hash.iter().fold(0, |acc, &byte| acc << 8 | u64::from(byte));
-        holder_of(partitions, hash).ok_or(Refusal::StaleRoute)
-    };
+    let holder =
+        |key: &Bytes| holder_of(partitions, position_of_key(key)).ok_or(Refusal::StaleRoute);
     let removed = record.remove.as_ref().map(holder).transpose()?;
     let put = record.put.as_ref().map(|(key, _)| holder(key)).transpose()?;
     Ok(match (removed, put) {
@@ -419,6 +416,7 @@ mod tests {
     #[test]
     fn a_record_goes_to_the_partitions_of_its_keys() {
         let partition = |partition_id, first_hash, last_hash| PartitionRow {
+            cuts: Default::default(),
             partition_id,
             first_hash,
             last_hash,

@@ -13,7 +13,7 @@ use crate::replication::Append;
 use crate::table::change_log::{MarkKind, ShardMark, mark_append_prefix};
 
 /// Puts a mark at the end of a partition's change log.
-pub(super) fn mark_append(partition_id: u64, epoch: u64, mark: ShardMark) -> Append {
+pub(in crate::cluster) fn mark_append(partition_id: u64, epoch: u64, mark: ShardMark) -> Append {
     Append {
         keyspace: Keyspace::Changes,
         prefix: mark_append_prefix(partition_id, epoch),

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::StreamSource;
 use super::view::{PartitionLog, ShardsView, no_such_shard};
+use crate::cluster::catalog::rows::PartitionRow;
 use crate::cluster::handle::Cluster;
 use crate::cluster::message::{
     DataAnswer, DataRequest, Refusal, ShardOutcome, StreamAnswer, StreamAsk, StreamMessage,
@@ -29,14 +30,22 @@ impl Cluster {
         source: &StreamSource,
         deadline: Instant,
     ) -> Result<Vec<(u64, Vec<ShardOutcome>)>, ApiError> {
-        let mut by_group: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
-        for partition in &source.partitions {
-            let of_group = by_group.entry(partition.group_id).or_default();
-            of_group.push(partition.partition_id);
+        let horizon = self.stream_horizon_millis();
+        let former = source.former.iter().filter(|former| former.has_records_after(horizon));
+        let former = former.map(|former| (&former.partition, true));
+        let present = source.partitions.iter().map(|partition| (partition, source.is_closed()));
+        let mut by_group: BTreeMap<(u32, bool), Vec<u64>> = BTreeMap::new();
+        for (partition, closed) in
+            present.chain(former).filter(|(row, _)| !source.ended_before(row.partition_id))
+        {
+            by_group.entry((partition.group_id, closed)).or_default().push(partition.partition_id);
         }
         let messages: Vec<StreamMessage> = by_group
             .into_iter()
-            .map(|(group_id, partitions)| message(source, group_id, partitions, StreamAsk::Shards))
+            .map(|((group_id, closed), ids)| StreamMessage {
+                closed,
+                ..message(source, group_id, ids, StreamAsk::Shards)
+            })
             .collect();
         let routed = messages.iter().map(|message| self.route(message, deadline));
         let answers = futures::future::try_join_all(routed).await?;
@@ -97,13 +106,20 @@ impl Cluster {
         ask: StreamAsk,
         deadline: Instant,
     ) -> Result<StreamAnswer, ApiError> {
-        let partition = source
-            .partitions
-            .iter()
-            .find(|partition| partition.partition_id == partition_id)
-            .ok_or_else(no_such_shard)?;
-        let message = message(source, partition.group_id, vec![partition_id], ask);
-        Ok(self.route(&message, deadline).await?)
+        let find = |source: &StreamSource| {
+            let is_it = |partition: &&PartitionRow| partition.partition_id == partition_id;
+            let former = source.former.iter().map(|former| &former.partition).find(is_it);
+            let partition = source.partitions.iter().find(is_it).or(former)?;
+            let message = message(source, partition.group_id, vec![partition_id], ask.clone());
+            Some(StreamMessage { closed: message.closed || former.is_some(), ..message })
+        };
+        let mut message = find(source);
+        if message.is_none() {
+            // Another node may have told the client of a successor.
+            self.barrier(deadline).await?;
+            message = self.stream(&source.table_name, &source.label()).as_ref().and_then(find);
+        }
+        Ok(self.route(&message.ok_or_else(no_such_shard)?, deadline).await?)
     }
 
     /// Answers as the leader of the group.

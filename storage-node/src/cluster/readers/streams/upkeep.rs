@@ -53,13 +53,7 @@ impl Cluster {
     async fn tend_group(&self, group: GroupId, leader: &Leader) -> Result<(), Refusal> {
         let partitions = partitions_of(&*self.engine.snapshot(), group)?;
         for (partition_id, row) in partitions {
-            let partition = PartitionRow {
-                partition_id,
-                first_hash: row.first_hash,
-                last_hash: row.last_hash,
-                group_id: group.0,
-                epoch: row.epoch,
-            };
+            let partition = row.partition(group.0, partition_id);
             while self.trim(leader, &partition).await? {}
             self.tend_marks(leader, &partition, &row).await?;
             tokio::task::yield_now().await;

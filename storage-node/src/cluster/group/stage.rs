@@ -1,0 +1,125 @@
+//! How far in its life a partition is, by the replicated state of its group (ADR 0032).
+//!
+//! The first partitions of a table have no such row until they end. The row stays for ever: 25 bytes or so.
+
+use serde::{Deserialize, Serialize};
+
+use super::state::{STAGE, partition_key, rows_of};
+use crate::cluster::catalog::rows::{Cuts, PartitionRow, Row};
+use crate::cluster::message::Refusal;
+use crate::engine::{EngineError, EngineSnapshot, Keyspace};
+use crate::replication::{EngineWrite, GroupId};
+use crate::table::keys::FIRST_EPOCH;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::cluster) struct StageRow {
+    pub(in crate::cluster) stage: Stage,
+    /// The row of the partition has no place for them.
+    pub(in crate::cluster) cuts: Cuts,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::cluster) enum Stage {
+    /// It gets a copy of the items of its sources.
+    Filling {
+        /// Names the one leader of the sources that may send items.
+        copier: u64,
+        /// The last parcel that was taken.
+        number: u64,
+    },
+    Serving,
+    /// Its successors have its keys. Its group keeps its changes for their readers.
+    Ended {
+        /// Later than the stamps of all its changes.
+        hlc: u64,
+    },
+}
+
+impl Row for StageRow {
+    const KIND: &'static str = "stage";
+}
+
+pub(in crate::cluster) fn stage_write(partition: &PartitionRow, stage: Stage) -> EngineWrite {
+    let key = partition_key(STAGE, GroupId(partition.group_id), partition.partition_id);
+    let row = StageRow { stage, cuts: partition.cuts.clone() };
+    EngineWrite { keyspace: Keyspace::System, key, value: Some(row.encode()) }
+}
+
+pub(in crate::cluster) fn stage_of(
+    state: &dyn EngineSnapshot,
+    group: GroupId,
+    partition_id: u64,
+) -> Result<Option<Stage>, EngineError> {
+    let value = state.get(Keyspace::System, &partition_key(STAGE, group, partition_id))?;
+    Ok(value.map(|value| decode(&value)).transpose()?.map(|row| row.stage))
+}
+
+/// The rows of a group, by partition.
+pub(in crate::cluster) fn stages_of(
+    state: &dyn EngineSnapshot,
+    group: GroupId,
+) -> Result<std::collections::BTreeMap<u64, StageRow>, EngineError> {
+    let rows = rows_of(state, STAGE, group)?;
+    rows.into_iter().map(|(id, value)| Ok((id, decode(&value)?))).collect()
+}
+
+/// Checks that `state` has all items of a partition. Only then does the absence of an item mean something.
+///
+/// # Errors
+/// [`Refusal::StaleRoute`] if the items may be gone, [`Refusal::NotExecuted`] if this replica has not got them yet.
+pub(in crate::cluster) fn check_whole(
+    state: &dyn EngineSnapshot,
+    group: GroupId,
+    partition_id: u64,
+    epoch: u64,
+) -> Result<(), Refusal> {
+    match stage_of(state, group, partition_id)? {
+        Some(Stage::Serving) => Ok(()),
+        // Keys of the first epoch have always been in this group.
+        None if epoch == FIRST_EPOCH => Ok(()),
+        Some(Stage::Ended { .. }) => Err(Refusal::StaleRoute),
+        Some(Stage::Filling { .. }) | None => Err(Refusal::NotExecuted),
+    }
+}
+
+fn decode(value: &[u8]) -> Result<StageRow, EngineError> {
+    StageRow::decode(value).map_err(|problem| EngineError::Io(Box::new(problem)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::{Engine as _, MemoryEngine, WriteBatch};
+
+    #[test]
+    fn the_row_is_that_of_level_2() {
+        crate::frozen::hold_row_of_level_2::<StageRow>();
+    }
+
+    #[test]
+    fn a_replica_says_that_an_item_is_absent_only_while_it_has_all_items() {
+        let check = |stage: Option<Stage>, epoch| {
+            let (engine, cuts) = (MemoryEngine::new(), Cuts::default());
+            let partition = PartitionRow {
+                partition_id: 7,
+                first_hash: 0,
+                last_hash: 9,
+                group_id: 2,
+                epoch,
+                cuts,
+            };
+            let mut batch = WriteBatch::new();
+            if let Some(write) = stage.map(|stage| stage_write(&partition, stage)) {
+                batch.put(write.keyspace, write.key, write.value.unwrap());
+            }
+            engine.write(batch).unwrap();
+            check_whole(&*engine.snapshot(), GroupId(2), 7, epoch)
+        };
+        assert_eq!(check(None, 1), Ok(()));
+        assert_eq!(check(Some(Stage::Serving), 2), Ok(()));
+        assert_eq!(check(None, 2), Err(Refusal::NotExecuted));
+        let filling = Stage::Filling { copier: 1, number: 1 };
+        assert_eq!(check(Some(filling), 2), Err(Refusal::NotExecuted));
+        assert_eq!(check(Some(Stage::Ended { hlc: 5 }), 1), Err(Refusal::StaleRoute));
+    }
+}

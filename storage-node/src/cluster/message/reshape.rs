@@ -1,0 +1,83 @@
+//! Messages about partitions that split, move and merge. Nodes send them since format level 2.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::table::change_log::ChangePosition;
+
+/// A request to the leader of a group.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ReshapeMessage {
+    pub group: u32,
+    pub ask: ReshapeAsk,
+    /// Time left for the request.
+    pub deadline_millis: u32,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum ReshapeAsk {
+    /// Report size and load of the group's partitions.
+    Measure,
+    /// To the group of the sources: copy for a while, if there is something to copy.
+    Prepare(ReshapeName),
+    /// To the same: end the sources.
+    HandOver(ReshapeName),
+    /// To the same: tell whether they have ended. The catalog no longer allows it.
+    Withdraw(ReshapeName),
+    /// To the group of the successor that gets a copy.
+    Fill(ReshapeName, ItemParcel),
+    /// To the same: serve. The sources have ended at this stamp.
+    Open(ReshapeName, u64),
+}
+
+/// Where the catalog has a reshape.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReshapeName {
+    pub table: String,
+    /// See `ReshapeRow::id`.
+    pub id: u64,
+}
+
+/// A part of a copy.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ItemParcel {
+    /// Random. A successor takes parcels of one copier only.
+    pub copier: u64,
+    /// From 1. A parcel that arrives after a later one is dropped: the later one has its keys, or they follow.
+    pub number: u64,
+    /// Keys as the sources have them, with stored items. `None` for a key that was removed.
+    pub entries: Vec<(Bytes, Option<Bytes>)>,
+    /// The delivery marks of a partition of a global index, by partition of the table. Only in the last parcel.
+    pub marks: Vec<(u64, ChangePosition)>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReshapeAnswer {
+    /// To `Measure`. Partitions of which the leader knows nothing are left out.
+    Measured(Vec<(u64, Measure)>),
+    /// To `Prepare`: the scan has got further.
+    Copying,
+    /// To `Prepare`: a hand-over would be short now.
+    Ready,
+    /// To `Prepare`, `HandOver` and `Withdraw`: the sources go on serving.
+    NotYet,
+    /// To `Prepare`: the copy cannot be finished.
+    Lost,
+    /// To `HandOver` and `Withdraw`: the sources have ended at this stamp.
+    Ended(u64),
+    /// To `Fill` and `Open`.
+    Done,
+}
+
+/// What the leader knows of a partition.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Measure {
+    /// DynamoDB's size of its items at the last count.
+    pub size_bytes: Option<u64>,
+    /// Reads a second in the last window, of which a write counts as three.
+    pub heat: Option<u64>,
+    /// A position that divides the bytes, if there is one.
+    pub cut_by_size: Option<Bytes>,
+    /// A position that divides the requests, if there is one.
+    pub cut_by_heat: Option<Bytes>,
+}

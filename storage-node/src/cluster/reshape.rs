@@ -1,0 +1,179 @@
+//! Partitions split, move and merge while clients read and write (ADR 0032).
+//!
+//! All three are one operation, a *reshape*: one or two *sources* end, and *successors* with new ids take their keys. Successors in
+//! the same group and epoch find the items where they lie. Otherwise there is one, and it gets a copy under its own prefix.
+//!
+//! The leader of the meta group decides ([`survey`]) and goes through the steps in the table's row ([`drive`]):
+//!
+//! 1. *Preparing.* The leader of the sources copies the items, and sends again what clients write meanwhile ([`source`]).
+//! 2. *Handing over.* That leader stops new writes, and waits until no transaction has a lock and no change waits for an index.
+//!    It sends the rest, and logs that the sources have ended. **That entry decides.** Writes pause for some milliseconds.
+//! 3. The leader of a copy logs that it serves ([`target`]). Successors in place do so from the deciding entry on.
+//! 4. The catalog names the successors. Routers that the sources have refused find them there.
+//!
+//! If step 2 takes too long, the catalog *withdraws* the permission, and the leader of the sources says whether they have ended.
+//! `upkeep/former.rs` tends what is left of the sources, and `upkeep/leftovers.rs` removes items that were copied.
+//!
+//! Invariant: at most one partition takes writes of a key, and it has every earlier one.
+
+mod drive;
+pub(in crate::cluster) mod measure;
+mod report;
+mod source;
+mod survey;
+mod target;
+
+#[cfg(test)]
+mod testing;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use tokio::time::Instant;
+
+use crate::cluster::catalog::Table;
+use crate::cluster::catalog::rows::{PartitionRow, ReshapeRow};
+use crate::cluster::group::changes::Changes;
+use crate::cluster::group::stage::{Stage, stage_write};
+use crate::cluster::group::state::partition_opened;
+use crate::cluster::handle::Cluster;
+use crate::cluster::message::reshape::{ReshapeAnswer, ReshapeAsk, ReshapeMessage, ReshapeName};
+use crate::cluster::message::{DataAnswer, DataRequest, Refusal};
+use crate::cluster::readers::streams::mark_append;
+use crate::cluster::routing::Routed;
+use crate::hlc::Hlc;
+use crate::replication::GroupId;
+use crate::table::change_log::{MarkKind, ShardMark};
+
+/// A reshape as one version of the catalog has it.
+struct Reshape {
+    table: Arc<Table>,
+    row: ReshapeRow,
+}
+
+impl Cluster {
+    /// Answers as the leader of the message's group. In a box, because the leader of the sources may lead the successor, too.
+    pub(in crate::cluster) fn reshape_as_leader<'a>(
+        &'a self,
+        message: &'a ReshapeMessage,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<ReshapeAnswer, Refusal>> {
+        Box::pin(async move {
+            let leader = self.local_group(GroupId(message.group))?.lead()?;
+            match &message.ask {
+                ReshapeAsk::Measure => Ok(ReshapeAnswer::Measured(self.measures(&leader))),
+                ReshapeAsk::Prepare(name) => self.prepare_sources(&leader, name, deadline).await,
+                ReshapeAsk::HandOver(name) => self.end_sources(&leader, name, deadline).await,
+                ReshapeAsk::Withdraw(name) => self.tell_of_sources(&leader, name, deadline).await,
+                ReshapeAsk::Fill(name, parcel) => {
+                    self.fill_copy(&leader, name, parcel, deadline).await
+                }
+                ReshapeAsk::Open(name, ended) => {
+                    self.open_copy(&leader, name, Hlc(*ended), deadline).await
+                }
+            }
+        })
+    }
+
+    async fn ask_group(
+        &self,
+        group: u32,
+        ask: ReshapeAsk,
+        deadline: Instant,
+    ) -> Result<ReshapeAnswer, Refusal> {
+        let message = ReshapeMessage { group, ask, deadline_millis: 0 };
+        Ok(self.route(&message, deadline).await?)
+    }
+
+    /// By this node's catalog as it is.
+    fn reshape_named(&self, name: &ReshapeName) -> Option<Reshape> {
+        Reshape::of(self.catalog.table(&name.table)?).filter(|found| found.row.id() == name.id)
+    }
+
+    /// # Errors
+    /// [`Refusal::StaleRoute`] if it is over.
+    async fn find_reshape(
+        &self,
+        name: &ReshapeName,
+        deadline: Instant,
+    ) -> Result<Reshape, Refusal> {
+        if let Some(found) = self.reshape_named(name) {
+            return Ok(found);
+        }
+        self.newest_reshape(name, deadline).await
+    }
+
+    /// As [`Cluster::find_reshape`], with the step that it has now.
+    async fn newest_reshape(
+        &self,
+        name: &ReshapeName,
+        deadline: Instant,
+    ) -> Result<Reshape, Refusal> {
+        self.catch_up(deadline).await?;
+        self.reshape_named(name).ok_or(Refusal::StaleRoute)
+    }
+}
+
+impl Reshape {
+    fn of(table: Arc<Table>) -> Option<Self> {
+        let row = table.row.extras.layout.reshape.clone()?;
+        Some(Self { table, row })
+    }
+
+    fn name(&self) -> ReshapeName {
+        ReshapeName { table: self.table.row.name.clone(), id: self.row.id() }
+    }
+
+    /// The local indexes whose entries lie in the partitions.
+    fn local_indexes(&self) -> Vec<u64> {
+        let is_table = self.row.storage_id == self.table.row.storage_id;
+        let indexes = self.table.row.local_indexes.iter().filter(|_| is_table);
+        indexes.map(|index| index.storage_id).collect()
+    }
+
+    /// The rows that bring one of the partitions to `stage`. Its shard of the stream begins or ends at the stamp `at`.
+    fn staged(&self, partition: &PartitionRow, stage: Stage, at: Hlc) -> Changes {
+        let mut readers = self.row.heritage.readers();
+        let (stream, kind) = match stage {
+            Stage::Filling { .. } => {
+                readers = Default::default();
+                (None, MarkKind::Inherited)
+            }
+            Stage::Serving => (readers.stream, MarkKind::Inherited),
+            // Its archive goes on until the store has all its changes.
+            Stage::Ended { .. } => (readers.stream.take(), MarkKind::Closed),
+        };
+        let mark = stream.map(|stream| {
+            let (stream_enabled_millis, millis) = (stream.enabled_millis, at.millis());
+            let mark = ShardMark { stream_enabled_millis, millis, kind };
+            mark_append(partition.partition_id, partition.epoch, mark)
+        });
+        let row = partition_opened(partition, self.row.storage_id, self.local_indexes(), &readers);
+        Changes::of_rows(vec![row, stage_write(partition, stage)], mark.into_iter().collect())
+    }
+}
+
+impl Routed for ReshapeMessage {
+    type Output = ReshapeAnswer;
+
+    fn group(&self) -> GroupId {
+        GroupId(self.group)
+    }
+
+    async fn local(&self, cluster: &Cluster, deadline: Instant) -> Result<ReshapeAnswer, Refusal> {
+        cluster.reshape_as_leader(self, deadline).await
+    }
+
+    fn request(&self, deadline_millis: u32) -> DataRequest {
+        DataRequest::Reshape(Self { deadline_millis, ..self.clone() })
+    }
+
+    fn output(&self, answer: DataAnswer) -> Option<ReshapeAnswer> {
+        match answer {
+            DataAnswer::Reshape(answer) => Some(answer),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,215 @@
+//! Looking at all partitions and beginning reshapes, as the leader of the meta group. `control/balance.rs` has the rules.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::future::{join, join_all};
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Reshape;
+use super::drive::End;
+use crate::cluster::catalog::rows::ReshapeRow;
+use crate::cluster::catalog::{CatalogState, Table};
+use crate::cluster::control::balance::{Seen, needs_group, wishes};
+use crate::cluster::control::reshape_plan::{Wish, begun};
+use crate::cluster::handle::Cluster;
+use crate::cluster::message::Refusal;
+use crate::cluster::message::reshape::{Measure, ReshapeAnswer, ReshapeAsk};
+use crate::formats::FormatLevel;
+use crate::replication::GroupId;
+
+/// Reshapes that run side by side, in as many tables.
+const RESHAPES_AT_ONCE: usize = 8;
+/// How long a group may take to report.
+const ASK_WITHIN: Duration = Duration::from_secs(2);
+/// How long a partition is left alone whose reshape got no further.
+const SHUNNED_FOR: Duration = Duration::from_secs(600);
+/// How often the leader looks for reshapes to drive if nothing in the catalog changes. Writes may be waiting for one.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// What the leader remembers between two looks.
+#[derive(Debug, Default)]
+struct Memory {
+    measures: BTreeMap<u64, Measure>,
+    /// The groups that answered at the last look.
+    answering: BTreeSet<u32>,
+    /// Until when, by partition.
+    shunned: BTreeMap<u64, Instant>,
+    /// Partitions of which a copy was lost. Once may be a change of leader, and twice is too much load.
+    lost: BTreeSet<u64>,
+}
+
+impl Cluster {
+    /// Splits, moves and merges partitions whenever this node leads the meta group, until it stops.
+    pub(in crate::cluster) async fn tend_partitions(&self) {
+        let (memory, ended) = (Mutex::default(), tokio::sync::Notify::new());
+        let deciding = async {
+            let every = self.upkeep.partitions.look_every();
+            let mut next_look = Instant::now() + every;
+            loop {
+                // The end of one reshape may allow the next, by what is known already.
+                let is_due = tokio::time::timeout_at(next_look, ended.notified()).await.is_err();
+                if !self.leads_meta() || self.format_level() < FormatLevel::RESHAPES {
+                    *memory.lock() = Memory::default();
+                } else {
+                    if is_due {
+                        self.look_at_partitions(&memory).await;
+                    }
+                    self.begin_reshapes(&memory).await;
+                }
+                if is_due {
+                    next_look = Instant::now() + every;
+                }
+            }
+        };
+        let both = join(deciding, self.drive_reshapes(&memory, &ended));
+        self.tasks.token().run_until_cancelled(Box::pin(both)).await;
+    }
+
+    async fn drive_reshapes(&self, memory: &Mutex<Memory>, ended: &tokio::sync::Notify) {
+        let mut versions = self.catalog.versions();
+        let mut running = futures::stream::FuturesUnordered::new();
+        let (mut driven, mut looked_at) = (BTreeSet::new(), None);
+        loop {
+            let state = self.catalog.current();
+            let now = self.leads_meta().then_some(state.version);
+            if now.is_some() && now != looked_at {
+                for reshape in state.tables.values().cloned().filter_map(Reshape::of) {
+                    if driven.insert(reshape.row.id()) {
+                        running.push(async move {
+                            (self.drive_reshape(&reshape.name()).await, reshape.row)
+                        });
+                    }
+                }
+            }
+            looked_at = now;
+            tokio::select! {
+                biased;
+                Some((end, row)) = running.next() => {
+                    driven.remove(&row.id());
+                    looked_at = None;
+                    memory.lock().note(&row, end);
+                    if end == End::Finished {
+                        ended.notify_one();
+                    }
+                }
+                changed = timeout(LOOK_EVERY, versions.changed()) => if let Ok(Err(_)) = changed {
+                    sleep(LOOK_EVERY).await;
+                },
+            }
+        }
+    }
+
+    /// The reports of the groups that answer in time.
+    pub(super) async fn measure_groups(
+        &self,
+        groups: impl Iterator<Item = u32>,
+    ) -> BTreeMap<u32, Vec<(u64, Measure)>> {
+        let asked = groups.map(|group| async move {
+            match self.ask_group(group, ReshapeAsk::Measure, Instant::now() + ASK_WITHIN).await {
+                Ok(ReshapeAnswer::Measured(measures)) => Some((group, measures)),
+                _ => None,
+            }
+        });
+        join_all(asked).await.into_iter().flatten().collect()
+    }
+
+    async fn look_at_partitions(&self, memory: &Mutex<Memory>) {
+        let groups = Vec::from_iter(self.catalog.current().groups.keys().copied());
+        let answers =
+            self.measure_groups(groups.into_iter().filter(|group| *group != GroupId::META.0)).await;
+        let mut memory = memory.lock();
+        memory.answering = answers.keys().copied().collect();
+        answers.into_values().flatten().for_each(|(id, measure)| memory.take(id, measure));
+        memory.forget(&self.catalog.current());
+    }
+
+    async fn begin_reshapes(&self, memory: &Mutex<Memory>) {
+        let state = self.catalog.current();
+        let wishes = {
+            let memory = memory.lock();
+            let has_room = |group: &u32| self.check_room_in(&state, [*group]).is_ok();
+            let seen = Seen {
+                limits: self.upkeep.partitions,
+                measures: &memory.measures,
+                open_groups: &memory.answering.iter().copied().filter(has_room).collect(),
+                shunned: &memory.shunned.keys().copied().collect(),
+                now_millis: self.now_millis(),
+                stream_horizon_millis: self.stream_horizon_millis(),
+            };
+            *self.wants_group_beside.lock() =
+                needs_group(&state, seen).then_some(state.groups.len());
+            wishes(&state, seen, |table| !state.is_being_copied(table))
+        };
+        let running =
+            state.tables.values().filter(|table| table.row.extras.layout.reshape.is_some());
+        let room = RESHAPES_AT_ONCE.saturating_sub(running.count());
+        for (table, wish) in wishes.into_iter().take(room) {
+            if let Err(refusal) = self.begin_reshape(table, &wish).await {
+                tracing::debug!(table = table.row.name, ?refusal, "a reshape begins later");
+            }
+        }
+    }
+
+    /// Returns whether it has begun.
+    pub(super) async fn begin_reshape(&self, table: &Table, wish: &Wish) -> Result<bool, Refusal> {
+        let plan = |_: &_, newest: &Table, counters: &mut _| begun(&newest.row, wish, counters);
+        let has_begun = self.change_table(&table.row, plan).await?;
+        if has_begun {
+            let (table, partition, reason) = (&table.row.name, wish.partition_id, wish.reason);
+            tracing::info!(table, partition, reason, "a change of partitions begins");
+        }
+        Ok(has_begun)
+    }
+}
+
+impl Memory {
+    /// What the leader of a partition does not know yet stays as it was.
+    fn take(&mut self, partition: u64, new: Measure) {
+        let held = self.measures.entry(partition).or_default();
+        *held = Measure {
+            size_bytes: new.size_bytes.or(held.size_bytes),
+            cut_by_heat: new.heat.and(new.cut_by_heat),
+            heat: new.heat.or(held.heat),
+            cut_by_size: new.cut_by_size,
+        };
+    }
+
+    /// Successors inherit the measures of their sources. Otherwise their groups would seem light for a window.
+    fn note(&mut self, reshape: &ReshapeRow, end: End) {
+        let sources = reshape.sources.iter().map(|source| source.partition_id);
+        match end {
+            End::Lost if sources.clone().all(|id| self.lost.insert(id)) => {}
+            End::Lost | End::Stuck => {
+                self.shunned.extend(sources.map(|id| (id, Instant::now() + SHUNNED_FOR)))
+            }
+            End::Finished => {
+                let old: Vec<_> =
+                    sources.map(|id| self.measures.remove(&id).unwrap_or_default()).collect();
+                let share = |of: fn(&Measure) -> Option<u64>| {
+                    old.iter()
+                        .map(of)
+                        .sum::<Option<u64>>()
+                        .map(|sum| sum / reshape.successors.len() as u64)
+                };
+                let (size_bytes, heat) = (share(|old| old.size_bytes), share(|old| old.heat));
+                for successor in &reshape.successors {
+                    let inherited = Measure { size_bytes, heat, ..Measure::default() };
+                    self.measures.insert(successor.partition_id, inherited);
+                }
+            }
+        }
+    }
+
+    fn forget(&mut self, state: &CatalogState) {
+        let all = state.tables.values().flat_map(|table| table.all_partitions());
+        let living: BTreeSet<u64> = all.map(|(_, row)| row.partition_id).collect();
+        self.measures.retain(|partition, _| living.contains(partition));
+        self.lost.retain(|partition| {
+            living.contains(partition) && !self.shunned.contains_key(partition)
+        });
+        self.shunned.retain(|_, until| *until > Instant::now());
+    }
+}

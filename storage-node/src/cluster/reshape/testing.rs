@@ -1,0 +1,84 @@
+//! Reshapes on request, for tests.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use stator_kit::rng::RandomSource as _;
+use tokio::time::{sleep, timeout};
+
+use crate::cluster::catalog::Table;
+use crate::cluster::catalog::rows::PartitionRow;
+use crate::cluster::control::reshape_plan::{Shape, Wish};
+use crate::cluster::handle::Cluster;
+use crate::cluster::testing::TestNodes;
+use crate::engine::{Direction, Keyspace};
+use crate::replication::GroupId;
+use crate::table::keys::{StorageId, borrowed, position_of_key};
+
+impl TestNodes {
+    /// Begins a split, move or merge in the table or one of its global indexes, unless one is under way or nobody leads.
+    pub(in crate::cluster) async fn reshape_at_random(&self, name: &str) {
+        let Some(meta) = self.leader_of(GroupId::META) else { return };
+        let table = meta.catalog.table(name).unwrap();
+        let all: Vec<_> = table.all_partitions().collect();
+        let pick = |count: usize| usize::try_from(self.random.below(count as u64)).unwrap();
+        let (owner, row) = all[pick(all.len())];
+        let may_merge = owner == table.storage_id() && table.row.may_merge(0);
+        let shape = match self.random.below(if may_merge { 4 } else { 2 }) {
+            0 => {
+                let cuts = cuts(meta, &table, owner, row);
+                Shape::Split(cuts[pick(cuts.len())].clone())
+            }
+            1 => Shape::Move(1 + u32::try_from(pick(3)).unwrap()),
+            _ => Shape::Merge,
+        };
+        let wish =
+            Wish { storage_id: owner.0, partition_id: row.partition_id, shape, reason: "test" };
+        // The node may have been cut off.
+        let _begun = timeout(Duration::from_millis(300), meta.begin_reshape(&table, &wish)).await;
+    }
+
+    /// Reshapes the partition of the table itself at the place `at`, and waits until all nodes know the successors.
+    pub(in crate::cluster) async fn reshape(&self, name: &str, at: usize, shape: Shape) {
+        self.begin_reshape(name, at, shape).await;
+        self.eventually("reshaped", || self.rests(name)).await;
+    }
+
+    pub(in crate::cluster) async fn begin_reshape(&self, name: &str, at: usize, shape: Shape) {
+        let table = self.table(name).await;
+        let (storage_id, partition_id) =
+            (table.row.storage_id, table.row.partitions[at].partition_id);
+        let wish = Wish { storage_id, partition_id, shape, reason: "test" };
+        while self.leader_of(GroupId::META).is_none() {
+            sleep(Duration::from_millis(10)).await;
+        }
+        assert_eq!(
+            self.leader_of(GroupId::META).unwrap().begin_reshape(&table, &wish).await,
+            Ok(true)
+        );
+    }
+
+    /// Whether no node knows of a reshape in the table.
+    pub(in crate::cluster) fn rests(&self, name: &str) -> bool {
+        let mut tables = self.nodes.iter().map(|node| node.catalog.table(name).unwrap());
+        tables.all(|table| table.row.extras.layout.reshape.is_none())
+    }
+
+    pub(in crate::cluster) fn has_split_and_moved(&self, name: &str) -> bool {
+        let row = &self.nodes[0].catalog.table(name).unwrap().row;
+        row.extras.layout.split_millis > 0 && row.partitions.iter().any(|row| row.epoch > 1)
+    }
+}
+
+/// The positions of the items that `node` has in a partition, and the middle of its hashes.
+fn cuts(node: &Cluster, table: &Table, owner: StorageId, row: &PartitionRow) -> Vec<Bytes> {
+    let range = row.stored_range(owner);
+    let (lower, upper) = borrowed(&range);
+    let within_key = owner != table.storage_id() || table.local_indexes.is_empty();
+    let position = |(key, _): (Bytes, Bytes)| {
+        let position = position_of_key(&key);
+        Bytes::copy_from_slice(if within_key { position } else { &position[..8] })
+    };
+    let keys = node.engine.scan(Keyspace::Items, lower, upper, Direction::Forward).flatten();
+    keys.map(position).chain([row.middle().unwrap_or_default()]).collect()
+}

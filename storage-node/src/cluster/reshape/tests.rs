@@ -1,0 +1,4 @@
+mod by_themselves;
+mod clients;
+mod history;
+mod steps;

@@ -1,0 +1,159 @@
+//! Single things that can happen around a reshape, which a random history seldom meets.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use serde_json::json;
+use tokio::time::sleep;
+
+use super::clients::{NAME, append, control, create, primary, scan, soon, source};
+use crate::cluster::catalog::Table;
+use crate::cluster::catalog::rows::IndexStatusRow;
+use crate::cluster::control::reshape_plan::Shape;
+use crate::cluster::group::stage::{Stage, stages_of};
+use crate::cluster::group::state::partitions_of;
+use crate::cluster::handle::{Cluster, Upkeep};
+use crate::cluster::items::write_message::to_message;
+use crate::cluster::message::{ControlOperation, WriteMessage};
+use crate::cluster::testing::{GROUPS, TestNodes};
+use crate::engine::{Direction, Keyspace};
+use crate::formats::FormatLevel;
+use crate::replication::GroupId;
+
+/// A table with so many items under the partition key 0, and the place of their partition.
+async fn filled(items: u64, has_stream: bool, upkeep: Upkeep) -> (TestNodes, Arc<Table>, usize) {
+    let nodes = TestNodes::start_at(FormatLevel::RESHAPES, 1, upkeep).await;
+    let table = create(&nodes, false, has_stream).await;
+    let writes: Vec<_> = (0..items).map(|sk| append(&table, (0, sk), sk)).collect();
+    for written in join_all(writes.iter().map(|write| nodes.nodes[0].write(write, soon()))).await {
+        written.unwrap();
+    }
+    let holder = table.partition_for(&primary(&table, (0, 0))).unwrap();
+    let at = table.row.partitions.iter().position(|row| row == holder).unwrap();
+    (nodes, table, at)
+}
+
+fn away(table: &Table, at: usize) -> Shape {
+    Shape::Move(table.row.partitions[at].group_id % 3 + 1)
+}
+
+fn rows(node: &Cluster, keyspace: Keyspace) -> usize {
+    let all = std::ops::Bound::Unbounded;
+    node.engine.scan(keyspace, all, all, Direction::Forward).count()
+}
+
+fn is_filling(node: &Cluster) -> bool {
+    let stages =
+        GROUPS.iter().flat_map(|group| stages_of(&*node.engine.snapshot(), *group).unwrap());
+    stages.into_iter().any(|(_, row)| matches!(row.stage, Stage::Filling { .. }))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_is_repeated_after_its_partition_has_moved_gets_its_first_answer() {
+    let (nodes, table, at) = filled(1, false, Upkeep::default()).await;
+    let partition = &table.row.partitions[at];
+    let message = to_message(&append(&table, (0, 0), 7), &table, partition);
+    let message = WriteMessage { request_id: 5, deadline_millis: 3_000, ..message };
+    let leader = nodes.leader_of(GroupId(partition.group_id)).unwrap();
+    let first = leader.write_for_router(message.clone()).await;
+    nodes.reshape(NAME, at, away(&table, at)).await;
+    let leader = nodes.leader_of(GroupId(partition.group_id)).unwrap();
+    assert_eq!(leader.write_for_router(message).await, Ok(first.unwrap()));
+    assert_eq!(scan(leader, source(&table, None)).await, [((0, 0), vec![0, 7])]);
+    nodes.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_is_given_up_and_removed_when_another_node_leads_its_source() {
+    let (nodes, table, at) = filled(1_100, false, Upkeep::default()).await;
+    let group = GroupId(table.row.partitions[at].group_id);
+    let leader = nodes.leader_of(group).unwrap();
+    let leader = nodes.nodes.iter().position(|node| Arc::ptr_eq(node, leader)).unwrap();
+    nodes.begin_reshape(NAME, at, away(&table, at)).await;
+    while !nodes.nodes.iter().any(|node| is_filling(node)) {
+        sleep(Duration::from_millis(1)).await;
+    }
+    nodes.cut_off(leader, true);
+    sleep(Duration::from_secs(3)).await;
+    nodes.cut_off(leader, false);
+    let is_clean = |node: &Arc<Cluster>| {
+        let layout = &node.catalog.table(NAME).unwrap().row.extras.layout;
+        layout.reshape.is_none() && layout.former.is_empty() && rows(node, Keyspace::Items) == 2_200
+    };
+    nodes.eventually("clean", || nodes.nodes.iter().all(is_clean)).await;
+    assert_eq!(nodes.table(NAME).await.row.partitions, table.row.partitions);
+    nodes.reshape(NAME, at, away(&table, at)).await;
+    assert_eq!(scan(&nodes.nodes[1], source(&table, None)).await.len(), 1_100);
+    nodes.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_table_that_is_deleted_at_any_step_leaves_nothing() {
+    let upkeep = Upkeep { stream_retention: Duration::from_secs(2), ..Upkeep::default() };
+    for millis in [0, 40, 80, 120] {
+        let (nodes, table, at) = filled(20, true, upkeep).await;
+        nodes.reshape(NAME, at, away(&table, at)).await;
+        nodes.begin_reshape(NAME, at, away(&*nodes.table(NAME).await, at)).await;
+        sleep(Duration::from_millis(millis)).await;
+        control(&nodes, ControlOperation::DeleteTable, json!({"TableName": NAME})).await;
+        let is_empty = |node: &Arc<Cluster>| {
+            let known =
+                |group: &GroupId| partitions_of(&*node.engine.snapshot(), *group).unwrap().len();
+            let left = rows(node, Keyspace::Items) + rows(node, Keyspace::Changes);
+            left + GROUPS.iter().map(known).sum::<usize>() == 0
+        };
+        nodes.eventually("empty", || nodes.nodes.iter().all(is_empty)).await;
+        nodes.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_index_that_is_added_at_any_step_gets_all_items() {
+    for millis in [0, 40, 80, 120] {
+        let (nodes, table, at) = filled(20, false, Upkeep::default()).await;
+        nodes.begin_reshape(NAME, at, away(&table, at)).await;
+        sleep(Duration::from_millis(millis)).await;
+        let index = json!({
+            "IndexName": "by-x",
+            "KeySchema": [{"AttributeName": "x", "KeyType": "HASH"}],
+            "Projection": {"ProjectionType": "ALL"},
+        });
+        let body = json!({
+            "TableName": NAME,
+            "AttributeDefinitions": [{"AttributeName": "x", "AttributeType": "S"}],
+            "GlobalSecondaryIndexUpdates": [{"Create": index}],
+        });
+        control(&nodes, ControlOperation::UpdateTable, body).await;
+        let node = &nodes.nodes[0];
+        nodes.table(NAME).await;
+        let is_active = || {
+            node.catalog.table(NAME).unwrap().row.global_indexes[1].status == IndexStatusRow::Active
+        };
+        nodes.eventually("indexed", || is_active() && nodes.rests(NAME)).await;
+        node.write(&append(&table, (0, 0), 1), soon()).await.unwrap();
+        sleep(Duration::from_secs(1)).await;
+        let table = nodes.table(NAME).await;
+        assert_eq!(table.row.partitions[at].epoch, 2);
+        assert_eq!(
+            scan(node, source(&table, Some("by-x"))).await,
+            scan(node, source(&table, None)).await
+        );
+        nodes.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_former_partition_goes_when_its_records_are_too_old() {
+    let upkeep = Upkeep { stream_retention: Duration::from_secs(5), ..Upkeep::default() };
+    let (nodes, table, at) = filled(3, true, upkeep).await;
+    nodes.reshape(NAME, at, Shape::Split(table.row.partitions[at].middle().unwrap())).await;
+    let node = &nodes.nodes[0];
+    let shards =
+        async || node.stream_shards(&node.streams(Some(NAME))[0], soon()).await.unwrap().len();
+    assert_eq!(shards().await, 6);
+    let is_gone = || node.catalog.table(NAME).unwrap().row.extras.layout.former.is_empty();
+    nodes.eventually("gone", is_gone).await;
+    assert_eq!(shards().await, 5);
+    nodes.stop().await;
+}
