@@ -1,6 +1,6 @@
 //! The requests and answers of the streams API, and the position of a reader. Pure code.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use serde::Deserialize;
@@ -28,6 +28,8 @@ pub(super) struct Positions {
     shards: BTreeMap<String, Option<String>>,
     /// Whether a shard has ended since its children were last searched for.
     ended: bool,
+    /// New shards that have no iterator yet.
+    unplaced: BTreeSet<String>,
 }
 
 impl Positions {
@@ -35,6 +37,7 @@ impl Positions {
     pub(super) fn begin(&mut self, shards: &Shards) -> Vec<Position> {
         let known = shards.all.iter().map(|shard| (shard.id.clone(), None));
         self.shards = known.collect();
+        self.unplaced.clear();
         let open = shards.all.iter().filter(|shard| !shard.closed);
         let latest = |shard: &Shard| Position { shard: shard.id.clone(), latest: true };
         open.map(latest).collect()
@@ -52,11 +55,13 @@ impl Positions {
             .map(|shard| Position { shard: shard.id.clone(), latest: false })
             .collect();
         self.ended = false;
+        self.unplaced = new.iter().map(|position| position.shard.clone()).collect();
         new
     }
 
     /// Sets the iterator of a shard that is to be read.
     pub(super) fn place(&mut self, shard: &str, iterator: String) {
+        self.unplaced.remove(shard);
         self.shards.insert(shard.to_owned(), Some(iterator));
     }
 
@@ -74,9 +79,9 @@ impl Positions {
         self.shards.insert(shard.to_owned(), next);
     }
 
-    /// Whether a shard has ended whose children are not known yet.
+    /// Whether a shard has ended whose children are not all read yet.
     pub(super) fn has_ended(&self) -> bool {
-        self.ended
+        self.ended || !self.unplaced.is_empty()
     }
 }
 
@@ -282,6 +287,8 @@ mod tests {
         let new = positions.renew(&later);
         assert_eq!(new, [position("d", false), position("e", false)]);
         positions.place("d", "d0".to_owned());
+        // If e gets no iterator now, the reader has to look again at once.
+        assert!(positions.has_ended());
         positions.place("e", "e0".to_owned());
         assert!(!positions.has_ended());
         assert_eq!(positions.renew(&later), []);
