@@ -24,8 +24,6 @@ const FIXED_DISK_BYTES: f64 = 3.0 * GIB;
 const FIXED_MEMORY_BYTES: f64 = 512.0 * MIB;
 /// Ten million items took 328 MiB more than ten thousand (docs/benchmarks-scale.md).
 const ITEM_MEMORY_BYTES: f64 = 35.0;
-/// A table has four partitions with three replicas each.
-const NODES_OF_A_TABLE_MAX: u64 = 12;
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -147,14 +145,9 @@ fn warnings(units: &Units, cluster: &Cluster, options: &PlanOptions) -> Vec<Stri
             cluster.nodes
         ));
         warnings.push(
-            "A table has four partitions, so at most four nodes lead its writes. Larger nodes help it more than further ones."
+            "A new table has four partitions, which split under load. Set its WarmThroughput to spread it ahead of time."
                 .to_owned(),
         );
-    }
-    if cluster.nodes > NODES_OF_A_TABLE_MAX {
-        warnings.push(format!(
-            "One table lies on at most {NODES_OF_A_TABLE_MAX} nodes. Spread the items over several tables."
-        ));
     }
     warnings
 }
@@ -244,7 +237,7 @@ mod tests {
         assert!(plan("--item-size 400KB").unwrap().warnings.is_empty());
         assert!(plan("--item-size 401KB").is_err());
         let warnings = plan("--item-size 1KB --writes 50k").unwrap().warnings.join(" ");
-        assert!(warnings.contains("40000") && warnings.contains("several tables"), "{warnings}");
+        assert!(warnings.contains("40000") && warnings.contains("WarmThroughput"), "{warnings}");
         assert!(plan("--item-size 400KB --writes 1e12 --items 1e12 --indexes 20").is_ok());
     }
 }
