@@ -169,6 +169,7 @@ fn writing_at_full_speed_never_stands_still() {
     StdRng::seed_from_u64(0).fill_bytes(&mut noise);
     let noise = Bytes::from(noise);
     let until = Instant::now() + Duration::from_secs(seconds);
+    let tree = &engine.keyspaces.of(Keyspace::Items).tree;
     let writer = |seed: u64| {
         let mut random = StdRng::seed_from_u64(seed);
         let (mut longest, mut written) = (Duration::ZERO, 0_u64);
@@ -180,8 +181,12 @@ fn writing_at_full_speed_never_stands_still() {
                 batch.put(Keyspace::Items, key(1, number), noise.slice(value..value + 1_000));
                 batch.put(Keyspace::System, key(1, number % 100_000), vec![0; 50]);
             }
+            let before = (tree.l0_run_count(), tree.sealed_memtable_count());
             let started = Instant::now();
             engine.write(batch).unwrap();
+            if started.elapsed() > Duration::from_millis(500) {
+                println!("a write took {:?} with (runs, memtables) {before:?}", started.elapsed());
+            }
             longest = longest.max(started.elapsed());
             written += 4;
             for keyspace in [Keyspace::Items, Keyspace::System] {
@@ -215,7 +220,6 @@ fn writing_at_full_speed_never_stands_still() {
     });
     let longest = results.iter().map(|(longest, _)| *longest).max().unwrap();
     let written: u64 = results.iter().map(|(_, written)| written).sum();
-    let tree = &engine.keyspaces.of(Keyspace::Items).tree;
     let (runs, sealed) = (tree.l0_run_count(), tree.sealed_memtable_count());
     println!(
         "{written} rows in {seconds} s, longest write {longest:?}, longest read {longest_read:?}, {runs} runs, {sealed} memtables wait"
