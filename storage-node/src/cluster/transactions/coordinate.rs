@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use stator_model::error::ApiError;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::TOKEN_KEPT_FOR;
 use super::decide::Denial;
@@ -38,6 +38,8 @@ const DECIDE_WITHIN: Duration = Duration::from_millis(1_500);
 const FINISH_WITHIN: Duration = Duration::from_secs(5);
 /// How long an abort waits for participants before the client is answered.
 const ABORT_WITHIN: Duration = Duration::from_secs(1);
+/// An answer gets so much time to reach the router.
+const ANSWER_BEFORE: Duration = Duration::from_millis(200);
 
 impl Cluster {
     /// Runs a transaction, or waits for the attempt that runs already for the same request.
@@ -47,12 +49,23 @@ impl Cluster {
         deadline: Instant,
     ) -> Ran {
         let local = self.local_group(GroupId(message.coordinator))?;
-        let attempt = Attempt {
-            record: message.record,
-            term: local.lead()?.term(),
-            number: local.replica.next_hlc().0,
+        let entered = loop {
+            let attempt = Attempt {
+                record: message.record,
+                term: local.lead()?.term(),
+                number: local.replica.next_hlc().0,
+            };
+            match self.running.enter(attempt, message.request_id, message.fingerprint) {
+                // An SDK repeats a request whose node has died. Told at once that it is in progress, the SDK would use up its
+                // attempts before the election is over that the transaction waits for.
+                Entered::Other { same_parameters: true }
+                    if Instant::now() + ANSWER_BEFORE < deadline =>
+                {
+                    sleep(ANSWER_BEFORE / 8).await;
+                }
+                entered => break entered,
+            }
         };
-        let entered = self.running.enter(attempt, message.request_id, message.fingerprint);
         let result = match entered {
             Entered::First(registration) => {
                 let result = registration.result();
