@@ -112,6 +112,8 @@ where
         .timer(TokioTimer::new())
         .keep_alive_interval(Some(PING_INTERVAL))
         .max_concurrent_streams(STREAMS_MAX)
+        // A node that was slow finds many calls that have timed out. By default, 20 of them end the connection with all other calls.
+        .max_pending_accept_reset_streams(usize::try_from(STREAMS_MAX).ok())
         .initial_stream_window_size(2 << 20)
         .initial_connection_window_size(8 << 20)
         .serve_connection(TokioIo::new(stream), service);
