@@ -278,7 +278,8 @@ pub struct ServeArgs {
     /// Address of the ops port: liveness, readiness, metrics, log filter.
     #[arg(long, env = "STATOR_OPS_LISTEN", default_value = "0.0.0.0:9090")]
     pub ops_listen: SocketAddr,
-    /// Number of data groups of a new cluster, 1 to 256. Default: two for each node, so that leaders spread evenly.
+    /// Number of data groups of a new cluster, 1 to 256. Default: two for each node, so that leaders spread evenly. A cluster
+    /// adds groups by itself when all are busy, up to two for each node.
     #[arg(long, env = "STATOR_GROUPS", value_parser = clap::value_parser!(u32).range(1..=256))]
     pub groups: Option<u32>,
     /// Let a leader whose majority has answered within half a second answer strongly consistent reads at once. This rests on

@@ -222,7 +222,12 @@ impl Cluster {
     ) -> Result<DataAnswer, Refusal> {
         let answer = self.transport.call(node, Service::Data, encode(request), deadline).await;
         // An older node refuses these questions, and answers all others.
-        if answer.is_ok() || !matches!(request, DataRequest::TableSizes | DataRequest::Metrics) {
+        if answer.is_ok()
+            || !matches!(
+                request,
+                DataRequest::TableSizes | DataRequest::Metrics | DataRequest::Reshape(_)
+            )
+        {
             self.reach.note(node, answer.is_ok());
         }
         match answer {

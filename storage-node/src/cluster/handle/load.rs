@@ -76,6 +76,7 @@ struct Window {
 #[derive(Debug, Clone)]
 pub(in crate::cluster) struct Counted {
     pub(in crate::cluster) size_bytes: u64,
+    pub(in crate::cluster) items: u64,
     pub(in crate::cluster) cut: Option<Bytes>,
 }
 
@@ -140,6 +141,7 @@ impl Loads {
         let hot = load.last.as_ref().filter(|_| heat > Some(self.limits.heat()));
         Some(Measure {
             size_bytes: load.counted.as_ref().map(|counted| counted.size_bytes),
+            items: load.counted.as_ref().map(|counted| counted.items),
             heat,
             cut_by_size: load.counted.as_ref().and_then(|counted| counted.cut.clone()),
             cut_by_heat: hot.and_then(|(window, _)| window.samples.lasting_cut(within_key)),
@@ -222,7 +224,7 @@ mod tests {
     async fn a_partition_is_counted_again_sooner_when_it_may_be_too_large() {
         let needs_count = |size_bytes, written| {
             let loads = Loads::new(LIMITS);
-            loads.counted(7, Counted { size_bytes, cut: None });
+            loads.counted(7, Counted { size_bytes, items: 1, cut: None });
             loads.wrote(7, &key(0), written);
             loads.needs_count(7, false)
         };

@@ -2,7 +2,7 @@
 //!
 //! A page reads one partition after the other in hash order ([`evaluate`]). It ends at the end of the range, after `Limit`
 //! evaluated items, before the item that would bring the evaluated bytes over 1 MB (but never before the first), or when a
-//! partition has worked on it for half a second. So a page ends even if its filter matches nothing.
+//! partition has worked on it for half a second, or between two partitions when half of the request's time is over. So a page ends even if its filter matches nothing.
 
 mod evaluate;
 mod routed;
@@ -27,7 +27,7 @@ use crate::cluster::catalog::Table;
 use crate::cluster::catalog::bounds::holders_of;
 use crate::cluster::catalog::rows::PartitionRow;
 use crate::cluster::handle::Cluster;
-use crate::cluster::routing::RouteError;
+use crate::cluster::routing::{REQUEST_TIMEOUT, RouteError};
 use crate::table::keys::{KeyRange, beyond, common, hash_range, set_epoch};
 
 /// What a Query or Scan does with each item.
@@ -82,6 +82,16 @@ pub struct Page {
     last_engine_key: Option<Bytes>,
     /// Bytes of fetched items, which count towards the size of the page.
     fetched_size_bytes: u64,
+}
+
+impl Page {
+    /// Ends the page behind the last item that was evaluated.
+    fn stop(&mut self, source: PageSource<'_>) -> Result<(), ApiError> {
+        let damaged = || ApiError::internal("an item key in the store is damaged");
+        let key_item = |last: &Bytes| source.key_item(last).ok_or_else(damaged);
+        self.last_key = self.last_engine_key.as_ref().map(key_item).transpose()?;
+        Ok(())
+    }
 }
 
 impl Cluster {
@@ -177,6 +187,10 @@ impl Cluster {
             if self.add_to_page(page, source, partition, part, query, deadline).await? {
                 break;
             }
+            let is_late = deadline.saturating_duration_since(Instant::now()) < REQUEST_TIMEOUT / 2;
+            if is_late && partitions.len() > 0 && page.last_engine_key.is_some() {
+                return Ok(page.stop(source)?);
+            }
             match query.backward {
                 true => range.1 = beyond(own.0),
                 false => range.0 = beyond(own.1),
@@ -231,13 +245,7 @@ impl Cluster {
             page.last_engine_key = Some(last);
         }
         if outcome.stopped {
-            page.last_key =
-                match &page.last_engine_key {
-                    Some(last) => Some(source.key_item(last).ok_or_else(|| {
-                        ApiError::internal("an item key in the store is damaged")
-                    })?),
-                    None => None,
-                };
+            page.stop(source)?;
         }
         Ok(outcome.stopped)
     }

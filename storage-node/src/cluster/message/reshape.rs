@@ -74,6 +74,8 @@ pub enum ReshapeAnswer {
 pub struct Measure {
     /// DynamoDB's size of its items at the last count.
     pub size_bytes: Option<u64>,
+    /// Their number.
+    pub items: Option<u64>,
     /// Reads a second in the last window, of which a write counts as three.
     pub heat: Option<u64>,
     /// A position that divides the bytes, if there is one.

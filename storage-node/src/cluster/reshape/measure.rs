@@ -134,7 +134,10 @@ impl Cluster {
         let limit = self.upkeep.partitions.size_bytes;
         let (size, samples) = self.count_range(partition.stored_range(owner), pace).await?;
         let cut = samples.cut(table.may_cut_within_key(owner)).filter(|_| size.bytes > limit);
-        self.loads.counted(partition.partition_id, Counted { size_bytes: size.bytes, cut });
+        self.loads.counted(
+            partition.partition_id,
+            Counted { size_bytes: size.bytes, items: size.items, cut },
+        );
         Ok(size)
     }
 

@@ -103,7 +103,7 @@ impl Cluster {
     }
 
     /// The reports of the groups that answer in time.
-    pub(super) async fn measure_groups(
+    pub(in crate::cluster) async fn measure_groups(
         &self,
         groups: impl Iterator<Item = u32>,
     ) -> BTreeMap<u32, Vec<(u64, Measure)>> {
@@ -171,9 +171,9 @@ impl Memory {
         let held = self.measures.entry(partition).or_default();
         *held = Measure {
             size_bytes: new.size_bytes.or(held.size_bytes),
-            cut_by_heat: new.heat.and(new.cut_by_heat),
+            cut_by_heat: new.cut_by_heat.filter(|_| new.heat.is_some()),
             heat: new.heat.or(held.heat),
-            cut_by_size: new.cut_by_size,
+            ..new
         };
     }
 

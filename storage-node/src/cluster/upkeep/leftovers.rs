@@ -22,6 +22,7 @@ use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{LayoutRow, PartitionRow};
 use crate::cluster::group::state::item_ranges;
 use crate::cluster::handle::Cluster;
+use crate::cluster::routing::REQUEST_TIMEOUT;
 use crate::engine::{Direction, Engine, EngineError, EngineSnapshot, Keyspace, WriteBatch};
 use crate::replication::GroupId;
 use crate::table::IndexDefinition;
@@ -54,8 +55,11 @@ impl Cluster {
             }
             (known, copied) = (living, copies);
             if Instant::now() >= due {
-                if state.cluster.is_some() {
-                    self.remove_leftovers_now(Living::of(&state)).await;
+                // An old catalog would take a new table for a deleted one, once its only partition here has moved away.
+                let is_newest =
+                    token.run_until_cancelled(self.catch_up(Instant::now() + REQUEST_TIMEOUT));
+                if state.cluster.is_some() && is_newest.await == Some(Ok(())) {
+                    self.remove_leftovers_now(Living::of(&self.catalog.current())).await;
                     pause = (pause * 2).min(LOOK_AGAIN_MAX);
                 }
                 due = Instant::now() + pause;

@@ -4,7 +4,7 @@
 //! reads its own replicas and estimates the partitions that lie elsewhere. For tables without any partition on this node it
 //! takes over the figures of a node that has one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,7 +48,7 @@ impl Cluster {
 
     /// Counts, and then waits for the next count. Meanwhile other nodes finish theirs, so they are asked several times.
     async fn measure_once(&self) {
-        let counted = match self.count_items().await {
+        let (counted, by_partition) = match self.count_items().await {
             Ok(counted) => counted,
             Err(refusal) => {
                 tracing::warn!(?refusal, "the sizes of tables stay as they are");
@@ -58,6 +58,7 @@ impl Cluster {
         for _ in 0..ASKS_PER_COUNT {
             let mut sizes = counted.clone();
             self.add_reported(&mut sizes).await;
+            self.sum_up_reshaped(&mut sizes, &by_partition).await;
             *self.sizes.lock() = Arc::new(sizes);
             if self.table_was_filled_within(self.upkeep.table_sizes / ASKS_PER_COUNT).await {
                 return;
@@ -84,7 +85,9 @@ impl Cluster {
         false
     }
 
-    async fn count_items(&self) -> Result<Sizes, Refusal> {
+    /// Returns the sizes of the partitions here, too.
+    async fn count_items(&self) -> Result<(Sizes, BTreeMap<u64, Size>), Refusal> {
+        let mut by_partition = BTreeMap::new();
         let mut sizes = Sizes::default();
         let mut pace = Pace::default();
         let names: Vec<_> = self.catalog.current().tables.keys().cloned().collect();
@@ -92,10 +95,9 @@ impl Cluster {
         // Each by its newest row, because the count takes long and partitions move.
         for table in names.iter().filter_map(|name| self.catalog.table(name)) {
             for (owner, partition) in table.all_partitions().filter(|(_, row)| self.is_here(row)) {
-                sizes.add(
-                    owner.0,
-                    self.count_and_measure(&table, owner, partition, &mut pace).await?,
-                );
+                let size = self.count_and_measure(&table, owner, partition, &mut pace).await?;
+                sizes.add(owner.0, size);
+                by_partition.insert(partition.partition_id, size);
                 for index in table.local_indexes.iter().filter(|_| owner == table.storage_id()) {
                     let entries =
                         self.count_range(partition.stored_range(index.storage_id), &mut pace);
@@ -106,7 +108,32 @@ impl Cluster {
         }
         let counted = CatalogState { tables: Arc::new(counted), ..CatalogState::default() };
         sizes.extrapolate(&counted, |partition| self.is_here(partition));
-        Ok(sizes)
+        Ok((sizes, by_partition))
+    }
+
+    /// Partitions that have split differ in size, so some of them say little about the others. This takes the counts of their
+    /// leaders instead, where all are known.
+    async fn sum_up_reshaped(&self, sizes: &mut Sizes, own: &BTreeMap<u64, Size>) {
+        let state = self.catalog.current();
+        let split = state.tables.values().filter(|table| table.row.extras.layout.split_millis > 0);
+        let all: Vec<_> = split.flat_map(|table| table.all_partitions()).collect();
+        let others = all.iter().filter(|(_, row)| !own.contains_key(&row.partition_id));
+        let groups: BTreeSet<u32> = others.map(|(_, row)| row.group_id).collect();
+        let measures = self.measure_groups(groups.into_iter()).await;
+        let measures: BTreeMap<_, _> = measures.into_values().flatten().collect();
+        let size_of = |row: &PartitionRow| {
+            own.get(&row.partition_id).copied().or_else(|| {
+                let measure = measures.get(&row.partition_id)?;
+                Some(Size { items: measure.items?, bytes: measure.size_bytes? })
+            })
+        };
+        for of_one in all.chunk_by(|(one, _), (other, _)| one == other) {
+            let parts: Option<Vec<Size>> = of_one.iter().map(|(_, row)| size_of(row)).collect();
+            if let Some(((owner, _), parts)) = of_one.first().zip(parts) {
+                sizes.set(owner.0, Size::default());
+                parts.into_iter().for_each(|part| sizes.add(owner.0, part));
+            }
+        }
     }
 
     fn is_here(&self, partition: &PartitionRow) -> bool {

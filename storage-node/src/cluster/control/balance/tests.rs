@@ -60,6 +60,7 @@ impl World {
         let share = |all: u64| u64::try_from((u128::from(all) * width) >> 64).ok();
         let (cut_by_size, cut_by_heat) = (row.middle(), row.middle());
         Measure {
+            items: None,
             size_bytes: share(self.size_bytes),
             heat: share(self.heat),
             cut_by_size,

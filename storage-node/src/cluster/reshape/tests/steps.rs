@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use serde_json::json;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::clients::{NAME, append, control, create, primary, scan, soon, source};
 use crate::cluster::catalog::Table;
@@ -17,6 +17,7 @@ use crate::cluster::handle::{Cluster, Upkeep};
 use crate::cluster::items::write_message::to_message;
 use crate::cluster::message::{ControlOperation, WriteMessage};
 use crate::cluster::testing::{GROUPS, TestNodes};
+use crate::cluster::{PageQuery, TransactAction, TransactWrite, TransactionToken};
 use crate::engine::{Direction, Keyspace};
 use crate::formats::FormatLevel;
 use crate::replication::GroupId;
@@ -141,6 +142,36 @@ async fn an_index_that_is_added_at_any_step_gets_all_items() {
         );
         nodes.stop().await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_page_that_is_short_of_time_ends_between_two_partitions() {
+    let (nodes, table, _) = filled(0, false, Upkeep::default()).await;
+    let node = &nodes.nodes[0];
+    for pk in 0..20 {
+        node.write(&append(&table, (pk, 0), pk), soon()).await.unwrap();
+    }
+    let query = PageQuery { consistent: true, ..PageQuery::default() };
+    let deadline = Instant::now() + Duration::from_secs(1);
+    let page =
+        node.scan(source(&table, None), (0, u64::MAX), None, &query, deadline).await.unwrap();
+    assert!((1..20).contains(&page.count) && page.last_key.is_some(), "{page:?}");
+    nodes.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_that_is_sent_again_while_it_runs_gets_its_outcome() {
+    let (nodes, table, _) = filled(0, false, Upkeep::default()).await;
+    let action = |pk| TransactAction { write: append(&table, (pk, 0), 1), check_only: false };
+    let token = Some(TransactionToken::new("token", b"the same"));
+    let transaction = TransactWrite { actions: (0..8).map(action).collect(), token };
+    let sent = nodes.nodes.iter().map(|node| node.transact_write(&transaction, soon()));
+    let firsts =
+        join_all(sent).await.into_iter().filter(|written| !written.as_ref().unwrap().replayed);
+    assert_eq!(firsts.count(), 1);
+    let lists = scan(&nodes.nodes[0], source(&table, None)).await;
+    assert!(lists.into_iter().eq((0..8).map(|pk| ((pk, 0), vec![1]))));
+    nodes.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
