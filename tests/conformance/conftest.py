@@ -135,8 +135,8 @@ def node(tmp_path_factory):
 class Cluster:
     """Three nodes (`storage-node serve`) that take the key of the environment."""
 
-    def __init__(self, folder):
-        self.folder = folder
+    def __init__(self, folder, *flags):
+        self.folder, self.flags = folder, flags
         key = {"accessKeyId": ACCESS_KEY, "secretAccessKey": SECRET_KEY, "principal": "root"}
         (folder / "credentials.json").write_text(json.dumps({"credentials": [key]}))
         free = iter(free_ports(12))
@@ -161,6 +161,7 @@ class Cluster:
                 "--rpc-listen", f"127.0.0.1:{rpc}",
                 "--admin-listen", f"127.0.0.1:{admin}",
                 "--ops-listen", f"127.0.0.1:{ops}",
+                *self.flags,
             ],
             ops,
             self.folder / f"log-{number}",

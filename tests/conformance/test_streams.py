@@ -241,7 +241,7 @@ def test_shards_and_their_numbers(client, streams, make):
 
 def test_a_small_provisioned_table_has_one_shard(request, client, streams):
     if request.node.callspec.params["endpoint"] == "cluster":
-        pytest.skip("partitions do not split yet: a cluster begins with more")
+        pytest.skip("in a cluster a table begins with more partitions")
     units = {"ReadCapacityUnits": 10, "WriteCapacityUnits": 10}
     name, arn = stream_table(client, BillingMode="PROVISIONED", ProvisionedThroughput=units)
     (shard,) = shards_of(streams, arn)
