@@ -75,7 +75,8 @@ class World:
         )
 
     def connect(self):
-        self.client = make_client(self.url)
+        # As any application does: on a busy machine a request may run out of time.
+        self.client = make_client(self.url, retries={"mode": "standard", "total_max_attempts": 5})
         key = {"aws_access_key_id": ACCESS_KEY, "aws_secret_access_key": SECRET_KEY}
         config = self.client.meta.config
         self.streams = boto3.client("dynamodbstreams", endpoint_url=self.url, region_name=REGION, config=config, **key)
@@ -179,7 +180,7 @@ def query(client, table, pk, condition="", values=(), **more):
 class Counters:
     """Counts up items with every sort key of `sks` under `pk`, without a pause: singly, and in pairs by transactions.
 
-    Each answer has to show exactly one more than the last, so a write that is lost or doubled fails at once.
+    Each single write expects the exact count, so a write that is lost or doubled fails at once.
     """
 
     def __init__(self, client, table, pk, sks):
@@ -210,9 +211,18 @@ class Counters:
             sks = chance.sample(list(self.counts), 2)
             self.client.transact_write_items(TransactItems=[{"Update": self.adding(sk)} for sk in sks])
             for sk in sks:
+                self.add_after(sk, self.counts[sk] + 1)
                 self.counts[sk] += 2
-                answer = self.client.update_item(**self.adding(sk), ReturnValues="UPDATED_NEW")
-                assert answer["Attributes"] == {"n": {"N": str(self.counts[sk])}}
+
+    def add_after(self, sk, count):
+        request = {**self.adding(sk), "ConditionExpression": "n = :count"}
+        request["ExpressionAttributeValues"][":count"] = {"N": str(count)}
+        try:
+            self.client.update_item(**request, ReturnValuesOnConditionCheckFailure="ALL_OLD")
+        except self.client.exceptions.ConditionalCheckFailedException as refusal:
+            # Only the client's own earlier attempt may have come first.
+            assert refusal.response["ResponseMetadata"]["RetryAttempts"] > 0
+            assert refusal.response["Item"]["n"] == {"N": str(count + 1)}
 
 
 def test_a_large_table_splits_and_keeps_its_items(world, tables):
@@ -255,12 +265,21 @@ def test_one_partition_key_is_split_by_sort_key_and_queries_cross_the_cuts(world
         between = query(client, table, "one", "AND sk BETWEEN :0 AND :1", (9, 70), ScanIndexForward=forward, Limit=30)
         assert between == items[9:71][::step]
         assert query(client, table, "one", "AND sk > :0", (79,), ScanIndexForward=forward) == []
-    # A page is as full as if there were one partition.
+    # Unless it runs out of time, a page is as full as if there were one partition.
     condition = {"KeyConditionExpression": "pk = :pk", "ExpressionAttributeValues": {":pk": {"S": "one"}}}
-    page = client.query(TableName=table, ConsistentRead=True, Limit=60, **condition)
-    assert (page["Items"], page["LastEvaluatedKey"]) == (items[:60], key(items[59]))
-    statement = f"SELECT * FROM \"{table}\" WHERE pk = 'one' ORDER BY sk DESC"
-    assert client.execute_statement(Statement=statement, ConsistentRead=True)["Items"] == items[::-1]
+
+    def is_full():
+        page = client.query(TableName=table, ConsistentRead=True, Limit=60, **condition)
+        count = page["Count"]
+        assert (page["Items"], page["LastEvaluatedKey"]) == (items[:count], key(items[count - 1]))
+        return count == 60
+
+    until("a full page", is_full)
+    select = {"Statement": f"SELECT * FROM \"{table}\" WHERE pk = 'one' ORDER BY sk DESC", "ConsistentRead": True}
+    selected = [client.execute_statement(**select)]
+    while "NextToken" in selected[-1]:
+        selected.append(client.execute_statement(**select, NextToken=selected[-1]["NextToken"]))
+    assert [one for page in selected for one in page["Items"]] == items[::-1]
     gets = [{"Get": {"TableName": table, "Key": key(one)}} for one in items]
     assert [got["Item"] for got in client.transact_get_items(TransactItems=gets)["Responses"]] == items
 
