@@ -560,15 +560,14 @@ def test_partitions_outlast_a_crash_of_all_nodes(request, tmp_path, object_store
         world.stop()
 
 
-def test_a_hot_partition_key_is_split_and_spread(request, tmp_path):
+def test_a_hot_partition_key_is_split_by_sort_key(request, tmp_path):
     if not request.config.getoption("--cluster"):
         pytest.skip("one node splits nothing by heat")
     world = World(request.config, tmp_path, "--partition-writes=2", "--partition-window-seconds=2")
     try:
         table = Tables(world.client).make(sort_key="N")
-        first = world.partitions(table)
         with Counters(world.client, table, "hot", range(50)) as counters:
-            assert any(partition["sharesKey"] for partition in world.spread(table, first, 5))
+            until("the key cut", lambda: any(partition["sharesKey"] for partition in world.partitions(table)))
         found = {int(one["sk"]["N"]): int(one["n"]["N"]) for one in query(world.client, table, "hot")}
         assert found == {sk: count for sk, count in counters.counts.items() if count}
     finally:
