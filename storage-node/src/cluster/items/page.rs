@@ -13,6 +13,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::try_join_all;
 use stator_model::capacity::read_units;
 use stator_model::error::{ApiError, Usage};
 use stator_model::expression::{ConditionExpression, ProjectionExpression};
@@ -28,7 +29,11 @@ use crate::cluster::catalog::bounds::holders_of;
 use crate::cluster::catalog::rows::PartitionRow;
 use crate::cluster::handle::Cluster;
 use crate::cluster::routing::{REQUEST_TIMEOUT, RouteError};
-use crate::table::keys::{KeyRange, beyond, common, hash_range, set_epoch};
+use crate::table::keys::{KeyRange, beyond, common, hash_range};
+
+/// After so many empty partitions in a row, a page asks several at once whether they have anything.
+const EMPTY_BEFORE_PROBING: usize = 3;
+const PROBED_AT_ONCE: usize = 32;
 
 /// What a Query or Scan does with each item.
 #[derive(Debug, Default)]
@@ -173,30 +178,56 @@ impl Cluster {
         query: &PageQuery,
         deadline: Instant,
     ) -> Result<(), RouteError> {
-        let mut partitions = holders_of(source.partitions(), hashes).iter();
-        while let Some(partition) =
-            if query.backward { partitions.next_back() } else { partitions.next() }
-        {
-            let own = partition.range(source.storage_id());
-            let Some(mut part) = common(range, &own) else { continue };
-            for bound in [&mut part.0, &mut part.1] {
-                if let Bound::Included(key) | Bound::Excluded(key) = bound {
-                    set_epoch(key, partition.epoch);
-                }
-            }
-            if self.add_to_page(page, source, partition, part, query, deadline).await? {
+        let all = holders_of(source.partitions(), hashes);
+        let nth =
+            |at: usize| all.get(if query.backward { all.len().checked_sub(at + 1)? } else { at });
+        let (mut at, mut empty) = (0, 0);
+        while let Some(partition) = nth(at) {
+            at += 1;
+            let Some(part) = source.part_in(partition, range) else { continue };
+            let before = page.scanned_count;
+            if self.add_to_page(page, source, partition, part, query, deadline).await?
+                || at == all.len()
+            {
                 break;
             }
             let is_late = deadline.saturating_duration_since(Instant::now()) < REQUEST_TIMEOUT / 2;
-            if is_late && partitions.len() > 0 && page.last_engine_key.is_some() {
+            if is_late && page.last_engine_key.is_some() {
                 return Ok(page.stop(source)?);
             }
+            let (lower, upper) = partition.range(source.storage_id());
             match query.backward {
-                true => range.1 = beyond(own.0),
-                false => range.0 = beyond(own.1),
+                true => range.1 = beyond(lower),
+                false => range.0 = beyond(upper),
+            }
+            empty = if page.scanned_count == before { empty + 1 } else { 0 };
+            if empty >= EMPTY_BEFORE_PROBING {
+                let ahead = (at..at + PROBED_AT_ONCE).map_while(nth).collect();
+                at += self.empty_ahead(source, ahead, range, query.consistent, deadline).await?;
             }
         }
         Ok(())
+    }
+
+    /// How many of the first `partitions` have nothing in `range`. A page cannot end before its first item, so it asks them side by
+    /// side: one after the other, the partitions of an emptied table could take all its time.
+    async fn empty_ahead(
+        &self,
+        source: PageSource<'_>,
+        partitions: Vec<&PartitionRow>,
+        range: &KeyRange,
+        consistent: bool,
+        deadline: Instant,
+    ) -> Result<usize, RouteError> {
+        let query = &PageQuery { consistent, count_only: true, ..PageQuery::default() };
+        let room = Room { limit: 1, size_bytes: u32::MAX, first_always: true };
+        let is_empty = |partition| async move {
+            let Some(range) = source.part_in(partition, range) else { return Ok(true) };
+            let probe = RoutedPage { query, source, partition, range, room };
+            self.route(&probe, deadline).await.map(|outcome| outcome.scanned_count == 0)
+        };
+        let probes: Vec<_> = partitions.into_iter().map(is_empty).collect();
+        Ok(try_join_all(probes).await?.into_iter().take_while(|is_empty| *is_empty).count())
     }
 
     /// Adds the items of one partition. Returns whether the page ends here.

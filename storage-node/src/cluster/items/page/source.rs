@@ -1,5 +1,7 @@
 //! What a page reads: a table or one of its indexes, perhaps with the items of the index's entries.
 
+use std::ops::Bound;
+
 use stator_model::key::KeySchema;
 use stator_model::value::Item;
 
@@ -8,7 +10,7 @@ use crate::cluster::catalog::rows::PartitionRow;
 use crate::cluster::catalog::table::route_to;
 use crate::cluster::message::{Refusal, Route};
 use crate::engine::{EngineSnapshot, Keyspace};
-use crate::table::keys::{PREFIX_LEN, StorageId, epoch_of};
+use crate::table::keys::{KeyRange, PREFIX_LEN, StorageId, common, epoch_of, set_epoch};
 use crate::table::{IndexDefinition, StoredItem};
 
 /// A table or one of its indexes.
@@ -46,6 +48,17 @@ impl<'a> PageSource<'a> {
 
     pub(super) fn partitions(&self) -> &'a [PartitionRow] {
         self.table.partitions(self.index)
+    }
+
+    /// The keys of `range` that lie in `partition`, with its epoch.
+    pub(super) fn part_in(&self, partition: &PartitionRow, range: &KeyRange) -> Option<KeyRange> {
+        let mut part = common(range, &partition.range(self.storage_id()))?;
+        for bound in [&mut part.0, &mut part.1] {
+            if let Bound::Included(key) | Bound::Excluded(key) = bound {
+                set_epoch(key, partition.epoch);
+            }
+        }
+        Some(part)
     }
 
     /// The index, if it is a global one.

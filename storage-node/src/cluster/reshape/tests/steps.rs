@@ -160,6 +160,24 @@ async fn a_page_that_is_short_of_time_ends_between_two_partitions() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_page_passes_many_empty_partitions_in_a_few_rounds() {
+    let (nodes, table, _) = filled(0, false, Upkeep::default()).await;
+    for _ in 0..40 {
+        let middle = nodes.table(NAME).await.row.partitions[0].middle().unwrap();
+        nodes.reshape(NAME, 0, Shape::Split(middle)).await;
+    }
+    let node = &nodes.nodes[0];
+    for pk in 0..6 {
+        node.write(&append(&table, (pk, 0), pk), soon()).await.unwrap();
+    }
+    // A round takes ten milliseconds of simulated time.
+    let (table, started) = (nodes.table(NAME).await, Instant::now());
+    assert_eq!(scan(node, source(&table, None)).await.len(), 6);
+    assert!(started.elapsed() < Duration::from_millis(250), "{:?}", started.elapsed());
+    nodes.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_transaction_that_is_sent_again_while_it_runs_gets_its_outcome() {
     let (nodes, table, _) = filled(0, false, Upkeep::default()).await;
     let action = |pk| TransactAction { write: append(&table, (pk, 0), 1), check_only: false };
