@@ -240,7 +240,8 @@ fn classify(status: StatusCode, body: &[u8]) -> Answer {
     }
     let text = |name: &str| json.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
     let code = text("__type").rsplit('#').next().unwrap_or_default().to_owned();
-    let message = text("message");
+    // Some errors spell it with a capital.
+    let message = text(if json.get("message").is_some() { "message" } else { "Message" });
     if status == StatusCode::SERVICE_UNAVAILABLE {
         // The node has no cluster yet, or a disk is short of room: it has executed nothing.
         return Answer::NotSent;

@@ -12,6 +12,7 @@ pub mod node_processes;
 pub mod request_fuzzer;
 #[cfg(feature = "object-store")]
 pub mod s3_folders;
+pub mod sdk;
 pub mod store_soak;
 #[cfg(feature = "kubernetes")]
 pub mod volume_provisioner;

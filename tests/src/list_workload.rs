@@ -9,14 +9,15 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use rand::rngs::StdRng;
-use rand::{RngExt as _, SeedableRng as _};
+use rand::RngExt as _;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::client::{Answer, Client};
 use crate::list_append::{Access, Told, Transaction};
+use crate::sdk::{Attempt, Balancer, Clients, Sdk};
+use crate::workload::number;
 
 /// Keys in use at a time. They are few, so that transactions conflict.
 const KEYS: u64 = 5;
@@ -40,20 +41,19 @@ pub struct ListWorkload {
     stop: Arc<AtomicBool>,
     shared: Arc<Shared>,
     workers: JoinSet<Vec<Transaction>>,
-    endpoints: Vec<Client>,
     table: String,
 }
 
 struct Shared {
-    start: Instant,
+    balancer: Balancer,
     operations: AtomicU64,
     transactions: AtomicU64,
     next_value: AtomicI64,
 }
 
 impl Shared {
-    fn now(&self) -> i64 {
-        i64::try_from(self.start.elapsed().as_nanos()).unwrap_or(i64::MAX)
+    fn value(&self) -> i64 {
+        self.next_value.fetch_add(1, Ordering::Relaxed)
     }
 }
 
@@ -61,32 +61,36 @@ impl ListWorkload {
     /// Starts the workers on the current runtime.
     #[must_use]
     pub fn start(options: &Options) -> Self {
+        Self::start_clients(&Clients {
+            balancer: Balancer::new(options.endpoints.clone(), 1),
+            table: options.table.clone(),
+            count: options.workers,
+            seed: options.seed,
+            pace: Duration::ZERO,
+        })
+    }
+
+    /// As [`ListWorkload::start`], with clients that retry, keep a pace, or whose endpoints change.
+    #[must_use]
+    pub fn start_clients(clients: &Clients) -> Self {
         let shared = Arc::new(Shared {
-            start: Instant::now(),
+            balancer: clients.balancer.clone(),
             operations: AtomicU64::new(0),
             transactions: AtomicU64::new(0),
             next_value: AtomicI64::new(1),
         });
         let stop = Arc::new(AtomicBool::new(false));
         let mut workers = JoinSet::new();
-        for number in 0..options.workers {
+        for number in 0..clients.count {
             let worker = Worker {
-                endpoints: options.endpoints.clone(),
-                endpoint: number as usize,
-                table: options.table.clone(),
-                random: StdRng::seed_from_u64(options.seed ^ u64::from(number)),
+                sdk: clients.sdk(number),
+                table: clients.table.clone(),
                 shared: shared.clone(),
                 stop: stop.clone(),
             };
             workers.spawn(worker.run());
         }
-        Self {
-            stop,
-            shared,
-            workers,
-            endpoints: options.endpoints.clone(),
-            table: options.table.clone(),
-        }
+        Self { stop, shared, workers, table: clients.table.clone() }
     }
 
     /// Write transactions acknowledged so far.
@@ -125,7 +129,8 @@ impl ListWorkload {
             .map(|transaction| transaction.call)
             .max();
         if let Some(last) = unknown {
-            let since = Duration::from_nanos(u64::try_from(self.shared.now() - last).unwrap_or(0));
+            let since =
+                Duration::from_nanos(u64::try_from(self.shared.balancer.now() - last).unwrap_or(0));
             tokio::time::sleep(GIVEN_UP_AFTER.saturating_sub(since)).await;
         }
         let keys: BTreeSet<String> = history
@@ -135,8 +140,8 @@ impl ListWorkload {
                 Access::Append(key, _) | Access::Read(key, _) => key.clone(),
             })
             .collect();
+        let client = self.shared.balancer.endpoints().into_iter().next().context("no endpoint")?;
         for key in keys {
-            let client = self.endpoints.first().context("no endpoint")?;
             // The store refuses a write while a transaction holds the item. So after this one, no open transaction holds it.
             let settle = json!({
                 "TableName": self.table, "Key": {"pk": {"S": key}},
@@ -144,14 +149,14 @@ impl ListWorkload {
                 "ExpressionAttributeValues": {":yes": {"BOOL": true}},
             });
             client.call_until_ok("UpdateItem", &settle, limit).await?;
-            let call = self.shared.now();
+            let call = self.shared.balancer.now();
             let read = json!({
                 "TableName": self.table, "Key": {"pk": {"S": key}}, "ConsistentRead": true,
             });
             let body = client.call_until_ok("GetItem", &read, limit).await?;
             history.push(Transaction {
                 call,
-                told: Told::Happened(self.shared.now()),
+                told: Told::Happened(self.shared.balancer.now()),
                 accesses: vec![Access::Read(key, list(body.get("Item")))],
             });
         }
@@ -160,10 +165,8 @@ impl ListWorkload {
 }
 
 struct Worker {
-    endpoints: Vec<Client>,
-    endpoint: usize,
+    sdk: Sdk,
     table: String,
-    random: StdRng,
     shared: Arc<Shared>,
     stop: Arc<AtomicBool>,
 }
@@ -172,28 +175,16 @@ impl Worker {
     async fn run(mut self) -> Vec<Transaction> {
         let mut recorded = Vec::new();
         while !self.stop.load(Ordering::Relaxed) {
+            self.sdk.keep_pace().await;
             let count = self.shared.operations.fetch_add(1, Ordering::Relaxed);
-            let turn = count / OPERATIONS_PER_TURN;
-            let client = self.endpoints.get(self.endpoint % self.endpoints.len());
-            let Some(client) = client.cloned() else {
-                return recorded;
-            };
-            let keys = self.keys(turn);
-            let transaction = match self.random.random_range(0..10) {
-                0..2 => self.get(&client, &keys).await,
-                2..4 => self.append(&client, &keys).await,
-                4..6 => self.read_transaction(&client, &keys).await,
-                6..8 => self.write_transaction(&client, &keys).await,
-                _ => self.checked_transaction(&client, &keys).await,
-            };
-            let Some(transaction) = transaction else {
-                continue;
-            };
-            if transaction.told == Told::Unknown {
-                self.endpoint += 1;
-                tokio::time::sleep(Duration::from_millis(20)).await;
+            let keys = self.keys(count / OPERATIONS_PER_TURN);
+            match self.sdk.random.random_range(0..10) {
+                0..2 => recorded.extend(self.get(&keys).await),
+                2..4 => recorded.extend(self.append(&keys).await),
+                4..6 => recorded.extend(self.read_transaction(&keys).await),
+                6..8 => recorded.push(self.write_transaction(&keys).await),
+                _ => recorded.extend(self.checked_transaction(&keys).await),
             }
-            recorded.push(transaction);
         }
         recorded
     }
@@ -201,75 +192,70 @@ impl Worker {
     /// Two or three different keys.
     fn keys(&mut self, turn: u64) -> Vec<String> {
         let mut keys = BTreeSet::new();
-        let count = self.random.random_range(2..4);
+        let count = self.sdk.random.random_range(2..4);
         while keys.len() < count {
-            keys.insert(self.random.random_range(0..KEYS));
+            keys.insert(self.sdk.random.random_range(0..KEYS));
         }
         keys.into_iter().map(|key| format!("list-{turn}-{key}")).collect()
     }
 
-    fn value(&self) -> i64 {
-        self.shared.next_value.fetch_add(1, Ordering::Relaxed)
-    }
-
-    fn update(&self, key: &str, value: i64) -> Value {
-        json!({
-            "TableName": self.table,
-            "Key": {"pk": {"S": key}},
-            "UpdateExpression": "SET l = list_append(if_not_exists(l, :none), :value)",
-            "ExpressionAttributeValues": {":none": {"L": []}, ":value": {"L": [number(value)]}},
-        })
-    }
-
-    async fn get(&self, client: &Client, keys: &[String]) -> Option<Transaction> {
+    async fn get(&mut self, keys: &[String]) -> Option<Transaction> {
         let key = keys.first()?;
         let body = json!({
             "TableName": self.table, "Key": {"pk": {"S": key}}, "ConsistentRead": true,
         });
-        let call = self.shared.now();
-        let answer = client.call("GetItem", &body).await;
+        let Attempt { call, answer, .. } = self.sdk.once("GetItem", &body).await;
         let Answer::Ok(body) = answer else {
             return None;
         };
         Some(Transaction {
             call,
-            told: Told::Happened(self.shared.now()),
+            told: Told::Happened(self.shared.balancer.now()),
             accesses: vec![Access::Read(key.clone(), list(body.get("Item")))],
         })
     }
 
-    async fn append(&self, client: &Client, keys: &[String]) -> Option<Transaction> {
-        let key = keys.first()?;
-        let value = self.value();
-        let mut body = self.update(key, value);
-        body.as_object_mut()?.insert("ReturnValues".to_owned(), json!("ALL_NEW"));
-        let call = self.shared.now();
-        let answer = client.call("UpdateItem", &body).await;
-        let mut accesses = vec![Access::Append(key.clone(), value)];
-        if let Answer::Ok(body) = &answer {
-            let seen = list(body.get("Attributes"));
-            accesses.push(Access::Read(key.clone(), seen));
-        }
-        self.outcome(call, &answer, accesses)
+    /// Each attempt appends another value, because several may take effect.
+    async fn append(&mut self, keys: &[String]) -> Vec<Transaction> {
+        let Some(key) = keys.first() else { return Vec::new() };
+        let mut values = Vec::new();
+        let request = || {
+            let value = self.shared.value();
+            values.push(value);
+            let mut body = update(&self.table, key, value);
+            if let Some(body) = body.as_object_mut() {
+                body.insert("ReturnValues".to_owned(), json!("ALL_NEW"));
+            }
+            body
+        };
+        let attempts = self.sdk.attempts("UpdateItem", request).await;
+        let recorded = attempts.iter().zip(values).map(|(attempt, value)| {
+            let mut accesses = vec![Access::Append(key.clone(), value)];
+            if let Answer::Ok(body) = &attempt.answer {
+                accesses.push(Access::Read(key.clone(), list(body.get("Attributes"))));
+            }
+            outcome(attempt, accesses)
+        });
+        recorded.collect()
     }
 
-    async fn read_transaction(&self, client: &Client, keys: &[String]) -> Option<Transaction> {
-        let call = self.shared.now();
-        let seen = self.read(client, keys).await?;
+    async fn read_transaction(&mut self, keys: &[String]) -> Option<Transaction> {
+        let call = self.shared.balancer.now();
+        let seen = self.read(keys).await?;
         Some(Transaction {
             call,
-            told: Told::Happened(self.shared.now()),
+            told: Told::Happened(self.shared.balancer.now()),
             accesses: seen.into_iter().map(|(key, list)| Access::Read(key, list)).collect(),
         })
     }
 
-    async fn read(&self, client: &Client, keys: &[String]) -> Option<Vec<(String, Vec<i64>)>> {
+    async fn read(&mut self, keys: &[String]) -> Option<Vec<(String, Vec<i64>)>> {
         let gets: Vec<Value> = keys
             .iter()
             .map(|key| json!({"Get": {"TableName": self.table, "Key": {"pk": {"S": key}}}}))
             .collect();
         let body = json!({"TransactItems": gets});
-        let Answer::Ok(body) = client.call("TransactGetItems", &body).await else {
+        let Answer::Ok(body) = self.sdk.once("TransactGetItems", &body).await.answer else {
             return None;
         };
         let responses = body.get("Responses")?.as_array()?;
@@ -277,22 +263,22 @@ impl Worker {
         Some(keys.iter().cloned().zip(lists).collect())
     }
 
-    async fn write_transaction(&self, client: &Client, keys: &[String]) -> Option<Transaction> {
+    async fn write_transaction(&mut self, keys: &[String]) -> Transaction {
         let mut items = Vec::new();
         let mut accesses = Vec::new();
         for key in keys {
-            let value = self.value();
-            items.push(json!({"Update": self.update(key, value)}));
+            let value = self.shared.value();
+            items.push(json!({"Update": update(&self.table, key, value)}));
             accesses.push(Access::Append(key.clone(), value));
         }
-        self.write(client, items, accesses).await
+        self.write(items, accesses).await
     }
 
     /// Reads the first key, then appends to all others on condition that the first has not changed. So one transaction reads
     /// and writes.
-    async fn checked_transaction(&self, client: &Client, keys: &[String]) -> Option<Transaction> {
+    async fn checked_transaction(&mut self, keys: &[String]) -> Option<Transaction> {
         let (first, rest) = keys.split_first()?;
-        let seen = self.read(client, std::slice::from_ref(first)).await?;
+        let seen = self.read(std::slice::from_ref(first)).await?;
         let (_, seen) = seen.into_iter().next()?;
         let mut check = json!({
             "TableName": self.table,
@@ -308,11 +294,11 @@ impl Worker {
         let mut items = vec![json!({"ConditionCheck": check})];
         let mut appends = Vec::new();
         for key in rest {
-            let value = self.value();
-            items.push(json!({"Update": self.update(key, value)}));
+            let value = self.shared.value();
+            items.push(json!({"Update": update(&self.table, key, value)}));
             appends.push(Access::Append(key.clone(), value));
         }
-        let mut transaction = self.write(client, items, appends).await?;
+        let mut transaction = self.write(items, appends).await;
         if matches!(transaction.told, Told::Happened(_)) {
             let read = Access::Read(first.clone(), seen);
             transaction.accesses.push(read);
@@ -320,36 +306,35 @@ impl Worker {
         Some(transaction)
     }
 
-    async fn write(
-        &self,
-        client: &Client,
-        items: Vec<Value>,
-        accesses: Vec<Access>,
-    ) -> Option<Transaction> {
+    async fn write(&mut self, items: Vec<Value>, accesses: Vec<Access>) -> Transaction {
         let body = json!({
             "TransactItems": items,
-            "ClientRequestToken": format!("token-{}", self.value()),
+            "ClientRequestToken": format!("token-{}", self.shared.value()),
         });
-        let call = self.shared.now();
-        let answer = client.call("TransactWriteItems", &body).await;
-        if let Answer::Ok(_) = &answer {
+        let attempt = self.sdk.once("TransactWriteItems", &body).await;
+        if let Answer::Ok(_) = &attempt.answer {
             self.shared.transactions.fetch_add(1, Ordering::Relaxed);
         }
-        self.outcome(call, &answer, accesses)
-    }
-
-    fn outcome(&self, call: i64, answer: &Answer, accesses: Vec<Access>) -> Option<Transaction> {
-        let told = match answer {
-            Answer::Ok(_) => Told::Happened(self.shared.now()),
-            Answer::Refused { .. } | Answer::NotSent => Told::Refused,
-            Answer::Unknown { .. } => Told::Unknown,
-        };
-        Some(Transaction { call, told, accesses })
+        outcome(&attempt, accesses)
     }
 }
 
-fn number(value: i64) -> Value {
-    json!({"N": value.to_string()})
+fn update(table: &str, key: &str, value: i64) -> Value {
+    json!({
+        "TableName": table,
+        "Key": {"pk": {"S": key}},
+        "UpdateExpression": "SET l = list_append(if_not_exists(l, :none), :value)",
+        "ExpressionAttributeValues": {":none": {"L": []}, ":value": {"L": [number(value)]}},
+    })
+}
+
+fn outcome(attempt: &Attempt, accesses: Vec<Access>) -> Transaction {
+    let told = match attempt.answer {
+        Answer::Ok(_) => Told::Happened(attempt.end),
+        Answer::Refused { .. } | Answer::NotSent => Told::Refused,
+        Answer::Unknown { .. } => Told::Unknown,
+    };
+    Transaction { call: attempt.call, told, accesses }
 }
 
 fn list(item: Option<&Value>) -> Vec<i64> {

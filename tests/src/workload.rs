@@ -5,19 +5,19 @@
 //! out of the history, and record a write without an answer as unknown.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use rand::rngs::StdRng;
-use rand::{RngExt as _, SeedableRng as _};
+use rand::RngExt as _;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::client::{Answer, Client};
 use crate::history::{Action, Recorded};
+use crate::sdk::{Attempt, Balancer, Clients, Sdk};
 
 /// Operations on one key before the clients go on to the next. The check of so many takes milliseconds.
 const OPERATIONS_PER_KEY: u64 = 120;
@@ -25,10 +25,6 @@ const OPERATIONS_PER_KEY: u64 = 120;
 /// Unknown writes before the clients go on to the next keys. Such a write may take effect at any later time, so each one
 /// doubles the orders that the checker has to try. An outage makes dozens, which no checker could decide for one key.
 const UNKNOWN_PER_TURN: u64 = 8;
-
-/// A client pauses before it sends a request again, as in the SDKs' standard mode. The pause is random, and at most this time
-/// after the first attempt; each further attempt doubles that.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
 
 pub struct Options {
     /// A client for each endpoint. The workers are spread over them, and go to the next one after an error.
@@ -97,7 +93,7 @@ impl Report {
 }
 
 struct Shared {
-    start: Instant,
+    balancer: Balancer,
     operations: AtomicU64,
     unknown: AtomicU64,
     /// No value is written twice, so that a read tells which write it saw.
@@ -105,18 +101,10 @@ struct Shared {
     acknowledged_writes: AtomicU64,
     last_acknowledged: AtomicI64,
     longest_gap: AtomicI64,
-    repeated: AtomicU64,
-    given_up: Mutex<Vec<String>>,
-    last_failure: Mutex<String>,
 }
 
 impl Shared {
-    fn now(&self) -> i64 {
-        i64::try_from(self.start.elapsed().as_nanos()).unwrap_or(i64::MAX)
-    }
-
-    fn acknowledged(&self) {
-        let now = self.now();
+    fn acknowledged(&self, now: i64) {
         let before = self.last_acknowledged.fetch_max(now, Ordering::Relaxed);
         self.longest_gap.fetch_max(now - before, Ordering::Relaxed);
         self.acknowledged_writes.fetch_add(1, Ordering::Relaxed);
@@ -127,34 +115,41 @@ impl Workload {
     /// Starts the workers on the current runtime.
     #[must_use]
     pub fn start(options: &Options) -> Self {
+        Self::start_clients(&Clients {
+            balancer: Balancer::new(options.endpoints.clone(), options.attempts),
+            table: options.table.clone(),
+            count: options.workers,
+            seed: options.seed,
+            pace: Duration::ZERO,
+        })
+    }
+
+    /// As [`Workload::start`], with clients that keep a pace, or whose endpoints change.
+    #[must_use]
+    pub fn start_clients(clients: &Clients) -> Self {
         let shared = Arc::new(Shared {
-            start: Instant::now(),
+            balancer: clients.balancer.clone(),
             operations: AtomicU64::new(0),
             unknown: AtomicU64::new(0),
             next_value: AtomicI64::new(1),
             acknowledged_writes: AtomicU64::new(0),
             last_acknowledged: AtomicI64::new(0),
             longest_gap: AtomicI64::new(0),
-            repeated: AtomicU64::new(0),
-            given_up: Mutex::default(),
-            last_failure: Mutex::default(),
         });
         let stop = Arc::new(AtomicBool::new(false));
         let mut workers = JoinSet::new();
-        for number in 0..options.workers {
+        for number in 0..clients.count {
             let worker = Worker {
                 number,
-                endpoints: options.endpoints.clone(),
-                table: options.table.clone(),
-                random: StdRng::seed_from_u64(options.seed ^ u64::from(number)),
+                sdk: clients.sdk(number),
+                table: clients.table.clone(),
                 shared: shared.clone(),
                 stop: stop.clone(),
                 last_seen: None,
-                attempts: options.attempts.max(1),
             };
             workers.spawn(worker.run());
         }
-        Self { table: options.table.clone(), stop, shared, workers }
+        Self { table: clients.table.clone(), stop, shared, workers }
     }
 
     /// The table that it works on. Keys that do not begin with `key-` are left alone.
@@ -168,10 +163,10 @@ impl Workload {
         self.shared.acknowledged_writes.load(Ordering::Relaxed)
     }
 
-    /// The last answer that was no success, and when it came.
+    /// The last request that was given up, with its answers and when they came.
     #[must_use]
     pub fn last_failure(&self) -> String {
-        self.shared.last_failure.lock().expect("no worker panicked").clone()
+        self.shared.balancer.tally().given_up.pop().unwrap_or_default()
     }
 
     /// Waits until `count` more writes are acknowledged, and tells how long that took; `None` if it is longer than `limit`.
@@ -196,114 +191,65 @@ impl Workload {
         }
         let unknown = history.iter().filter(|recorded| recorded.answer.is_none()).count();
         let gap = self.shared.longest_gap.load(Ordering::Relaxed);
+        let tally = self.shared.balancer.tally();
         Report {
             history,
             acknowledged_writes: self.acknowledged_writes(),
             unknown_writes: unknown as u64,
             longest_write_gap: Duration::from_nanos(u64::try_from(gap).unwrap_or(0)),
-            repeated: self.shared.repeated.load(Ordering::Relaxed),
-            given_up: std::mem::take(
-                &mut *self.shared.given_up.lock().expect("no worker panicked"),
-            ),
+            repeated: tally.repeated,
+            given_up: tally.given_up,
         }
     }
 }
 
 struct Worker {
     number: u32,
-    endpoints: Vec<Client>,
+    sdk: Sdk,
     table: String,
-    random: StdRng,
     shared: Arc<Shared>,
     stop: Arc<AtomicBool>,
     last_seen: Option<i64>,
-    attempts: u32,
 }
 
 impl Worker {
     async fn run(mut self) -> Vec<Recorded> {
         let mut recorded = Vec::new();
-        let mut endpoint = self.number as usize;
         while !self.stop.load(Ordering::Relaxed) {
+            self.sdk.keep_pace().await;
             let count = self.shared.operations.fetch_add(1, Ordering::Relaxed);
             // There are four keys at a time.
             let unknown = self.shared.unknown.load(Ordering::Relaxed);
             let turn = count / (4 * OPERATIONS_PER_KEY) + unknown / UNKNOWN_PER_TURN;
             let key = format!("key-{turn}-{}", count % 4);
             let action = self.choose();
-            for attempt in 1..=self.attempts {
-                let Some(client) = self.endpoints.get(endpoint % self.endpoints.len()).cloned()
-                else {
-                    return recorded;
-                };
-                let Err(problem) = self.try_once(&client, &key, &action, &mut recorded).await
-                else {
-                    break;
-                };
-                endpoint += 1;
-                if attempt == self.attempts {
-                    if attempt > 1 {
-                        let request = format!("{} {key} {action:?}: {problem}", client.endpoint());
-                        let mut given_up = self.shared.given_up.lock().expect("nobody panicked");
-                        given_up.push(request);
-                    }
-                    tokio::time::sleep(Duration::from_millis(20)).await;
-                } else {
-                    self.shared.repeated.fetch_add(u64::from(attempt == 1), Ordering::Relaxed);
-                    let longest = FIRST_PAUSE * 2_u32.pow(attempt);
-                    tokio::time::sleep(longest.mul_f64(self.random.random())).await;
-                }
+            let (operation, body) = self.request(&key, &action);
+            for attempt in self.sdk.attempts(operation, || body.clone()).await {
+                recorded.extend(self.record(&key, &action, &attempt));
             }
         }
         recorded
     }
 
-    /// Sends a request once and records it. The error is an answer after which an SDK would send it again.
-    async fn try_once(
-        &mut self,
-        client: &Client,
-        key: &str,
-        action: &Action,
-        recorded: &mut Vec<Recorded>,
-    ) -> Result<(), String> {
-        let call = self.shared.now();
-        let (operation, body) = self.request(key, action);
-        let answer = client.call(operation, &body).await;
-        let end = self.shared.now();
-        if let Some((action, known)) = outcome(action.clone(), &answer) {
-            if known && !matches!(action, Action::Read(_)) {
-                self.shared.acknowledged();
-            }
-            if let Action::Read(seen) = action {
-                self.last_seen = seen;
-            }
-            if !known {
-                self.shared.unknown.fetch_add(1, Ordering::Relaxed);
-            }
-            recorded.push(Recorded {
-                client: self.number,
-                key: key.to_owned(),
-                call,
-                answer: known.then_some(end),
-                action,
-            });
+    /// Each attempt is an operation of its own: the store cannot know that a request is the same as an earlier one.
+    fn record(&mut self, key: &str, action: &Action, attempt: &Attempt) -> Option<Recorded> {
+        let (action, known) = outcome(action.clone(), &attempt.answer)?;
+        match action {
+            Action::Read(seen) => self.last_seen = seen,
+            _ if known => self.shared.acknowledged(attempt.end),
+            _ => _ = self.shared.unknown.fetch_add(1, Ordering::Relaxed),
         }
-        match answer {
-            Answer::Ok(_) | Answer::Refused { conditional: true, .. } => Ok(()),
-            failed => {
-                let failed = format!("{failed:?}");
-                *self.shared.last_failure.lock().expect("nobody panicked") = format!(
-                    "{operation} of {} after {:.1?}: {failed}",
-                    client.endpoint(),
-                    self.shared.start.elapsed()
-                );
-                Err(failed)
-            }
-        }
+        Some(Recorded {
+            client: self.number,
+            key: key.to_owned(),
+            call: attempt.call,
+            answer: known.then_some(attempt.end),
+            action,
+        })
     }
 
     fn choose(&mut self) -> Action {
-        match self.random.random_range(0..10) {
+        match self.sdk.random.random_range(0..10) {
             0..4 => Action::Read(None),
             4..6 => Action::Write(self.value()),
             6..8 => {
@@ -363,17 +309,17 @@ impl Worker {
     }
 }
 
-fn number(value: i64) -> Value {
+pub(crate) fn number(value: i64) -> Value {
     json!({"N": value.to_string()})
 }
 
-fn register(attributes: &Value) -> Option<i64> {
+pub(crate) fn register(attributes: &Value) -> Option<i64> {
     attributes.get("v")?.get("N")?.as_str()?.parse().ok()
 }
 
 /// The action with its answer, and whether the outcome is known; `None` if the request had no effect, or was a read without
 /// an answer.
-fn outcome(action: Action, answer: &Answer) -> Option<(Action, bool)> {
+pub(crate) fn outcome(action: Action, answer: &Answer) -> Option<(Action, bool)> {
     match (action, answer) {
         (Action::Read(_), Answer::Ok(body)) => {
             Some((Action::Read(body.get("Item").and_then(register)), true))

@@ -25,6 +25,7 @@ use serde_json::{Value, json};
 use stator_tests::client::Client;
 use stator_tests::list_workload::{self, ListWorkload};
 use stator_tests::node_processes::NodeProcesses;
+use stator_tests::sdk::STANDARD_ATTEMPTS;
 use stator_tests::workload::{self, Report, Workload};
 use stator_tests::{history, list_append};
 use tokio::time::{Instant, sleep};
@@ -32,8 +33,6 @@ use tokio::time::{Instant, sleep};
 /// How long anything that must happen may take on a loaded machine.
 const LIMIT: Duration = Duration::from_secs(120);
 const NODES: usize = 3;
-/// As many as the SDKs' standard mode makes by default.
-const ATTEMPTS: u32 = 3;
 /// Writes that each mixture of releases must take before the next node is replaced.
 const SOME_WRITES: u64 = 150;
 
@@ -74,7 +73,7 @@ async fn roll_storage(cluster: &mut NodeProcesses, old: &Path, new: &Path) -> Re
         table: "registers".to_owned(),
         workers: 6,
         seed: 1,
-        attempts: ATTEMPTS,
+        attempts: STANDARD_ATTEMPTS,
     });
     let lists = ListWorkload::start(&list_workload::Options {
         endpoints: endpoints.clone(),

@@ -9,10 +9,11 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 use stator_tests::client::{Client, get};
 use stator_tests::node_processes::{NodeProcesses, root_key};
+use stator_tests::sdk::STANDARD_ATTEMPTS;
 use stator_tests::workload::{Options, Workload};
 use tokio::time::{Duration, Instant, sleep};
 
-use super::{ATTEMPTS, LIMIT, SOME_WRITES, create_table, judge};
+use super::{LIMIT, SOME_WRITES, create_table, judge};
 
 const TABLE: &str = "cached";
 
@@ -34,7 +35,7 @@ pub(super) async fn roll(
         table: TABLE.to_owned(),
         workers: 6,
         seed: 3,
-        attempts: ATTEMPTS,
+        attempts: STANDARD_ATTEMPTS,
     });
     for (way, programs) in [("forward", new), ("back", old), ("forward again", new)] {
         for cache in 0..caches.nodes.len() {
