@@ -1,5 +1,7 @@
 //! Storage nodes as processes on loopback: started, killed with SIGKILL, paused and started again.
 
+mod spread;
+
 use std::fs::File;
 use std::net::TcpListener;
 use std::ops::Range;
@@ -72,6 +74,8 @@ pub struct NodeProcesses {
     folder: PathBuf,
     /// What [`NodeProcesses::start_node`] runs.
     program: PathBuf,
+    /// Settings of all nodes, beside their addresses and folders.
+    variables: Vec<(&'static str, String)>,
     nodes: Vec<Node>,
 }
 
@@ -81,7 +85,7 @@ struct Node {
     rpc: u16,
     admin: u16,
     ops: u16,
-    /// Whether it was ever started. The others hear of it only then.
+    /// Whether the others have it in their `--peers`: from its first start until it is forgotten.
     is_known: bool,
     process: Option<Child>,
 }
@@ -100,12 +104,25 @@ impl NodeProcesses {
     /// # Errors
     /// If a process cannot be started.
     pub fn start_program(folder: &Path, count: usize, program: PathBuf) -> Result<Self> {
+        Self::start_with(folder, count, program, Vec::new())
+    }
+
+    /// As [`NodeProcesses::start_program`], with these variables in the environment of every node.
+    ///
+    /// # Errors
+    /// If a process cannot be started.
+    pub fn start_with(
+        folder: &Path,
+        count: usize,
+        program: PathBuf,
+        variables: Vec<(&'static str, String)>,
+    ) -> Result<Self> {
         let credentials = serde_json::json!({"credentials": [{
             "accessKeyId": root_key().id, "secretAccessKey": root_key().secret, "principal": "root",
         }]});
         std::fs::write(folder.join("credentials.json"), credentials.to_string())
             .context("cannot write the credentials file")?;
-        let mut cluster = Self { folder: folder.to_owned(), program, nodes: Vec::new() };
+        let mut cluster = Self { folder: folder.to_owned(), program, variables, nodes: Vec::new() };
         cluster.add_nodes(count)?;
         for node in &mut cluster.nodes {
             node.is_known = true;
@@ -133,6 +150,13 @@ impl NodeProcesses {
             });
         }
         Ok(())
+    }
+
+    /// Takes a node that has left the cluster out of the `--peers` of later starts.
+    pub fn forget(&mut self, number: usize) {
+        if let Some(node) = self.nodes.get_mut(number) {
+            node.is_known = false;
+        }
     }
 
     /// Starts nodes with this program from now on. Those that run keep theirs.
@@ -197,6 +221,7 @@ impl NodeProcesses {
             .args(["--rpc-listen", &format!("127.0.0.1:{}", node.rpc)])
             .args(["--admin-listen", &format!("127.0.0.1:{}", node.admin)])
             .args(["--ops-listen", &format!("127.0.0.1:{}", node.ops)])
+            .envs(self.variables.clone())
             .stdin(Stdio::null())
             .stdout(log)
             .stderr(errors)

@@ -23,6 +23,7 @@ mod pair;
 mod process;
 mod promotions;
 mod python;
+mod reliability;
 mod sdks;
 mod setup;
 mod soak;
@@ -64,6 +65,8 @@ enum Command {
     Soak(soak::Options),
     /// Run three storage nodes on small disks for an hour, and check that nothing grows and nothing is lost.
     SoakStore(soak_store::Options),
+    /// Kill, replace, add and remove storage nodes for thirty minutes while a table splits, and check every answer.
+    Reliability(reliability::Options),
     /// Kill the primary of three cache nodes again and again, and print how long it takes until another node replaces it.
     Promotions(promotions::Options),
     /// Run a short program with each of the AWS SDKs, against a storage node and through a cache.
@@ -84,6 +87,7 @@ fn main() -> ExitCode {
         Command::FuzzRequests(options) => fuzz::run(&options),
         Command::Soak(options) => soak::run(&options),
         Command::SoakStore(options) => soak_store::run(&options),
+        Command::Reliability(options) => reliability::run(&options),
         Command::Promotions(options) => promotions::run(&options),
         Command::Sdks(options) => sdks::run(&options),
         Command::Upgrade(options) => upgrade::run(&options),

@@ -1,12 +1,10 @@
 //! Nodes join a cluster and leave it, while clients read and write.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use serde_json::Value;
 use stator_tests::node_processes::NodeProcesses;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::faults::{busiest_leader, judge_through, resumes, workload};
 use super::{START_LIMIT, alone, create_table, start};
@@ -15,45 +13,11 @@ use super::{START_LIMIT, alone, create_table, start};
 const SPREAD_LIMIT: Duration = Duration::from_secs(240);
 const TABLE: &str = "members";
 
-/// What is not yet as it should be, if the cluster is to have just these nodes, with its copies spread evenly.
-fn unsettled(status: &Value, nodes: Range<usize>) -> Option<String> {
-    let names: BTreeSet<String> = nodes.map(|number| format!("node-{number}")).collect();
-    let name = |value: &Value| value["name"].as_str().unwrap_or_default().to_owned();
-    let listed: BTreeSet<String> = status["nodes"].as_array().unwrap().iter().map(name).collect();
-    if listed != names {
-        return Some(format!("the nodes are {listed:?}"));
-    }
-    let wanted = if names.len() < 3 { 1 } else { 3 };
-    let mut copies: BTreeMap<String, usize> = names.iter().map(|name| (name.clone(), 0)).collect();
-    for group in status["groups"].as_array().unwrap() {
-        let voters: BTreeSet<String> =
-            group["voters"].as_array().unwrap().iter().map(name).collect();
-        let is_whole = group["leader"].is_string() && group["underReplicated"] == false;
-        if !is_whole || voters.len() != wanted || !voters.is_subset(&names) {
-            return Some(format!("a group is {group}"));
-        }
-        voters.into_iter().for_each(|voter| *copies.entry(voter).or_default() += 1);
-    }
-    let (least, most) = (copies.values().min().unwrap(), copies.values().max().unwrap());
-    (most > &(least + 1)).then(|| format!("the copies are {copies:?}"))
-}
-
-/// Waits until the nodes have spread the groups evenly, as one of them sees it.
+/// Waits until the nodes have spread the groups evenly.
 async fn spread(cluster: &NodeProcesses, nodes: Range<usize>) {
-    let (start, witness) = (Instant::now(), nodes.end - 1);
-    loop {
-        let status = cluster.admin(witness).admin(http::Method::GET, "/v1/cluster").await;
-        let missing = match status {
-            Ok(status) => unsettled(&status, nodes.clone()),
-            Err(problem) => Some(problem.to_string()),
-        };
-        let Some(missing) = missing else {
-            println!("the groups are spread over nodes {nodes:?} after {:?}", start.elapsed());
-            return;
-        };
-        assert!(start.elapsed() < SPREAD_LIMIT, "{missing}\n{}", cluster.last_lines());
-        sleep(Duration::from_millis(200)).await;
-    }
+    let start = Instant::now();
+    cluster.wait_spread(&Vec::from_iter(nodes.clone()), SPREAD_LIMIT).await.unwrap();
+    println!("the groups are spread over nodes {nodes:?} after {:?}", start.elapsed());
 }
 
 async fn join(cluster: &mut NodeProcesses, nodes: Range<usize>) {

@@ -1,0 +1,58 @@
+//! Waiting until a cluster has its members, and they have all their copies.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use http::Method;
+use stator_model::admin::ClusterStatus;
+use tokio::time::{Instant, sleep};
+
+use super::NodeProcesses;
+
+impl NodeProcesses {
+    /// The cluster as one node sees it.
+    ///
+    /// # Errors
+    /// If the node does not answer.
+    pub async fn status(&self, number: usize) -> Result<ClusterStatus> {
+        let status = self.admin(number).admin(Method::GET, "/v1/cluster").await?;
+        serde_json::from_value(status).context("no status of a cluster")
+    }
+
+    /// Waits until the cluster has just these nodes, every group is whole, and the copies are spread evenly. The last of the nodes
+    /// is asked.
+    ///
+    /// # Errors
+    /// After `limit`, with what is missing.
+    pub async fn wait_spread(&self, nodes: &[usize], limit: Duration) -> Result<()> {
+        let (start, witness) = (Instant::now(), *nodes.last().context("no nodes")?);
+        loop {
+            let status = self.status(witness).await;
+            let Err(missing) = status.and_then(|status| check_spread(&status, nodes)) else {
+                return Ok(());
+            };
+            ensure!(start.elapsed() < limit, "{missing}");
+            sleep(Duration::from_millis(200)).await;
+        }
+    }
+}
+
+fn check_spread(status: &ClusterStatus, nodes: &[usize]) -> Result<()> {
+    let names: BTreeSet<String> = nodes.iter().map(|number| format!("node-{number}")).collect();
+    let listed: BTreeSet<String> = status.nodes.iter().map(|node| node.name.clone()).collect();
+    ensure!(listed == names, "the nodes are {listed:?}");
+    let wanted = if names.len() < 3 { 1 } else { 3 };
+    let mut copies: BTreeMap<String, usize> = names.iter().map(|name| (name.clone(), 0)).collect();
+    for group in &status.groups {
+        let voters: BTreeSet<String> =
+            group.voters.iter().map(|voter| voter.name.clone()).collect();
+        let is_whole = group.leader.is_some() && !group.under_replicated;
+        let is_placed = voters.len() == wanted && voters.is_subset(&names);
+        ensure!(is_whole && is_placed, "a group is {group:?}");
+        voters.into_iter().for_each(|voter| *copies.entry(voter).or_default() += 1);
+    }
+    let (least, most) = (copies.values().min(), copies.values().max());
+    ensure!(most.copied() <= least.map(|least| least + 1), "the copies are {copies:?}");
+    Ok(())
+}
