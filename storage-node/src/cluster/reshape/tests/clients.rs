@@ -1,5 +1,6 @@
 //! Requests for a table `lists`, whose items have a list that writes append to.
 
+use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use crate::cluster::message::{ControlOperation, WriteMessageAction};
 use crate::cluster::testing::TestNodes;
 use crate::cluster::{ItemWrite, PageQuery, PageSource, WriteTexts};
 use crate::table::codec::attributes_to_bytes;
-use crate::table::keys::{partition_key_prefix, query_range};
+use crate::table::keys::{item_key, partition_key_prefix, query_range};
 use crate::table::{ReturnValues, WriteAction, WriteOperation};
 
 pub(super) const NAME: &str = "lists";
@@ -124,7 +125,8 @@ pub(super) fn source<'a>(table: &'a Table, index: Option<&str>) -> PageSource<'a
     PageSource { table, index: index.map(|name| table.index(name).unwrap()), fetches_items: true }
 }
 
-/// The items of one partition key, from the table or its local index.
+/// The items of one partition key, from the table or its local index. A page that is short of time ends early, so this follows
+/// `LastEvaluatedKey` as a client does. With a limit, it reads one page.
 pub(super) async fn query(
     node: &Cluster,
     source: PageSource<'_>,
@@ -133,8 +135,22 @@ pub(super) async fn query(
     deadline: Instant,
 ) -> Result<Vec<(Key, Vec<u64>)>, ApiError> {
     let hash = partition_hash(&text(pk));
-    let range = query_range(&partition_key_prefix(source.storage_id(), hash, &text(pk)), None);
-    Ok(lists_in(&node.query(source, hash, range, query, deadline).await?.items_json))
+    let mut range = query_range(&partition_key_prefix(source.storage_id(), hash, &text(pk)), None);
+    let mut lists = Vec::new();
+    loop {
+        let page = node.query(source, hash, range.clone(), query, deadline).await?;
+        lists.extend(lists_in(&page.items_json));
+        let Some(last) = page.last_key.filter(|_| query.limit.is_none()) else {
+            return Ok(lists);
+        };
+        let after = Bound::Excluded(match source.index {
+            Some(index) => index.entry_key(&last).unwrap().to_vec(),
+            None => {
+                item_key(source.storage_id(), &source.table.key_schema.key_of_item(&last).unwrap())
+            }
+        });
+        *(if query.backward { &mut range.1 } else { &mut range.0 }) = after;
+    }
 }
 
 /// All items, in the order of their keys' numbers.
