@@ -50,7 +50,7 @@ use crate::table::change_record::ChangeRecord;
 use crate::table::codec::decode_attributes;
 use crate::table::keys::{FIRST_EPOCH, storage_id_of};
 
-const SEEDS: u64 = 4;
+const SEEDS: u64 = 6;
 /// A bug has to be noticed within so many dense histories.
 const SEEDS_WITH_BUG: usize = 15;
 const CLIENTS: u64 = 6;
