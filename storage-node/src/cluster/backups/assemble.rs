@@ -1,6 +1,6 @@
 //! Putting the files of a backup into its folder: the changes beside the copy, and the manifest.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use tokio::time::Instant;
@@ -13,7 +13,6 @@ use super::source::groups;
 use crate::backup_files::manifest::{BackupManifest, CopyManifest, PartitionFiles, load, write};
 use crate::backup_files::{BackupStore, FileEntry, FileError, StoreError, names};
 use crate::cluster::catalog::Table;
-use crate::cluster::catalog::rows::FormerStateRow;
 use crate::cluster::control::table_uuid;
 use crate::cluster::handle::Cluster;
 use crate::cluster::routing::REQUEST_TIMEOUT;
@@ -103,9 +102,7 @@ impl Folder<'_> {
         if open != Some(self.span_millis) {
             return Ok(false);
         }
-        let ids =
-            self.table.row.archived_partitions(FormerStateRow::Archived).map(|row| row.group_id);
-        let ids = Vec::from_iter(ids.collect::<BTreeSet<u32>>());
+        let ids = Vec::from_iter(self.table.groups_for_store());
         let groups = persist(|| groups(self.store, &ids)).await?;
         let span = self.span();
         let lineage = persist(|| Lineage::of(self.store, &span)).await?;

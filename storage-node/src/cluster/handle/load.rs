@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use stator_model::limits::{PARTITION_READ_UNITS_MAX, PARTITION_WRITE_UNITS_MAX};
 use tokio::time::Instant;
 
 use self::samples::Samples;
@@ -14,7 +15,7 @@ use crate::cluster::message::reshape::Measure;
 use crate::replication::GroupId;
 
 /// A write counts as so many reads, as in DynamoDB's limits of a partition.
-const WRITE_WEIGHT: u64 = 3;
+const WRITE_WEIGHT: u64 = (PARTITION_READ_UNITS_MAX / PARTITION_WRITE_UNITS_MAX) as u64;
 
 /// When partitions split, move and merge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
