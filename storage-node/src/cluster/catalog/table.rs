@@ -168,6 +168,15 @@ impl Table {
         StorageId(self.row.storage_id)
     }
 
+    /// The partitions of the table and of its global indexes, each with the storage id of its owner.
+    pub(in crate::cluster) fn all_partitions(
+        &self,
+    ) -> impl Iterator<Item = (StorageId, &PartitionRow)> {
+        let indexes = self.row.global_indexes.iter().map(|row| (row.storage_id, &row.partitions));
+        let owners = std::iter::once((self.row.storage_id, &self.row.partitions)).chain(indexes);
+        owners.flat_map(|(id, rows)| rows.iter().map(move |row| (StorageId(id), row)))
+    }
+
     /// The key of an item as it lies in `partition`.
     pub fn stored_key(&self, partition: &PartitionRow, key: &PrimaryKey) -> Vec<u8> {
         item_key(self.storage_id().in_epoch(partition.epoch), key)

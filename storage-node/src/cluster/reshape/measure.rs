@@ -44,15 +44,6 @@ impl Pace {
 }
 
 impl Table {
-    /// The partitions of the table and of its global indexes, each with the storage id of its owner.
-    pub(in crate::cluster) fn all_partitions(
-        &self,
-    ) -> impl Iterator<Item = (StorageId, &PartitionRow)> {
-        let indexes = self.row.global_indexes.iter().map(|row| (row.storage_id, &row.partitions));
-        let owners = std::iter::once((self.row.storage_id, &self.row.partitions)).chain(indexes);
-        owners.flat_map(|(id, rows)| rows.iter().map(move |row| (StorageId(id), row)))
-    }
-
     /// The entries of a local index lie in the partitions of their items. So these are cut between partition keys only.
     fn may_cut_within_key(&self, owner: StorageId) -> bool {
         owner != self.storage_id() || self.local_indexes.is_empty()

@@ -57,14 +57,11 @@ impl Cluster {
         let state = self.catalog.current();
         let mut work = Vec::new();
         for table in state.tables.values() {
+            // A reshape ends or is given up before partitions are deleted.
+            let awaits_reshape =
+                table.row.extras.layout.reshape.is_some() && table.row.is_losing_partitions();
             let settled = table.row.readers_settled
-                && table
-                    .row
-                    .extras
-                    .layout
-                    .reshape
-                    .as_ref()
-                    .is_none_or(|_| !table.row.is_losing_partitions())
+                && !awaits_reshape
                 && table.row.status != TableStatusRow::Deleting;
             for index in table.row.global_indexes.iter().filter(|_| settled) {
                 if matches!(index.status, IndexStatusRow::Backfilling | IndexStatusRow::Deleting) {
