@@ -219,7 +219,7 @@ pub struct Route {
     pub storage_id: u64,
     pub partition_id: u64,
     pub group_id: u32,
-    /// Version of the partition's range and group.
+    /// Of the partition. It grows when the items are copied to a successor.
     pub epoch: u64,
 }
 

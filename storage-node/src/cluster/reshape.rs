@@ -7,7 +7,7 @@
 //!
 //! 1. *Preparing.* The leader of the sources copies the items, and sends again what clients write meanwhile ([`source`]).
 //! 2. *Handing over.* That leader stops new writes, and waits until no transaction has a lock and no change waits for an index.
-//!    It sends the rest, and logs that the sources have ended. **That entry decides.** Writes pause for some milliseconds.
+//!    It sends the rest, and logs that the sources have ended. **That entry decides.** Writes wait meanwhile.
 //! 3. The leader of a copy logs that it serves ([`target`]). Successors in place do so from the deciding entry on.
 //! 4. The catalog names the successors. Routers that the sources have refused find them there.
 //!

@@ -16,7 +16,7 @@ pub struct LogCommand {
     /// The request that asked for the change. A second command with the same id takes no effect.
     pub request_id: RequestId,
     pub partition: PartitionId,
-    /// The version of the partition's range and group at evaluation.
+    /// The epoch of the partition at evaluation.
     pub epoch: u64,
     /// The Raft term in which the leader evaluated the command. Replicas apply it only if it was logged in the same term.
     pub evaluation_term: u64,

@@ -33,7 +33,7 @@ const RECORD_VERSION: u8 = 1;
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
 pub struct ChangePosition {
-    /// Version of the partition's range and group.
+    /// Of the partition. It grows when the items are copied to a successor.
     pub epoch: u64,
     /// Index of the entry in its group's log.
     pub log_index: u64,

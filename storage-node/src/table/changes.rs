@@ -62,7 +62,7 @@ impl Readers<'_> {
 #[derive(Debug, Clone, Copy)]
 pub struct ItemChange<'a> {
     pub partition_id: u64,
-    /// Version of the partition's range and group.
+    /// Of the partition. It grows when the items are copied to a successor.
     pub epoch: u64,
     pub schema: &'a KeySchema,
     /// `None` also if no reader needs it ([`Readers::need_old_item`]).

@@ -472,7 +472,7 @@ pub struct PartitionStateRow {
     pub first_hash: u64,
     /// Last hash, inclusive.
     pub last_hash: u64,
-    /// Version of range and group.
+    /// Part of the prefix of its keys. A copy of the items gets a greater one; a split in place keeps it.
     pub epoch: u64,
     /// Prefixes of the keys of the table's local indexes, whose entries lie in the same hash range.
     pub local_indexes: Vec<u64>,

@@ -37,7 +37,7 @@ pub(in crate::cluster) enum Known {
     New,
     /// It holds the partition.
     Open {
-        /// Version of the partition's range and group.
+        /// Of the partition. It grows when the items are copied to a successor.
         epoch: u64,
         /// Who reads the partition's changes.
         readers: Arc<ReadersRow>,

@@ -1,8 +1,9 @@
 //! A page of a Query or Scan.
 //!
 //! A page reads one partition after the other in hash order ([`evaluate`]). It ends at the end of the range, after `Limit`
-//! evaluated items, before the item that would bring the evaluated bytes over 1 MB (but never before the first), or when a
-//! partition has worked on it for half a second, or between two partitions when half of the request's time is over. So a page ends even if its filter matches nothing.
+//! evaluated items, before the item that would bring the evaluated bytes over 1 MB (but never before the first). It also ends
+//! when a partition has worked on it for half a second, or between two partitions when half of the request's time is over. So a
+//! page ends even if its filter matches nothing.
 
 mod evaluate;
 mod routed;

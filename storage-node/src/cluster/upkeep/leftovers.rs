@@ -164,7 +164,7 @@ impl Living {
     }
 }
 
-/// Changes whenever a copy begins or ends, and when a former partition is closed.
+/// Changes whenever a copy begins or ends, and when the catalog forgets a copy that was given up.
 fn copies(state: &CatalogState) -> BTreeSet<(u64, u64, bool, usize)> {
     let rows = state.tables.values().map(|table| (table.row.storage_id, &table.row.extras.layout));
     let of = |(id, layout): (u64, &LayoutRow)| {

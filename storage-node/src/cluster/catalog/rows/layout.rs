@@ -1,4 +1,5 @@
-//! What a table's row says about partitions that split, move and merge (ADR 0032). Format level 2 has added it.
+//! What the catalog says about partitions that split, move and merge, and about a group that forms to take them (ADR 0032).
+//! Format level 2 has added it.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
