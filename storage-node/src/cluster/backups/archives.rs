@@ -73,16 +73,32 @@ impl Cluster {
         Ok(Done::default())
     }
 
+    /// Notes that nobody knows what `table.json` says, if it is about to be replaced.
+    ///
+    /// The write may happen without being noted. If the settings then changed back, the old hash would vouch for a file with other
+    /// groups, and a partition could move to a group for which no restore waits.
+    async fn doubt_settings(&self, table_id: u128) -> Result<(), Obstacle> {
+        let state = self.catalog.current();
+        let Some(table) = state.table_by_id(table_id) else { return Ok(()) };
+        let hash = settings_hash(table, &state);
+        self.change_archive(table_id, |row| {
+            for span in
+                row.spans.iter_mut().filter(|span| span.ended.is_none() && span.told != hash)
+            {
+                span.told = 0;
+            }
+        })
+        .await
+    }
+
     /// Writes the table's settings beside its archive, for a time when there is no catalog.
     pub(super) async fn tell_settings(&self, table_id: u128) -> Result<Done, Later> {
+        self.doubt_settings(table_id).await?;
         let state = self.catalog.current();
         let found = (state.table_by_id(table_id), state.archives.get(&table_id));
         let (Some(table), Some(archive)) = found else { return Ok(Done::default()) };
         let hash = settings_hash(table, &state);
-        let outdated = |span: &&SpanRow| {
-            span.removed_millis.is_none()
-                && (span.told == 0 || (span.ended.is_none() && span.told != hash))
-        };
+        let outdated = |span: &&SpanRow| span.removed_millis.is_none() && span.told == 0;
         let outdated: Vec<SpanRow> = archive.spans.iter().filter(outdated).cloned().collect();
         let groups = table.groups_for_store();
         self.await_new_group(table).await.map_err(Obstacle::from)?;

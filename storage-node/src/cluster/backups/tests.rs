@@ -3,3 +3,4 @@
 mod held;
 mod next_leader;
 mod restored_as_of;
+mod settings;

@@ -159,7 +159,7 @@ pub struct SpanRow {
     pub copying_millis: Option<u64>,
     /// The last stamp to which it can be restored. `None` while it goes on.
     pub ended: Option<u64>,
-    /// Hash of the settings in its `table.json`. 0 before there is one.
+    /// Hash of the settings in its `table.json`. 0 before there is one, and while it is being replaced.
     pub told: u64,
     /// When its files were removed for the first time, milliseconds since 1970. Others may still have been writing then.
     pub removed_millis: Option<u64>,
