@@ -64,7 +64,6 @@ impl Cluster {
             },
         };
         let counted = made.as_ref().ok().copied();
-        self.change_backup(id, BackupStateRow::Creating, next, counted).await?;
         let (table, backup) = (&row.table_name, &row.name);
         match made {
             Ok(_) => {
@@ -76,6 +75,7 @@ impl Cluster {
                 tracing::error!(table, backup, reason, "a backup has failed");
             }
         }
+        self.change_backup(id, BackupStateRow::Creating, next, counted).await?;
         Ok(Done::default())
     }
 

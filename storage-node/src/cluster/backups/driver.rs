@@ -102,7 +102,8 @@ impl Cluster {
 }
 
 impl Driver {
-    /// Starts what is due, and stops what is not.
+    /// Starts what is due, and stops what is not. Work may so be stopped by its own last change of the catalog: it has to count
+    /// and log its end before that change.
     fn go_on(&mut self, cluster: &Arc<Cluster>, due: BTreeSet<Work>) {
         self.works.retain(|work, doing| match doing {
             _ if due.contains(work) => true,

@@ -95,8 +95,8 @@ impl Cluster {
         if let TransferStateRow::Ended { was_cancelled: held, .. } = &mut end {
             *held = was_cancelled;
         }
-        self.note_bulk_put(&work, Some(end.clone())).await?;
         self.metrics.transfers.ended(TransferKind::BulkPut, &end);
+        self.note_bulk_put(&work, Some(end)).await?;
         Ok(Done::default())
     }
 

@@ -110,12 +110,12 @@ impl Cluster {
             Err(trouble) => tracing::warn!(table, reason = trouble.text, "an export has failed"),
         }
         let end = ended(self.now_millis(), &outcome);
+        self.metrics.transfers.ended(TransferKind::Export, &end);
         self.change_transfer(id, |row| {
             row.seen = outcome.unwrap_or_default();
             row.state = end.clone();
         })
         .await?;
-        self.metrics.transfers.ended(TransferKind::Export, &end);
         Ok(Done::default())
     }
 

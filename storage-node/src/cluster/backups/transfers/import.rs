@@ -94,8 +94,8 @@ impl Cluster {
             }
         }
         let row = TransferRow { state, seen, ..(**row).clone() };
-        self.change_for_backups(|state, _| ended_import(state, &row, keeps_table)).await?;
         self.metrics.transfers.ended(TransferKind::Import, &row.state);
+        self.change_for_backups(|state, _| ended_import(state, &row, keeps_table)).await?;
         Ok(Done::default())
     }
 
