@@ -255,7 +255,7 @@ impl Engine for FjallEngine {
         let sizes = sizes(&batch);
         let pauses = sizes.iter().map(|(keyspace, size)| {
             let runs = self.keyspaces.of(*keyspace).tree.l0_run_count();
-            pace::pause(runs, *size)
+            pace::pause(runs, *size, self.memtable_size_bytes_max)
         });
         let pause = pauses.max().unwrap_or_default();
         if !pause.is_zero() {

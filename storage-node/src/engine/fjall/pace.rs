@@ -12,22 +12,23 @@ const FREE_RUNS: usize = 10;
 /// The number of runs at which writers are slowest. Fjall stops them at 30.
 const RUNS_MAX: usize = 28;
 
-/// Bytes a second just above [`FREE_RUNS`], and at [`RUNS_MAX`]. The first is more than a node receives, the second less than
-/// a compaction handles on a slow disk.
-const RATE_MAX: u64 = 48 << 20;
-const RATE_MIN: u64 = 2 << 20;
+/// Eighths of a memtable a second, just above [`FREE_RUNS`] and at [`RUNS_MAX`]. Each full memtable becomes a run. With the default
+/// size the first is 48 MiB, more than a node receives. The second is 2 MiB, less than a compaction handles on a slow disk.
+const RATE_MAX: u64 = 24;
+const RATE_MIN: u64 = 1;
 
 /// The longest pause before one batch, so that it delays no write by more than half a second.
 const PAUSE_MAX: Duration = Duration::from_millis(400);
 
 /// How long a batch of `size_bytes` waits for a keyspace with that many runs in level 0.
-pub(super) fn pause(runs: usize, size_bytes: u64) -> Duration {
+pub(super) fn pause(runs: usize, size_bytes: u64, memtable_size_bytes: u64) -> Duration {
     if runs <= FREE_RUNS {
         return Duration::ZERO;
     }
     let room = u64::try_from(RUNS_MAX.saturating_sub(runs)).unwrap_or_default();
     let all = u64::try_from(RUNS_MAX - FREE_RUNS).unwrap_or(u64::MAX);
-    let rate = (RATE_MAX * room * room / (all * all)).max(RATE_MIN);
+    let eighth = memtable_size_bytes.div_ceil(8).max(1);
+    let rate = (RATE_MAX * eighth * room * room / (all * all)).max(RATE_MIN * eighth);
     Duration::from_micros(size_bytes.saturating_mul(1_000_000) / rate).min(PAUSE_MAX)
 }
 
@@ -37,6 +38,9 @@ mod tests {
 
     #[test]
     fn writers_slow_down_by_little_and_before_fjall_stops_them() {
+        // With smaller memtables, the same bytes make more runs.
+        assert_eq!(pause(RUNS_MAX, 1 << 10, 1 << 20), pause(RUNS_MAX, 1 << 14, 1 << 24));
+        let pause = |runs, size_bytes| pause(runs, size_bytes, 16 << 20);
         let of_a_megabyte = |runs| pause(runs, 1 << 20);
         assert_eq!(of_a_megabyte(FREE_RUNS), Duration::ZERO);
         let pauses: Vec<Duration> = (FREE_RUNS..=40).map(of_a_megabyte).collect();
