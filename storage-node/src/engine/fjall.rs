@@ -15,13 +15,17 @@
 //!   heartbeat by as much, far less than an election waits for.
 //! - Fjall stops writers while level 0 has too many runs, or while too many memtables wait for a flush. The engine slows
 //!   writers down before: [`pace`] watches level 0, and [`keeper`] the flushes.
+//! - Fjall syncs a table file only when it is complete, and removes obsolete files while it holds its locks. Either can keep
+//!   reads and writes waiting for a second. [`trickle`] syncs files while they grow, and [`trash`] removes them.
 
+mod journal;
 mod keeper;
 mod pace;
 mod reclaim;
+mod trash;
+mod trickle;
 mod verify;
-
-mod journal;
+mod watch;
 
 use std::fs::File;
 use std::io;
@@ -38,6 +42,7 @@ use parking_lot::Mutex;
 use self::keeper::Keeper;
 use self::reclaim::{Deletions, NO_ROW, Reclaimer};
 use self::verify::error;
+use self::watch::Watch;
 use super::{
     Direction, Engine, EngineError, EngineFile, EngineSnapshot, FileState, Keyspace, ScanIterator,
     WriteBatch, is_empty_range,
@@ -75,9 +80,10 @@ impl Default for FjallOptions {
 
 /// An [`Engine`] in a directory.
 pub struct FjallEngine {
-    /// Keeper and reclaimer come first, so that their threads have ended when the database closes.
+        /// The owners of threads come first, so that these have ended when the database closes.
     keeper: Keeper,
     reclaimer: Reclaimer,
+    _watches: [Watch; 2],
     deletions: Arc<Deletions>,
     /// A writer holds this from its look at the memtables until its batch is in them.
     writing: Mutex<()>,
@@ -146,6 +152,10 @@ impl FjallEngine {
                 keyspaces.clone(),
                 Arc::clone(&deletions),
             )?,
+                        _watches: [
+                trash::start(keyspaces.clone(), directory.to_owned())?,
+                trickle::start(keyspaces.clone())?,
+            ],
             deletions,
             writing: Mutex::default(),
             memtable_size_bytes_max: options.memtable_size_bytes_max,
@@ -408,16 +418,25 @@ fn up_to_error<'a>(
     }))
 }
 
-/// The journal to which fjall writes: the `<number>.jnl` with the greatest number.
+/// The journal to which fjall writes.
 fn newest_journal(directory: &Path) -> io::Result<PathBuf> {
-    let mut newest: Option<u64> = None;
+    let newest = journals(directory)?.into_iter().max().ok_or(io::ErrorKind::NotFound)?;
+    Ok(journal_path(directory, newest))
+}
+
+/// The numbers of all journals, in no order.
+fn journals(directory: &Path) -> io::Result<Vec<u64>> {
+    let mut numbers = Vec::new();
     for entry in std::fs::read_dir(directory)? {
         let name = entry?.file_name();
         let number = name.to_str().and_then(|name| name.strip_suffix(".jnl"));
-        newest = newest.max(number.and_then(|number| number.parse().ok()));
+        numbers.extend(number.and_then(|number| number.parse::<u64>().ok()));
     }
-    let newest = newest.ok_or(io::ErrorKind::NotFound)?;
-    Ok(directory.join(format!("{newest}.jnl")))
+    Ok(numbers)
+}
+
+fn journal_path(directory: &Path, number: u64) -> PathBuf {
+    directory.join(format!("{number}.jnl"))
 }
 
 #[cfg(test)]
