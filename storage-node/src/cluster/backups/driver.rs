@@ -147,6 +147,9 @@ impl Driver {
     }
 
     fn start(&mut self, cluster: &Arc<Cluster>, work: Work) {
+                if work == Work::ListTables {
+            self.memory.doubt_listed();
+        }
         let stop = cluster.tasks.token().child_token();
         let (node, stopped) = (Arc::clone(cluster), stop.clone());
         let ended = cluster.tasks.spawn_with_result("backup work", async move {

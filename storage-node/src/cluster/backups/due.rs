@@ -103,6 +103,11 @@ impl Memory {
         }
     }
 
+        /// Call this before the names are written again. A write that fails or is stopped may have replaced them all the same.
+    pub(super) fn doubt_listed(&mut self) {
+        (self.listed, self.listed_version) = (None, 0);
+    }
+
     fn are_listed(&mut self, state: &CatalogState) -> bool {
         let are_listed = self.listed_version == state.version
             || self.listed.as_ref().is_some_and(|listed| *listed == TablesManifest::of(state));

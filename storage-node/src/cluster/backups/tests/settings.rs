@@ -1,4 +1,4 @@
-//! What the catalog believes about the `table.json` of an archive.
+//! What the cluster believes about the files in the store that it replaces: `table.json` of an archive, and `tables.json`.
 
 use std::time::Duration;
 
@@ -45,5 +45,29 @@ async fn settings_that_change_back_are_written_again() {
 
     nodes.cut_store_off(false);
     nodes.eventually("written again", is_known).await;
+    nodes.stop().await;
+}
+
+/// Otherwise `stator recover` would bring a deleted table back, or miss one.
+#[tokio::test(start_paused = true)]
+async fn names_of_tables_that_change_back_are_written_again() {
+    let nodes = TestNodes::start_at(FormatLevel::BACKUPS, 1, Upkeep::default()).await;
+    nodes.create_table("orders").await;
+    set_recovery_days(&nodes, 35).await;
+    let store = nodes.nodes[0].archive.store().unwrap().clone();
+    let listed = store.get("tables.json").await.unwrap();
+
+    nodes.cut_store_off(true);
+    nodes.create_table("brief").await;
+    sleep(Duration::from_secs(5)).await;
+    store.put("tables.json", Bytes::from("a write that seemed to fail")).await.unwrap();
+    let body = Bytes::from(json!({"TableName": "brief"}).to_string());
+    let soon = Instant::now() + Duration::from_secs(60);
+    nodes.nodes[0].control(ControlOperation::DeleteTable, body, soon).await.unwrap();
+    sleep(Duration::from_secs(30)).await;
+
+    nodes.cut_store_off(false);
+    sleep(Duration::from_secs(60)).await;
+    assert_eq!(store.get("tables.json").await.unwrap(), listed);
     nodes.stop().await;
 }
