@@ -80,7 +80,7 @@ impl Default for FjallOptions {
 
 /// An [`Engine`] in a directory.
 pub struct FjallEngine {
-        /// The owners of threads come first, so that these have ended when the database closes.
+    /// The owners of threads come first, so that these have ended when the database closes.
     keeper: Keeper,
     reclaimer: Reclaimer,
     _watches: [Watch; 2],
@@ -152,7 +152,7 @@ impl FjallEngine {
                 keyspaces.clone(),
                 Arc::clone(&deletions),
             )?,
-                        _watches: [
+            _watches: [
                 trash::start(keyspaces.clone(), directory.to_owned())?,
                 trickle::start(keyspaces.clone())?,
             ],

@@ -174,7 +174,7 @@ async fn a_node_that_has_lost_its_volume_is_replaced_and_the_next_loss_costs_not
     std::fs::rename(&old, &volume).unwrap();
     cluster.nodes[2].start();
     // A node whose peers answer late begins, hears of its successor, and ends. After its next start it stays out.
-        // The successor may be node 4: the peer that has just started can answer before it has applied its log again.
+    // The successor may be node 4: the peer that has just started can answer before it has applied its log again.
     let deadline = Instant::now() + SOON;
     loop {
         let ready = cluster.nodes[2].ready(&client).await;

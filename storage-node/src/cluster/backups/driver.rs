@@ -147,7 +147,7 @@ impl Driver {
     }
 
     fn start(&mut self, cluster: &Arc<Cluster>, work: Work) {
-                if work == Work::ListTables {
+        if work == Work::ListTables {
             self.memory.doubt_listed();
         }
         let stop = cluster.tasks.token().child_token();

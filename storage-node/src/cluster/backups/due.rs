@@ -103,7 +103,7 @@ impl Memory {
         }
     }
 
-        /// Call this before the names are written again. A write that fails or is stopped may have replaced them all the same.
+    /// Call this before the names are written again. A write that fails or is stopped may have replaced them all the same.
     pub(super) fn doubt_listed(&mut self) {
         (self.listed, self.listed_version) = (None, 0);
     }

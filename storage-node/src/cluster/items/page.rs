@@ -2,7 +2,7 @@
 //!
 //! A page reads one partition after the other in hash order ([`evaluate`]). It ends at the end of the range, after `Limit`
 //! evaluated items, before the item that would bring the evaluated bytes over 1 MB (but never before the first). It also ends
-//! when a partition has worked on it for half a second, or between two partitions when half of the request's time is over. So a
+//! when a partition has worked on it for half a second, or after many partitions when half of the request's time is over. So a
 //! page ends even if its filter matches nothing.
 
 mod evaluate;
@@ -31,6 +31,10 @@ use crate::cluster::catalog::rows::PartitionRow;
 use crate::cluster::handle::Cluster;
 use crate::cluster::routing::{REQUEST_TIMEOUT, RouteError};
 use crate::table::keys::{KeyRange, beyond, common, hash_range};
+
+/// A page that is late ends only after so many partitions, which is more than a small table has. Many programs read a small table
+/// without looking at `LastEvaluatedKey`. During an election they should get all of it, or an error that their SDK retries.
+const READ_BEFORE_ENDING_LATE: usize = 8;
 
 /// After so many empty partitions in a row, a page asks several at once whether they have anything.
 const EMPTY_BEFORE_PROBING: usize = 3;
@@ -193,7 +197,7 @@ impl Cluster {
                 break;
             }
             let is_late = deadline.saturating_duration_since(Instant::now()) < REQUEST_TIMEOUT / 2;
-            if is_late && page.last_engine_key.is_some() {
+            if is_late && at >= READ_BEFORE_ENDING_LATE && page.last_engine_key.is_some() {
                 return Ok(page.stop(source)?);
             }
             let (lower, upper) = partition.range(source.storage_id());

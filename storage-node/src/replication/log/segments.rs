@@ -181,7 +181,7 @@ impl Segments {
             // One by one, so that a crash never leaves a hole among the names.
             self.directory.sync()?;
             self.contents.lock().remove(&segment);
-                        // Closing the file frees its blocks, which can take as long as hundreds of writes.
+            // Closing the file frees its blocks, which can take as long as hundreds of writes.
             let file = self.open.write().remove(&segment);
             (self.run_aside)(Box::new(move || drop(file)));
         }

@@ -145,16 +145,24 @@ async fn an_index_that_is_added_at_any_step_gets_all_items() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_page_that_is_short_of_time_ends_between_two_partitions() {
+async fn a_page_that_is_short_of_time_ends_early_only_after_many_partitions() {
     let (nodes, table, _) = filled(0, false, Upkeep::default()).await;
     let node = &nodes.nodes[0];
     for pk in 0..20 {
         node.write(&append(&table, (pk, 0), pk), soon()).await.unwrap();
     }
     let query = PageQuery { consistent: true, ..PageQuery::default() };
-    let deadline = Instant::now() + Duration::from_secs(1);
-    let page =
-        node.scan(source(&table, None), (0, u64::MAX), None, &query, deadline).await.unwrap();
+    let late_page = async || {
+        let (table, deadline) = (nodes.table(NAME).await, Instant::now() + Duration::from_secs(1));
+        node.scan(source(&table, None), (0, u64::MAX), None, &query, deadline).await.unwrap()
+    };
+    let page = late_page().await;
+    assert!(page.count == 20 && page.last_key.is_none(), "{page:?}");
+    for _ in 0..8 {
+        let middle = nodes.table(NAME).await.row.partitions[0].middle().unwrap();
+        nodes.reshape(NAME, 0, Shape::Split(middle)).await;
+    }
+    let page = late_page().await;
     assert!((1..20).contains(&page.count) && page.last_key.is_some(), "{page:?}");
     nodes.stop().await;
 }
