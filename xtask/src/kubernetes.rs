@@ -55,7 +55,7 @@ fn load_and_test(cluster: &dyn Fn() -> Command, archives: &[PathBuf], python: &P
     process::run(cluster().arg("load-image").args(archives))?;
     let cargo = linted::cargo(&[])?;
     let mut inside = cluster();
-    inside.args(["exec", "--"]).arg(cargo.get_program());
+    inside.args(["exec", "--"]).arg(cargo.get_program()).args(cargo.get_args());
     for (name, value) in cargo.get_envs() {
         inside.env(name, value.unwrap_or_default());
     }

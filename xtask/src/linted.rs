@@ -11,9 +11,10 @@ use anyhow::{Context, Result, ensure};
 
 use crate::process;
 
-/// A cargo command in the workspace root that uses clippy's compiler.
+/// A cargo command in the workspace root that uses clippy's compiler, and optimises the storage node a little.
 pub(crate) fn cargo(arguments: &[&str]) -> Result<Command> {
-    let mut command = process::cargo(arguments);
+    let mut command = process::cargo(&["--config", "xtask/optimised.toml"]);
+    command.args(arguments);
     let driver = Path::new(command.get_program()).with_file_name("clippy-driver");
     ensure!(
         driver.is_file(),
