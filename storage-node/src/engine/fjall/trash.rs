@@ -27,9 +27,11 @@ pub(super) fn start(keyspaces: Keyspaces, directory: PathBuf) -> io::Result<Watc
             let current = keyspace.tree.current_version();
             let id = current.id();
             // Read second: if a new version comes in between, this thread holds more than it has to, never less.
-            let older = keyspace.tree.version_free_list_len() as u64;
-            versions.hold(id, Box::new(current));
-            versions.release_before(id.saturating_sub(older));
+            let history = keyspace.tree.get_version_history_lock();
+            let oldest_id = id.saturating_sub(history.free_list_len() as u64);
+            let oldest = history.get_version_for_snapshot(0);
+            drop(history);
+            versions.hold((oldest_id, Box::new(oldest)), (id, Box::new(current)));
         }
         if let Err(error) = journals.look() {
             tracing::debug!(%error, "fjall frees its journals itself");
@@ -38,24 +40,25 @@ pub(super) fn start(keyspaces: Keyspaces, directory: PathBuf) -> io::Result<Watc
     })
 }
 
-/// Versions of a keyspace by their ids, the oldest first. A version is a list of table files, and keeps them on the disk.
-/// Fjall does not export its type.
+/// A list of table files with its id. It keeps the files on the disk. Fjall does not export its type.
+type Version = (u64, Box<dyn Send>);
+
+/// The versions of a keyspace that this thread holds.
 #[derive(Default)]
-struct Versions(VecDeque<(u64, Box<dyn Send>)>);
+struct Versions {
+    /// Fjall's oldest. It may be one that was never current at a look.
+    oldest: Option<Version>,
+    /// Those that were current at a look, and that fjall still has.
+    seen: VecDeque<Version>,
+}
 
 impl Versions {
-    fn hold(&mut self, id: u64, version: Box<dyn Send>) {
-        if self.0.back().is_none_or(|(newest, _)| *newest < id) {
-            self.0.push_back((id, version));
+    fn hold(&mut self, oldest: Version, current: Version) {
+        if self.seen.back().is_none_or(|(newest, _)| *newest < current.0) {
+            self.seen.push_back(current);
         }
-    }
-
-    /// Lets go of the versions whose files fjall has in no version from `oldest` on, or this thread has in another one.
-    fn release_before(&mut self, oldest: u64) {
-        // Fjall may hold a version that this thread has not seen, with the files of the one before.
-        while self.0.get(1).is_some_and(|(next, _)| *next <= oldest) {
-            self.0.pop_front();
-        }
+        self.seen.retain(|(id, _)| *id >= oldest.0);
+        self.oldest = Some(oldest);
     }
 }
 
@@ -79,22 +82,24 @@ impl Journals {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
 
     #[test]
-    fn a_version_is_held_until_fjall_has_none_before_the_next_that_is_held() {
+    fn a_file_is_held_as_long_as_fjall_holds_it_and_no_longer() {
+        let file = Arc::new(());
+        // A compaction has removed the file from version 5 on.
+        let version = |id| -> Version { (id, Box::new((id < 5).then(|| Arc::clone(&file)))) };
         let mut versions = Versions::default();
-        for id in [3, 3, 4, 7, 9] {
-            versions.hold(id, Box::new(()));
-        }
-        let mut check = |oldest, expected: &[u64]| {
-            versions.release_before(oldest);
-            assert_eq!(versions.0.iter().map(|(id, _)| *id).collect::<Vec<_>>(), expected);
+        let mut is_held = |oldest, current| {
+            versions.hold(version(oldest), version(current));
+            Arc::strong_count(&file) > 1
         };
-        check(3, &[3, 4, 7, 9]);
-        check(6, &[4, 7, 9]);
-        check(7, &[7, 9]);
-        check(20, &[9]);
+        assert!(is_held(3, 3));
+        // No look has seen 4 or 5 as the current version.
+        assert!(is_held(4, 6));
+        assert!(!is_held(5, 6));
     }
 
     #[test]
