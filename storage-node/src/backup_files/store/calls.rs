@@ -160,6 +160,8 @@ impl BackupStore {
                     "" => client.list(Some(&at)),
                     _ => client.list_with_offset(Some(&at), &after),
                 };
+                // Not every server heeds the offset.
+                let files = files.try_filter(|file| std::future::ready(file.location > after));
                 let files = files.map_ok(|file| (file.location, file.size));
                 if is_sorted {
                     return files.take(limit).try_collect::<Vec<_>>().await;
