@@ -9,7 +9,7 @@
 //!   and through a descriptor of its own before.
 //! - Fjall's one worker sends to a bounded queue that only the worker reads. A writer with a full memtable sends a message
 //!   there for every batch. Once these fill the queue, the worker stands still for ever (fjall #323). So the engine seals
-//!   memtables before they are full, and no writer ever sends that message.
+//!   memtables before they are full, and no writer ever sends that message. Sealing sends one, too: [`seal`] keeps these few.
 //! - A read takes a lock that fjall holds while it syncs the new list of table files, after each flush and each compaction. If
 //!   the disk hangs, so do reads, and with them the threads that send heartbeats: other nodes then lead. A short sync delays a
 //!   heartbeat by as much, far less than an election waits for.
@@ -22,6 +22,7 @@ mod journal;
 mod keeper;
 mod pace;
 mod reclaim;
+mod seal;
 mod trash;
 mod trickle;
 mod verify;
@@ -41,6 +42,7 @@ use parking_lot::Mutex;
 
 use self::keeper::Keeper;
 use self::reclaim::{Deletions, NO_ROW, Reclaimer};
+use self::seal::Sealer;
 use self::verify::error;
 use self::watch::Watch;
 use super::{
@@ -86,7 +88,7 @@ pub struct FjallEngine {
     _watches: [Watch; 2],
     deletions: Arc<Deletions>,
     /// A writer holds this from its look at the memtables until its batch is in them.
-    writing: Mutex<()>,
+    writing: Mutex<Sealer>,
     memtable_size_bytes_max: u64,
     keyspaces: Keyspaces,
     database: Database,
@@ -176,22 +178,26 @@ impl FjallEngine {
         })
     }
 
-    /// Seals the memtable of a keyspace. Fjall flushes sealed memtables.
-    fn seal(&self, keyspace: Keyspace) -> Result<(), EngineError> {
-        self.keyspaces.of(keyspace).rotate_memtable().map_err(error)?;
+    /// Seals the memtable of a keyspace, so that it is flushed.
+    fn seal(&self, writing: &mut Sealer, keyspace: Keyspace) -> Result<(), EngineError> {
+        writing.seal(&self.database, (keyspace, self.keyspaces.of(keyspace))).map_err(error)?;
         self.deletions.sealed(keyspace);
         self.keeper.sealed();
         Ok(())
     }
 
-    /// Seals the memtables that a batch would overfill. The caller holds [`Self::writing`].
-    fn make_room(&self, sizes: &[(Keyspace, u64)]) -> Result<(), EngineError> {
+    /// Seals the memtables that a batch would overfill.
+    fn make_room(
+        &self,
+        writing: &mut Sealer,
+        sizes: &[(Keyspace, u64)],
+    ) -> Result<(), EngineError> {
         for (keyspace, size) in sizes {
             let held = self.keyspaces.of(*keyspace).tree.active_memtable().size();
             if held > 0 && held + size > self.memtable_size_bytes_max {
                 self.keeper.wait_for_flushes(*keyspace)?;
                 self.sync_journal()?;
-                self.seal(*keyspace)?;
+                self.seal(writing, *keyspace)?;
             }
         }
         Ok(())
@@ -271,8 +277,8 @@ impl Engine for FjallEngine {
         if !pause.is_zero() {
             std::thread::sleep(pause);
         }
-        let _writing = self.writing.lock();
-        self.make_room(&sizes)?;
+        let mut writing = self.writing.lock();
+        self.make_room(&mut writing, &sizes)?;
         let mut writes = self.database.batch();
         for write in batch.writes {
             let keyspace = self.keyspaces.of(write.keyspace);
@@ -294,8 +300,11 @@ impl Engine for FjallEngine {
         self.write_back();
         self.sync_journal()?;
         if self.database.journal_count() > SEALED_JOURNALS_MAX {
+            let mut writing = self.writing.lock();
+            // For the batches that came in between.
+            self.sync_journal()?;
             for keyspace in Keyspace::ALL {
-                self.seal(keyspace)?;
+                self.seal(&mut writing, keyspace)?;
             }
         }
         Ok(())
@@ -323,9 +332,9 @@ impl Engine for FjallEngine {
         newest.delete(keyspace, NO_ROW);
         self.write(newest)?;
         {
-            let _writing = self.writing.lock();
+            let mut writing = self.writing.lock();
             self.sync_journal()?;
-            self.seal(keyspace)?;
+            self.seal(&mut writing, keyspace)?;
         }
         self.keeper.wait_until_flushed(keyspace)?;
         reclaim::drop_files(self.keyspaces.of(keyspace), lower, upper)?;

@@ -127,7 +127,7 @@ fn files_of_one_range_go_at_once_and_others_stay_over_a_restart() {
     let rows = 12_000;
     for prefix in 1..=3 {
         fill(&engine, prefix, rows);
-        engine.seal(Keyspace::Items).unwrap();
+        engine.seal(&mut engine.writing.lock(), Keyspace::Items).unwrap();
         engine.keeper.wait_until_flushed(Keyspace::Items).unwrap();
     }
     let before = files_size_bytes(&keyspaces);
@@ -153,7 +153,7 @@ fn files_of_one_range_go_at_once_and_others_stay_over_a_restart() {
 
 /// Fjall's worker sends to the bounded queue that only it reads, and writers with a full memtable filled that queue.
 /// Once it was full when the worker sent, nothing was flushed ever again. That took minutes, so the writers also check the
-/// cause: no memtable may be full.
+/// causes: no memtable may be full, and the queue stays short.
 ///
 /// `STATOR_ENGINE_WRITE_SECONDS` makes it longer, and prints the figures.
 #[test]
@@ -189,6 +189,8 @@ fn writing_at_full_speed_never_stands_still() {
             }
             longest = longest.max(started.elapsed());
             written += 4;
+            let queued = engine.database.outstanding_flushes();
+            assert!(queued < 16, "{queued} flushes wait for the worker");
             for keyspace in [Keyspace::Items, Keyspace::System] {
                 let held = engine.keyspaces.of(keyspace).tree.active_memtable().size();
                 let is_sealed_early = held <= options.memtable_size_bytes_max;
