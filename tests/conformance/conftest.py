@@ -5,7 +5,7 @@ against both. With `--cluster` it starts three nodes (`storage-node serve`, whic
 `--unrest` their leaders change all the time: an answer may come late, and is never another. With
 `--endpoint URL` it runs against that endpoint (the real service included), with the credentials of the environment.
 
-Exports and imports need an object store: by default a directory, with `--object-store` an S3 server of our own, and
+Exports and imports need an object store: by default a directory, with `--object-store` a server of our own, and
 with `--endpoint` the S3 at `--s3-endpoint`.
 """
 
@@ -43,7 +43,7 @@ def pytest_addoption(parser):
     parser.addoption("--endpoint", default=None, help="run against this endpoint, not a node of our own")
     parser.addoption("--cluster", action="store_true", help="run against three nodes of our own")
     parser.addoption("--unrest", action="store_true", help="change the leaders of --cluster all the time")
-    stores = ["directory", "s3-server", "moto"]
+    stores = ["directory", "s3-server", "moto", "azurite"]
     parser.addoption("--object-store", default="directory", choices=stores, help="where our nodes keep backups")
     parser.addoption("--s3-endpoint", default=None, help="where exports and imports of --endpoint have their buckets")
 

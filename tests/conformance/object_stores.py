@@ -1,8 +1,9 @@
-"""The object stores that the tests of backups use: a directory, and S3 servers on this machine.
+"""The object stores that the tests of backups use: a directory, and servers on this machine that speak S3 or Azure.
 
 A store has buckets, and in them objects under keys. `variables` tell a node to keep its backups there.
 """
 
+import base64
 import contextlib
 import os
 import pathlib
@@ -19,6 +20,7 @@ from conftest import ACCESS_KEY, REGION, SECRET_KEY, START_SECONDS, free_ports
 
 # Every client of S3 gets a key: without one it would ask the network for it.
 KEY = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "secret"}
+AZURE_ACCOUNT, AZURE_KEY = "test", base64.b64encode(b"secret").decode()
 
 
 def new_bucket_name():
@@ -99,6 +101,38 @@ class S3:
         return sorted(found["Key"] for page in pages for found in page.get("Contents", []))
 
 
+class Azure:
+    """A server of Azure's Blob Storage, whose containers are the buckets."""
+
+    def __init__(self, url, secret):
+        from azure.storage.blob import BlobServiceClient  # not above: no other run needs it installed
+
+        url = f"{url}/{AZURE_ACCOUNT}"
+        self.client = BlobServiceClient(url, {"account_name": AZURE_ACCOUNT, "account_key": AZURE_KEY})
+        secret.mkdir()
+        (secret / "AZURE_STORAGE_ACCOUNT_KEY").write_text(AZURE_KEY)
+        self.variables = {
+            "STATOR_BACKUP_STORE": f"az://{self.new_bucket()}/nodes",
+            "STATOR_BACKUP_OPTIONS": f"azure_storage_account_name={AZURE_ACCOUNT},azure_storage_endpoint={url}",
+            "STATOR_BACKUP_SECRET": str(secret),
+        }
+
+    def new_bucket(self):
+        return self.client.create_container(new_bucket_name()).container_name
+
+    def buckets(self):
+        return sorted(container.name for container in self.client.list_containers())
+
+    def put(self, bucket, key, body):
+        self.client.get_blob_client(bucket, key).upload_blob(body, overwrite=True)
+
+    def get(self, bucket, key):
+        return self.client.get_blob_client(bucket, key).download_blob().readall()
+
+    def keys(self, bucket, prefix=""):
+        return sorted(self.client.get_container_client(bucket).list_blob_names(name_starts_with=prefix))
+
+
 @contextlib.contextmanager
 def opened(kind, folder):
     """A store of our own, with its files in an empty folder."""
@@ -108,16 +142,20 @@ def opened(kind, folder):
     (port,) = free_ports(1)
     if kind == "moto":
         arguments = [pathlib.Path(sys.executable).with_name("moto_server"), "-H", "127.0.0.1", "-p", str(port)]
+    elif kind == "azurite":
+        arguments = ["azurite-blob", "--blobHost", "127.0.0.1", "--blobPort", str(port), "--location", str(folder)]
+        arguments += ["--disableTelemetry", "--skipApiVersionCheck", "--silent"]
     else:
         objects = folder / "objects"
         objects.mkdir()
         keys = ["--access-key-id", KEY["AWS_ACCESS_KEY_ID"], "--secret-access-key", KEY["AWS_SECRET_ACCESS_KEY"]]
         arguments = [os.environ["STATOR_S3_SERVER"], str(objects), "--port", str(port), *keys]
     with open(folder / "log", "wb") as log:
-        server = subprocess.Popen(arguments, stdout=log, stderr=log)
+        environment = {**os.environ, "AZURITE_ACCOUNTS": f"{AZURE_ACCOUNT}:{AZURE_KEY}"}
+        server = subprocess.Popen(arguments, stdout=log, stderr=log, env=environment)
     try:
         wait_for(port, server)
-        yield S3(f"http://127.0.0.1:{port}", secret=folder / "secret")
+        yield (Azure if kind == "azurite" else S3)(f"http://127.0.0.1:{port}", secret=folder / "secret")
     finally:
         server.terminate()
         server.wait(timeout=20)
