@@ -237,12 +237,14 @@ fn page(deletions: &[Deletion]) -> Result<String> {
     writeln!(
         page,
         "One node (`serve`, signatures verified) deletes two tables with items of 90 bytes, one after the other, while \
-         {CLIENTS} clients read and write another table; on {}.",
+         {CLIENTS} clients read and write another table; by `cargo xtask bench --delete`, on {}.",
         machine::describe()
     )?;
     writeln!(
         page,
-        "The space is back when the engine's files have lost nine tenths of what the table had added to them.\n"
+        "The space is back when the engine's files have lost nine tenths of what the table had added to them. \
+         Files that hold only the table's items go at once. The other items wait for a compaction, so a small table can take longer \
+         than a large one.\n"
     )?;
     page.push_str("| items | on disk, MiB | name free after, s | space back after, s |\n");
     page.push_str("| --- | --- | --- | --- |\n");
