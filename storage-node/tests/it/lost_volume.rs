@@ -166,6 +166,8 @@ async fn a_node_that_has_lost_its_volume_is_replaced_and_the_next_loss_costs_not
     check_data(&client, cluster.nodes[2].api, &counts).await;
     cluster.nodes[0].start();
     cluster.nodes[0].wait_ready(&client).await;
+    // Until it has applied its log again, its catalog may still name node 4.
+    cluster.wait_replicated(&client, 0).await;
 
     // Somebody finds the first volume, and gives it back to the node.
     cluster.nodes[2].kill();
@@ -174,11 +176,11 @@ async fn a_node_that_has_lost_its_volume_is_replaced_and_the_next_loss_costs_not
     std::fs::rename(&old, &volume).unwrap();
     cluster.nodes[2].start();
     // A node whose peers answer late begins, hears of its successor, and ends. After its next start it stays out.
-    // The successor may be node 4: the peer that has just started can answer before it has applied its log again.
     let deadline = Instant::now() + SOON;
     loop {
         let ready = cluster.nodes[2].ready(&client).await;
-        if ready.as_ref().is_err_and(|why| why.contains("which was replaced: node-2 is node ")) {
+        if ready.as_ref().is_err_and(|why| why.contains("which was replaced: node-2 is node 5 now"))
+        {
             break;
         }
         assert!(Instant::now() < deadline, "not out with its old volume: {ready:?}");
