@@ -9,7 +9,7 @@
 //!   and through a descriptor of its own before.
 //! - Fjall's one worker sends to a bounded queue that only the worker reads. A writer with a full memtable sends a message
 //!   there for every batch. Once these fill the queue, the worker stands still for ever (fjall #323). So the engine seals
-//!   memtables before they are full, and no writer ever sends that message. Sealing sends one, too: [`seal`] keeps these few.
+//!   memtables before they are full, and no writer ever sends that message. [`seal`] keeps flushes from filling the queue.
 //! - A read takes a lock that fjall holds while it syncs the new list of table files, after each flush and each compaction. If
 //!   the disk hangs, so do reads, and with them the threads that send heartbeats: other nodes then lead. A short sync delays a
 //!   heartbeat by as much, far less than an election waits for.

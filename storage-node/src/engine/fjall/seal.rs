@@ -34,7 +34,7 @@ impl Sealer {
                 self.0.push_back(keyspace);
             }
         } else if handle.tree.rotate_memtable().is_some() {
-            // Old versions keep flushed memtables in memory. Fjall has no other public way to this look, which takes a millisecond.
+            // Old versions keep flushed memtables in memory. Fjall has no other public way to make it look.
             (0..SNAPSHOTS_BETWEEN_LOOKS).for_each(|_| drop(database.snapshot()));
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! A thread that looks at the engine again and again.
+//! A thread that calls a function again and again, for [`super::trash`] and [`super::trickle`].
 
 use std::io;
 use std::sync::mpsc::{self, RecvTimeoutError, SyncSender};
@@ -28,8 +28,9 @@ impl Drop for Watch {
     fn drop(&mut self) {
         let Some(thread) = self.thread.take() else { return };
         let name = thread.thread().name().unwrap_or_default().to_owned();
-        let has_ended_early = self.stop.send(()).is_err();
-        if thread.join().is_err() || has_ended_early {
+        // Only a thread that has panicked takes no message.
+        let _taken = self.stop.send(());
+        if thread.join().is_err() {
             tracing::error!(name, "a thread of the engine panicked");
         }
     }

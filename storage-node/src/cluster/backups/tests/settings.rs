@@ -54,7 +54,7 @@ async fn names_of_tables_that_change_back_are_written_again() {
     let nodes = TestNodes::start_at(FormatLevel::BACKUPS, 1, Upkeep::default()).await;
     nodes.create_table("orders").await;
     set_recovery_days(&nodes, 35).await;
-    let store = nodes.nodes[0].archive.store().unwrap().clone();
+    let store = &nodes.store;
     let listed = store.get("tables.json").await.unwrap();
 
     nodes.cut_store_off(true);
