@@ -298,17 +298,24 @@ impl<'a> Builder<'a> {
         let requests = json!({"cpu": "250m", "memory": "512Mi"});
         let resources = with_requests(&spec.resources, &requests);
         extend(&mut container, json!({"resources": resources}));
-        if let (Some(filter), Some(env)) =
-            (&spec.log_filter, container.get_mut("env").and_then(Value::as_array_mut))
-        {
-            env.push(json!({"name": "STATOR_LOG_FILTER", "value": filter}));
-        }
-        if let (Some(wording), Some(env)) =
-            (&spec.wording, container.get_mut("env").and_then(Value::as_array_mut))
-        {
-            env.push(json!({"name": "STATOR_WORDING", "value": wording}));
+        if let Some(env) = container.get_mut("env").and_then(Value::as_array_mut) {
+            env.extend(self.settings());
         }
         container
+    }
+
+    /// The variables for the optional fields that the spec has.
+    fn settings(&self) -> impl Iterator<Item = Value> {
+        let spec = &self.cluster.spec;
+        let limits = spec.partitions.clone().unwrap_or_default();
+        let all = [
+            ("STATOR_LOG_FILTER", spec.log_filter.clone()),
+            ("STATOR_WORDING", spec.wording.clone()),
+            ("STATOR_PARTITION_SIZE_BYTES", limits.size_bytes.map(|n| n.to_string())),
+            ("STATOR_PARTITION_WRITES", limits.writes_per_second.map(|n| n.to_string())),
+            ("STATOR_PARTITION_WINDOW_SECONDS", limits.window_seconds.map(|n| n.to_string())),
+        ];
+        all.into_iter().filter_map(|(name, value)| Some(json!({"name": name, "value": value?})))
     }
 
     /// Tells the node who is in the cluster.

@@ -73,6 +73,9 @@ pub struct StorageClusterSpec {
     /// Limits within which the operator makes room when disks fill. Absent: it makes none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub autoscaling: Option<Autoscaling>,
+    /// When partitions split. A change restarts one node at a time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub partitions: Option<Partitions>,
     /// Name of the Region in ARNs and signatures. Fixed at creation.
     #[serde(default = "default_region")]
     #[schemars(length(min = 1, max = 64), regex(pattern = r"^[a-z0-9-]+$"))]
@@ -181,6 +184,24 @@ pub struct Autoscaling {
     pub disk_used_percent: Option<i32>,
 }
 
+/// The limits of a partition of a table or index.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Partitions {
+    /// A partition whose items have more bytes is split. Absent: 10737418240, which is 10 GiB.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 65_536, max = 1_125_899_906_842_624_i64))]
+    pub size_bytes: Option<i64>,
+    /// A partition with more writes a second is split. Three reads count as one write. Absent: 800.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1_000_000_000))]
+    pub writes_per_second: Option<i32>,
+    /// The time over which requests are counted. Absent: 300.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 86_400))]
+    pub window_seconds: Option<i32>,
+}
+
 impl Default for Volume {
     fn default() -> Self {
         Self { size: default_volume_size(), storage_class_name: None }
@@ -230,6 +251,7 @@ impl Default for StorageClusterSpec {
             nodes_per_rack: default_nodes_per_rack(),
             volume: Volume::default(),
             autoscaling: None,
+            partitions: None,
             region: default_region(),
             account_id: default_account_id(),
             image: None,

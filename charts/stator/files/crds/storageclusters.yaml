@@ -310,6 +310,28 @@ spec:
                 maximum: 20.0
                 minimum: 1.0
                 type: integer
+              partitions:
+                description: When partitions split. A change restarts one node at a time.
+                properties:
+                  sizeBytes:
+                    description: 'A partition whose items have more bytes is split. Absent: 10737418240, which is 10 GiB.'
+                    format: int64
+                    maximum: 1125899906842624.0
+                    minimum: 65536.0
+                    type: integer
+                  windowSeconds:
+                    description: 'The time over which requests are counted. Absent: 300.'
+                    format: int32
+                    maximum: 86400.0
+                    minimum: 1.0
+                    type: integer
+                  writesPerSecond:
+                    description: 'A partition with more writes a second is split. Three reads count as one write. Absent: 800.'
+                    format: int32
+                    maximum: 1000000000.0
+                    minimum: 1.0
+                    type: integer
+                type: object
               podAntiAffinityType:
                 default: required
                 description: |-

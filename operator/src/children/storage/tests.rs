@@ -44,6 +44,20 @@ fn every_field_is_one_that_kubernetes_knows() {
     check_fields(&disruption_budget(&cluster, &Defaults::default(), &Budget::default()));
 }
 
+#[test]
+fn the_limits_of_partitions_that_the_spec_has_reach_the_nodes() {
+    let mut cluster = cluster("default");
+    let limits = json!({"sizeBytes": 5_368_709_120_i64, "windowSeconds": 60});
+    cluster.spec.partitions = serde_json::from_value(limits).unwrap();
+    let children = children_of(&cluster);
+    let template = template(&children, "a");
+    let env = template["spec"]["containers"][0]["env"].as_array().unwrap();
+    let found: Vec<&Value> =
+        env.iter().filter(|one| one.to_string().contains("PARTITION")).collect();
+    let size = json!({"name": "STATOR_PARTITION_SIZE_BYTES", "value": "5368709120"});
+    assert_eq!(found, [&size, &json!({"name": "STATOR_PARTITION_WINDOW_SECONDS", "value": "60"})]);
+}
+
 const PEERS_OF_THREE: &str = "default-storage-a-0=default-storage-a-0.default-storage.shop.svc:7000,\
      default-storage-b-0=default-storage-b-0.default-storage.shop.svc:7000,\
      default-storage-c-0=default-storage-c-0.default-storage.shop.svc:7000";
