@@ -9,7 +9,7 @@ use crate::{
     plan::{
         Health, hibernation,
         storage_cluster::{SOON, StoragePlan},
-        volume_growth::{is_outgrown, plan as plan_growth, reached, refused, way_back},
+        volume_growth::{is_less, plan as plan_growth, reached, refused, way_back},
     },
 };
 
@@ -23,13 +23,13 @@ pub(super) async fn grow_volumes(
     context: &Context,
 ) -> Result<(), ReconcileError> {
     let (names, size) = (StorageNames::of(cluster), &cluster.spec.volume.size);
-    let reached = reached(&standing.sets).unwrap_or(size);
+    let volumes = volumes(&standing.size, &names, context).await?;
+    let reached = reached(&standing.sets, &volumes).unwrap_or(size);
     plan.status.volume_size = Some(reached.to_owned());
-    if hibernation::is_asked(cluster) || !standing.sets.iter().any(|set| is_outgrown(set, size)) {
+    if hibernation::is_asked(cluster) || !is_less(reached, size) {
         return Ok(());
     }
     let kubernetes = &context.kubernetes;
-    let volumes = volumes(&standing.size, &names, context).await?;
     let classes = observe::storage_classes(kubernetes).await?;
     let mut growth = plan_growth(size, &standing.sets, &volumes, &classes);
     for claim in &growth.claims {

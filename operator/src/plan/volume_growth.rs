@@ -27,13 +27,16 @@ pub struct VolumeGrowth {
 }
 
 /// Whether the StatefulSet makes smaller claims than `size`.
-pub fn is_outgrown(set: &LiveSet, size: &str) -> bool {
+fn is_outgrown(set: &LiveSet, size: &str) -> bool {
     set.volume_size.as_deref().is_some_and(|present| is_less(present, size))
 }
 
-/// The size that all volumes have reached: a StatefulSet gets a larger one only then.
-pub fn reached(sets: &[LiveSet]) -> Option<&str> {
-    sets.iter().filter_map(|set| set.volume_size.as_deref()).min_by_key(|size| quantity(size))
+/// The size that all volumes have reached. A StatefulSet gets a larger one only then, unless it is new: the claims of a deleted
+/// object may be smaller than those that its successor asks for.
+pub fn reached<'a>(sets: &'a [LiveSet], volumes: &'a [VolumeView]) -> Option<&'a str> {
+    let of_sets = sets.iter().filter_map(|set| set.volume_size.as_deref());
+    let of_volumes = volumes.iter().filter_map(|volume| volume.capacity.as_deref());
+    of_sets.chain(of_volumes).min_by_key(|size| quantity(size))
 }
 
 /// The end of a message about volumes that do not grow: how to give that up. `spec` is the user's.
@@ -46,7 +49,7 @@ pub fn way_back(spec: &StorageClusterSpec, reached: &str) -> String {
     format!(" (to give up, set {} to {reached})", larger.join(" and "))
 }
 
-/// The steps towards volumes of `size`, as long as one of the `sets` is outgrown.
+/// The steps towards volumes of `size`, as long as they have not [`reached`] it.
 pub fn plan(
     size: &str,
     sets: &[LiveSet],
@@ -108,7 +111,8 @@ pub(super) fn obstacle(volume: &VolumeView, classes: &[StorageClassView]) -> Opt
     })
 }
 
-pub(super) fn is_less(present: &str, wanted: &str) -> bool {
+/// Whether one quantity is less than another. False if one cannot be read.
+pub fn is_less(present: &str, wanted: &str) -> bool {
     matches!((quantity(present), quantity(wanted)), (Some(present), Some(wanted)) if present < wanted)
 }
 

@@ -329,6 +329,40 @@ async fn larger_volumes_grow_in_place() {
     assert_eq!((pods(&world), world.ready(STORAGE).0), (before, json!("Synced")));
 }
 
+#[tokio::test]
+async fn the_volumes_of_a_deleted_object_grow_to_the_size_that_its_successor_asks_for() {
+    let world = World::new();
+    world.bring_up().await;
+    let class = json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "provisioner": "x", "allowVolumeExpansion": true,
+        "metadata": {"name": "fast", "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}}});
+    world.api.put("/apis/storage.k8s.io/v1/storageclasses/fast", class);
+    let claims = world.api.paths("/persistentvolumeclaims/data-default-storage");
+    let have_capacity = |size: &str| {
+        for claim in &claims {
+            world.api.change(claim, json!({"status": {"capacity": {"storage": size}}}));
+        }
+    };
+    have_capacity("10Gi");
+    let mut larger = world.api.get(STORAGE).unwrap();
+    world.api.remove(STORAGE);
+    for path in world.api.paths("/statefulsets/default-storage") {
+        world.api.remove(&path);
+    }
+    world.kubernetes_catches_up();
+    larger.as_object_mut().unwrap().remove("status");
+    larger["spec"]["volume"] = json!({"size": "20Gi"});
+    world.api.put(STORAGE, larger);
+    world.passes(4).await;
+    assert_eq!(claims.len(), 3);
+    for claim in claims.iter().map(|claim| world.api.get(claim).unwrap()) {
+        assert_eq!(claim["spec"]["resources"]["requests"]["storage"], "20Gi");
+    }
+    assert_eq!(world.ready(STORAGE).0, "GrowingVolumes");
+    have_capacity("20Gi");
+    world.passes(2).await;
+    assert_eq!(world.ready(STORAGE).0, "Synced");
+}
+
 /// The volumes of a deleted object have data of more nodes than the new object asks for.
 #[tokio::test]
 async fn a_smaller_cluster_that_is_applied_again_first_runs_all_its_nodes() {
