@@ -104,7 +104,8 @@ impl Cluster {
         let mut tried = 0_usize;
         loop {
             let attempt_deadline = deadline.min(Instant::now() + ATTEMPT_MAX);
-            let refusal = match self.target(routed, hint.take(), tried) {
+            let target = self.target(routed, hint.take(), tried);
+            let refusal = match target {
                 Some(node) if node == self.node_id() => {
                     match routed.local(self, attempt_deadline).await {
                         Ok(output) => return Ok(output),
@@ -132,6 +133,9 @@ impl Cluster {
                 }
                 Refusal::StaleRoute => return Err(RouteError::Stale),
                 Refusal::Unknown => unknown = true,
+                Refusal::StorageFailed if routed.any_replica() => {
+                    hint = target.and_then(|failed| self.voter_after(routed.group(), failed));
+                }
                 Refusal::NotLeader { hint: Some(leader) } => {
                     let leader = NodeId(leader);
                     // Follow a hint at once, but not in circles. Others name a dead leader until they elect a new one, so
@@ -151,6 +155,15 @@ impl Cluster {
             sleep_until(again).await;
             back_off = (back_off * 2).min(BACK_OFF_MAX);
         }
+    }
+
+    /// The voter to ask when `failed` cannot read its own replica: the next one in turn that is not known to be silent.
+    fn voter_after(&self, group: GroupId, failed: NodeId) -> Option<NodeId> {
+        let catalog = self.catalog.current();
+        let voters = &catalog.groups.get(&group.0)?.voters;
+        let next = voters.iter().position(|voter| *voter == failed.0).map_or(0, |at| at + 1);
+        let mut in_turn = voters.iter().cycle().skip(next).take(voters.len()).copied().map(NodeId);
+        in_turn.find(|voter| *voter != failed && !self.reach.is_silent(*voter))
     }
 
     /// The node to ask next.

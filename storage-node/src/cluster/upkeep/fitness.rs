@@ -60,7 +60,13 @@ impl Cluster {
         });
         let answers = join_all(answers).await.into_iter().flatten().collect();
         let sync = self.replication.sync_times().take_mean();
-        Round { at: began - self.opened_at, asked, answers, sync }
+        Round {
+            at: began - self.opened_at,
+            asked,
+            answers,
+            sync,
+            suspicions: self.engine.suspicions(),
+        }
     }
 
     /// Tells the groups and the metrics of the judgement, and the log if it is not the one `before`.

@@ -29,16 +29,19 @@ pub(in crate::cluster) enum Trouble {
     Disk,
     Network,
     Pause,
+    Damage,
 }
 
 impl Trouble {
-    pub(in crate::cluster) const ALL: [Self; 3] = [Self::Disk, Self::Network, Self::Pause];
+    pub(in crate::cluster) const ALL: [Self; 4] =
+        [Self::Disk, Self::Network, Self::Pause, Self::Damage];
 
     pub(in crate::cluster) fn label(self) -> &'static str {
         match self {
             Self::Disk => "disk",
             Self::Network => "network",
             Self::Pause => "pause",
+            Self::Damage => "damage",
         }
     }
 
@@ -47,6 +50,7 @@ impl Trouble {
             Self::Disk => "its disk is much slower than those of other nodes",
             Self::Network => "calls between it and other nodes fail",
             Self::Pause => "its process was paused for more than a second",
+            Self::Damage => "it has failed to read some of its data",
         }
     }
 }
@@ -73,6 +77,8 @@ pub(in crate::cluster) struct Round {
     /// Older versions answer without vitals.
     pub(in crate::cluster) answers: BTreeMap<u64, Option<Vitals>>,
     pub(in crate::cluster) sync: Option<Duration>,
+    /// How often the engine has met what may be damage, since the node started.
+    pub(in crate::cluster) suspicions: u64,
 }
 
 #[derive(Debug, Default)]
@@ -83,6 +89,8 @@ pub(in crate::cluster) struct Judge {
     others: BTreeMap<u64, Vitals>,
     last_round: Option<Duration>,
     slow_rounds: u32,
+    /// Of the last round.
+    suspicions: u64,
     /// A node that has never reached another is not cut off: it may be the first of its cluster.
     was_answered: bool,
     episode: Option<Episode>,
@@ -125,7 +133,7 @@ impl Judge {
     }
 
     pub(in crate::cluster) fn take(&mut self, round: Round) {
-        let Round { at, asked, answers, sync } = round;
+        let Round { at, asked, answers, sync, suspicions } = round;
         let was_cut_off = self.is_cut_off();
         let missed = |node: u64| {
             let before = self.own.missed.get(&node).copied().unwrap_or(0);
@@ -150,6 +158,7 @@ impl Judge {
             self.own.rounds = 0;
         }
         let found = [
+            (std::mem::replace(&mut self.suspicions, suspicions) < suspicions, Trouble::Damage),
             (was_paused, Trouble::Pause),
             (sync.is_some() && self.slow_rounds >= ROUNDS_IN_A_ROW, Trouble::Disk),
             (self.is_cut_off() || self.has_worse_links(), Trouble::Network),

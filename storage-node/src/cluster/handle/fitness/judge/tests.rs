@@ -2,6 +2,8 @@ use super::*;
 
 /// Three nodes, which ask each other in turn.
 struct World {
+    /// Of the first node.
+    suspicions: u64,
     judges: [Judge; 3],
     at: Duration,
     /// Calls that fail: from, to.
@@ -13,7 +15,14 @@ struct World {
 impl World {
     fn new() -> Self {
         let (judges, at) = ([0, 1, 2].map(Judge::new), Duration::ZERO);
-        let mut world = Self { judges, at, cuts: Vec::new(), sync_millis: [1; 3], stopped: None };
+        let mut world = Self {
+            judges,
+            at,
+            cuts: Vec::new(),
+            sync_millis: [1; 3],
+            stopped: None,
+            suspicions: 0,
+        };
         assert_eq!(world.after(10), [None; 3]);
         world
     }
@@ -32,6 +41,7 @@ impl World {
                     asked: (0..3).filter(|to| *to != me).collect(),
                     answers: answers.collect(),
                     sync: Some(Duration::from_millis(millis)),
+                    suspicions: if me == 0 { self.suspicions } else { 0 },
                 };
                 if self.stopped != Some(me) {
                     judge.take(round);
@@ -94,6 +104,15 @@ fn a_pause_counts_against_the_node_that_was_paused() {
     world.stopped = None;
     assert_eq!(world.after(10), [Some(Trouble::Pause), None, None]);
     assert!(!world.judges[1].is_fit(0) && world.judges[1].is_fit(2));
+}
+
+#[test]
+fn a_node_rests_after_each_read_that_has_met_damage() {
+    let mut world = World { suspicions: 1, ..World::new() };
+    assert_eq!(world.after(1), [Some(Trouble::Damage), None, None]);
+    assert_eq!(world.rest().as_secs(), 30);
+    world.suspicions += 1;
+    assert_eq!(world.after(1), [Some(Trouble::Damage), None, None]);
 }
 
 #[test]
