@@ -12,6 +12,7 @@ use stator_kit::shutdown::Signals;
 use stator_kit::task::TaskOwner;
 use stator_storage_node::admin_client::AdminError;
 use stator_storage_node::cluster::UnbackedSettings;
+use stator_storage_node::cluster::catalog::groups::{GROUPS_MAX, GROUPS_PER_NODE};
 use stator_storage_node::config::{Cli, Command, DevArgs, Peer, ServeArgs};
 use stator_storage_node::formats::{self, FormatLevel};
 use stator_storage_node::identity::volume::BACKUPS;
@@ -249,7 +250,7 @@ fn serve(args: ServeArgs) -> anyhow::Result<NodeOptions> {
     })
 }
 
-/// Two data groups for each node, so that leaders spread evenly, and so does the load of a lost node.
+/// Several data groups for each node, so that leaders spread evenly, and so does the load of a lost node.
 fn default_groups(nodes: usize) -> u32 {
-    u32::try_from(nodes).unwrap_or(u32::MAX).saturating_mul(2).clamp(4, 256)
+    u32::try_from(nodes.saturating_mul(GROUPS_PER_NODE).clamp(4, GROUPS_MAX)).unwrap_or(u32::MAX)
 }

@@ -6,11 +6,12 @@
 //! of a data group checks each route by the group's own state.
 
 pub mod bounds;
+pub mod groups;
 pub mod rows;
 pub mod sizes;
 pub mod table;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -20,11 +21,11 @@ use tokio::sync::watch;
 
 use self::rows::{
     ARCHIVE_PREFIX, ArchiveRow, BACKUP_PREFIX, BackupIdRow, BackupRow, CLUSTER_KEY, COUNTERS_KEY,
-    ClusterRow, CountersRow, DROPPED_PREFIX, DroppedRow, FORMATS_KEY, FORMING_KEY, FormatsRow,
-    FormingRow, GROUP_PREFIX, GlobalIndexRow, GroupRow, IndexStatusRow, JOB_PREFIX, JobRow,
-    LastChange, NODE_PREFIX, NodeRow, REPLACEMENT_PREFIX, ReplacementRow, Row, RowError,
-    TABLE_PREFIX, TRANSFER_PREFIX, TableRow, TableStatusRow, TransferRow, archive_key, backup_key,
-    job_key, table_key, transfer_key,
+    ClusterRow, CountersRow, DROPPED_PREFIX, DroppedRow, ENDING_PREFIX, EndingRow, FORMATS_KEY,
+    FORMING_KEY, FormatsRow, FormingRow, GROUP_PREFIX, GlobalIndexRow, GroupRow, IndexStatusRow,
+    JOB_PREFIX, JobRow, LastChange, NODE_PREFIX, NodeRow, REPLACEMENT_PREFIX, ReplacementRow, Row,
+    RowError, TABLE_PREFIX, TRANSFER_PREFIX, TableRow, TableStatusRow, TransferRow, archive_key,
+    backup_key, job_key, table_key, transfer_key,
 };
 pub use self::table::Table;
 use crate::engine::{Direction, Engine, EngineError, EngineSnapshot, Keyspace};
@@ -55,6 +56,8 @@ pub struct CatalogState {
     /// By id.
     pub groups: Arc<BTreeMap<u32, GroupRow>>,
     pub forming: Option<FormingRow>,
+    /// The groups that are being emptied, and those that have ended.
+    pub ending: Arc<BTreeSet<u32>>,
     /// The names whose node was replaced.
     pub replacements: Arc<BTreeMap<String, ReplacementRow>>,
     /// Deleted tables and indexes whose data is still being removed, by storage id.
@@ -262,6 +265,7 @@ fn whole(state: &dyn EngineSnapshot, version: u64) -> Result<CatalogState, Catal
     let tables: Vec<TableRow> = rows_of(state, TABLE_PREFIX)?;
     let nodes: Vec<NodeRow> = rows_of(state, NODE_PREFIX)?;
     let groups: Vec<GroupRow> = rows_of(state, GROUP_PREFIX)?;
+    let ending: Vec<EndingRow> = rows_of(state, ENDING_PREFIX)?;
     let replacements: Vec<ReplacementRow> = rows_of(state, REPLACEMENT_PREFIX)?;
     let tables = match &cluster {
         Some(cluster) => tables
@@ -275,6 +279,7 @@ fn whole(state: &dyn EngineSnapshot, version: u64) -> Result<CatalogState, Catal
         cluster,
         formats: read(state, FORMATS_KEY)?.unwrap_or_default(),
         forming: read(state, FORMING_KEY)?,
+        ending: Arc::new(ending.into_iter().map(|row| row.group_id).collect()),
         tables: Arc::new(tables),
         nodes: Arc::new(nodes.into_iter().map(|row| (row.node_id, row)).collect()),
         groups: Arc::new(groups.into_iter().map(|row| (row.group_id, row)).collect()),

@@ -122,13 +122,10 @@ impl Cluster {
             true => self.store_seen.settled(deadline).await,
             false => self.store_seen.unavailable(),
         };
-        // That is the last one, and it has no leader yet.
-        let forming = usize::from(self.catalog.current().forming.is_some());
         let planner = tables::Planner {
             now_millis: self.now_millis(),
             table_id: self.request_id(),
-            groups: u32::try_from(self.voters_of_groups().len().saturating_sub(1 + forming))
-                .unwrap_or(1),
+            groups: &[],
             unbacked: self.unbacked,
             is_alone: self.is_alone(),
             sizes: &sizes,
@@ -136,6 +133,9 @@ impl Cluster {
         };
         let request_id = RequestId(message.request_id);
         self.change_catalog(request_id, deadline, |state, counters| {
+            // By the very catalog that is changed: a group may just have begun to end.
+            let groups: Vec<u32> = state.receiving_groups().collect();
+            let planner = tables::Planner { groups: &groups, ..planner };
             planner.plan(message.operation, &message.body, state, counters)
         })
         .await

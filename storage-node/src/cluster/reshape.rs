@@ -36,6 +36,7 @@ use tokio::time::Instant;
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{PartitionRow, ReshapeRow};
 use crate::cluster::group::changes::Changes;
+use crate::cluster::group::leader::Unconfirmed;
 use crate::cluster::group::stage::{Stage, stage_write};
 use crate::cluster::group::state::partition_opened;
 use crate::cluster::handle::Cluster;
@@ -73,11 +74,19 @@ impl Cluster {
                 ReshapeAsk::Open(name, ended) => {
                     self.open_copy(&leader, name, Hlc(*ended), deadline).await
                 }
+                ReshapeAsk::AwaitsCoordinator(group) => {
+                    // That fails if a lock cannot be read.
+                    leader.oldest_lock()?;
+                    let awaits = self.running.has_of_group(*group)
+                        || !leader.locks(|holder| holder.coordinator == *group)?.is_empty();
+                    let answer = if awaits { ReshapeAnswer::NotYet } else { ReshapeAnswer::Done };
+                    leader.confirm(Unconfirmed::new(answer), deadline).await
+                }
             }
         })
     }
 
-    async fn ask_group(
+    pub(in crate::cluster) async fn ask_group(
         &self,
         group: u32,
         ask: ReshapeAsk,

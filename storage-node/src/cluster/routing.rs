@@ -98,9 +98,18 @@ impl Cluster {
         routed: &R,
         deadline: Instant,
     ) -> Result<R::Output, RouteError> {
+        self.route_on(routed, deadline, &mut false).await
+    }
+
+    /// As [`Cluster::route`]. `unknown` says, before and afterwards, whether an attempt may have been executed.
+    pub(super) async fn route_on<R: Routed>(
+        &self,
+        routed: &R,
+        deadline: Instant,
+        unknown: &mut bool,
+    ) -> Result<R::Output, RouteError> {
         let mut hint = None;
         let mut back_off = BACK_OFF_FIRST;
-        let mut unknown = false;
         let mut tried = 0_usize;
         loop {
             let attempt_deadline = deadline.min(Instant::now() + ATTEMPT_MAX);
@@ -132,7 +141,7 @@ impl Cluster {
                     return Err(RouteError::Api(ApiError::from_json_body(status, &body)));
                 }
                 Refusal::StaleRoute => return Err(RouteError::Stale),
-                Refusal::Unknown => unknown = true,
+                Refusal::Unknown => *unknown = true,
                 Refusal::StorageFailed if routed.any_replica() => {
                     hint = target.and_then(|failed| self.voter_after(routed.group(), failed));
                 }
@@ -148,9 +157,13 @@ impl Cluster {
                 | Refusal::NotExecuted
                 | Refusal::StorageFailed => {}
             }
+            if self.catalog.current().has_ended(routed.group()) {
+                // Only that group knew what became of an attempt without an answer.
+                return Err(if *unknown { expired(true).into() } else { RouteError::Stale });
+            }
             let again = Instant::now() + back_off / 2 + self.random.jitter(back_off);
             if again >= deadline {
-                return Err(RouteError::Api(expired(unknown)));
+                return Err(RouteError::Api(expired(*unknown)));
             }
             sleep_until(again).await;
             back_off = (back_off * 2).min(BACK_OFF_MAX);

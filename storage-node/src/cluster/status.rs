@@ -136,6 +136,7 @@ impl Cluster {
         let wanted = self.voters_of_groups();
         let mut groups: BTreeMap<u32, GroupStatus> =
             wanted.iter().map(|(id, voters)| (id.0, self.leaderless(id.0, voters))).collect();
+        let state = self.catalog.current();
         let mut voters = BTreeMap::new();
         let mut nodes = Vec::new();
         let mut silent = Vec::new();
@@ -143,7 +144,8 @@ impl Cluster {
             match report {
                 Ok(report) => {
                     nodes.push(report.node);
-                    groups.extend(report.led.into_iter().map(|group| (group.group_id, group)));
+                    let led = report.led.into_iter().map(|group| (group.group_id, group));
+                    groups.extend(led.filter(|(id, _)| !state.has_ended(GroupId(*id))));
                     voters.extend(report.voters);
                 }
                 Err(standing) => {

@@ -4,6 +4,7 @@
 
 mod clocks;
 mod disks;
+mod ending;
 mod expiry;
 mod fitness;
 mod formats;
@@ -66,6 +67,8 @@ enum Chore {
     Placement,
     /// Remove what is left of partitions that have split, moved or merged.
     Former,
+    /// End the groups that a smaller cluster does not need.
+    Endings,
 }
 
 impl Cluster {
@@ -90,6 +93,7 @@ impl Cluster {
         });
         self.run("tend placement", |node| async move { node.tend_catalog(Chore::Placement).await });
         self.run("tend former", |node| async move { node.tend_catalog(Chore::Former).await });
+        self.run("tend endings", |node| async move { node.tend_catalog(Chore::Endings).await });
         self.run("tend partitions", |node| async move { node.tend_partitions().await });
         self.run("tend indexes", |node| async move { node.tend_indexes().await });
         self.run("tend backups", |node| async move { node.tend_backups().await });
@@ -175,6 +179,7 @@ impl Cluster {
                     Chore::Replacement => self.tend_replacement().await,
                     Chore::Placement => self.tend_placement().await,
                     Chore::Former => self.tend_former_partitions().await,
+                    Chore::Endings => self.tend_endings().await,
                 }
             }
             tokio::select! {

@@ -13,6 +13,7 @@
 //! 0x0e                          exports, imports and bulk puts, see `transfers.rs`
 //! 0x10 | node name              nodes that joined, left or were replaced, see `replacements.rs`
 //! 0x11                          FormingRow     a new group, see `layout.rs`
+//! 0x12 | group id 4             EndingRow      a group that is being emptied, or has ended
 //! ```
 //! Numbers in keys are big endian. A row is a format version byte and postcard. A newer version is refused. An older version is
 //! read, with the values that the older release assumed for missing fields (`older.rs`). What format level 2 has added stands
@@ -47,8 +48,8 @@ pub use self::backups::{
 pub use self::contents::{ComparisonRow, ContentsRow};
 pub use self::extras::{ArchiveReaderRow, NodeExtras, TableExtras};
 pub use self::layout::{
-    Cuts, FORMING_KEY, FormerRow, FormerStateRow, FormingRow, HeritageRow, LayoutRow, ReshapeRow,
-    StepRow,
+    Cuts, ENDING_PREFIX, EndingRow, FORMING_KEY, FormerRow, FormerStateRow, FormingRow,
+    HeritageRow, LayoutRow, ReshapeRow, StepRow, ending_key,
 };
 pub use self::replacements::{REPLACEMENT_PREFIX, ReplacementRow, replacement_key};
 pub use self::table_parts::{

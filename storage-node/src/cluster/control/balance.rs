@@ -4,11 +4,12 @@
 //!
 //! 1. A partition that is too large or too hot is split in its group, which copies nothing. So is the widest one of a table that
 //!    has too few for its `WarmThroughput`.
-//! 2. Two small and quiet neighbours merge, long after the last split of their table. One moves to the other first if necessary.
-//! 3. A partition moves from a heavy group to the lightest one.
+//! 2. A partition of a group that is ending moves to the lightest one.
+//! 3. Two small and quiet neighbours merge, long after the last split of their table. One moves to the other first if necessary.
+//! 4. A partition moves from a heavy group to the lightest one.
 //!
 //! The *weight* of a partition is the sum of its size and its heat, each in thousandths of its limit. A move always narrows the gap
-//! between two groups by a good part, so the third rule settles. A merged partition is far below the limits, so the first two do.
+//! between two groups by a good part, so the last rule settles. A merged partition is far below the limits, so splits and merges do.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,11 +18,11 @@ use stator_model::limits::{PARTITION_READ_UNITS_MAX, PARTITION_WRITE_UNITS_MAX};
 
 use super::reshape_plan::{Shape, Wish};
 use super::tables::PARTITIONS_DEFAULT;
+use crate::cluster::catalog::groups::{GROUPS_MAX, GROUPS_PER_NODE};
 use crate::cluster::catalog::rows::{PartitionRow, TableRow, WarmRow};
 use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::handle::load::PartitionLimits;
 use crate::cluster::message::reshape::Measure;
-use crate::replication::GroupId;
 
 /// Of a table, and of each global index. They all stand in the table's row, which every reshape writes three times or more.
 const PARTITIONS_MAX: usize = 1_024;
@@ -37,9 +38,6 @@ const MOVED_WEIGHT_MIN: u64 = 50;
 const MERGED_WEIGHT_MAX: u64 = 200;
 /// Windows after the last split of a table before its partitions merge. That is a day by default, so a daily peak finds them.
 const MERGE_AFTER_WINDOWS: u32 = 288;
-/// Data groups for each node and in all (ADR 0014).
-const GROUPS_PER_NODE: usize = 2;
-const GROUPS_MAX: usize = 256;
 
 /// What the leader of the meta group knows beside the catalog.
 #[derive(Debug, Clone, Copy)]
@@ -47,7 +45,7 @@ pub(in crate::cluster) struct Seen<'a> {
     pub(in crate::cluster) limits: PartitionLimits,
     /// By partition.
     pub(in crate::cluster) measures: &'a BTreeMap<u64, Measure>,
-    /// The groups that answer, and whose disks have room.
+    /// The groups that answer, whose disks have room, and that are not ending.
     pub(in crate::cluster) open_groups: &'a BTreeSet<u32>,
     /// Partitions whose last reshape has failed not long ago.
     pub(in crate::cluster) shunned: &'a BTreeSet<u64>,
@@ -86,8 +84,9 @@ pub(in crate::cluster) fn wishes<'a>(
     let mut running =
         state.tables.values().filter_map(|table| table.row.extras.layout.reshape.as_ref());
     if running.all(|reshape| reshape.copy().is_none()) {
-        let merge = others.iter().find_map(|part| Some((part.table, seen.merge(*part)?)));
-        wishes.extend(merge.or_else(|| seen.relief(state, &others).filter(|_| has_company)));
+        let merge = || others.iter().find_map(|part| Some((part.table, seen.merge(*part)?)));
+        let relief = || seen.relief(state, &others).filter(|_| has_company);
+        wishes.extend(seen.evacuation(state, &others).or_else(merge).or_else(relief));
     }
     wishes
 }
@@ -98,7 +97,9 @@ pub(in crate::cluster) fn needs_group(state: &CatalogState, seen: Seen<'_>) -> b
     let nodes = state.nodes.values().filter(|node| !node.extras.is_leaving).count();
     state.forming.is_none()
         && nodes >= 3
-        && weights.len() < (nodes * GROUPS_PER_NODE).min(GROUPS_MAX)
+        && weights.len() < nodes * GROUPS_PER_NODE
+        // With the meta group, and with those that are ending.
+        && state.groups.len() <= GROUPS_MAX
         && weights.values().all(|weight| *weight >= GAP_MIN)
 }
 
@@ -156,6 +157,27 @@ impl Seen<'_> {
         })
     }
 
+    /// A move out of a group that is ending. Of equally light groups, the one with the fewest partitions gets it.
+    fn evacuation<'a>(
+        &self,
+        state: &CatalogState,
+        parts: &[Part<'a>],
+    ) -> Option<(&'a Arc<Table>, Wish)> {
+        let mut all =
+            parts.iter().flat_map(|part| part.partitions.iter().map(move |row| (part, row)));
+        let (part, row) = all.find(|(_, row)| {
+            state.ending.contains(&row.group_id) && !self.shunned.contains(&row.partition_id)
+        })?;
+        let mut counts = BTreeMap::<u32, usize>::new();
+        for (_, held) in state.tables.values().flat_map(|table| table.all_partitions()) {
+            *counts.entry(held.group_id).or_default() += 1;
+        }
+        let weights = self.group_weights(state);
+        let open = weights.iter().filter(|(group, _)| self.open_groups.contains(group));
+        let (lightest, _) = open.min_by_key(|(group, weight)| (**weight, counts.get(group)))?;
+        Some((part.table, part.wish(row, Shape::Move(*lightest), "its group is to end")))
+    }
+
     /// The move that takes weight from the heaviest group that can give some.
     fn relief<'a>(
         &self,
@@ -177,12 +199,13 @@ impl Seen<'_> {
         Some((part.table, part.wish(row, Shape::Move(*lightest), "another group has less to do")))
     }
 
+    /// Of the groups that are not ending.
     fn group_weights(&self, state: &CatalogState) -> BTreeMap<u32, u64> {
-        let groups = state.groups.keys().filter(|group| **group != GroupId::META.0);
-        let mut weights: BTreeMap<u32, u64> = groups.map(|group| (*group, 0)).collect();
+        let mut weights: BTreeMap<u32, u64> =
+            state.staying_groups().map(|group| (group, 0)).collect();
         for part in state.tables.values().flat_map(parts) {
             for row in part.partitions {
-                *weights.entry(row.group_id).or_default() += self.weight(part, row);
+                weights.entry(row.group_id).and_modify(|sum| *sum += self.weight(part, row));
             }
         }
         weights

@@ -75,7 +75,7 @@ impl Catalog {
         let planner = Planner {
             now_millis: NOW,
             table_id: 42,
-            groups: 3,
+            groups: &[1, 2, 3],
             unbacked: self.unbacked,
             is_alone: true,
             sizes: &Sizes::EMPTY,

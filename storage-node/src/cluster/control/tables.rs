@@ -37,8 +37,8 @@ pub(super) struct Planner<'a> {
     pub(super) now_millis: u64,
     /// For a new table.
     pub(super) table_id: u128,
-    /// Number of data groups. Their ids start at 1.
-    pub(super) groups: u32,
+    /// The groups that may get partitions.
+    pub(super) groups: &'a [u32],
     pub(super) unbacked: UnbackedSettings,
     /// Whether the cluster has only one node.
     pub(super) is_alone: bool,
@@ -191,7 +191,7 @@ impl Planner<'_> {
         billing_mode: BillingMode,
         counters: &mut CountersRow,
     ) -> Vec<PartitionRow> {
-        let groups = u64::from(self.groups.max(1));
+        let groups = self.groups.len().max(1) as u64;
         let count = match billing_mode {
             // Some programs read only the first shard of a stream, and a small table of DynamoDB has only one. In a cluster
             // of several nodes a table begins with more partitions, so that its first load is spread.
@@ -203,12 +203,12 @@ impl Planner<'_> {
             .map(|(first_hash, last_hash)| {
                 let partition_id = counters.next_partition_id;
                 counters.next_partition_id += 1;
-                let group = (partition_id - 1 + counters.next_storage_id) % groups + 1;
+                let turn = usize::try_from((partition_id - 1 + counters.next_storage_id) % groups);
                 PartitionRow {
                     partition_id,
                     first_hash,
                     last_hash,
-                    group_id: u32::try_from(group).unwrap_or(1),
+                    group_id: turn.ok().and_then(|at| self.groups.get(at)).copied().unwrap_or(1),
                     epoch: FIRST_EPOCH,
                     cuts: Cuts::default(),
                 }

@@ -129,6 +129,8 @@ pub(in crate::cluster) mod faults {
         LastWritesNotCopied,
         /// A restore reads the changes of a partition, but not those of its successors.
         SuccessorsIgnored,
+        /// A node removes a replica as soon as the catalog wants it elsewhere.
+        MembersNotAsked,
     }
 
     #[cfg(test)]

@@ -76,7 +76,7 @@ impl Cluster {
         });
         let is_here = |group: GroupId| {
             let row = state.groups.get(&group.0);
-            row.is_none_or(|row| row.voters.contains(&self.node_id().0))
+            !state.has_ended(group) && row.is_none_or(|row| row.voters.contains(&self.node_id().0))
         };
         let groups: Vec<Standing> =
             groups.filter(|group| counts(group, is_here(group.group))).collect();

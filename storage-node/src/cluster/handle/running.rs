@@ -26,6 +26,8 @@ pub(in crate::cluster) struct Running {
 
 #[derive(Debug)]
 struct Entry {
+    /// The group that coordinates it.
+    group: u32,
     attempt: Attempt,
     request_id: u128,
     fingerprint: u128,
@@ -57,6 +59,7 @@ impl Running {
     /// Registers an attempt, unless another one of the same term runs for its record.
     pub(in crate::cluster) fn enter(
         self: &Arc<Self>,
+        group: u32,
         attempt: Attempt,
         request_id: u128,
         fingerprint: u128,
@@ -75,7 +78,7 @@ impl Running {
             return Entered::Full;
         }
         let (result, receiver) = watch::channel(None);
-        let entry = Entry { attempt, request_id, fingerprint, result: receiver };
+        let entry = Entry { group, attempt, request_id, fingerprint, result: receiver };
         by_record.insert(attempt.record, entry);
         Entered::First(Arc::new(Registration { running: Arc::clone(self), attempt, result }))
     }
@@ -83,6 +86,11 @@ impl Running {
     /// Whether any attempt for the record is registered.
     pub(in crate::cluster) fn has_any(&self, record: u128) -> bool {
         self.by_record.lock().contains_key(&record)
+    }
+
+    /// Whether any attempt is registered that `group` coordinates.
+    pub(in crate::cluster) fn has_of_group(&self, group: u32) -> bool {
+        self.by_record.lock().values().any(|entry| entry.group == group)
     }
 
     /// Whether the attempt is registered.
@@ -126,17 +134,17 @@ mod tests {
     #[test]
     fn one_attempt_of_a_request_runs_and_repetitions_join_it() {
         let running = Arc::new(Running::default());
-        let Entered::First(first) = running.enter(attempt(1, 1), 10, 7) else {
+        let Entered::First(first) = running.enter(1, attempt(1, 1), 10, 7) else {
             panic!("nothing runs yet");
         };
         assert!(running.has(attempt(1, 1)));
-        assert!(matches!(running.enter(attempt(1, 2), 10, 7), Entered::Same(_)));
+        assert!(matches!(running.enter(1, attempt(1, 2), 10, 7), Entered::Same(_)));
         assert!(matches!(
-            running.enter(attempt(1, 2), 11, 7),
+            running.enter(1, attempt(1, 2), 11, 7),
             Entered::Other { same_parameters: true }
         ));
         assert!(matches!(
-            running.enter(attempt(1, 2), 11, 8),
+            running.enter(1, attempt(1, 2), 11, 8),
             Entered::Other { same_parameters: false }
         ));
         let mut result = first.result();
@@ -152,7 +160,7 @@ mod tests {
     #[test]
     fn an_attempt_that_the_log_has_not_settled_runs_on_behind_its_answer() {
         let running = Arc::new(Running::default());
-        let Entered::First(first) = running.enter(attempt(1, 1), 10, 7) else {
+        let Entered::First(first) = running.enter(1, attempt(1, 1), 10, 7) else {
             panic!("nothing runs yet");
         };
         let in_the_log = Arc::clone(&first);
@@ -165,10 +173,10 @@ mod tests {
     #[test]
     fn a_later_term_takes_the_place_of_an_attempt_that_cannot_happen_any_more() {
         let running = Arc::new(Running::default());
-        let Entered::First(old) = running.enter(attempt(1, 5), 10, 7) else {
+        let Entered::First(old) = running.enter(1, attempt(1, 5), 10, 7) else {
             panic!("nothing runs yet");
         };
-        let Entered::First(new) = running.enter(attempt(2, 1), 10, 7) else {
+        let Entered::First(new) = running.enter(1, attempt(2, 1), 10, 7) else {
             panic!("the term is over");
         };
         drop(old);

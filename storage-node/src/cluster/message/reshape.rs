@@ -28,6 +28,8 @@ pub enum ReshapeAsk {
     Fill(ReshapeName, ItemParcel),
     /// To the same: serve. The sources have ended at this stamp.
     Open(ReshapeName, u64),
+    /// To any data group: tell whether a transaction that this other group coordinates runs there, or has a lock there.
+    AwaitsCoordinator(u32),
 }
 
 /// Where the catalog has a reshape.
@@ -59,13 +61,13 @@ pub enum ReshapeAnswer {
     Copying,
     /// To `Prepare`: a hand-over would be short now.
     Ready,
-    /// To `Prepare`, `HandOver` and `Withdraw`: the sources go on serving.
+    /// To `Prepare`, `HandOver` and `Withdraw`: the sources go on serving. To `AwaitsCoordinator`: there is such a transaction.
     NotYet,
     /// To `Prepare`: the copy cannot be finished.
     Lost,
     /// To `HandOver` and `Withdraw`: the sources have ended at this stamp.
     Ended(u64),
-    /// To `Fill` and `Open`.
+    /// To `Fill` and `Open`. To `AwaitsCoordinator`: there is none.
     Done,
 }
 

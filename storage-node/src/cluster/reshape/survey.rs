@@ -13,7 +13,7 @@ use super::drive::End;
 use crate::cluster::catalog::rows::ReshapeRow;
 use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::control::balance::{Seen, needs_group, wishes};
-use crate::cluster::control::reshape_plan::{Wish, begun};
+use crate::cluster::control::reshape_plan::{Shape, Wish, begun};
 use crate::cluster::handle::Cluster;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::reshape::{Measure, ReshapeAnswer, ReshapeAsk};
@@ -130,11 +130,13 @@ impl Cluster {
         let state = self.catalog.current();
         let wishes = {
             let memory = memory.lock();
-            let has_room = |group: &u32| self.check_room_in(&state, [*group]).is_ok();
+            let is_open = |group: &u32| {
+                !state.ending.contains(group) && self.check_room_in(&state, [*group]).is_ok()
+            };
             let seen = Seen {
                 limits: self.upkeep.partitions,
                 measures: &memory.measures,
-                open_groups: &memory.answering.iter().copied().filter(has_room).collect(),
+                open_groups: &memory.answering.iter().copied().filter(is_open).collect(),
                 shunned: &memory.shunned.keys().copied().collect(),
                 now_millis: self.now_millis(),
                 stream_horizon_millis: self.stream_horizon_millis(),
@@ -155,7 +157,11 @@ impl Cluster {
 
     /// Returns whether it has begun.
     pub(super) async fn begin_reshape(&self, table: &Table, wish: &Wish) -> Result<bool, Refusal> {
-        let plan = |_: &_, newest: &Table, counters: &mut _| begun(&newest.row, wish, counters);
+        let plan = |state: &CatalogState, newest: &Table, counters: &mut _| match wish.shape {
+            // The wish may be older than the group's `EndingRow`.
+            Shape::Move(group) if state.ending.contains(&group) => None,
+            _ => begun(&newest.row, wish, counters),
+        };
         let has_begun = self.change_table(&table.row, plan).await?;
         if has_begun {
             let (table, partition, reason) = (&table.row.name, wish.partition_id, wish.reason);

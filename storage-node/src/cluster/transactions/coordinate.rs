@@ -55,7 +55,8 @@ impl Cluster {
                 term: local.lead()?.term(),
                 number: local.replica.next_hlc().0,
             };
-            match self.running.enter(attempt, message.request_id, message.fingerprint) {
+            let RunMessage { coordinator, request_id, fingerprint, .. } = *message;
+            match self.running.enter(coordinator, attempt, request_id, fingerprint) {
                 // An SDK repeats a request whose node has died. Told at once that it is in progress, the SDK would use up its
                 // attempts before the election is over that the transaction waits for.
                 Entered::Other { same_parameters: true }
@@ -110,6 +111,9 @@ impl Cluster {
             }
         }
         let groups = by_group(&message.actions);
+        if !groups.contains_key(&message.coordinator) {
+            self.check_not_vacated(message.coordinator).await?;
+        }
         if groups.len() == 1 && groups.contains_key(&message.coordinator) {
             let alone = self.drive_alone(message, &leader, registration, &groups);
             if let Some(ran) = Box::pin(alone).await? {
@@ -139,6 +143,19 @@ impl Cluster {
         }
         self.finish_everywhere(&record, Instant::now() + FINISH_WITHIN).await?;
         Ok(TransactWritten { replayed: false, charges: record.charges })
+    }
+
+    /// A group ends only when it is vacated and runs no transaction, so it must not begin one then (`upkeep/ending.rs`). One with
+    /// an item in the group itself needs no check: it cannot lock that item.
+    async fn check_not_vacated(&self, group: u32) -> Result<(), Refusal> {
+        if (group as usize) < self.identity.founding.groups.len() {
+            return Ok(());
+        }
+        self.catch_up(Instant::now() + DECIDE_WITHIN).await?;
+        match self.catalog.current().is_vacated(GroupId(group)) {
+            true => Err(Refusal::StaleRoute),
+            false => Ok(()),
+        }
     }
 
     /// A transaction with all items in the coordinator's own group is one command. `None` if it is too large for that.
@@ -279,8 +296,11 @@ impl Cluster {
             .collect();
         let asked = messages.iter().map(|message| self.route(message, deadline));
         // Nobody may learn that the transaction happened before it is visible in all groups.
-        for finished in join_all(asked).await {
-            finished.map_err(|_| Refusal::Unknown)?;
+        for (group, finished) in groups.iter().zip(join_all(asked).await) {
+            // The partitions of a group that has ended have left it without locks.
+            if finished.is_err() && !self.catalog.current().has_ended(GroupId(*group)) {
+                return Err(Refusal::Unknown);
+            }
         }
         Ok(())
     }

@@ -118,7 +118,11 @@ impl Cluster {
     ) -> Result<(), Refusal> {
         let deadline = Instant::now() + ASK_WITHIN;
         let question = OutcomeMessage { coordinator, attempt, deadline_millis: 0 };
-        let outcome = self.route(&question, deadline).await?;
+        let outcome = match self.catalog.current().has_ended(GroupId(coordinator)) {
+            // It has ended after all groups had carried out its commits.
+            true => Outcome::Aborted,
+            false => self.route(&question, deadline).await?,
+        };
         if outcome == Outcome::Pending {
             return Ok(());
         }
@@ -179,6 +183,9 @@ impl Cluster {
             .flat_map(|record| record.participants.iter().copied())
             .collect();
         let deadline = Instant::now() + ASK_WITHIN;
+        let state = self.catalog.current();
+        let (ended, groups): (Vec<u32>, Vec<u32>) =
+            groups.into_iter().partition(|group| state.has_ended(GroupId(*group)));
         let questions: Vec<OldestLock> = groups.into_iter().map(OldestLock).collect();
         let asked = questions.iter().map(|question| self.route(question, deadline));
         let answers = join_all(asked).await;
@@ -186,6 +193,7 @@ impl Cluster {
             .iter()
             .zip(answers)
             .filter_map(|(question, answer)| Some((question.0, answer.ok()?)))
+            .chain(ended.into_iter().map(|group| (group, None)))
             .collect()
     }
 

@@ -34,8 +34,8 @@ impl Cluster {
         request: &TransactWrite,
         deadline: Instant,
     ) -> Result<TransactWritten, ApiError> {
-        let request_id = self.request_id();
-        let (record, fingerprint) = match &request.token {
+        let mut request_id = self.request_id();
+        let (mut record, fingerprint) = match &request.token {
             Some(token) => (record_of_token(&token.token), token.fingerprint),
             None => (request_id, 0),
         };
@@ -43,8 +43,16 @@ impl Cluster {
             request.actions.iter().map(|action| Arc::clone(&action.write.table)).collect();
         // The same for all attempts, even if items move: only this group knows whether an earlier one has happened.
         let mut coordinator = request.token.as_ref().and_then(|_| self.group_of_token(record));
+        let mut unknown = false;
         loop {
             let actions = messages(&request.actions, &tables)?;
+            // If surely none has, the request begins anew without a group that is ending. The group of a token never is.
+            if !unknown && coordinator.is_some_and(|id| self.catalog.current().ending.contains(&id))
+            {
+                // The attempts of one record are ordered by the terms of one group.
+                request_id = self.request_id();
+                (record, coordinator) = (request_id, None);
+            }
             coordinator =
                 coordinator.or_else(|| actions.first().map(|action| action.write.route.group_id));
             let routed = RoutedRun(Arc::new(RunMessage {
@@ -55,7 +63,7 @@ impl Cluster {
                 actions,
                 deadline_millis: 0,
             }));
-            match Box::pin(self.route(&routed, deadline)).await {
+            match Box::pin(self.route_on(&routed, deadline, &mut unknown)).await {
                 Ok(written) => return Ok(written),
                 Err(RouteError::Api(error)) => return Err(error),
                 Err(RouteError::Stale) => {

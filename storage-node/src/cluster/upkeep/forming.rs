@@ -25,12 +25,15 @@ const STAGGER: Duration = Duration::from_secs(2);
 
 impl Cluster {
     /// Takes the first step if a group is wanted. The caller leads the meta group.
-    pub(super) async fn add_group_if_wanted(&self, state: &CatalogState) -> Result<(), Refusal> {
+    pub(in crate::cluster) async fn add_group_if_wanted(
+        &self,
+        state: &CatalogState,
+    ) -> Result<(), Refusal> {
         if *self.wants_group_beside.lock() != Some(state.groups.len()) {
             return Ok(());
         }
         let Some(founders) = founders(state, &self.observe(state).await) else { return Ok(()) };
-        let group_id = state.groups.keys().next_back().map_or(1, |last| last + 1);
+        let group_id = state.next_group_id();
         let group = GroupRow { group_id, voters: founders.clone() };
         let forming = FormingRow { group_id, founders };
         let rows = vec![

@@ -7,7 +7,8 @@
 //! 2. the group's leader, which has made sure that it leads, names committed members without this node.
 //!
 //! Both may change while the replica ends. So the node looks again when its Raft has stopped, and nobody can learn any more how far its
-//! log is. If the group may count on the replica after all, it starts again.
+//! log is. If the group may count on the replica after all, it starts again. A group that has ended counts on nobody
+//! ([`super::ending`]).
 //!
 //! The leader of the meta group does not give a group to a node that still holds a replica or remains of one
 //! (`NodeReport::holds`). So what is not wanted here stays unwanted until it is gone.
@@ -21,6 +22,7 @@ use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::cluster::catalog::CatalogState;
+use crate::cluster::group::close::faults::{self, Fault};
 use crate::cluster::handle::Cluster;
 use crate::cluster::message::{DataAnswer, DataRequest, Refusal};
 use crate::cluster::routing::{REQUEST_TIMEOUT, Routed, deadline_in};
@@ -131,9 +133,15 @@ impl Cluster {
     async fn is_left_out(&self, group: GroupId) -> Result<bool, Refusal> {
         let (deadline, me) = (Instant::now() + REQUEST_TIMEOUT, self.node_id().0);
         let is_wanted = || is_wanted(&self.catalog.current(), me, group);
+        if self.catalog.current().has_ended(group) {
+            return Ok(true);
+        }
         self.catch_up(deadline).await?;
         if is_wanted() {
             return Ok(false);
+        }
+        if faults::has(Fault::MembersNotAsked) {
+            return Ok(true);
         }
         let members = self.route(&Members(group), deadline).await?;
         // The catalog may have changed meanwhile.
@@ -179,7 +187,7 @@ fn moves(
     open: &BTreeSet<GroupId>,
     held: &BTreeSet<GroupId>,
 ) -> BTreeMap<GroupId, Move> {
-    let groups = state.groups.keys().map(|id| GroupId(*id));
+    let groups = state.groups.keys().chain(state.ending.iter()).map(|id| GroupId(*id));
     let next = |group: GroupId| match is_wanted(state, me, group) {
         true => (!open.contains(&group)).then_some(Move::Open),
         false => held.contains(&group).then_some(Move::Close),

@@ -223,6 +223,7 @@ mod tests {
         type Layout = (LayoutRow, BTreeMap<u64, Cuts>);
         crate::frozen::hold_of_level_2::<Layout>("table row layout", to_bytes, from_bytes);
         crate::frozen::hold_row_of_level_2::<super::super::FormingRow>();
+        crate::frozen::hold_row_of_level_2::<super::super::EndingRow>();
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! What the catalog says about partitions that split, move and merge, and about a group that forms to take them (ADR 0032).
+//! What the catalog says about partitions that split, move and merge, and about groups that form and end (ADR 0032 and 0033).
 //! Format level 2 has added it.
 
 use bytes::Bytes;
@@ -12,6 +12,13 @@ use crate::hlc::Hlc;
 
 /// Key of the [`FormingRow`].
 pub const FORMING_KEY: &[u8] = &[0x11];
+/// Prefix of [`EndingRow`]s.
+pub const ENDING_PREFIX: &[u8] = &[0x12];
+
+/// Key of an [`EndingRow`].
+pub fn ending_key(group_id: u32) -> Bytes {
+    [ENDING_PREFIX, &group_id.to_be_bytes()].concat().into()
+}
 
 /// Bounds of a partition that lie between the items of one partition key.
 ///
@@ -104,6 +111,16 @@ pub struct FormingRow {
 
 impl Row for FormingRow {
     const KIND: &'static str = "forming group";
+}
+
+/// A replica group that gets no more partitions. It has ended once its `GroupRow` is gone. This row stays for ever.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EndingRow {
+    pub group_id: u32,
+}
+
+impl Row for EndingRow {
+    const KIND: &'static str = "ending group";
 }
 
 impl ReshapeRow {

@@ -10,7 +10,7 @@ const PLANNER: Planner<'_> = Planner {
     sizes: &Sizes::EMPTY,
     now_millis: 1_700_000_000_123,
     table_id: 42,
-    groups: 3,
+    groups: &[1, 2, 3],
     unbacked: UnbackedSettings::Refuse,
     is_alone: false,
     backups: Ok(()),

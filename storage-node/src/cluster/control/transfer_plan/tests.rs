@@ -39,7 +39,7 @@ impl Catalog {
         let planner = Planner {
             now_millis: self.now_millis,
             table_id: 42 << 96,
-            groups: 3,
+            groups: &[1, 2, 3],
             unbacked: UnbackedSettings::Refuse,
             is_alone: true,
             sizes: &Sizes::EMPTY,
