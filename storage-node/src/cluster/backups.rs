@@ -44,4 +44,4 @@ mod transfers;
 mod window;
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -28,7 +28,7 @@ pub struct MemoryEngine {
     state: RwLock<State>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct State {
     /// The newest data. Snapshots share it. A write copies it while a snapshot exists.
     maps: [Arc<Map>; Keyspace::ALL.len()],
@@ -79,6 +79,12 @@ impl MemoryEngine {
         state.undo.clear();
         state.poisoned = false;
         state.fail_next_persist = false;
+    }
+
+    /// Another engine with the same rows, of which a crash could lose the same.
+    #[cfg(test)]
+    pub(super) fn copy(&self) -> Self {
+        Self { state: RwLock::new(self.state.read().clone()) }
     }
 
     /// The number of batches that a crash could lose now.

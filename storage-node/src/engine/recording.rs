@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -14,17 +15,41 @@ pub(crate) type Written = Arc<Mutex<BTreeSet<(Keyspace, Bytes, Bytes)>>>;
 pub(crate) struct RecordingEngine {
     inner: MemoryEngine,
     written: Written,
+    /// Once this is set, no item can be read by its key.
+    pub(crate) is_damaged: AtomicBool,
+    suspicions: AtomicU64,
 }
 
 impl RecordingEngine {
     pub(crate) fn new(written: &Written) -> Self {
-        Self { inner: MemoryEngine::new(), written: Arc::clone(written) }
+        Self::of(MemoryEngine::crashable(), written)
+    }
+
+    fn of(inner: MemoryEngine, written: &Written) -> Self {
+        let (is_damaged, suspicions) = Default::default();
+        Self { inner, written: Arc::clone(written), is_damaged, suspicions }
+    }
+
+    /// A copy as a crash would leave it. `surviving` chooses how many of the batches since the last persist it has.
+    pub(crate) fn after_crash(&self, surviving: impl FnOnce(u64) -> u64) -> Self {
+        let inner = self.inner.copy();
+        let surviving = surviving(inner.unpersisted_batches() as u64);
+        inner.crash(usize::try_from(surviving).unwrap());
+        Self::of(inner, &self.written)
     }
 }
 
 impl Engine for RecordingEngine {
     fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        if keyspace == Keyspace::Items && self.is_damaged.load(Ordering::Relaxed) {
+            self.suspicions.fetch_add(1, Ordering::Relaxed);
+            return Err(EngineError::Damaged("a wrong checksum".into()));
+        }
         self.inner.get(keyspace, key)
+    }
+
+    fn suspicions(&self) -> u64 {
+        self.suspicions.load(Ordering::Relaxed)
     }
 
     fn snapshot(&self) -> Box<dyn EngineSnapshot> {

@@ -59,7 +59,7 @@ fn no_module_reaches_through_a_wall() {
         let Ok(path) = file.strip_prefix(&source) else { continue };
         let path = path.with_extension("").display().to_string();
         let is_test = path.ends_with("tests") || path.contains("/tests/");
-        if is_test || ["cluster/testing", "cluster/reshape/testing"].contains(&&*path) {
+        if is_test || path.starts_with("cluster/testing") || path == "cluster/reshape/testing" {
             continue;
         }
         let named = names(&fs::read_to_string(&file).unwrap(), &path.replace('/', "::"));

@@ -20,16 +20,17 @@ impl TestNodes {
     pub(in crate::cluster) async fn reshape_at_random(&self, name: &str) {
         let Some(meta) = self.leader_of(GroupId::META) else { return };
         let table = meta.catalog.table(name).unwrap();
+        let groups: Vec<u32> = meta.catalog.current().receiving_groups().collect();
         let all: Vec<_> = table.all_partitions().collect();
         let pick = |count: usize| usize::try_from(self.random.below(count as u64)).unwrap();
         let (owner, row) = all[pick(all.len())];
         let may_merge = owner == table.storage_id() && table.row.may_merge(0);
         let shape = match self.random.below(if may_merge { 4 } else { 2 }) {
             0 => {
-                let cuts = cuts(meta, &table, owner, row);
+                let cuts = cuts(&meta, &table, owner, row);
                 Shape::Split(cuts[pick(cuts.len())].clone())
             }
-            1 => Shape::Move(1 + u32::try_from(pick(3)).unwrap()),
+            1 => Shape::Move(groups[pick(groups.len())]),
             _ => Shape::Merge,
         };
         let wish =

@@ -1,4 +1,6 @@
 mod by_themselves;
+mod churn;
 mod clients;
+mod endings;
 mod history;
 mod steps;

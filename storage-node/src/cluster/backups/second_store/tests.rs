@@ -56,7 +56,7 @@ async fn a_backup_is_restored_from_its_copy_when_the_first_store_is_lost() {
     nodes.eventually("restored", is_active).await;
 
     let leader = nodes.leader_of(GroupId::META).unwrap();
-    let row = row(leader);
+    let row = row(&leader);
     let removed = BackupStateRow::Removed { since_millis: 5, failure: None };
     let deleted = BackupRow { state: removed, ..(*row).clone() };
     assert!(leader.copy_is_left_to_itself(&deleted, 5).await);

@@ -28,6 +28,7 @@ use stator_model::operations::{JobId, RestoreTableToPointInTimeRequest};
 use stator_model::value::{AttributeValue, Item};
 use tokio::time::{Instant, sleep};
 
+use super::moments::switch_recovery_on;
 use crate::backup_files::merge::{Merge, Row};
 use crate::backup_files::names;
 use crate::cluster::backups::patience::Failure;
@@ -67,14 +68,15 @@ const SOON: Duration = Duration::from_secs(120);
 /// Changes at which the table is restored afterwards.
 const CHANGES: usize = 8;
 
-/// Items by their `pk`.
+/// Items by their `pk`, and their `sk` if they have one.
 pub(super) type Items = BTreeMap<String, Item>;
 /// The versions of each item by their stamps. `None`: it was removed.
 pub(super) type Versions = BTreeMap<String, BTreeMap<Hlc, Option<Item>>>;
 
 fn name(item: &Item) -> String {
-    match &item["pk"] {
-        AttributeValue::S(name) => name.clone(),
+    match (&item["pk"], item.get("sk")) {
+        (AttributeValue::S(name), None) => name.clone(),
+        (AttributeValue::S(name), Some(AttributeValue::S(sort))) => format!("{name}/{sort}"),
         other => panic!("{other:?} is no name"),
     }
 }
@@ -129,13 +131,13 @@ fn parted_transactions(versions: &Versions) -> Vec<String> {
 }
 
 /// A table as it came back.
-struct Restored {
-    cut: Hlc,
-    items: Result<Items, Failure>,
+pub(super) struct Restored {
+    pub(super) cut: Hlc,
+    pub(super) items: Result<Items, Failure>,
 }
 
 impl Restored {
-    fn violation(&self, versions: &Versions) -> Option<String> {
+    pub(super) fn violation(&self, versions: &Versions) -> Option<String> {
         let cut = self.cut;
         let found = match &self.items {
             Ok(items) => items,
@@ -229,25 +231,7 @@ impl History {
         for key in 0..KEYS / 2 {
             first.write(&write(&table, &format!("k{key}"), Some(&[])), soon).await.unwrap();
         }
-        let body = json!({
-            "TableName": "orders",
-            "PointInTimeRecoverySpecification": {"PointInTimeRecoveryEnabled": true},
-        });
-        let body = Bytes::from(body.to_string());
-        let switch = || {
-            let operation = ControlOperation::UpdateContinuousBackups;
-            first.control(operation, body.clone(), Instant::now() + REQUEST)
-        };
-        // There is no recovery before the nodes know that they see the same store.
-        while let Err(refusal) = switch().await {
-            assert!(Instant::now() < soon, "{refusal}");
-            sleep(Duration::from_millis(100)).await;
-        }
-        let is_recorded = || {
-            let row = &first.catalog.table("orders").unwrap().row;
-            row.extras.archive.is_some() && row.readers_settled
-        };
-        nodes.eventually("recorded", is_recorded).await;
+        switch_recovery_on(&nodes, "orders").await;
         let table = nodes.table("orders").await;
         let history =
             Self { kind, nodes, table, is_over: AtomicBool::new(false), reshapes: seed % 4 >= 2 };

@@ -70,7 +70,7 @@ async fn begin(seed: u64) -> TestNodes {
 /// Cuts the leader of the catalog off, which does the work. Returns its place, and a node that is still connected.
 fn cut_worker_off(nodes: &TestNodes) -> (usize, &Arc<Cluster>) {
     let leader = nodes.leader_of(GroupId::META).unwrap();
-    let at = nodes.nodes.iter().position(|node| Arc::ptr_eq(node, leader)).unwrap();
+    let at = nodes.nodes.iter().position(|node| Arc::ptr_eq(node, &leader)).unwrap();
     nodes.cut_off(at, true);
     (at, &nodes.nodes[(at + 1) % 3])
 }

@@ -23,9 +23,11 @@ use crate::cluster::group::close::faults::{self, Fault};
 use crate::cluster::handle::{Cluster, Upkeep};
 use crate::cluster::message::StreamPlace;
 use crate::cluster::testing::TestNodes;
+use crate::cluster::testing::churn::Counts;
 use crate::cluster::{PageQuery, TransactAction, TransactWrite};
 use crate::engine::{Direction, Keyspace};
 use crate::formats::FormatLevel;
+use crate::replication::GroupId;
 use crate::table::change_log::StreamRecord;
 use crate::table::codec::decode_attributes;
 
@@ -38,6 +40,7 @@ const SORT_KEYS: u64 = 4;
 const FLEETING: Key = (99, 0);
 const HISTORY: Duration = Duration::from_secs(3);
 const REQUEST: Duration = Duration::from_secs(3);
+const PAUSE: Duration = Duration::from_millis(10);
 
 type Lists = BTreeMap<Key, Vec<u64>>;
 
@@ -50,22 +53,30 @@ struct Record {
     violations: Vec<String>,
 }
 
-struct History {
-    nodes: TestNodes,
+pub(super) struct History {
+    pub(super) nodes: TestNodes,
     /// As it was made, so every request of a client first meets partitions that are gone.
-    first_table: Arc<Table>,
-    until: Instant,
+    pub(super) first_table: Arc<Table>,
+    pub(super) until: Instant,
     record: Mutex<Record>,
 }
 
 impl History {
-    fn node(&self) -> (&Cluster, Arc<Table>) {
-        let node = &self.nodes.nodes[usize::try_from(self.random(3)).unwrap()];
-        let is_old = self.random(4) == 0;
-        (
-            node,
-            if is_old { Arc::clone(&self.first_table) } else { node.catalog.table(NAME).unwrap() },
-        )
+    /// Makes the table, and gives all its items to every replica. Two bits of the seed choose a local index and a stream.
+    pub(super) async fn begin(nodes: TestNodes, seed: u64) -> Self {
+        let first_table = create(&nodes, seed & 2 != 0, seed & 4 != 0).await;
+        let history = Self { nodes, first_table, until: Instant::now(), record: Mutex::default() };
+        let keys = (0..PARTITION_KEYS).flat_map(|pk| (0..SORT_KEYS).map(move |sk| (pk, sk)));
+        let (node, table) = (&history.nodes.nodes[0], &history.first_table);
+        join_all(keys.map(|key| history.write(node, table, vec![key], soon()))).await;
+        sleep(Duration::from_millis(300)).await;
+        history
+    }
+
+    async fn node(&self) -> (Arc<Cluster>, Arc<Table>) {
+        let node = self.nodes.any_node().await;
+        let newest = node.catalog.table(NAME).filter(|_| self.random(4) != 0);
+        (node, newest.unwrap_or_else(|| Arc::clone(&self.first_table)))
     }
 
     fn random(&self, bound: u64) -> u64 {
@@ -80,34 +91,41 @@ impl History {
         self.record.lock().violations.push(what);
     }
 
-    async fn client(&self) {
+    pub(super) async fn client(&self, pause_max: Duration) {
         while Instant::now() < self.until {
-            let deadline = Instant::now() + REQUEST;
-            match self.random(8) {
-                0..3 => self.write(vec![self.key()], deadline).await,
-                3..5 => {
-                    let keys: BTreeSet<Key> = (0..3).map(|_| self.key()).collect();
-                    self.write(keys.into_iter().collect(), deadline).await;
+            let ((node, table), deadline) = (self.node().await, Instant::now() + REQUEST);
+            let request = async {
+                match self.random(8) {
+                    0..3 => self.write(&node, &table, vec![self.key()], deadline).await,
+                    3..5 => {
+                        let keys: BTreeSet<Key> = (0..3).map(|_| self.key()).collect();
+                        self.write(&node, &table, keys.into_iter().collect(), deadline).await;
+                    }
+                    5 => self.get(&node, &table, deadline).await,
+                    _ => self.query(&node, &table, deadline).await,
                 }
-                5 => self.get(deadline).await,
-                _ => self.query(deadline).await,
+            };
+            let crashed = node.tasks.token();
+            tokio::select! {
+                biased;
+                () = crashed.cancelled() => {}
+                () = request => {}
             }
-            sleep(Duration::from_millis(self.random(10))).await;
+            sleep(self.nodes.random.jitter(pause_max)).await;
         }
     }
 
-    async fn write(&self, keys: Vec<Key>, deadline: Instant) {
-        let (node, table) = self.node();
+    async fn write(&self, node: &Cluster, table: &Arc<Table>, keys: Vec<Key>, deadline: Instant) {
         let number = {
             let mut record = self.record.lock();
             record.writes.push(keys.clone());
             record.writes.len() as u64 - 1
         };
         let is_acknowledged = if let [key] = *keys {
-            node.write(&append(&table, key, number), deadline).await.is_ok()
+            node.write(&append(table, key, number), deadline).await.is_ok()
         } else {
             let action = |key: &Key| TransactAction {
-                write: append(&table, *key, number),
+                write: append(table, *key, number),
                 check_only: false,
             };
             let transaction =
@@ -119,10 +137,10 @@ impl History {
         }
     }
 
-    async fn get(&self, deadline: Instant) {
-        let ((node, table), key, consistent) = (self.node(), self.key(), self.random(2) == 0);
+    async fn get(&self, node: &Cluster, table: &Arc<Table>, deadline: Instant) {
+        let (key, consistent) = (self.key(), self.random(2) == 0);
         let before = self.record.lock().acknowledged.clone();
-        match node.get(&table, &primary(&table, key), consistent, deadline).await {
+        match node.get(table, &primary(table, key), consistent, deadline).await {
             Ok(Some(item)) => {
                 self.read(list_of(&item.item().unwrap()), consistent.then_some(&before))
             }
@@ -131,13 +149,13 @@ impl History {
         }
     }
 
-    async fn query(&self, deadline: Instant) {
-        let ((node, table), pk) = (self.node(), self.random(PARTITION_KEYS));
+    async fn query(&self, node: &Cluster, table: &Table, deadline: Instant) {
+        let pk = self.random(PARTITION_KEYS);
         let (consistent, backward) = (self.random(2) == 0, self.random(2) == 0);
         let index = Some("by-x").filter(|_| !table.local_indexes.is_empty() && self.random(2) == 0);
         let before = self.record.lock().acknowledged.clone();
         let asked = PageQuery { consistent, backward, ..PageQuery::default() };
-        let lists = match query(node, source(&table, index), pk, &asked, deadline).await {
+        let lists = match query(node, source(table, index), pk, &asked, deadline).await {
             Ok(lists) => lists,
             Err(error) if error.http_status() >= 500 => return,
             Err(error) => return self.violation(format!("a Query gave {error}")),
@@ -165,7 +183,7 @@ impl History {
     /// Puts and deletes one item in turn. It has to be gone in the end.
     async fn come_and_go(&self) {
         while Instant::now() < self.until {
-            let (node, table) = self.node();
+            let (node, table) = self.node().await;
             for write in [append(&table, FLEETING, 0), delete(&table, FLEETING)] {
                 // It is one request, so it takes effect before the next one or never.
                 node.write(&write, soon()).await.unwrap();
@@ -174,11 +192,47 @@ impl History {
         }
     }
 
-    async fn reshape(&self) {
+    pub(super) async fn reshape(&self, pause_max: Duration) {
         while Instant::now() < self.until {
             self.nodes.reshape_at_random(NAME).await;
-            sleep(Duration::from_millis(10)).await;
+            sleep(self.nodes.random.jitter(pause_max)).await;
         }
+    }
+
+    /// Waits until nothing is under way, and returns all that was found wrong. With a `fault`, locks may stay.
+    pub(super) async fn judge(&self, fault: Option<Fault>) -> Vec<String> {
+        let nodes = &self.nodes;
+        let has_no_lock = |group: &u32| {
+            let leader = nodes.leader_of(GroupId(*group));
+            let leader = leader.and_then(|node| node.groups.get(GroupId(*group))?.lead().ok());
+            leader.is_some_and(|leader| leader.oldest_lock() == Ok(None))
+        };
+        let is_open = || !nodes.nodes[0].catalog.current().groups.keys().all(has_no_lock);
+        sleep(Duration::from_secs(1)).await;
+        nodes.eventually("at rest", || nodes.rests(NAME) && (fault.is_some() || !is_open())).await;
+        faults::set(None);
+        let table = nodes.table(NAME).await;
+        let lists = Lists::from_iter(scan(&nodes.nodes[0], source(&table, None)).await);
+        self.check_lists(&lists);
+        if fault.is_none() {
+            self.check_replicas(&lists).await;
+            self.check_stream(&lists).await;
+        }
+        std::mem::take(&mut self.record.lock().violations)
+    }
+
+    /// Reshapes count only if the process that led them still runs.
+    pub(super) fn counts(&self) -> Counts {
+        let reshapes = |kind| self.nodes.nodes.iter().map(|node| node.metrics.reshapes(kind)).sum();
+        let record = self.record.lock();
+        let writes: BTreeSet<&u64> = record.acknowledged.values().flatten().collect();
+        Counts::from([
+            ("acknowledged writes", writes.len() as u64),
+            ("items read", record.reads.len() as u64),
+            ("splits", reshapes("split")),
+            ("moves", reshapes("move")),
+            ("merges", reshapes("merge")),
+        ])
     }
 
     fn check_lists(&self, lists: &Lists) {
@@ -242,7 +296,7 @@ impl History {
         }
     }
 
-    /// Waits until every node has the items and their entries once, and the same as the others.
+    /// Waits until three nodes have each item and each entry of an index, byte for byte, and no node has anything else.
     async fn check_replicas(&self, lists: &Lists) {
         let rows = |node: &Arc<Cluster>| -> Vec<_> {
             let all = Bound::Unbounded;
@@ -251,16 +305,19 @@ impl History {
         let (table, until) = (self.nodes.table(NAME).await, soon());
         let expected = lists.len() * (2 + table.local_indexes.len());
         loop {
-            let all: Vec<_> = self.nodes.nodes.iter().map(rows).collect();
+            let mut copies = BTreeMap::<_, usize>::new();
+            for row in self.nodes.nodes.iter().flat_map(rows) {
+                *copies.entry(row).or_default() += 1;
+            }
             let index = scan(&self.nodes.nodes[0], source(&table, Some("by-g"))).await;
             let is_indexed = index.len() == lists.len() && Lists::from_iter(index) == *lists;
-            if is_indexed && all.iter().all(|rows| rows.len() == expected && *rows == all[0]) {
+            if is_indexed && copies.len() == expected && copies.values().all(|count| *count == 3) {
                 return;
             }
             if Instant::now() >= until {
-                let counts: Vec<usize> = all.iter().map(Vec::len).collect();
+                let counts: Vec<usize> = copies.into_values().collect();
                 return self.violation(format!(
-                    "{counts:?} rows instead of {expected}; indexed: {is_indexed}"
+                    "rows with {counts:?} copies instead of {expected} with 3; indexed: {is_indexed}"
                 ));
             }
             sleep(Duration::from_millis(500)).await;
@@ -269,15 +326,9 @@ impl History {
 }
 
 /// The bits of the seed choose: nodes are cut off, there is a local index, there is a stream. Without one, partitions merge, too.
-async fn run(seed: u64, fault: Option<Fault>) -> (Vec<String>, [u64; 3]) {
+async fn run(seed: u64, fault: Option<Fault>) -> (Vec<String>, Counts) {
     let nodes = TestNodes::start_at(FormatLevel::RESHAPES, seed, Upkeep::default()).await;
-    let first_table = create(&nodes, seed & 2 != 0, seed & 4 != 0).await;
-    let mut history =
-        History { nodes, first_table, until: Instant::now(), record: Mutex::default() };
-    let keys = (0..PARTITION_KEYS).flat_map(|pk| (0..SORT_KEYS).map(move |sk| (pk, sk)));
-    join_all(keys.map(|key| history.write(vec![key], soon()))).await;
-    // Every replica has them then.
-    sleep(Duration::from_millis(300)).await;
+    let mut history = History::begin(nodes, seed).await;
     let is_cut = seed & 1 != 0;
     history.until = Instant::now() + HISTORY * if is_cut { 2 } else { 1 };
     let nodes = &history.nodes;
@@ -287,46 +338,29 @@ async fn run(seed: u64, fault: Option<Fault>) -> (Vec<String>, [u64; 3]) {
             join(nodes.disturb(history.until), nodes.disturb_calls(history.until)).await;
         }
     };
-    let clients = join(join_all((0..CLIENTS).map(|_| history.client())), history.come_and_go());
-    Box::pin(join3(clients, history.reshape(), disturbed)).await;
-    let is_open = |node: &Arc<Cluster>| {
-        let leaders =
-            node.groups.all().values().filter_map(|local| local.lead().ok()).collect::<Vec<_>>();
-        leaders.iter().any(|leader| leader.oldest_lock() != Ok(None))
-    };
-    sleep(Duration::from_secs(1)).await;
-    nodes
-        .eventually("at rest", || {
-            nodes.rests(NAME) && (fault.is_some() || !nodes.nodes.iter().any(is_open))
-        })
-        .await;
-    faults::set(None);
-    let table = nodes.table(NAME).await;
-    let lists = Lists::from_iter(scan(&nodes.nodes[0], source(&table, None)).await);
-    history.check_lists(&lists);
-    if fault.is_none() {
-        history.check_stream(&lists).await;
-        history.check_replicas(&lists).await;
-    }
-    let count = |kind| nodes.nodes.iter().map(|node| node.metrics.reshapes(kind)).sum();
-    let counts = ["split", "move", "merge"].map(count);
-    let History { nodes, record, .. } = history;
-    nodes.stop().await;
-    (record.into_inner().violations, counts)
+    let clients =
+        join(join_all((0..CLIENTS).map(|_| history.client(PAUSE))), history.come_and_go());
+    Box::pin(join3(clients, history.reshape(PAUSE * 2), disturbed)).await;
+    let found = (Box::pin(history.judge(fault)).await, history.counts());
+    history.nodes.stop().await;
+    found
+}
+
+pub(super) fn number_in(variable: &str) -> Option<u64> {
+    std::env::var(variable).ok().map(|text| text.parse().unwrap())
 }
 
 #[tokio::test(start_paused = true)]
 async fn no_write_is_lost_or_made_twice_while_partitions_split_move_and_merge() {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let first = number("STATOR_RESHAPE_FIRST_SEED").unwrap_or(0);
-    let mut all = [0; 3];
-    for seed in first..first + number("STATOR_RESHAPE_SEEDS").unwrap_or(SEEDS) {
+    let first = number_in("STATOR_RESHAPE_FIRST_SEED").unwrap_or(0);
+    let mut all = Counts::new();
+    for seed in first..first + number_in("STATOR_RESHAPE_SEEDS").unwrap_or(SEEDS) {
         let (violations, counts) = run(seed, None).await;
         assert!(violations.is_empty(), "seed {seed}:\n{}", violations.join("\n"));
-        all = [0, 1, 2].map(|kind| all[kind] + counts[kind]);
-        println!("seed {seed}: splits, moves and merges so far {all:?}");
+        counts.into_iter().for_each(|(what, count)| *all.entry(what).or_default() += count);
+        println!("up to seed {seed}: {all:?}");
     }
-    assert!(all.iter().all(|count| *count > 0), "too little has happened: {all:?}");
+    assert!(all.values().all(|count| *count > 0), "too little has happened: {all:?}");
 }
 
 async fn is_caught(fault: Fault) {

@@ -61,7 +61,7 @@ async fn a_write_that_is_repeated_after_its_partition_has_moved_gets_its_first_a
     nodes.reshape(NAME, at, away(&table, at)).await;
     let leader = nodes.leader_of(GroupId(partition.group_id)).unwrap();
     assert_eq!(leader.write_for_router(message).await, Ok(first.unwrap()));
-    assert_eq!(scan(leader, source(&table, None)).await, [((0, 0), vec![0, 7])]);
+    assert_eq!(scan(&leader, source(&table, None)).await, [((0, 0), vec![0, 7])]);
     nodes.stop().await;
 }
 
@@ -70,7 +70,7 @@ async fn a_copy_is_given_up_and_removed_when_another_node_leads_its_source() {
     let (nodes, table, at) = filled(1_100, false, Upkeep::default()).await;
     let group = GroupId(table.row.partitions[at].group_id);
     let leader = nodes.leader_of(group).unwrap();
-    let leader = nodes.nodes.iter().position(|node| Arc::ptr_eq(node, leader)).unwrap();
+    let leader = nodes.nodes.iter().position(|node| Arc::ptr_eq(node, &leader)).unwrap();
     nodes.begin_reshape(NAME, at, away(&table, at)).await;
     while !nodes.nodes.iter().any(|node| is_filling(node)) {
         sleep(Duration::from_millis(1)).await;

@@ -129,3 +129,23 @@ async fn no_write_waits_two_seconds_when_a_leader_falls_silent() {
         nodes.stop().await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn other_nodes_answer_what_a_leader_cannot_read() {
+    let surroundings = Surroundings { has_real_timing: true, ..Surroundings::default() };
+    let nodes = TestNodes::start_in(surroundings, FormatLevel::NEWEST, 1, Upkeep::default()).await;
+    let table = nodes.create_table("orders").await;
+    let (put, soon) = (write(&table, "k", Some(&[])), || Instant::now() + FIVE_SECONDS);
+    nodes.nodes[0].write(&put, soon()).await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    let leader = nodes.leader_of(GroupId(table.partition_for(&put.key).unwrap().group_id)).unwrap();
+    nodes.damage(leader.node_id());
+
+    let began = Instant::now();
+    assert!(leader.get(&table, &put.key, false, soon()).await.unwrap().is_some());
+    assert!(began.elapsed() < Duration::from_millis(50), "any replica will do");
+    assert!(leader.get(&table, &put.key, true, soon()).await.unwrap().is_some());
+    leader.write(&write(&table, "k", None), soon()).await.unwrap();
+    assert_eq!(leader.trouble(), Some(Trouble::Damage));
+    nodes.stop().await;
+}

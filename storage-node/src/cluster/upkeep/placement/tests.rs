@@ -1,3 +1,5 @@
+mod large;
+
 use std::time::Duration;
 
 use tokio::time::sleep;

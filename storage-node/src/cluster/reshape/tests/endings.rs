@@ -1,0 +1,147 @@
+//! Groups that were added end again when the cluster shrinks. Source: ADR 0033.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::clients::{NAME, append, create, scan, soon, source};
+use crate::cluster::catalog::Table;
+use crate::cluster::control::reshape_plan::Shape;
+use crate::cluster::handle::running::Entered;
+use crate::cluster::items::write_message::to_message;
+use crate::cluster::message::transactions::{ActionMessage, Attempt, PrepareMessage, Prepared};
+use crate::cluster::testing::TestNodes;
+use crate::cluster::transactions::TransactionToken;
+use crate::cluster::{PartitionLimits, TransactAction, TransactWrite, Upkeep};
+use crate::formats::FormatLevel;
+use crate::replication::GroupId;
+
+/// One more than three nodes should have.
+const SURPLUS: GroupId = GroupId(7);
+const ITEMS: u64 = 12;
+
+/// Four nodes and seven groups. The first partition of the table is in the last group.
+async fn grown(has_stream: bool) -> (TestNodes, Arc<Table>) {
+    let partitions = PartitionLimits { window: Duration::from_secs(2), ..Default::default() };
+    let upkeep =
+        Upkeep { partitions, stream_retention: Duration::from_secs(40), ..Upkeep::default() };
+    let nodes = TestNodes::start_at(FormatLevel::RESHAPES, 3, upkeep).await;
+    create(&nodes, false, has_stream).await;
+    nodes.join("node-4", "rack-1").await;
+    while !nodes.nodes[0].catalog.current().receiving_groups().any(|group| group == SURPLUS.0) {
+        if let Some(meta) = nodes.leader_of(GroupId::META) {
+            let state = meta.catalog.current();
+            if state.forming.is_none() && state.next_group_id() <= SURPLUS.0 {
+                *meta.wants_group_beside.lock() = Some(state.groups.len());
+                let _added = meta.add_group_if_wanted(&state).await;
+            }
+        }
+        sleep(Duration::from_millis(200)).await;
+    }
+    nodes.reshape(NAME, 0, Shape::Move(SURPLUS.0)).await;
+    let table = nodes.table(NAME).await;
+    (nodes, table)
+}
+
+/// Appends `number` to all items. The first one is in the group that ends, which so coordinates a transaction without a token.
+fn transaction(table: &Arc<Table>, number: u64, token: Option<&str>) -> TransactWrite {
+    let action = |pk| TransactAction { write: append(table, (pk, 0), number), check_only: false };
+    let mut actions: Vec<_> = (0..ITEMS).map(action).collect();
+    let group = |action: &TransactAction| table.partition_for(&action.write.key).unwrap().group_id;
+    actions.sort_by_key(|action| std::cmp::Reverse(group(action)));
+    assert_eq!(group(&actions[0]), SURPLUS.0);
+    let token = token.map(|token| TransactionToken { token: token.to_owned(), fingerprint: 1 });
+    TransactWrite { actions, token }
+}
+
+async fn shrink(nodes: &TestNodes) {
+    nodes.nodes[0].remove_node("node-4", soon()).await.unwrap();
+    let state = || nodes.nodes[0].catalog.current();
+    nodes.eventually("left", || state().nodes.len() == 3).await;
+    let is_empty =
+        || state().tables[NAME].all_partitions().all(|(_, row)| row.group_id != SURPLUS.0);
+    nodes.eventually("emptied", is_empty).await;
+}
+
+fn is_gone(nodes: &TestNodes) -> bool {
+    nodes.nodes.iter().all(|node| !node.replication.held_groups().contains(&SURPLUS))
+}
+
+/// Locks the last item of the transaction, for an attempt that the group which ends coordinates.
+async fn lock(nodes: &TestNodes, table: &Arc<Table>, attempt: Attempt) {
+    let write = transaction(table, 99, None).actions.pop().unwrap().write;
+    let partition = table.partition_for(&write.key).unwrap();
+    let action = ActionMessage { write: to_message(&write, table, partition), check_only: false };
+    let (group, coordinator) = (partition.group_id, SURPLUS.0);
+    let message =
+        PrepareMessage { group, attempt, coordinator, actions: vec![action], deadline_millis: 0 };
+    let prepared = nodes.nodes[0].route(&message, soon()).await.unwrap();
+    assert!(matches!(prepared, Prepared::Locked { .. }), "{prepared:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_ends_when_a_node_has_left_and_requests_that_name_it_go_on() {
+    let (nodes, old) = grown(false).await;
+    let node = &nodes.nodes[0];
+    let with_token = transaction(&old, 1, Some("first"));
+    assert!(!node.transact_write(&with_token, soon()).await.unwrap().replayed);
+    shrink(&nodes).await;
+    nodes.eventually("ended", || is_gone(&nodes)).await;
+    let groups = node.cluster_status().await.groups;
+    assert!(groups.iter().map(|group| group.group_id).eq(0..SURPLUS.0), "{groups:?}");
+
+    assert!(node.transact_write(&with_token, soon()).await.unwrap().replayed);
+    // A message of its last leader comes late.
+    lock(&nodes, &old, Attempt { record: 5, term: 1, number: 1 }).await;
+    sleep(Duration::from_secs(3)).await;
+    let without_token = transaction(&old, 2, None);
+    node.transact_write(&without_token, soon()).await.unwrap();
+    for action in transaction(&old, 3, None).actions {
+        node.write(&action.write, soon()).await.unwrap();
+    }
+    let lists: BTreeSet<_> = scan(node, source(&old, None)).await.into_iter().collect();
+    assert_eq!(lists, (0..ITEMS).map(|pk| ((pk, 0), vec![1, 2, 3])).collect());
+    nodes.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_stays_while_it_runs_a_transaction_and_a_node_that_was_away_removes_it_later() {
+    let (nodes, table) = grown(false).await;
+    // Whichever of them leads the group.
+    let attempt = Attempt { record: 5, term: 1, number: 1 };
+    let enter = |node: &Arc<crate::cluster::Cluster>| node.running.enter(SURPLUS.0, attempt, 1, 1);
+    let running: Vec<Entered> = nodes.nodes.iter().map(enter).collect();
+    shrink(&nodes).await;
+    nodes.eventually("vacated", || nodes.nodes[0].catalog.current().is_vacated(SURPLUS)).await;
+    sleep(Duration::from_secs(3)).await;
+    assert!(!nodes.nodes[0].catalog.current().has_ended(SURPLUS));
+    nodes.nodes[0].transact_write(&transaction(&table, 1, None), soon()).await.unwrap();
+    let records = crate::cluster::group::transaction_rows::due_records;
+    let of_group = |node: &Arc<crate::cluster::Cluster>| {
+        records(&*node.engine.snapshot(), SURPLUS, None, u64::MAX >> 1, 1).unwrap()
+    };
+    assert!(nodes.nodes.iter().all(|node| of_group(node).is_empty()), "it has decided another one");
+
+    let away = nodes.nodes[2].node_id();
+    nodes.crash(&[away]).await;
+    drop(running);
+    nodes.eventually("ended", || nodes.nodes[0].catalog.current().has_ended(SURPLUS)).await;
+    let back = nodes.restart(away).await;
+    assert!(back.replication.held_groups().contains(&SURPLUS));
+    nodes.eventually("removed", || !back.replication.held_groups().contains(&SURPLUS)).await;
+    nodes.eventually("ready", || back.obstacle().is_none()).await;
+    nodes.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_stays_while_a_stream_has_records_in_it() {
+    let (nodes, table) = grown(true).await;
+    nodes.nodes[0].transact_write(&transaction(&table, 1, None), soon()).await.unwrap();
+    shrink(&nodes).await;
+    sleep(Duration::from_secs(10)).await;
+    assert!(!nodes.nodes[0].catalog.current().is_vacated(SURPLUS));
+    nodes.eventually("ended", || is_gone(&nodes)).await;
+    nodes.stop().await;
+}

@@ -1,0 +1,319 @@
+//! The machines of [`TestNodes`]: processes start on them and crash, new ones join, and volumes get lost.
+//!
+//! The questions by which a real process finds its identity (`identity/bootstrap`) are left out.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use futures::FutureExt as _;
+use parking_lot::Mutex;
+use stator_kit::clock::WallClock;
+use stator_kit::rng::RandomSource as _;
+use stator_kit::task::TaskOwner;
+use stator_model::admin::ReplaceNodeResponse;
+use tokio::time::{Instant, sleep};
+
+use super::wires::Wire;
+use super::{GROUPS, SOON, Surroundings, TestNodes};
+use crate::checked_clock::CheckedClock;
+use crate::cluster::control::replace_plan::ReplaceOrder;
+use crate::cluster::group_state::GroupRanges;
+use crate::cluster::message::{ControlOperation, encode};
+use crate::cluster::routing::REQUEST_TIMEOUT;
+use crate::cluster::{
+    Cluster, ClusterMetrics, ClusterOptions, SecondStoreOptions, UnbackedSettings, Upkeep,
+};
+use crate::disk::{Disk, DiskMetrics};
+use crate::engine::recording::RecordingEngine;
+use crate::formats::FormatLevel;
+use crate::identity::bootstrap::{Admission, Applicant};
+use crate::identity::{Founding, VolumeIdentity};
+use crate::replication::{
+    Execution, GroupConfig, GroupId, LossyDirectory, NodeId, Replication, ReplicationMetrics,
+    ReplicationOptions, Timing,
+};
+use crate::rpc::Transport;
+use crate::throttle::Throttling;
+
+/// All machines, and what they have in common.
+pub(super) struct Site {
+    surroundings: Surroundings,
+    level: FormatLevel,
+    upkeep: Upkeep,
+    founding: Founding,
+    began: Instant,
+    /// By the id of the node whose volume each has.
+    machines: Mutex<BTreeMap<NodeId, Machine>>,
+    /// Of all processes that have ever run.
+    metrics: Mutex<Vec<ReplicationMetrics>>,
+}
+
+#[derive(Clone)]
+struct Machine {
+    identity: VolumeIdentity,
+    rack: String,
+    engine: Arc<RecordingEngine>,
+    log: LossyDirectory,
+}
+
+/// The wall clock follows the simulated time.
+struct SimulatedClock {
+    started: Instant,
+    ahead: Duration,
+}
+
+impl WallClock for SimulatedClock {
+    fn now(&self) -> SystemTime {
+        let epoch = SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000);
+        epoch + self.ahead + self.started.elapsed()
+    }
+}
+
+impl Site {
+    pub(super) fn new(
+        surroundings: Surroundings,
+        level: FormatLevel,
+        upkeep: Upkeep,
+        founding: Founding,
+    ) -> Self {
+        let (machines, metrics) = Default::default();
+        Self { surroundings, level, upkeep, founding, began: Instant::now(), machines, metrics }
+    }
+
+    fn clock(&self, node: NodeId) -> Arc<CheckedClock> {
+        let seconds =
+            if self.surroundings.clocks_differ { 3_u64.saturating_sub(node.0) } else { 0 };
+        let clock = SimulatedClock { started: self.began, ahead: Duration::from_secs(seconds) };
+        Arc::new(CheckedClock::new(Arc::new(clock)))
+    }
+
+    fn timing(&self) -> Timing {
+        let Surroundings { heartbeat, has_real_timing, .. } = self.surroundings;
+        let real = Timing { segment_size_bytes: 1 << 20, ..Timing::default() };
+        if has_real_timing {
+            return real;
+        }
+        Timing {
+            heartbeat_interval: heartbeat,
+            election_timeout_min: heartbeat * 4,
+            election_timeout_max: heartbeat * 8,
+            promise_after_start: real.promise_after_start.max(heartbeat * 8),
+            ..real
+        }
+    }
+
+    /// The meta group, and the groups in which the founder of this name votes.
+    fn first_groups(&self, name: &str) -> Vec<GroupConfig> {
+        let founders = &self.founding.nodes;
+        let me = founders.iter().find(|node| node.name == name).map(|node| node.node_id);
+        let config = |(group, voters): (u32, &Vec<u64>)| {
+            let is_meta = group == GroupId::META.0;
+            let all = founders.iter().map(|node| node.node_id);
+            let learners = all.filter(|node| is_meta && !voters.contains(node));
+            (is_meta || me.is_some_and(|me| voters.contains(&me))).then(|| GroupConfig {
+                id: GroupId(group),
+                voters: voters.iter().copied().map(NodeId).collect(),
+                learners: learners.map(NodeId).collect(),
+            })
+        };
+        (0..).zip(&self.founding.groups).filter_map(config).collect()
+    }
+}
+
+impl TestNodes {
+    /// The processes that run now, by the ids of their nodes.
+    pub(in crate::cluster) fn running(&self) -> Vec<Arc<Cluster>> {
+        self.wires.serving.lock().values().cloned().collect()
+    }
+
+    /// A process that runs and has a catalog.
+    pub(in crate::cluster) async fn any_node(&self) -> Arc<Cluster> {
+        loop {
+            let mut all = self.running();
+            all.retain(|node| node.catalog.current().cluster.is_some());
+            if !all.is_empty() {
+                return all
+                    .swap_remove(usize::try_from(self.random.below(all.len() as u64)).unwrap());
+            }
+            sleep(Duration::from_millis(50)).await;
+        }
+    }
+
+    pub(in crate::cluster) fn reads_by_lease(&self) -> u64 {
+        self.site.metrics.lock().iter().map(ReplicationMetrics::reads_by_lease).sum()
+    }
+
+    /// Cuts the power of a node: its disk keeps what was synced, and a random part of the engine's other writes.
+    pub(in crate::cluster) async fn crash(&self, nodes: &[NodeId]) {
+        let mut dead = Vec::new();
+        for node in nodes {
+            let Some(process) = self.wires.serving.lock().remove(node) else { continue };
+            process.tasks.token().cancel();
+            // The next process gets copies, so this one cannot touch them while it ends.
+            let mut machines = self.site.machines.lock();
+            let machine = machines.get_mut(node).unwrap();
+            machine.log = machine.log.durable_copy();
+            machine.engine = Arc::new(machine.engine.after_crash(|all| self.random.below(all + 1)));
+            dead.push(process);
+        }
+        for process in dead {
+            process.tasks.clone().shutdown(Duration::ZERO).await;
+            end(process).await;
+        }
+    }
+
+    /// From now on the node cannot read items by their keys.
+    pub(in crate::cluster) fn damage(&self, node: NodeId) {
+        let engine = &self.site.machines.lock()[&node].engine;
+        engine.is_damaged.store(true, std::sync::atomic::Ordering::Relaxed);
+    }
+
+    pub(in crate::cluster) async fn restart(&self, node: NodeId) -> Arc<Cluster> {
+        let process = self.open(node).await;
+        process.start();
+        process
+    }
+
+    /// Lets a new node join, and starts it. It has no catalog yet.
+    pub(in crate::cluster) async fn join(&self, name: &str, rack: &str) -> Arc<Cluster> {
+        let applicant = Applicant {
+            name: name.to_owned(),
+            rack: rack.to_owned(),
+            address: format!("{name}:7000"),
+            token: self.random.next_u128(),
+            region: self.site.founding.region.clone(),
+            account_id: self.site.founding.account_id.clone(),
+            newest_level: FormatLevel::NEWEST,
+        };
+        let deadline = Instant::now() + SOON;
+        loop {
+            match self.any_node().await.admit_node(&applicant).await {
+                Admission::Granted { seat, .. } => {
+                    let node = self.give_volume(name, rack, seat.node_id, seat.incarnation);
+                    return self.restart(node).await;
+                }
+                other => assert!(Instant::now() < deadline, "{name} cannot join: {other:?}"),
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+    }
+
+    /// Takes the volume of a node away, has the node replaced, and starts its successor.
+    pub(in crate::cluster) async fn lose_volume(&self, node: NodeId) -> Arc<Cluster> {
+        self.crash(&[node]).await;
+        let Machine { identity, rack, .. } = self.site.machines.lock().remove(&node).unwrap();
+        let order = ReplaceOrder { name: identity.name, token: self.random.next_u128() };
+        let deadline = Instant::now() + SOON;
+        loop {
+            let (asked, until) = (self.any_node().await, Instant::now() + REQUEST_TIMEOUT);
+            match asked.control(ControlOperation::ReplaceNode, encode(&order), until).await {
+                Ok(answer) => {
+                    let new: ReplaceNodeResponse = serde_json::from_slice(&answer).unwrap();
+                    let node = self.give_volume(&order.name, &rack, new.node_id, new.incarnation);
+                    return self.restart(node).await;
+                }
+                Err(refused) => assert!(Instant::now() < deadline, "not replaced: {refused}"),
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+    }
+
+    pub(super) async fn start_founders(&self) -> Vec<Arc<Cluster>> {
+        let mut founders = Vec::new();
+        for founder in &self.site.founding.nodes {
+            let node = self.give_volume(&founder.name, &founder.rack, founder.node_id, 1);
+            founders.push(self.open(node).await);
+        }
+        for group in [GroupId::META].into_iter().chain(GROUPS) {
+            founders[0].replication.initialize_group(group).await.unwrap();
+        }
+        founders.iter().for_each(Cluster::start);
+        founders
+    }
+
+    fn give_volume(&self, name: &str, rack: &str, node_id: u64, incarnation: u64) -> NodeId {
+        let Site { founding, level, .. } = &self.site;
+        let identity = VolumeIdentity {
+            name: name.to_owned(),
+            node_id,
+            incarnation,
+            founding: founding.clone(),
+            complete: true,
+            level: *level,
+        };
+        let (engine, log) = (Arc::new(RecordingEngine::new(&self.written)), LossyDirectory::new());
+        let machine = Machine { identity, rack: rack.to_owned(), engine, log };
+        self.site.machines.lock().insert(NodeId(node_id), machine);
+        NodeId(node_id)
+    }
+
+    /// Starts a process that answers other nodes, and does no work of its own yet.
+    async fn open(&self, node_id: NodeId) -> Arc<Cluster> {
+        let (site, owner) = (&self.site, TaskOwner::new("node"));
+        let Machine { identity, rack, engine, log } = site.machines.lock()[&node_id].clone();
+        let (clock, metrics) = (site.clock(node_id), ReplicationMetrics::default());
+        site.metrics.lock().push(metrics.clone());
+        let transport: Arc<dyn Transport> = Arc::new(Wire {
+            from: node_id,
+            travel: site.surroundings.travel,
+            wires: Arc::clone(&self.wires),
+            random: Arc::clone(&self.random),
+            ended: owner.token(),
+        });
+        let started = Replication::start(ReplicationOptions {
+            node_id,
+            groups: site.first_groups(&identity.name),
+            engine: engine.clone(),
+            data: Arc::new(GroupRanges),
+            log: Arc::new(log),
+            transport: Arc::clone(&transport),
+            clock: clock.clone(),
+            seed: self.random.next_u64(),
+            owner: owner.clone(),
+            metrics,
+            timing: site.timing(),
+            execution: Execution::Simulated {
+                sync_time: Duration::from_millis(1),
+                persist_time: Duration::from_millis(5),
+            },
+        });
+        let opened = Cluster::open(ClusterOptions {
+            identity,
+            rack,
+            engine,
+            disk: Disk::new(None, DiskMetrics::default()),
+            replication: started.await.unwrap(),
+            transport,
+            clock,
+            random: self.random.clone(),
+            tasks: owner,
+            throttling: Throttling::Off,
+            unbacked: UnbackedSettings::Store,
+            index_wait: Duration::ZERO,
+            upkeep: site.upkeep,
+            newest_level: FormatLevel::NEWEST,
+            backup_store: Some(self.store.clone()),
+            backup_store_problem: None,
+            second_store: SecondStoreOptions {
+                store: Some(Ok(self.second_store.clone())),
+                keep_deleted: Duration::ZERO,
+            },
+            recovery_days: None,
+            scratch: std::env::temp_dir(),
+            metrics: ClusterMetrics::default(),
+            registry: Arc::default(),
+        });
+        let process = opened.unwrap();
+        self.wires.serving.lock().insert(node_id, Arc::clone(&process));
+        process
+    }
+}
+
+/// Ends a process. The test fails if one of its tasks has.
+pub(super) async fn end(process: Arc<Cluster>) {
+    let failure = process.tasks.failed().now_or_never();
+    assert!(failure.is_none(), "{}: {failure:?}", process.identity.name);
+    process.tasks.clone().shutdown(Duration::from_secs(5)).await;
+    process.replication.clone().shutdown().await;
+}
