@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::formats::raise_by_command;
 use crate::formats_of_dev::volume_level;
-use crate::harness::{Client, Process};
+use crate::harness::{Client, Cluster, Process, eventually, free_port};
 
 fn fixtures() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures")
@@ -80,6 +80,69 @@ async fn the_volume_of_commit_008d308_opens_whole() {
     node.wait_ready(&client).await;
     compare(&changed, &contents::read(&client, node.api).await);
     client.create_table(node.api, "new").await;
+}
+
+/// A table of each volume splits, and the node becomes a cluster of three. Then the two new nodes answer without it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_volumes_of_past_releases_grow_into_clusters() {
+    for release in ["008d308", "level-2"] {
+        let (dir, mut cluster, client) = (unpack(release), Cluster::start_of(0), Client::signed());
+        std::fs::rename(dir.path().join(format!("volume-{release}")), cluster.data_dir(0)).unwrap();
+        let rpc = free_port();
+        let flags = ["--insecure", "--partition-window-seconds=1"].map(str::to_owned);
+        cluster.add("node-0", rpc, &format!("node-0=127.0.0.1:{rpc}"), &flags);
+        cluster.wait_ready(&client).await;
+        let (api, admin) = (cluster.nodes[0].api, cluster.nodes[0].admin);
+        let tables = client.call(api, "ListTables", json!({})).await["TableNames"].take();
+        let tables: Vec<&str> =
+            tables.as_array().unwrap().iter().filter_map(Value::as_str).collect();
+        let items = async |port: u16| {
+            let mut all = Vec::new();
+            for table in &tables {
+                let scan = json!({"TableName": table, "ConsistentRead": true});
+                all.push(client.call(port, "Scan", scan).await["Items"].take());
+            }
+            all
+        };
+        let before = items(api).await;
+        let size = |at: &usize| before[*at].as_array().unwrap().len();
+        let largest = tables[(0..tables.len()).max_by_key(size).unwrap()];
+        let (is_raised, said) = crate::growing::run(&["raise-formats"], admin);
+        assert!(is_raised, "{said}");
+        let warm = json!({"TableName": largest, "WarmThroughput": {"WriteUnitsPerSecond": 8_000}});
+        client.call(api, "UpdateTable", warm).await;
+        let path = format!("/v1/tables/{largest}/partitions");
+        eventually("split", || async {
+            let layout = client.admin(admin, "GET", &path).await.unwrap_or_default();
+            let all = layout["partitions"].as_array().into_iter().flatten();
+            all.filter(|partition| partition["indexName"].is_null()).count() == 8
+        })
+        .await;
+        for _ in 0..2 {
+            let new = cluster.join(&[0]);
+            cluster.nodes[new].wait_ready(&client).await;
+        }
+        eventually("three copies", || async {
+            let status = client.admin(admin, "GET", "/v1/cluster").await.unwrap_or_default();
+            let mut groups = status["groups"].as_array().into_iter().flatten();
+            status["underReplicatedGroups"] == 0
+                && groups.all(|group| group["voters"][2].is_object())
+        })
+        .await;
+        cluster.nodes[0].kill();
+        let port = cluster.nodes[2].api;
+        for table in &tables {
+            let scan = json!({"TableName": table, "ConsistentRead": true});
+            eventually("led", || async {
+                client
+                    .try_call(port, "Scan", &scan)
+                    .await
+                    .is_some_and(|(status, _)| status.is_success())
+            })
+            .await;
+        }
+        assert_eq!(items(port).await, before, "{release}");
+    }
 }
 
 /// Format level 2 is a promise since its release: what it has stored can be opened and used by every later one.
