@@ -19,7 +19,7 @@ use stator_kit::sigv4::{AccessKey, sign};
 /// Longer than a server's own deadline, so that the client sees its answer.
 const DEADLINE: Duration = Duration::from_secs(12);
 /// The default of `storage-node --region`.
-const REGION: &str = "us-east-1";
+pub(crate) const REGION: &str = "us-east-1";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug)]
@@ -233,7 +233,7 @@ impl SendError {
     }
 }
 
-fn classify(status: StatusCode, body: &[u8]) -> Answer {
+pub(crate) fn classify(status: StatusCode, body: &[u8]) -> Answer {
     let json: Value = serde_json::from_slice(body).unwrap_or_default();
     if status == StatusCode::OK {
         return Answer::Ok(json);

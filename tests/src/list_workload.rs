@@ -215,28 +215,24 @@ impl Worker {
         })
     }
 
-    /// Each attempt appends another value, because several may take effect.
-    async fn append(&mut self, keys: &[String]) -> Vec<Transaction> {
-        let Some(key) = keys.first() else { return Vec::new() };
-        let mut values = Vec::new();
-        let request = || {
-            let value = self.shared.value();
-            values.push(value);
-            let mut body = update(&self.table, key, value);
-            if let Some(body) = body.as_object_mut() {
-                body.insert("ReturnValues".to_owned(), json!("ALL_NEW"));
-            }
-            body
-        };
-        let attempts = self.sdk.attempts("UpdateItem", request).await;
-        let recorded = attempts.iter().zip(values).map(|(attempt, value)| {
-            let mut accesses = vec![Access::Append(key.clone(), value)];
-            if let Answer::Ok(body) = &attempt.answer {
-                accesses.push(Access::Read(key.clone(), list(body.get("Attributes"))));
-            }
-            outcome(attempt, accesses)
-        });
-        recorded.collect()
+    async fn append(&mut self, keys: &[String]) -> Option<Transaction> {
+        let (key, value) = (keys.first()?, self.shared.value());
+        let mut body = update(&self.table, key, value);
+        body.as_object_mut()?.insert("ReturnValues".to_owned(), json!("ALL_NEW"));
+        if self.sdk.retries() {
+            // Otherwise several attempts may take effect, and the checker needs each value once.
+            body.as_object_mut()?
+                .insert("ConditionExpression".to_owned(), json!("NOT contains(l, :one)"));
+            body.get_mut("ExpressionAttributeValues")?
+                .as_object_mut()?
+                .insert(":one".to_owned(), number(value));
+        }
+        let attempt = self.sdk.once("UpdateItem", &body).await;
+        let mut accesses = vec![Access::Append(key.clone(), value)];
+        if let Answer::Ok(body) = &attempt.answer {
+            accesses.push(Access::Read(key.clone(), list(body.get("Attributes"))));
+        }
+        Some(outcome(&attempt, accesses))
     }
 
     async fn read_transaction(&mut self, keys: &[String]) -> Option<Transaction> {

@@ -1,6 +1,6 @@
 //! Storage nodes as processes on loopback: started, killed with SIGKILL, paused and started again.
 
-mod spread;
+pub(crate) mod spread;
 
 use std::fs::File;
 use std::net::TcpListener;

@@ -1,4 +1,4 @@
-//! Mixed load on a cluster of processes whose nodes die, come and go while its partitions split and move. `docs/reliability.md`
+//! Mixed load on a cluster whose nodes die, come and go while its partitions split and move. `docs/reliability.md`
 //! says what is checked; `cargo xtask reliability` is the long run, and a test of clusters the short one.
 //!
 //! The load is paced, so that unoptimised programs keep up with it on a busy machine. No key gets more than a few hundred
@@ -10,10 +10,10 @@ mod counters;
 mod faults;
 mod figures;
 mod journal;
+mod processes;
 mod stream;
 mod tables;
 
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -21,21 +21,25 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use self::faults::Faults;
-pub use self::faults::Step;
+pub use self::faults::{Nodes, Step};
 pub use self::figures::Figures;
 use self::journal::Journal;
+pub use self::processes::Processes;
 use self::stream::StreamReader;
-use self::tables::{Growth, Items, PARTITION_SIZE_BYTES, TABLE};
+use self::tables::{Growth, Items, TABLE};
 use crate::history::{self, Recorded};
 use crate::list_append;
 use crate::list_workload::ListWorkload;
-use crate::node_processes::{NodeProcesses, program};
 use crate::sdk::{Balancer, Clients};
 use crate::workload::Workload;
 
 /// How long anything that must happen may take on a loaded machine.
 const LIMIT: Duration = Duration::from_secs(240);
-const FOUNDERS: usize = 3;
+pub const FOUNDERS: usize = 3;
+/// The least limit that nodes accept.
+pub const PARTITION_SIZE_BYTES: u32 = 64 * 1024;
+/// Nodes then look at their partitions every second, and merge them nineteen minutes after the last split.
+pub const PARTITION_WINDOW_SECONDS: u32 = 4;
 /// Failed requests that are shown.
 const SHOWN_MAX: usize = 20;
 
@@ -47,8 +51,6 @@ pub struct Plan {
     pub partitions: u32,
     /// Chooses operations and victims. The timing of processes differs from run to run nevertheless.
     pub seed: u64,
-    /// How often clients send a request before they give it up.
-    pub attempts: u32,
 }
 
 /// All clients of a run.
@@ -67,26 +69,27 @@ enum Ended {
     Stream(Box<StreamReader>),
 }
 
-/// Runs a cluster below `folder`, and prints each step.
+impl Plan {
+    /// Goes from three nodes to five and back once in each `round` of the duration, and from 4 partitions to 64.
+    #[must_use]
+    pub fn of_rounds(duration: Duration, round: Duration, seed: u64) -> Self {
+        use Step::{Add, Kill, Lose, Remove, Roll};
+        let steps = [Kill, Lose, Kill, Roll, Add, Add, Kill, Lose, Roll, Kill, Remove, Remove];
+        let rounds = usize::try_from(duration.as_secs() / round.as_secs()).unwrap_or(1);
+        Self { duration, steps: steps.repeat(rounds.max(1)), partitions: 64, seed }
+    }
+}
+
+/// Puts the running founders under load, and prints each step. It gives `balancer` its endpoints.
 ///
 /// # Errors
 /// The first check that fails.
-pub async fn run(folder: &Path, plan: &Plan) -> Result<Figures> {
-    let variables = vec![
-        ("STATOR_PARTITION_SIZE_BYTES", PARTITION_SIZE_BYTES.to_string()),
-        // Nodes look at their partitions every second, and merge them nineteen minutes after the last split.
-        ("STATOR_PARTITION_WINDOW_SECONDS", "4".to_owned()),
-    ];
-    let cluster = NodeProcesses::start_with(folder, FOUNDERS, program("storage-node")?, variables)?;
-    for number in 0..FOUNDERS {
-        cluster.wait_ready(number, LIMIT).await?;
-    }
-    let stream_arn = tables::create(&cluster.client(0)).await?;
-    let endpoints = (0..FOUNDERS).map(|number| cluster.client(number));
-    let balancer = Balancer::new(endpoints.collect(), plan.attempts);
+pub async fn run(nodes: impl Nodes, balancer: Balancer, plan: &Plan) -> Result<Figures> {
+    let stream_arn = tables::create(&nodes.client(0)).await?;
+    balancer.set_endpoints((0..FOUNDERS).map(|number| nodes.client(number)).collect());
     let mut load = Load::start(plan, &balancer, stream_arn);
     let growth = Growth::new(clients(plan, &balancer, 1, 250).sdk(0), plan.partitions);
-    let mut faults = Faults::new(cluster, balancer.clone(), growth, plan.seed);
+    let mut faults = Faults::new(nodes, balancer.clone(), growth, plan.seed);
     let ran = tokio::select! {
         ran = Box::pin(faults.run(plan)) => ran,
         Some(ended) = load.checkers.join_next() => ended?.map(drop),
@@ -97,11 +100,11 @@ pub async fn run(folder: &Path, plan: &Plan) -> Result<Figures> {
     };
     let is_complete = judged.is_ok();
     // Panics and failed requests often explain what else went wrong.
-    let problems = [judged, faults.check_logs(), check_requests(&balancer)];
+    let problems = [judged, faults.nodes.check_logs(), check_requests(&balancer)];
     let problems: Vec<_> =
         problems.into_iter().filter_map(Result::err).map(|error| format!("{error:#}")).collect();
     let figures = Figures { tally: balancer.tally(), ..faults.figures };
-    let more = if is_complete { figures.to_string() } else { faults.cluster.last_lines() };
+    let more = if is_complete { figures.to_string() } else { faults.nodes.situation() };
     ensure!(problems.is_empty(), "{}\n{more}", problems.join("\n"));
     Ok(figures)
 }
@@ -127,7 +130,12 @@ impl Load {
     }
 
     /// Ends the load, and checks all that it has recorded against what the tables have now.
-    async fn judge(mut self, plan: &Plan, balancer: &Balancer, faults: &mut Faults) -> Result<()> {
+    async fn judge(
+        mut self,
+        plan: &Plan,
+        balancer: &Balancer,
+        faults: &mut Faults<impl Nodes>,
+    ) -> Result<()> {
         self.stop.cancel();
         let figures = &mut faults.figures;
         figures.duration = balancer.elapsed();

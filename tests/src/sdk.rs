@@ -1,5 +1,8 @@
-//! Clients that retry as the AWS SDKs do, behind a load balancer. Unlike an SDK they tell the outcome of every attempt, which a
-//! history needs.
+//! Clients that retry and tell the outcome of every attempt, which a history needs. They are [`Boto3`], or else imitate the standard
+//! mode of the AWS SDKs behind a load balancer.
+
+mod boto3;
+mod proxy;
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -10,6 +13,8 @@ use rand::{RngExt as _, SeedableRng as _};
 use serde_json::Value;
 use tokio::time::{Instant, sleep, sleep_until};
 
+pub use self::boto3::Boto3;
+pub use self::proxy::Proxy;
 use crate::client::{Answer, Client};
 
 /// As many as the SDKs' standard mode makes by default. No SDK makes fewer.
@@ -37,6 +42,7 @@ pub struct Balancer {
     endpoints: Arc<Mutex<Vec<Client>>>,
     tally: Arc<Mutex<Tally>>,
     attempts: u32,
+    boto3: Option<Arc<Boto3>>,
     start: Instant,
 }
 
@@ -45,6 +51,8 @@ pub struct Tally {
     pub requests: u64,
     /// Requests that were sent more than once.
     pub repeated: u64,
+    /// The most attempts of one request.
+    pub attempts_max: usize,
     /// Requests that ended with an error, each with all its answers.
     pub given_up: Vec<String>,
     /// The longest time from the first attempt of a request to its last answer.
@@ -87,8 +95,15 @@ impl Balancer {
             endpoints: Arc::new(Mutex::new(endpoints)),
             tally: Arc::default(),
             attempts: attempts.max(1),
+            boto3: None,
             start: Instant::now(),
         }
+    }
+
+    /// Its clients leave all requests and retries to `boto3`, which has an endpoint of its own.
+    #[must_use]
+    pub fn with_boto3(self, boto3: Boto3) -> Self {
+        Self { boto3: Some(Arc::new(boto3)), ..self }
     }
 
     #[must_use]
@@ -143,45 +158,58 @@ impl Sdk {
         sleep_until(self.balancer.start + next).await;
     }
 
-    /// Sends a request until an SDK would stop, each time to the next endpoint and with the body that `body` makes then.
-    /// There is at least one attempt.
-    pub async fn attempts(
-        &mut self,
-        operation: &str,
-        mut body: impl FnMut() -> Value,
-    ) -> Vec<Attempt> {
-        let began = Instant::now();
-        let (mut attempts, mut failures) = (Vec::new(), Vec::new());
+    /// Whether a request may be sent more than once.
+    #[must_use]
+    pub fn retries(&self) -> bool {
+        self.balancer.attempts > 1 || self.balancer.boto3.is_some()
+    }
+
+    /// Sends a request until an SDK stops. There is at least one attempt.
+    pub async fn attempts(&mut self, operation: &str, body: &Value) -> Vec<Attempt> {
+        let (began, call) = (Instant::now(), self.balancer.now());
+        let attempts = match &self.balancer.boto3 {
+            Some(boto3) => {
+                let (answers, end) = (boto3.call(operation, body).await, self.balancer.now());
+                answers.into_iter().map(|answer| Attempt { call, end, answer }).collect()
+            }
+            None => self.imitate(operation, body).await,
+        };
+        let is_given_up = attempts.last().is_none_or(|last| !is_answered(&last.answer));
+        {
+            let mut tally = locked(&self.balancer.tally);
+            tally.requests += 1;
+            tally.repeated += u64::from(attempts.len() > 1);
+            tally.attempts_max = tally.attempts_max.max(attempts.len());
+            tally.slowest = tally.slowest.max(began.elapsed());
+            if is_given_up {
+                tally.given_up.push(format!("{operation} {body}: {attempts:?}"));
+            }
+        }
+        if is_given_up {
+            sleep(PAUSE_AFTER_FAILURE).await;
+        }
+        attempts
+    }
+
+    /// Each attempt after a failure goes to the next endpoint.
+    async fn imitate(&mut self, operation: &str, body: &Value) -> Vec<Attempt> {
+        let mut attempts = Vec::new();
         for number in 1..=self.balancer.attempts {
-            let (body, call) = (body(), self.balancer.now());
-            let client = self.balancer.endpoint(self.endpoint);
-            let answer = match &client {
-                Some(client) => client.call(operation, &body).await,
+            let call = self.balancer.now();
+            let answer = match self.balancer.endpoint(self.endpoint) {
+                Some(client) => client.call(operation, body).await,
                 None => Answer::NotSent,
             };
             let (is_answered, pause) = (is_answered(&answer), first_pause(&answer));
-            if !is_answered {
-                let endpoint = client.as_ref().map_or("nobody", Client::endpoint);
-                failures.push(format!("{endpoint} at {:.2?}: {answer:?}", self.balancer.elapsed()));
-                self.endpoint += 1;
-            }
+            self.endpoint += usize::from(!is_answered);
             attempts.push(Attempt { call, end: self.balancer.now(), answer });
-            if is_answered {
-                break;
-            }
-            let Some(pause) = pause.filter(|_| number < self.balancer.attempts) else {
-                let request = format!("{operation} {body}: {}", failures.join("; "));
-                locked(&self.balancer.tally).given_up.push(request);
-                sleep(PAUSE_AFTER_FAILURE).await;
+            let Some(pause) = pause.filter(|_| !is_answered && number < self.balancer.attempts)
+            else {
                 break;
             };
             let longest = pause.saturating_mul(2_u32.saturating_pow(number - 1)).min(PAUSE_MAX);
             sleep(longest.mul_f64(self.random.random())).await;
         }
-        let mut tally = locked(&self.balancer.tally);
-        tally.requests += 1;
-        tally.repeated += u64::from(attempts.len() > 1);
-        tally.slowest = tally.slowest.max(began.elapsed());
         attempts
     }
 
@@ -190,7 +218,7 @@ impl Sdk {
     pub async fn once(&mut self, operation: &str, body: &Value) -> Attempt {
         let call = self.balancer.now();
         let mut answer = Answer::NotSent;
-        for attempt in self.attempts(operation, || body.clone()).await {
+        for attempt in self.attempts(operation, body).await {
             if matches!(attempt.answer, Answer::Ok(_)) || !matches!(answer, Answer::Unknown { .. })
             {
                 answer = attempt.answer;

@@ -224,7 +224,7 @@ impl Worker {
             let key = format!("key-{turn}-{}", count % 4);
             let action = self.choose();
             let (operation, body) = self.request(&key, &action);
-            for attempt in self.sdk.attempts(operation, || body.clone()).await {
+            for attempt in self.sdk.attempts(operation, &body).await {
                 recorded.extend(self.record(&key, &action, &attempt));
             }
         }

@@ -10,6 +10,8 @@ use crate::{images, linted};
 
 /// The tag of the image that the end-to-end suite rolls out.
 const NEXT: &str = "next";
+/// The module of the test that takes thirty minutes.
+const LONG_RUN: &str = "long_run::";
 
 /// Installs system packages and builds the programs of the local cluster. The first time this takes minutes.
 pub(crate) fn set_up() -> Result<()> {
@@ -23,6 +25,21 @@ pub(crate) fn end_to_end(python: &Path) -> Result<()> {
     linted::build()?;
     process::run(&mut suite(linted::cargo(&[])?, "local_kubernetes"))
         .context("the local cluster's test")?;
+    on_own_cluster("end-to-end", python, &["--skip", LONG_RUN], &[])
+}
+
+/// Runs the one test that the suite skips.
+pub(crate) fn long_run(python: &Path, variables: &[(&str, &str)]) -> Result<()> {
+    on_own_cluster("reliability", python, &[LONG_RUN], variables)
+}
+
+/// Runs the tests of the suite that `filter` picks, on a new cluster with this name.
+fn on_own_cluster(
+    name: &str,
+    python: &Path,
+    filter: &[&str],
+    variables: &[(&str, &str)],
+) -> Result<()> {
     let pack = |tag: &str, out: Option<PathBuf>| {
         images::pack(&images::Options { profile: "dev".to_owned(), tag: tag.to_owned(), out })
     };
@@ -30,7 +47,7 @@ pub(crate) fn end_to_end(python: &Path) -> Result<()> {
     // For a rolling update: the same program in an image with another name.
     let next = pack(NEXT, Some(process::workspace_root().join("target/images/next")))?;
     archives.extend(next.into_iter().take(1));
-    let state = cache_directory()?.join("end-to-end");
+    let state = cache_directory()?.join(name);
     let cluster = || {
         let mut command = local();
         command.arg("--state").arg(&state);
@@ -39,7 +56,10 @@ pub(crate) fn end_to_end(python: &Path) -> Result<()> {
     process::run(cluster().arg("down"))
         .context("cannot remove the cluster of an earlier run that failed")?;
     process::run(cluster().arg("up"))?;
-    let outcome = load_and_test(&cluster, &archives, python);
+    let outcome = process::run(cluster().arg("load-image").args(archives)).and_then(|()| {
+        let mut suite = suite_inside(cluster(), python)?;
+        process::run(suite.args(filter).envs(variables.iter().copied())).context("end-to-end suite")
+    });
     if outcome.is_err() {
         println!(
             "the cluster and the logs of its pods stay until the next run, or until \
@@ -51,10 +71,9 @@ pub(crate) fn end_to_end(python: &Path) -> Result<()> {
     process::run(cluster().arg("down"))
 }
 
-fn load_and_test(cluster: &dyn Fn() -> Command, archives: &[PathBuf], python: &Path) -> Result<()> {
-    process::run(cluster().arg("load-image").args(archives))?;
+/// `inside` is the command of a local cluster.
+fn suite_inside(mut inside: Command, python: &Path) -> Result<Command> {
     let cargo = linted::cargo(&[])?;
-    let mut inside = cluster();
     inside.args(["exec", "--"]).arg(cargo.get_program()).args(cargo.get_args());
     for (name, value) in cargo.get_envs() {
         inside.env(name, value.unwrap_or_default());
@@ -63,7 +82,7 @@ fn load_and_test(cluster: &dyn Fn() -> Command, archives: &[PathBuf], python: &P
     let mut suite = suite(inside, "kube");
     suite.env("STATOR_PYTHON", python);
     suite.env("STATOR_NEXT_STORAGE_NODE_IMAGE", next);
-    process::run(&mut suite).context("end-to-end suite")
+    Ok(suite)
 }
 
 /// The tests share one cluster, so they run one after another. Their output appears at once.

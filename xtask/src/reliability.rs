@@ -1,26 +1,51 @@
-//! `cargo xtask reliability`: runs the program `reliability` in `tests/`.
+//! `cargo xtask reliability`: the run of `docs/reliability.md`, on processes or on the local Kubernetes.
 
-use std::ffi::OsString;
+use std::hash::{BuildHasher as _, RandomState};
 use std::process::Command;
 
 use anyhow::Result;
 use clap::Args;
 
-use crate::process::{build, program_path, run as run_command};
+use crate::process::{program_path, run as run_command};
+use crate::{kubernetes, linted, python, setup, upgrade};
 
+/// Flags of `cargo xtask reliability`.
 #[derive(Args)]
-#[command(disable_help_flag = true)]
 pub(crate) struct Options {
-    /// --minutes 30 --seed 1 …; `--help` shows all of them.
-    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-    arguments: Vec<OsString>,
+    /// How long the run takes. It has at least one round of all faults, however long that takes.
+    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=180))]
+    minutes: u64,
+    /// Chooses operations and victims. Default: a random one.
+    #[arg(long)]
+    seed: Option<u64>,
+    /// Run on a local Kubernetes, with the operator, instead of on processes.
+    #[arg(long)]
+    kubernetes: bool,
+    /// Begin with the nodes of this commit, such as 008d308, and upgrade them under load.
+    #[arg(long, conflicts_with = "kubernetes")]
+    from: Option<String>,
 }
 
-/// Fails when a check of `docs/reliability.md` does. With `STATOR_BIN_DIR` it takes `storage-node` from there, and builds none.
+/// Fails when a check does. With `STATOR_BIN_DIR`, processes are those of the `storage-node` there.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    match std::env::var_os("STATOR_BIN_DIR") {
-        Some(_) => build("dev", &["reliability"])?,
-        None => build("dev", &["storage-node", "reliability"])?,
+    let seed = options.seed.unwrap_or_else(|| RandomState::new().hash_one(0) >> 32).to_string();
+    let minutes = options.minutes.to_string();
+    println!("seed {seed}");
+    setup::build_tools()?;
+    let python = python::environment(python::TESTS)?.join("python");
+    if options.kubernetes {
+        setup::for_local_kubernetes()?;
+        kubernetes::set_up()?;
+        let variables =
+            [("STATOR_RELIABILITY_MINUTES", &*minutes), ("STATOR_RELIABILITY_SEED", &*seed)];
+        return kubernetes::long_run(&python, &variables);
     }
-    run_command(Command::new(program_path("dev", "reliability")).args(&options.arguments))
+    let release = options.from.as_deref().map(upgrade::release).transpose()?;
+    linted::build()?;
+    let mut command = Command::new(program_path("dev", "reliability"));
+    command.args(["--minutes", &minutes, "--seed", &seed, "--python"]).arg(python);
+    if let Some(release) = release {
+        command.arg("--release").arg(release.join("storage-node"));
+    }
+    run_command(&mut command)
 }

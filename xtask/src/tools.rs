@@ -28,7 +28,7 @@ const NEEDED: [Needed; 6] = [
 ];
 
 /// The Python that `ruff.toml` holds for.
-const PYTHON: [&str; 2] = ["examples", "tests/tools"];
+const PYTHON: [&str; 3] = ["examples", "tests/src", "tests/tools"];
 const SCRIPTS: [&str; 4] = [
     "packaging/set-up",
     "packaging/debian/postinst",

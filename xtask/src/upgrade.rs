@@ -34,7 +34,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 }
 
 /// The folder with the programs of a release. They are built once and kept.
-fn release(commit: &str) -> Result<PathBuf> {
+pub(crate) fn release(commit: &str) -> Result<PathBuf> {
     let id = commit_id(commit)?;
     let kept = cache_directory()?.join("releases").join(&id);
     if REPLACED.iter().all(|program| kept.join(program).is_file()) {

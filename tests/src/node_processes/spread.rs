@@ -9,6 +9,7 @@ use stator_model::admin::ClusterStatus;
 use tokio::time::{Instant, sleep};
 
 use super::NodeProcesses;
+use crate::client::Client;
 
 impl NodeProcesses {
     /// The cluster as one node sees it.
@@ -16,8 +17,7 @@ impl NodeProcesses {
     /// # Errors
     /// If the node does not answer.
     pub async fn status(&self, number: usize) -> Result<ClusterStatus> {
-        let status = self.admin(number).admin(Method::GET, "/v1/cluster").await?;
-        serde_json::from_value(status).context("no status of a cluster")
+        status_of(&self.admin(number)).await
     }
 
     /// Waits until the cluster has just these nodes, every group is whole, and the copies are spread evenly. The last of the nodes
@@ -26,29 +26,43 @@ impl NodeProcesses {
     /// # Errors
     /// After `limit`, with what is missing.
     pub async fn wait_spread(&self, nodes: &[usize], limit: Duration) -> Result<()> {
-        let (start, witness) = (Instant::now(), *nodes.last().context("no nodes")?);
-        loop {
-            let status = self.status(witness).await;
-            let Err(missing) = status.and_then(|status| check_spread(&status, nodes)) else {
-                return Ok(());
-            };
-            ensure!(start.elapsed() < limit, "{missing}");
-            sleep(Duration::from_millis(200)).await;
-        }
+        let witness = self.admin(*nodes.last().context("no nodes")?);
+        let names = nodes.iter().map(|number| format!("node-{number}")).collect();
+        wait_spread(&witness, &names, limit).await
     }
 }
 
-fn check_spread(status: &ClusterStatus, nodes: &[usize]) -> Result<()> {
-    let names: BTreeSet<String> = nodes.iter().map(|number| format!("node-{number}")).collect();
+pub(crate) async fn status_of(admin: &Client) -> Result<ClusterStatus> {
+    let status = admin.admin(Method::GET, "/v1/cluster").await?;
+    serde_json::from_value(status).context("no status of a cluster")
+}
+
+pub(crate) async fn wait_spread(
+    admin: &Client,
+    names: &BTreeSet<String>,
+    limit: Duration,
+) -> Result<()> {
+    let start = Instant::now();
+    loop {
+        let Err(missing) = status_of(admin).await.and_then(|status| check_spread(&status, names))
+        else {
+            return Ok(());
+        };
+        ensure!(start.elapsed() < limit, "{missing}");
+        sleep(Duration::from_millis(200)).await;
+    }
+}
+
+fn check_spread(status: &ClusterStatus, names: &BTreeSet<String>) -> Result<()> {
     let listed: BTreeSet<String> = status.nodes.iter().map(|node| node.name.clone()).collect();
-    ensure!(listed == names, "the nodes are {listed:?}");
+    ensure!(listed == *names, "the nodes are {listed:?}");
     let wanted = if names.len() < 3 { 1 } else { 3 };
     let mut copies: BTreeMap<String, usize> = names.iter().map(|name| (name.clone(), 0)).collect();
     for group in &status.groups {
         let voters: BTreeSet<String> =
             group.voters.iter().map(|voter| voter.name.clone()).collect();
         let is_whole = group.leader.is_some() && !group.under_replicated;
-        let is_placed = voters.len() == wanted && voters.is_subset(&names);
+        let is_placed = voters.len() == wanted && voters.is_subset(names);
         ensure!(is_whole && is_placed, "a group is {group:?}");
         voters.into_iter().for_each(|voter| *copies.entry(voter).or_default() += 1);
     }

@@ -47,7 +47,7 @@ pub(super) async fn write(clients: Clients, writer: u32, stop: CancellationToken
         } else {
             let (key, mut request) = (own(0), add(&own(0)));
             request["ReturnValues"] = json!("UPDATED_NEW");
-            for attempt in sdk.attempts("UpdateItem", || request.clone()).await {
+            for attempt in sdk.attempts("UpdateItem", &request).await {
                 check_alone(&clients, &request, &attempt)?;
                 if let Some((action, is_known)) = outcome(one.clone(), &attempt.answer) {
                     record(&key, &attempt, action, is_known);

@@ -4,17 +4,17 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
-use http::Method;
+use anyhow::{Context as _, Result, ensure};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
-use stator_model::admin::{ClusterStatus, NodeState};
+use stator_model::admin::ClusterStatus;
 use tokio::time::{Instant, sleep};
 
 use super::tables::{Growth, INDEX, JOURNAL, Layout, TABLE};
 use super::{FOUNDERS, Figures, LIMIT, Plan};
-use crate::node_processes::NodeProcesses;
+use crate::client::Client;
+use crate::node_processes::spread::{status_of, wait_spread};
 use crate::sdk::Balancer;
 
 /// How long a fault waits for a change of partitions. Nodes look for one every second.
@@ -35,10 +35,38 @@ pub enum Step {
     Remove,
     /// All nodes are stopped and started in turn, as `docs/upgrade.md` says.
     Roll,
+    /// The same with nodes of an earlier release, and then the formats are raised. No partition changes before that.
+    Upgrade,
 }
 
-pub(super) struct Faults {
-    pub(super) cluster: NodeProcesses,
+/// Where the nodes run. They have numbers, from 0. A `witness` is another node that runs. Each fault is over when its call returns.
+#[expect(
+    async_fn_in_trait,
+    clippy::missing_errors_doc,
+    reason = "one task uses it, and any error ends the run"
+)]
+pub trait Nodes {
+    /// As the cluster knows it.
+    fn name(&self, node: usize) -> String;
+    fn client(&self, node: usize) -> Client;
+    fn admin(&self, node: usize) -> Client;
+    async fn kill(&mut self, node: usize, away: Duration) -> Result<()>;
+    /// Takes its volume away, and has it replaced.
+    async fn lose(&mut self, node: usize, witness: usize) -> Result<()>;
+    /// Returns when the new node serves.
+    async fn add(&mut self) -> Result<usize>;
+    async fn begin_removal(&mut self, node: usize, witness: usize) -> Result<()>;
+    async fn await_removal(&mut self, node: usize) -> Result<()>;
+    async fn roll(&mut self, nodes: &[usize]) -> Result<()>;
+    async fn raise_formats(&mut self, witness: usize) -> Result<()>;
+    /// A node that has panicked may have been killed before anybody missed it.
+    fn check_logs(&self) -> Result<()>;
+    /// For the message of a run that has failed.
+    fn situation(&self) -> String;
+}
+
+pub(super) struct Faults<N> {
+    pub(super) nodes: N,
     balancer: Balancer,
     /// The numbers of the nodes that the cluster has. Those that are down stay in the balancer.
     members: Vec<usize>,
@@ -49,15 +77,10 @@ pub(super) struct Faults {
     pub(super) figures: Figures,
 }
 
-impl Faults {
-    pub(super) fn new(
-        cluster: NodeProcesses,
-        balancer: Balancer,
-        growth: Growth,
-        seed: u64,
-    ) -> Self {
+impl<N: Nodes> Faults<N> {
+    pub(super) fn new(nodes: N, balancer: Balancer, growth: Growth, seed: u64) -> Self {
         Self {
-            cluster,
+            nodes,
             balancer,
             members: (0..FOUNDERS).collect(),
             random: StdRng::seed_from_u64(seed),
@@ -68,8 +91,7 @@ impl Faults {
     }
 
     pub(super) async fn run(&mut self, plan: &Plan) -> Result<()> {
-        self.look().await?;
-        self.figures.groups.0 = self.figures.groups.1;
+        self.figures.groups.0 = self.data_groups().await?;
         let steps = u32::try_from(plan.steps.len())?;
         let mut failed = 0;
         for (step, number) in plan.steps.iter().zip(1..) {
@@ -85,7 +107,7 @@ impl Faults {
             self.say(&format!(
                 "step {number} of {steps} is done: {} nodes, {} groups, {} partitions",
                 self.members.len(),
-                self.figures.groups.1,
+                self.figures.groups.2,
                 self.figures.partitions,
             ));
         }
@@ -93,107 +115,73 @@ impl Faults {
         self.wait_for_partitions().await
     }
 
-    /// A node that has panicked may have been killed before anybody missed it.
-    pub(super) fn check_logs(&self) -> Result<()> {
-        for number in 0..self.cluster.count() {
-            if let Some(line) =
-                self.cluster.log(number).lines().find(|line| line.contains("panicked"))
-            {
-                bail!("node {number}: {line}");
-            }
-        }
-        Ok(())
-    }
-
     async fn step(&mut self, step: Step) -> Result<()> {
         match step {
             Step::Kill => self.kill(None).await?,
-            Step::Lose => self.lose().await?,
-            Step::Add => self.add().await?,
+            Step::Lose => {
+                let victim = self.aim(None).await?;
+                let witness = self.member_other_than(Some(victim))?;
+                self.note("lost with their volumes", victim);
+                self.nodes.lose(victim, witness).await?;
+            }
+            Step::Add => {
+                let new = self.nodes.add().await?;
+                self.members.push(new);
+                self.tell_balancer();
+                self.note("added", new);
+                self.kill(None).await?;
+            }
             Step::Remove => self.remove().await?,
-            Step::Roll => self.roll().await?,
+            Step::Roll => {
+                let first = self.aim(None).await?;
+                self.roll(first, "restarted in turn").await?;
+            }
+            Step::Upgrade => {
+                let witness = self.member_other_than(None)?;
+                self.roll(witness, "upgraded from the release").await?;
+                self.nodes.raise_formats(witness).await?;
+            }
         }
-        self.cluster.wait_spread(&self.members, LIMIT).await
+        let names = self.members.iter().map(|member| self.nodes.name(*member)).collect();
+        let witness = self.member_other_than(None)?;
+        wait_spread(&self.nodes.admin(witness), &names, LIMIT).await
     }
 
     async fn kill(&mut self, spared: Option<usize>) -> Result<()> {
         let victim = self.aim(spared).await?;
-        self.cluster.kill(victim)?;
         self.note("killed", victim);
-        sleep(AWAY_MAX.mul_f64(self.random.random())).await;
-        self.cluster.start_node(victim)?;
-        self.cluster.wait_ready(victim, LIMIT).await
-    }
-
-    async fn lose(&mut self) -> Result<()> {
-        let victim = self.aim(None).await?;
-        self.cluster.kill(victim)?;
-        self.cluster.wipe(victim)?;
-        self.note("lost with their volumes", victim);
-        self.cluster.start_node(victim)?;
-        let (witness, name) = (self.member_other_than(Some(victim))?, format!("node-{victim}"));
-        let is_empty = |status: ClusterStatus| {
-            status.nodes.iter().any(|node| node.name == name && node.state == NodeState::NotVoting)
-        };
-        let began = Instant::now();
-        while !self.cluster.status(witness).await.is_ok_and(is_empty) {
-            ensure!(began.elapsed() < LIMIT, "{name} is not shown as NotVoting");
-            sleep(LOOK_EVERY).await;
-        }
-        self.command(witness, &format!("/v1/nodes/{name}/replace")).await?;
-        self.cluster.wait_ready(victim, LIMIT).await
-    }
-
-    async fn add(&mut self) -> Result<()> {
-        let new = self.cluster.count();
-        self.cluster.add_nodes(1)?;
-        self.cluster.start_node(new)?;
-        self.cluster.wait_ready(new, LIMIT).await?;
-        self.members.push(new);
-        self.tell_balancer();
-        self.note("added", new);
-        self.kill(None).await
+        self.nodes.kill(victim, AWAY_MAX.mul_f64(self.random.random())).await
     }
 
     async fn remove(&mut self) -> Result<()> {
         let leaving = self.member_other_than(None)?;
         let witness = self.member_other_than(Some(leaving))?;
-        self.command(witness, &format!("/v1/nodes/node-{leaving}/remove")).await?;
+        self.nodes.begin_removal(leaving, witness).await?;
         self.note("drained and removed", leaving);
         self.kill(Some(leaving)).await?;
-        self.cluster.wait_ended(leaving, LIMIT).await?;
-        let has_left = self.cluster.log(leaving).contains("has left the cluster");
-        ensure!(has_left, "node {leaving} has ended for another reason than its removal");
-        self.cluster.forget(leaving);
+        self.nodes.await_removal(leaving).await?;
         self.members.retain(|member| *member != leaving);
         self.tell_balancer();
         Ok(())
     }
 
-    async fn roll(&mut self) -> Result<()> {
-        let first = self.aim(None).await?;
+    async fn roll(&mut self, first: usize, what: &'static str) -> Result<()> {
         let mut order = self.members.clone();
         order.sort_by_key(|member| *member != first);
-        for member in order {
-            self.cluster.terminate(member, LIMIT).await?;
-            self.note("restarted in turn", member);
-            self.cluster.start_node(member)?;
-            self.cluster.wait_ready(member, LIMIT).await?;
-            self.cluster.wait_spread(&self.members, LIMIT).await?;
-        }
-        Ok(())
+        order.iter().for_each(|member| self.note(what, *member));
+        self.nodes.roll(&order).await
     }
 
     /// Asks for more partitions, and returns a victim as soon as one changes: the leader of the catalog, which drives the change,
     /// the leader of the partition, or any node.
     async fn aim(&mut self, spared: Option<usize>) -> Result<usize> {
         let (witness, any) = (self.member_other_than(spared)?, self.member_other_than(spared)?);
-        let (admin, role) = (self.cluster.admin(witness), self.random.random_range(0..5));
+        let (admin, role) = (self.nodes.admin(witness), self.random.random_range(0..5));
         // Moves follow splits. A fault that waits for one takes a split that is still to come, too.
         let mut skips_splits = self.random.random_ratio(1, 3);
         let (step, steps) = self.progress;
-        self.growth.advance(&self.cluster.client(witness), step, steps).await?;
-        let status = self.cluster.status(witness).await?;
+        self.growth.advance(&self.nodes.client(witness), step, steps).await?;
+        let status = status_of(&admin).await?;
         let began = Instant::now();
         while began.elapsed() < AIM_FOR {
             sleep(Duration::from_millis(50)).await;
@@ -211,7 +199,7 @@ impl Faults {
             };
             *self.figures.faults_in_changes.entry(change.kind.clone()).or_default() += 1;
             self.say(&format!("a {} of {:?} is {}", change.kind, change.from, change.step));
-            let leader = group.and_then(|group| leader(&status, group));
+            let leader = group.and_then(|group| self.leader(&status, group));
             return Ok(leader.filter(|leader| Some(*leader) != spared).unwrap_or(any));
         }
         Ok(any)
@@ -238,24 +226,25 @@ impl Faults {
     /// Brings the figures of partitions and groups up to date.
     async fn look(&mut self) -> Result<Layout> {
         let witness = self.member_other_than(None)?;
-        let (admin, figures) = (self.cluster.admin(witness), &mut self.figures);
+        let (admin, figures) = (self.nodes.admin(witness), &mut self.figures);
         let layout = Layout::of(&admin, TABLE).await?;
         (figures.partitions, figures.index_partitions) =
             (layout.count(None), layout.count(Some(INDEX)));
         let journal = Layout::of(&admin, JOURNAL).await?.count(None);
         figures.journal_partitions = (figures.journal_partitions.0.max(journal), journal);
-        figures.groups.1 = self.cluster.status(witness).await?.groups.len().saturating_sub(1);
+        let (first, most, now) = (figures.groups.0, figures.groups.1, self.data_groups().await?);
+        self.figures.groups = (first, most.max(now), now);
         Ok(layout)
     }
 
-    /// Repeats a command of the admin API as the operator does: it is refused while the catalog has no leader.
-    async fn command(&self, through: usize, path: &str) -> Result<()> {
-        let began = Instant::now();
-        while let Err(error) = self.cluster.admin(through).admin(Method::POST, path).await {
-            ensure!(began.elapsed() < LIMIT, "{path}: {error:#}");
-            sleep(LOOK_EVERY).await;
-        }
-        Ok(())
+    async fn data_groups(&mut self) -> Result<usize> {
+        let witness = self.member_other_than(None)?;
+        Ok(status_of(&self.nodes.admin(witness)).await?.groups.len().saturating_sub(1))
+    }
+
+    fn leader(&self, status: &ClusterStatus, group: u32) -> Option<usize> {
+        let leader = status.groups.iter().find(|held| held.group_id == group)?.leader.as_ref()?;
+        self.members.iter().copied().find(|member| self.nodes.name(*member) == *leader)
     }
 
     fn member_other_than(&mut self, other: Option<usize>) -> Result<usize> {
@@ -264,7 +253,7 @@ impl Faults {
     }
 
     fn tell_balancer(&self) {
-        let clients = self.members.iter().map(|member| self.cluster.client(*member));
+        let clients = self.members.iter().map(|member| self.nodes.client(*member));
         self.balancer.set_endpoints(clients.collect());
     }
 
@@ -281,9 +270,4 @@ impl Faults {
     fn say(&self, what: &str) {
         println!("{:7.1} s  {what}", self.balancer.elapsed().as_secs_f64());
     }
-}
-
-fn leader(status: &ClusterStatus, group: u32) -> Option<usize> {
-    let group = status.groups.iter().find(|held| held.group_id == group)?;
-    group.leader.as_ref()?.strip_prefix("node-")?.parse().ok()
 }

@@ -28,8 +28,8 @@ pub struct Figures {
     pub index_entries: usize,
     /// The most that the journal had at the end of a step, and what it had in the end.
     pub journal_partitions: (usize, usize),
-    /// Replica groups with data, at first and in the end.
-    pub groups: (usize, usize),
+    /// Replica groups with data: at first, the most at the end of a step, and in the end.
+    pub groups: (usize, usize, usize),
     pub stream: StreamFigures,
 }
 
@@ -65,14 +65,14 @@ impl fmt::Display for Figures {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { duration, tally, operations, acknowledged_writes, unknown_writes, .. } = self;
         let Self { transactions, journal_writes, partitions, index_partitions, .. } = self;
-        let Tally { requests, repeated, given_up, slowest } = tally;
+        let Tally { requests, repeated, attempts_max, given_up, slowest } = tally;
         let StreamFigures { records, shards, splits, moves } = self.stream;
-        let ((journal_most, journal_last), (groups_first, groups_last)) =
+        let ((journal_most, journal_last), (groups_first, groups_most, groups_last)) =
             (self.journal_partitions, self.groups);
         write!(
             out,
             "requests: {requests} in {duration:.0?}, {repeated} sent again, {} given up\n\
-             longest pause: {slowest:.2?} for one request, with its retries\n\
+             longest pause: {slowest:.2?} for one request, with its retries; {attempts_max} attempts at most\n\
              histories: {operations} operations; {acknowledged_writes} acknowledged and {unknown_writes} unknown writes of \
              registers and counters, {transactions} write transactions on lists\n\
              nodes: {}\n\
@@ -81,7 +81,7 @@ impl fmt::Display for Figures {
              index: {index_partitions} partitions, {} entries\n\
              stream: {records} records in {shards} shards\n\
              journal: {journal_writes} writes, {journal_most} partitions at most, {journal_last} in the end\n\
-             groups: {groups_first} at first, {groups_last} in the end",
+             groups: {groups_first} at first, {groups_most} at most, {groups_last} in the end",
             given_up.len(),
             counts(&self.faults),
             counts(&self.faults_in_changes),

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::LIMIT;
+use super::{LIMIT, PARTITION_SIZE_BYTES};
 use crate::client::Client;
 use crate::sdk::Sdk;
 use crate::workload::register;
@@ -26,8 +26,6 @@ const PARTITION_WRITE_UNITS: u32 = 1_000;
 
 /// `WarmThroughput` may ask for 40,000 write units at most. Further partitions come by size.
 const WARM_PARTITIONS_MAX: u32 = 40;
-/// The least limit that nodes accept.
-pub(super) const PARTITION_SIZE_BYTES: u32 = 64 * 1024;
 const BALLAST_ITEM_BYTES: u32 = 2 * 1024;
 /// Three quarters of the limit. So a partition that is twice as wide as it should be splits, and few others do.
 const BALLAST_ITEMS_PER_PARTITION: u32 = PARTITION_SIZE_BYTES * 3 / 4 / BALLAST_ITEM_BYTES;

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use stator_tests::reliability::Step::{Add, Lose, Remove, Roll};
-use stator_tests::reliability::{self, Plan};
+use stator_tests::reliability::{self, Plan, Processes};
+use stator_tests::sdk::Balancer;
 
 use super::alone;
 
@@ -20,9 +21,10 @@ async fn nothing_is_lost_while_partitions_split_and_move_and_nodes_die_come_and_
         steps: vec![Lose, Add, Remove, Roll],
         partitions: 8,
         seed: 23,
-        attempts: ATTEMPTS,
     };
-    let figures = Box::pin(reliability::run(folder.path(), &plan)).await.unwrap();
+    let nodes = Processes::start(folder.path(), None).await.unwrap();
+    let balancer = Balancer::new(Vec::new(), ATTEMPTS);
+    let figures = Box::pin(reliability::run(nodes, balancer, &plan)).await.unwrap();
     println!("{figures}");
     assert!(figures.stream.splits >= 4, "{figures}");
     assert!(figures.acknowledged_writes > 0 && figures.transactions > 0, "{figures}");

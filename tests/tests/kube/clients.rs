@@ -9,9 +9,13 @@ use super::kubectl::{kubectl, run};
 
 /// The root access key of the namespace, read as the documentation tells users.
 pub(crate) fn root_key() -> (String, String) {
+    root_key_of("default")
+}
+
+pub(crate) fn root_key_of(cluster: &str) -> (String, String) {
     let read = |name: &str| {
         let template = format!("--output=go-template={{{{.data.{name} | base64decode}}}}");
-        run(&mut kubectl(&["get", "secret", "default-root", &template]))
+        run(&mut kubectl(&["get", "secret", &format!("{cluster}-root"), &template]))
     };
     (read("AWS_ACCESS_KEY_ID"), read("AWS_SECRET_ACCESS_KEY"))
 }

@@ -29,6 +29,7 @@ mod faults;
 mod installation;
 mod kubectl;
 mod lifecycle;
+mod long_run;
 mod lost_cluster;
 mod machine;
 mod maintenance;

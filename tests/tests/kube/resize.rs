@@ -57,11 +57,8 @@ fn settled(nodes: usize) {
 }
 
 fn key() -> Key {
-    let read = |name: &str| {
-        let template = format!("--output=go-template={{{{.data.{name} | base64decode}}}}");
-        run(&mut kubectl(&["get", "secret", &format!("{CLUSTER}-root"), &template]))
-    };
-    Key { id: read("AWS_ACCESS_KEY_ID"), secret: read("AWS_SECRET_ACCESS_KEY") }
+    let (id, secret) = super::clients::root_key_of(CLUSTER);
+    Key { id, secret }
 }
 
 fn node(rack: &str) -> String {
