@@ -41,7 +41,7 @@ pub(crate) fn release(commit: &str) -> Result<PathBuf> {
         return Ok(kept);
     }
     println!(
-        "building the programs of {commit}, which takes about ten minutes on two cores, and only the first time"
+        "building the programs of {commit}, which takes about five minutes on two cores, and only the first time"
     );
     fs::create_dir_all(&kept).context("no folder for the release")?;
     let (source, target) = (kept.join("source"), kept.join("target"));
@@ -56,6 +56,9 @@ pub(crate) fn release(commit: &str) -> Result<PathBuf> {
             "-p",
             "stator-dax-proxy",
             "--bins",
+            // Old nodes run for a minute under a light load, and optimising their dependencies is most of the build.
+            "--config",
+            "profile.dev.package.\"*\".opt-level=0",
         ])
         .current_dir(&source)
         .env("CARGO_TARGET_DIR", &target),
