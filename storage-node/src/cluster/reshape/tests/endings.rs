@@ -11,10 +11,13 @@ use crate::cluster::catalog::Table;
 use crate::cluster::control::reshape_plan::Shape;
 use crate::cluster::handle::running::Entered;
 use crate::cluster::items::write_message::to_message;
-use crate::cluster::message::transactions::{ActionMessage, Attempt, PrepareMessage, Prepared};
+use crate::cluster::message::transactions::{
+    ActionMessage, Attempt, PrepareMessage, Prepared, RunMessage, TransactionRequest,
+};
+use crate::cluster::message::{DataAnswer, DataRequest, Refusal};
 use crate::cluster::testing::TestNodes;
 use crate::cluster::transactions::TransactionToken;
-use crate::cluster::{PartitionLimits, TransactAction, TransactWrite, Upkeep};
+use crate::cluster::{Cluster, ItemWrite, PartitionLimits, TransactAction, TransactWrite, Upkeep};
 use crate::formats::FormatLevel;
 use crate::replication::GroupId;
 
@@ -69,11 +72,16 @@ fn is_gone(nodes: &TestNodes) -> bool {
     nodes.nodes.iter().all(|node| !node.replication.held_groups().contains(&SURPLUS))
 }
 
+fn message_of(write: &ItemWrite, table: &Table) -> ActionMessage {
+    let partition = table.partition_for(&write.key).unwrap();
+    ActionMessage { write: to_message(write, table, partition), check_only: false }
+}
+
 /// Locks the last item of the transaction, for an attempt that the group which ends coordinates.
 async fn lock(nodes: &TestNodes, table: &Arc<Table>, attempt: Attempt) {
     let write = transaction(table, 99, None).actions.pop().unwrap().write;
     let partition = table.partition_for(&write.key).unwrap();
-    let action = ActionMessage { write: to_message(&write, table, partition), check_only: false };
+    let action = message_of(&write, table);
     let (group, coordinator) = (partition.group_id, SURPLUS.0);
     let message =
         PrepareMessage { group, attempt, coordinator, actions: vec![action], deadline_millis: 0 };
@@ -111,18 +119,28 @@ async fn a_group_stays_while_it_runs_a_transaction_and_a_node_that_was_away_remo
     let (nodes, table) = grown(false).await;
     // Whichever of them leads the group.
     let attempt = Attempt { record: 5, term: 1, number: 1 };
-    let enter = |node: &Arc<crate::cluster::Cluster>| node.running.enter(SURPLUS.0, attempt, 1, 1);
+    let enter = |node: &Arc<Cluster>| node.running.enter(SURPLUS.0, attempt, 1, 1);
     let running: Vec<Entered> = nodes.nodes.iter().map(enter).collect();
     shrink(&nodes).await;
     nodes.eventually("vacated", || nodes.nodes[0].catalog.current().is_vacated(SURPLUS)).await;
     sleep(Duration::from_secs(3)).await;
     assert!(!nodes.nodes[0].catalog.current().has_ended(SURPLUS));
     nodes.nodes[0].transact_write(&transaction(&table, 1, None), soon()).await.unwrap();
-    let records = crate::cluster::group::transaction_rows::due_records;
-    let of_group = |node: &Arc<crate::cluster::Cluster>| {
-        records(&*node.engine.snapshot(), SURPLUS, None, u64::MAX >> 1, 1).unwrap()
+    // From a router that has to keep its coordinator, because an attempt had no answer.
+    let actions = transaction(&table, 2, None).actions;
+    let newest = nodes.table(NAME).await;
+    let run = RunMessage {
+        request_id: 6,
+        record: 6,
+        fingerprint: 0,
+        coordinator: SURPLUS.0,
+        actions: actions.iter().map(|action| message_of(&action.write, &newest)).collect(),
+        deadline_millis: 5_000,
     };
-    assert!(nodes.nodes.iter().all(|node| of_group(node).is_empty()), "it has decided another one");
+    let (run, leader) =
+        (DataRequest::Transaction(TransactionRequest::Run(run)), nodes.leader_of(SURPLUS));
+    let answer = nodes.nodes[0].call(leader.unwrap().node_id(), &run, soon()).await;
+    assert!(matches!(answer, Ok(DataAnswer::Refused(Refusal::StaleRoute))), "{answer:?}");
 
     let away = nodes.nodes[2].node_id();
     nodes.crash(&[away]).await;
