@@ -14,7 +14,9 @@ use crate::cluster::{PartitionLimits, Upkeep};
 use crate::formats::FormatLevel;
 use crate::replication::GroupId;
 
-const NODES: usize = 6;
+/// The racks then differ in size.
+const NODES: usize = 7;
+const RACKS: [&str; 3] = ["rack-1", "rack-2", "rack-3"];
 /// Two of them weigh so much that a group counts as busy.
 const PARTITIONS_PER_GROUP: usize = 2;
 const PARTITIONS_PER_TABLE: usize = 25;
@@ -36,7 +38,8 @@ fn span<K>(counts: &BTreeMap<K, usize>) -> (usize, usize) {
 #[derive(Debug, PartialEq, Eq)]
 struct Spread {
     groups: usize,
-    replicas_of_node: (usize, usize),
+    /// For each rack: it has one replica of every group, however many nodes it has.
+    replicas_of_node: [(usize, usize); 3],
     led_by_node: (usize, usize),
     partitions_of_group: (usize, usize),
     groups_in_three_racks: usize,
@@ -50,7 +53,7 @@ impl Spread {
         for node in nodes.running() {
             let groups = node.groups.all();
             let voting = || groups.values().map(|local| &local.replica).filter(|it| it.is_voter());
-            replicas.insert(node.node_id(), voting().count());
+            replicas.insert((node.rack.clone(), node.node_id()), voting().count());
             led.insert(node.node_id(), voting().filter(|replica| replica.leads()).count());
             voting()
                 .for_each(|replica| racks.entry(replica.id()).or_default().push(node.rack.clone()));
@@ -63,13 +66,18 @@ impl Spread {
         racks.values_mut().for_each(|racks| racks.sort());
         Self {
             groups: partitions.len(),
-            replicas_of_node: span(&replicas),
+            replicas_of_node: RACKS.map(|rack| {
+                span(
+                    &replicas
+                        .iter()
+                        .filter(|((of, _), _)| of == rack)
+                        .map(|(node, count)| (node, *count))
+                        .collect(),
+                )
+            }),
             led_by_node: span(&led),
             partitions_of_group: span(&partitions),
-            groups_in_three_racks: racks
-                .values()
-                .filter(|racks| **racks == ["rack-1", "rack-2", "rack-3"])
-                .count(),
+            groups_in_three_racks: racks.values().filter(|racks| **racks == RACKS).count(),
         }
     }
 
@@ -77,8 +85,9 @@ impl Spread {
         let are_close = |(least, most): (usize, usize)| most <= least + 1;
         self.groups == nodes * GROUPS_PER_NODE
             && self.groups_in_three_racks == self.groups + 1
-            && [self.replicas_of_node, self.led_by_node, self.partitions_of_group]
+            && [self.led_by_node, self.partitions_of_group]
                 .into_iter()
+                .chain(self.replicas_of_node)
                 .all(are_close)
     }
 }
@@ -108,7 +117,7 @@ async fn a_cluster_that_has_grown_spreads_groups_replicas_leaders_and_partitions
     }
     let began = Instant::now();
     for number in 4..=count {
-        nodes.join(&format!("node-{number}"), &format!("rack-{}", (number - 1) % 3 + 1)).await;
+        nodes.join(&format!("node-{number}"), RACKS[(number - 1) % 3]).await;
     }
     let version = || nodes.nodes[0].catalog.current().version;
     loop {
