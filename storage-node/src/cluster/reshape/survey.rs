@@ -158,8 +158,8 @@ impl Cluster {
     /// Returns whether it has begun.
     pub(super) async fn begin_reshape(&self, table: &Table, wish: &Wish) -> Result<bool, Refusal> {
         let plan = |state: &CatalogState, newest: &Table, counters: &mut _| match wish.shape {
-            // The wish may be older than the group's `EndingRow`.
-            Shape::Move(group) if state.ending.contains(&group) => None,
+            // The group may be forming still, or may have begun to end since the wish.
+            Shape::Move(group) if !state.receiving_groups().any(|id| id == group) => None,
             _ => begun(&newest.row, wish, counters),
         };
         let has_begun = self.change_table(&table.row, plan).await?;

@@ -3,7 +3,11 @@
 //! 1. The leader of the meta group writes the group's row, and a `FormingRow` with the same three voters.
 //! 2. These nodes open their replicas as for any group ([`super::hosting`]). While the `FormingRow` is there, each may begin the
 //!    group. They all write the same first entry, so it does not matter who does.
-//! 3. When the group has a leader, the `FormingRow` goes. Only then does any group get other voters.
+//! 3. When the group has a leader, the `FormingRow` goes. Only then does any group get other voters, and only then does this one
+//!    get partitions.
+//!
+//! If a founder is away before that, the group ends at once ([`super::ending`]). The others may have voted for that founder without
+//! getting its first entry. Then they can neither begin the group nor stand for election, and no repair would ever go on.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +16,9 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::catalog::CatalogState;
-use crate::cluster::catalog::rows::{FORMING_KEY, FormingRow, GroupRow, Row as _, group_key};
+use crate::cluster::catalog::rows::{
+    EndingRow, FORMING_KEY, FormingRow, GroupRow, Row as _, ending_key, group_key,
+};
 use crate::cluster::control::Change;
 use crate::cluster::control::placement::founders;
 use crate::cluster::handle::Cluster;
@@ -52,15 +58,22 @@ impl Cluster {
         Ok(())
     }
 
-    /// Takes the third step if it is time for that. The caller leads the meta group.
+    /// Takes the third step if it is time for that, or gives the group up. The caller leads the meta group.
     pub(super) async fn note_formed(
         &self,
         state: &CatalogState,
-        group: u32,
+        forming: &FormingRow,
     ) -> Result<(), Refusal> {
-        if self.observe(state).await.voters.contains_key(&group) {
-            let rows = vec![(Bytes::from_static(FORMING_KEY), None)];
+        let (seen, group_id) = (self.observe(state).await, forming.group_id);
+        let mut rows = vec![(Bytes::from_static(FORMING_KEY), None)];
+        if seen.voters.contains_key(&group_id) {
             self.change_placement(state, Change::of_rows(rows, Vec::new())).await?;
+        } else if forming.founders.iter().any(|founder| !seen.nodes.contains_key(founder)) {
+            rows.push((group_key(group_id), None));
+            rows.push((ending_key(group_id), Some(EndingRow { group_id }.encode())));
+            if self.change_placement(state, Change::of_rows(rows, Vec::new())).await? {
+                tracing::info!(group = group_id, "a new group is given up: a founder is away");
+            }
         }
         Ok(())
     }

@@ -30,7 +30,7 @@ impl Cluster {
             return;
         }
         if let Some(forming) = &state.forming {
-            if let Err(refusal) = self.note_formed(&state, forming.group_id).await {
+            if let Err(refusal) = self.note_formed(&state, forming).await {
                 tracing::debug!(?refusal, "a new group is noted later");
             }
             return;

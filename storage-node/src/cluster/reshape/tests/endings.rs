@@ -8,6 +8,8 @@ use tokio::time::sleep;
 
 use super::clients::{NAME, append, create, scan, soon, source};
 use crate::cluster::catalog::Table;
+use crate::cluster::catalog::rows::{FORMING_KEY, FormingRow, GroupRow, Row as _, group_key};
+use crate::cluster::control::Change;
 use crate::cluster::control::reshape_plan::Shape;
 use crate::cluster::handle::running::Entered;
 use crate::cluster::items::write_message::to_message;
@@ -19,7 +21,7 @@ use crate::cluster::testing::TestNodes;
 use crate::cluster::transactions::TransactionToken;
 use crate::cluster::{Cluster, ItemWrite, PartitionLimits, TransactAction, TransactWrite, Upkeep};
 use crate::formats::FormatLevel;
-use crate::replication::GroupId;
+use crate::replication::{GroupId, RequestId};
 
 /// One more than three nodes should have.
 const SURPLUS: GroupId = GroupId(7);
@@ -150,6 +152,28 @@ async fn a_group_stays_while_it_runs_a_transaction_and_a_node_that_was_away_remo
     assert!(back.replication.held_groups().contains(&SURPLUS));
     nodes.eventually("removed", || !back.replication.held_groups().contains(&SURPLUS)).await;
     nodes.eventually("ready", || back.obstacle().is_none()).await;
+    nodes.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_group_that_gets_no_leader_without_its_missing_founders_is_given_up() {
+    let nodes = TestNodes::start_at(FormatLevel::RESHAPES, 3, Upkeep::default()).await;
+    let (group_id, founders) = (4, vec![1, 8, 9]);
+    let rows = vec![
+        (group_key(group_id), Some(GroupRow { group_id, voters: founders.clone() }.encode())),
+        (FORMING_KEY.into(), Some(FormingRow { group_id, founders }.encode())),
+    ];
+    let meta = nodes.leader_of(GroupId::META).unwrap();
+    let change = Change::of_rows(rows, Vec::new());
+    meta.change_catalog(RequestId(meta.request_id()), soon(), |_, _| Ok(change)).await.unwrap();
+    let is_given_up = || {
+        let (first, group) = (&nodes.nodes[0], GroupId(group_id));
+        let state = first.catalog.current();
+        state.forming.is_none()
+            && state.has_ended(group)
+            && !first.replication.held_groups().contains(&group)
+    };
+    nodes.eventually("given up", is_given_up).await;
     nodes.stop().await;
 }
 
