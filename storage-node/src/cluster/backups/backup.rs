@@ -128,7 +128,13 @@ impl Cluster {
                 BackupMakerRow::System => folder.take_copy(self).await?,
                 BackupMakerRow::User => None,
             };
-            let now = if taken.is_some() { Hlc(self.now_millis() << 16) } else { Hlc::ZERO };
+            // Such a copy may be old. The changes behind it have to reach the table's last write.
+            let groups = Vec::from_iter(table.groups_for_store());
+            let now = if taken.is_some() {
+                persist(|| self.stamp_after_writes(&groups)).await?
+            } else {
+                Hlc::ZERO
+            };
             let copy = match taken {
                 Some(copy) => Some(copy),
                 None => {

@@ -1,6 +1,7 @@
 //! Backups and recovery as a whole, over three nodes.
 
 mod held;
+mod last_backup;
 pub(in crate::cluster) mod moments;
 mod next_leader;
 mod restored_as_of;

@@ -15,6 +15,8 @@ pub enum ArchiveRequest {
     Progress(ProgressMessage),
     /// Copy the items of a partition into the store, and tell how far that is.
     Copy(CopyMessage),
+    /// Tell a stamp above those of all writes that the group has acknowledged.
+    Clock(ClockMessage),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +27,15 @@ pub enum ArchiveAnswer {
     Progress(GroupProgress),
     /// To `Copy`.
     Copy(CopyAnswer),
+    /// To `Clock`.
+    Clock(u64),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClockMessage {
+    pub group: u32,
+    /// Time left for the request.
+    pub deadline_millis: u32,
 }
 
 /// Asks until when the changes of a group are in the store.

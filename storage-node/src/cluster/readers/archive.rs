@@ -20,6 +20,7 @@
 //!
 //! [`progress`] has what other rooms ask, [`copy`] and [`copier`] make copies of the items of a partition.
 
+mod clock;
 mod copier;
 mod copy;
 mod overflow;
@@ -58,6 +59,10 @@ impl Cluster {
             ArchiveRequest::Copy(message) => {
                 let deadline = deadline_in(message.deadline_millis);
                 self.copy_as_leader(&message, deadline).await.map(ArchiveAnswer::Copy)
+            }
+            ArchiveRequest::Clock(message) => {
+                let deadline = deadline_in(message.deadline_millis);
+                self.clock_as_leader(message.group, deadline).await.map(ArchiveAnswer::Clock)
             }
         }
     }
