@@ -19,7 +19,7 @@ use crate::formats::FormatLevel;
 use crate::hlc::Hlc;
 
 const SEEDS: u64 = 4;
-const SEEDS_WITH_BUG: u64 = 12;
+const SEEDS_WITH_BUG: u64 = 48;
 const CLIENTS: usize = 3;
 const HISTORY: Duration = Duration::from_secs(12);
 /// The longest pauses between two requests of a client, and between two reshapes.

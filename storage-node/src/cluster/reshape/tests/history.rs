@@ -32,7 +32,8 @@ use crate::table::change_log::StreamRecord;
 use crate::table::codec::decode_attributes;
 
 const SEEDS: u64 = 8;
-const SEEDS_WITH_BUG: u64 = 24;
+/// About one history in eight shows a hand-over with locks, and timing differs from run to run. The first that does ends the test.
+const SEEDS_WITH_BUG: u64 = 120;
 const CLIENTS: u64 = 4;
 const PARTITION_KEYS: u64 = 4;
 const SORT_KEYS: u64 = 4;
