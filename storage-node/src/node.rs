@@ -29,6 +29,8 @@ use stator_kit::task::{TaskFailure, TaskOwner};
 use tokio_util::sync::CancellationToken;
 
 pub use self::backups::{BackupCopies, BackupPlace};
+#[cfg(test)]
+pub(crate) use self::join::group_configs;
 pub use self::listeners::Addresses;
 pub use self::options::{DataDir, NodeOptions, Seams, Security};
 pub use self::regions::Regions;

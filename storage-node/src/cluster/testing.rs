@@ -19,8 +19,8 @@ use tokio::time::{Instant, sleep};
 
 use self::machines::Site;
 use self::wires::Wires;
-use super::catalog::Table;
 use super::catalog::rows::{ArchiveReaderRow, GroupRow, LastChange, group_key, table_key};
+use super::catalog::{CatalogState, Table};
 use super::control::{Change, catalog_write};
 use super::items::write::{ItemWrite, WriteTexts};
 use super::message::ControlOperation;
@@ -283,4 +283,10 @@ pub(in crate::cluster) fn write(
         return_item_on_failure: false,
     };
     ItemWrite { table: Arc::clone(table), key, operation, texts: WriteTexts::default() }
+}
+
+/// Has the leader of the meta group add a group as if all were busy. Nothing happens if it refuses.
+pub(in crate::cluster) async fn ask_for_group(meta: &Cluster, state: &CatalogState) {
+    *meta.wants_group_beside.lock() = Some(state.groups.len());
+    let _added = meta.add_group_if_wanted(state).await;
 }

@@ -1,4 +1,5 @@
 //! An engine for tests that remembers which items and changes it was given, also when they are gone again.
+//! It can also lose batches as in a crash, and fail as with a damaged block.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -345,7 +345,7 @@ async fn begin_group(replication: &Replication, group: GroupId) -> Result<(), St
 /// which every node follows. So a node that replaces a founder has its groups, and one that joins has none of its own.
 ///
 /// The members are those with which a group begins. A group that exists knows its own.
-fn group_configs(identity: &VolumeIdentity) -> Vec<GroupConfig> {
+pub(crate) fn group_configs(identity: &VolumeIdentity) -> Vec<GroupConfig> {
     let founders = &identity.founding.nodes;
     let me = founders.iter().find(|founder| founder.name == identity.name);
     let votes = |voters: &[u64]| me.is_some_and(|me| voters.contains(&me.node_id));

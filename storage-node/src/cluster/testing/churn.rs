@@ -117,7 +117,6 @@ impl<'a> Churn<'a> {
             _ => self.change_groups(deadline).await,
         };
         if let Some(done) = done {
-            tracing::info!(done, name, "churn");
             self.count(done);
         }
     }
@@ -159,8 +158,7 @@ impl<'a> Churn<'a> {
         let added = state.receiving_groups().skip(super::GROUPS.len()).last();
         let wanted = state.groups.len() <= GROUPS_MAX && (added.is_none() || self.random(3) == 0);
         if wanted {
-            *meta.wants_group_beside.lock() = Some(state.groups.len());
-            let _added = meta.add_group_if_wanted(&state).await;
+            super::ask_for_group(&meta, &state).await;
             return None;
         }
         let row = EndingRow { group_id: added? };

@@ -29,8 +29,9 @@ use crate::engine::recording::RecordingEngine;
 use crate::formats::FormatLevel;
 use crate::identity::bootstrap::{Admission, Applicant};
 use crate::identity::{Founding, VolumeIdentity};
+use crate::node::group_configs;
 use crate::replication::{
-    Execution, GroupConfig, GroupId, LossyDirectory, NodeId, Replication, ReplicationMetrics,
+    Execution, GroupId, LossyDirectory, NodeId, Replication, ReplicationMetrics,
     ReplicationOptions, Timing,
 };
 use crate::rpc::Transport;
@@ -101,23 +102,6 @@ impl Site {
             promise_after_start: real.promise_after_start.max(heartbeat * 8),
             ..real
         }
-    }
-
-    /// The meta group, and the groups in which the founder of this name votes.
-    fn first_groups(&self, name: &str) -> Vec<GroupConfig> {
-        let founders = &self.founding.nodes;
-        let me = founders.iter().find(|node| node.name == name).map(|node| node.node_id);
-        let config = |(group, voters): (u32, &Vec<u64>)| {
-            let is_meta = group == GroupId::META.0;
-            let all = founders.iter().map(|node| node.node_id);
-            let learners = all.filter(|node| is_meta && !voters.contains(node));
-            (is_meta || me.is_some_and(|me| voters.contains(&me))).then(|| GroupConfig {
-                id: GroupId(group),
-                voters: voters.iter().copied().map(NodeId).collect(),
-                learners: learners.map(NodeId).collect(),
-            })
-        };
-        (0..).zip(&self.founding.groups).filter_map(config).collect()
     }
 }
 
@@ -263,7 +247,7 @@ impl TestNodes {
         });
         let started = Replication::start(ReplicationOptions {
             node_id,
-            groups: site.first_groups(&identity.name),
+            groups: group_configs(&identity),
             engine: engine.clone(),
             data: Arc::new(GroupRanges),
             log: Arc::new(log),

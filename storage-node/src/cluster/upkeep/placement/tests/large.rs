@@ -30,8 +30,8 @@ fn soon() -> Instant {
 }
 
 /// The least and the greatest count.
-fn span<K>(counts: &BTreeMap<K, usize>) -> (usize, usize) {
-    (*counts.values().min().unwrap(), *counts.values().max().unwrap())
+fn span<'a>(counts: impl Iterator<Item = &'a usize> + Clone) -> (usize, usize) {
+    (*counts.clone().min().unwrap(), *counts.max().unwrap())
 }
 
 /// What the nodes really hold and lead, and what the groups hold.
@@ -67,16 +67,10 @@ impl Spread {
         Self {
             groups: partitions.len(),
             replicas_of_node: RACKS.map(|rack| {
-                span(
-                    &replicas
-                        .iter()
-                        .filter(|((of, _), _)| of == rack)
-                        .map(|(node, count)| (node, *count))
-                        .collect(),
-                )
+                span(replicas.iter().filter(|((of, _), _)| of == rack).map(|(_, count)| count))
             }),
-            led_by_node: span(&led),
-            partitions_of_group: span(&partitions),
+            led_by_node: span(led.values()),
+            partitions_of_group: span(partitions.values()),
             groups_in_three_racks: racks.values().filter(|racks| **racks == RACKS).count(),
         }
     }
