@@ -26,6 +26,11 @@ impl CatalogState {
 
     /// Whether the group is ending or has ended, and no table has anything in it. That never becomes false again.
     pub(in crate::cluster) fn is_vacated(&self, group: GroupId) -> bool {
+        self.ending.contains(&group.0) && !self.has_data_in(group)
+    }
+
+    /// Whether a table, even a deleted one, has a present, coming or former partition in the group.
+    pub(in crate::cluster) fn has_data_in(&self, group: GroupId) -> bool {
         let of_tables = self.tables.values().flat_map(|table| {
             let layout = &table.row.extras.layout;
             let successors = layout.reshape.iter().flat_map(|row| &row.successors);
@@ -35,8 +40,7 @@ impl CatalogState {
         let of_dropped = self.dropped.values().flat_map(|row| {
             row.partitions.iter().chain(row.former.iter().map(|former| &former.partition))
         });
-        self.ending.contains(&group.0)
-            && of_tables.chain(of_dropped).all(|row| row.group_id != group.0)
+        of_tables.chain(of_dropped).any(|row| row.group_id == group.0)
     }
 
     /// An id that no group has ever had.

@@ -68,7 +68,10 @@ impl Cluster {
         let mut rows = vec![(Bytes::from_static(FORMING_KEY), None)];
         if seen.voters.contains_key(&group_id) {
             self.change_placement(state, Change::of_rows(rows, Vec::new())).await?;
-        } else if forming.founders.iter().any(|founder| !seen.nodes.contains_key(founder)) {
+        } else if forming.founders.iter().any(|founder| !seen.nodes.contains_key(founder))
+            // Earlier builds gave partitions to a group that was forming.
+            && !state.has_data_in(GroupId(group_id))
+        {
             rows.push((group_key(group_id), None));
             rows.push((ending_key(group_id), Some(EndingRow { group_id }.encode())));
             if self.change_placement(state, Change::of_rows(rows, Vec::new())).await? {

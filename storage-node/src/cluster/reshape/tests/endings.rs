@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::clients::{NAME, append, create, scan, soon, source};
 use crate::cluster::catalog::Table;
-use crate::cluster::catalog::rows::{FORMING_KEY, FormingRow, GroupRow, Row as _, group_key};
+use crate::cluster::catalog::rows::{
+    FORMING_KEY, FormingRow, GroupRow, Row as _, TableRow, group_key, table_key,
+};
 use crate::cluster::control::Change;
 use crate::cluster::control::reshape_plan::Shape;
 use crate::cluster::handle::running::Entered;
@@ -17,7 +19,7 @@ use crate::cluster::message::transactions::{
     ActionMessage, Attempt, PrepareMessage, Prepared, RunMessage, TransactionRequest,
 };
 use crate::cluster::message::{DataAnswer, DataRequest, Refusal};
-use crate::cluster::testing::TestNodes;
+use crate::cluster::testing::{TestNodes, ask_for_group};
 use crate::cluster::transactions::TransactionToken;
 use crate::cluster::{Cluster, ItemWrite, PartitionLimits, TransactAction, TransactWrite, Upkeep};
 use crate::formats::FormatLevel;
@@ -35,12 +37,13 @@ async fn grown(has_stream: bool) -> (TestNodes, Arc<Table>) {
     let nodes = TestNodes::start_at(FormatLevel::RESHAPES, 3, upkeep).await;
     create(&nodes, false, has_stream).await;
     nodes.join("node-4", "rack-1").await;
+    let deadline = soon();
     while !nodes.nodes[0].catalog.current().receiving_groups().any(|group| group == SURPLUS.0) {
+        assert!(Instant::now() < deadline, "the cluster has not got its groups");
         if let Some(meta) = nodes.leader_of(GroupId::META) {
             let state = meta.catalog.current();
             if state.forming.is_none() && state.next_group_id() <= SURPLUS.0 {
-                *meta.wants_group_beside.lock() = Some(state.groups.len());
-                let _added = meta.add_group_if_wanted(&state).await;
+                ask_for_group(&meta, &state).await;
             }
         }
         sleep(Duration::from_millis(200)).await;
@@ -155,17 +158,36 @@ async fn a_group_stays_while_it_runs_a_transaction_and_a_node_that_was_away_remo
     nodes.stop().await;
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_new_group_that_gets_no_leader_without_its_missing_founders_is_given_up() {
-    let nodes = TestNodes::start_at(FormatLevel::RESHAPES, 3, Upkeep::default()).await;
-    let (group_id, founders) = (4, vec![1, 8, 9]);
-    let rows = vec![
+/// Adds a group of which two founders do not exist, and writes `table` in the same change.
+async fn form_in_vain(nodes: &TestNodes, group_id: u32, table: Option<TableRow>) {
+    let founders = vec![1, 8, 9];
+    let mut rows = vec![
         (group_key(group_id), Some(GroupRow { group_id, voters: founders.clone() }.encode())),
         (FORMING_KEY.into(), Some(FormingRow { group_id, founders }.encode())),
     ];
+    rows.extend(table.map(|row| (table_key(&row.name), Some(row.encode()))));
     let meta = nodes.leader_of(GroupId::META).unwrap();
     let change = Change::of_rows(rows, Vec::new());
     meta.change_catalog(RequestId(meta.request_id()), soon(), |_, _| Ok(change)).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_group_is_not_given_up_while_a_table_has_a_partition_in_it() {
+    let nodes = TestNodes::start_at(FormatLevel::RESHAPES, 3, Upkeep::default()).await;
+    let (mut row, group_id) = (nodes.create_table(NAME).await.row.clone(), 4);
+    row.partitions[0].group_id = group_id;
+    form_in_vain(&nodes, group_id, Some(row)).await;
+    sleep(Duration::from_secs(30)).await;
+    let state = nodes.nodes[0].catalog.current();
+    assert!(state.groups.contains_key(&group_id) && state.ending.is_empty());
+    nodes.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_group_that_gets_no_leader_without_its_missing_founders_is_given_up() {
+    let nodes = TestNodes::start_at(FormatLevel::RESHAPES, 3, Upkeep::default()).await;
+    let group_id = 4;
+    form_in_vain(&nodes, group_id, None).await;
     let is_given_up = || {
         let (first, group) = (&nodes.nodes[0], GroupId(group_id));
         let state = first.catalog.current();
