@@ -45,7 +45,7 @@ pub(in crate::cluster) struct Seen<'a> {
     pub(in crate::cluster) limits: PartitionLimits,
     /// By partition.
     pub(in crate::cluster) measures: &'a BTreeMap<u64, Measure>,
-    /// The groups that answer, whose disks have room, and that are not ending.
+    /// The groups that may get partitions, that answer, and whose disks have room.
     pub(in crate::cluster) open_groups: &'a BTreeSet<u32>,
     /// Partitions whose last reshape has failed not long ago.
     pub(in crate::cluster) shunned: &'a BTreeSet<u64>,

@@ -131,12 +131,12 @@ impl Cluster {
         let wishes = {
             let memory = memory.lock();
             let is_open = |group: &u32| {
-                !state.ending.contains(group) && self.check_room_in(&state, [*group]).is_ok()
+                memory.answering.contains(group) && self.check_room_in(&state, [*group]).is_ok()
             };
             let seen = Seen {
                 limits: self.upkeep.partitions,
                 measures: &memory.measures,
-                open_groups: &memory.answering.iter().copied().filter(is_open).collect(),
+                open_groups: &state.receiving_groups().filter(is_open).collect(),
                 shunned: &memory.shunned.keys().copied().collect(),
                 now_millis: self.now_millis(),
                 stream_horizon_millis: self.stream_horizon_millis(),
