@@ -122,20 +122,19 @@ impl Cluster {
             true => self.store_seen.settled(deadline).await,
             false => self.store_seen.unavailable(),
         };
-        let planner = tables::Planner {
-            now_millis: self.now_millis(),
-            table_id: self.request_id(),
-            groups: &[],
-            unbacked: self.unbacked,
-            is_alone: self.is_alone(),
-            sizes: &sizes,
-            backups: unavailable.as_ref().map_or(Ok(()), Err),
-        };
         let request_id = RequestId(message.request_id);
         self.change_catalog(request_id, deadline, |state, counters| {
             // By the very catalog that is changed: a group may just have begun to end.
             let groups: Vec<u32> = state.receiving_groups().collect();
-            let planner = tables::Planner { groups: &groups, ..planner };
+            let planner = tables::Planner {
+                now_millis: self.now_millis(),
+                table_id: self.request_id(),
+                groups: &groups,
+                unbacked: self.unbacked,
+                is_alone: self.is_alone(),
+                sizes: &sizes,
+                backups: unavailable.as_ref().map_or(Ok(()), Err),
+            };
             planner.plan(message.operation, &message.body, state, counters)
         })
         .await

@@ -128,23 +128,20 @@ impl Cluster {
                 BackupMakerRow::System => folder.take_copy(self).await?,
                 BackupMakerRow::User => None,
             };
-            // Such a copy may be old. The changes behind it have to reach the table's last write.
-            let groups = Vec::from_iter(table.groups_for_store());
-            let now = if taken.is_some() {
-                persist(|| self.stamp_after_writes(&groups)).await?
-            } else {
-                Hlc::ZERO
-            };
-            let copy = match taken {
-                Some(copy) => Some(copy),
+            let (copy, least_cut) = match taken {
+                // Such a copy may be old. The changes behind it have to reach the table's last write.
+                Some(copy) => {
+                    let groups = Vec::from_iter(table.groups_for_store());
+                    (Some(copy), persist(|| self.stamp_after_writes(&groups)).await?)
+                }
                 None => {
                     let (items, job) = (names::within(path, "items"), job_of(row.id, span_millis));
-                    self.copy_table(&table, &items, job, None).await?
+                    (self.copy_table(&table, &items, job, None).await?, Hlc::ZERO)
                 }
             };
             let Some(mut copy) = copy else { continue };
             let ended = copy.partitions.iter().map(|files| files.ended).max();
-            let cut = ended.unwrap_or_default().max(now);
+            let cut = ended.unwrap_or_default().max(least_cut);
             if folder.add_changes(self, &mut copy.partitions, cut).await? {
                 return Ok((copy, cut));
             }

@@ -50,12 +50,12 @@ impl Cluster {
 
     async fn end_group(&self, state: &CatalogState, group: u32) -> Result<(), Refusal> {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let needs_it_no_more = async |asked: u32| match self
-            .ask_group(asked, ReshapeAsk::AwaitsCoordinator(group), deadline)
-            .await?
-        {
-            ReshapeAnswer::Done => Ok(()),
-            _ => Err(Refusal::NotExecuted),
+        let needs_it_no_more = async |asked: u32| {
+            let ask = ReshapeAsk::AwaitsCoordinator(group);
+            match self.ask_group(asked, ask, deadline).await? {
+                ReshapeAnswer::Done => Ok(()),
+                _ => Err(Refusal::NotExecuted),
+            }
         };
         // In this order: a transaction that still runs may take further locks.
         needs_it_no_more(group).await?;
