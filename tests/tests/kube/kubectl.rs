@@ -41,6 +41,14 @@ pub(crate) fn get(arguments: &[&str]) -> Value {
     serde_json::from_str(&text).unwrap()
 }
 
+/// Whether the operator has seen the newest spec of the object, and says that it is ready.
+pub(crate) fn is_settled(arguments: &[&str]) -> bool {
+    let object = get(arguments);
+    let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
+    object["status"]["observedGeneration"] == object["metadata"]["generation"]
+        && conditions.any(|found| found["type"] == "Ready" && found["status"] == "True")
+}
+
 /// Applies a manifest. Gives the error output if Kubernetes refuses it.
 pub(crate) fn try_apply(manifest: &str) -> Result<String, String> {
     let mut child = kubectl(&["apply", "--filename", "-"])

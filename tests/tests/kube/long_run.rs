@@ -78,12 +78,7 @@ fn wait(what: &str, mut condition: impl FnMut() -> bool) {
 
 /// Waits until the operator says that the cluster is as its manifest says.
 fn settled() {
-    wait("a ready cluster", || {
-        let cluster = get(&["storagecluster", CLUSTER]);
-        let mut conditions = cluster["status"]["conditions"].as_array().into_iter().flatten();
-        cluster["status"]["observedGeneration"] == cluster["metadata"]["generation"]
-            && conditions.any(|found| found["type"] == "Ready" && found["status"] == "True")
-    });
+    wait("a ready cluster", || kubectl::is_settled(&["storagecluster", CLUSTER]));
 }
 
 impl Pods {

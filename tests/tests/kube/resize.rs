@@ -45,14 +45,8 @@ fn objects(kind: &str) -> Vec<Value> {
 /// Waits until the cluster is as its manifest says, with so many nodes.
 fn settled(nodes: usize) {
     wait_for(&format!("{nodes} storage nodes"), LIMIT, || {
-        let cluster = get(&["storagecluster", CLUSTER]);
-        let status = &cluster["status"];
-        let conditions = status["conditions"].as_array()?;
-        let ready = conditions.iter().find(|condition| condition["type"] == "Ready")?;
-        let is_settled = status["observedGeneration"] == cluster["metadata"]["generation"]
-            && ready["status"] == "True"
-            && objects("pods").len() == nodes;
-        is_settled.then_some(())
+        let is_settled = kubectl::is_settled(&["storagecluster", CLUSTER]);
+        (is_settled && objects("pods").len() == nodes).then_some(())
     });
 }
 
