@@ -59,7 +59,9 @@ fn no_module_reaches_through_a_wall() {
         let Ok(path) = file.strip_prefix(&source) else { continue };
         let path = path.with_extension("").display().to_string();
         let is_test = path.ends_with("tests") || path.contains("/tests/");
-        if is_test || path.starts_with("cluster/testing") || path == "cluster/reshape/testing" {
+        let is_harness = ["cluster/testing", "cluster/reshape/testing"].contains(&&*path)
+            || path.starts_with("cluster/testing/");
+        if is_test || is_harness {
             continue;
         }
         let named = names(&fs::read_to_string(&file).unwrap(), &path.replace('/', "::"));
