@@ -41,7 +41,7 @@ pub(crate) fn release(commit: &str) -> Result<PathBuf> {
         return Ok(kept);
     }
     println!(
-        "building the programs of {commit}, which takes about five minutes on two cores, and only the first time"
+        "building the programs of {commit}, which takes some minutes, and only the first time"
     );
     fs::create_dir_all(&kept).context("no folder for the release")?;
     let (source, target) = (kept.join("source"), kept.join("target"));
