@@ -4,7 +4,7 @@
 //!
 //! **Invariant 6.** An item-cache hit is never older than the last write that was acknowledged through this cache.
 //! Query-cache entries may be older: they live to their TTL, and writes do not touch them
-//! (docs/reference/dynamodb.md, "DAX behaviour").
+//! (docs/internals/dynamodb.md, "DAX behaviour").
 //!
 //! Five rules make this hold. They are pure code in [`fences`], and everything else here only carries them out:
 //!

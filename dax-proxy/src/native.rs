@@ -12,7 +12,7 @@
 //! connection cannot go on ([`FrameError`]). If a request is complete but cannot be understood, it is answered with an
 //! error, and the next one is read.
 //!
-//! ADR 0017 gives the reasons, and docs/reference/dax-protocol.md describes the protocol.
+//! ADR 0017 gives the reasons, and docs/internals/dax-protocol.md describes the protocol.
 
 mod answer;
 mod cbor;

@@ -135,7 +135,7 @@ def http_is_whole(answer: bytes) -> bool:
 
 
 def dax_opening(region: str) -> bytes:
-    """Neither part has an answer (docs/reference/dax-protocol.md, "authorizeConnection")."""
+    """Neither part has an answer (docs/internals/dax-protocol.md, "authorizeConnection")."""
     request = AWSRequest("POST", "https://dax.amazonaws.com/")
     auth = signer("dax", region)
     auth.add_auth(request)
@@ -147,7 +147,7 @@ def dax_opening(region: str) -> bytes:
 
 
 def dax_request(table: str, key: list[str]) -> bytes:
-    """A GetItem by a key of one or two strings (docs/reference/dax-protocol.md, "Keys")."""
+    """A GetItem by a key of one or two strings (docs/internals/dax-protocol.md, "Keys")."""
     return cbor(1, 263244906, table.encode(), cbor(*key[:-1]) + key[-1].encode(), None)
 
 

@@ -1,4 +1,4 @@
-//! DynamoDB over HTTP, as the storage node and the cache both serve it (docs/reference/dynamodb.md, "HTTP").
+//! DynamoDB over HTTP, as the storage node and the cache both serve it (docs/internals/dynamodb.md, "HTTP").
 //!
 //! A service takes a request through these steps, in the order of the real service:
 //!

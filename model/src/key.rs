@@ -140,7 +140,7 @@ impl KeySchema {
     /// Reads the `ExclusiveStartKey` of a Query of a table. It need not name an existing item.
     ///
     /// # Errors
-    /// As [`KeySchema::key_from_map`], in other words (docs/reference/dynamodb.md, "Query and Scan").
+    /// As [`KeySchema::key_from_map`], in other words (docs/internals/dynamodb.md, "Query and Scan").
     pub fn start_key_from_map(&self, key: &Item) -> Result<PrimaryKey, ApiError> {
         if key.len() != self.attributes().count() {
             return Err(ApiError::validation("The provided starting key is invalid"));

@@ -1,7 +1,7 @@
 //! The files of backups: how they look, what they are called, and the object store that has them. Nothing here knows a cluster.
 //!
-//! A backup is a copy of all items and the changes since the copy began (docs/adr/0025-backups.md).
-//! `docs/formats-backups.md` describes the files for readers without Stator.
+//! A backup is a copy of all items and the changes since the copy began (docs/internals/adr/0025-backups.md).
+//! `docs/internals/formats-backups.md` describes the files for readers without Stator.
 
 pub mod store;
 

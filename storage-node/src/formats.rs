@@ -41,7 +41,7 @@ impl FormatLevel {
     /// Partitions split, move and merge from this level on, and a cluster gets more groups.
     pub const RESHAPES: Self = Self(2);
 
-    /// The newest level that this program reads and writes. Whoever raises it describes in `docs/formats.md` what the
+    /// The newest level that this program reads and writes. Whoever raises it describes in `docs/internals/formats.md` what the
     /// level brings.
     pub const NEWEST: Self = Self(2);
 

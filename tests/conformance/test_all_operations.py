@@ -11,7 +11,7 @@ from botocore.credentials import Credentials
 from botocore.httpsession import URLLib3Session
 from conftest import ACCESS_KEY, REGION, SECRET_KEY, create_table
 
-PAGE = pathlib.Path(__file__).parents[2] / "docs/compatibility.md"
+PAGE = pathlib.Path(__file__).parents[2] / "docs/reference/compatibility.md"
 MODELS = [botocore.session.get_session().get_service_model(name) for name in ("dynamodb", "dynamodbstreams")]
 OPERATIONS = [(model.metadata["targetPrefix"], name) for model in MODELS for name in model.operation_names]
 

@@ -1,4 +1,4 @@
-"""What clients see below the SDK (docs/reference/dynamodb.md, "HTTP")."""
+"""What clients see below the SDK (docs/internals/dynamodb.md, "HTTP")."""
 
 import gzip
 import http.client

@@ -1,4 +1,4 @@
-"""SigV4 where signatures are verified (docs/reference/dynamodb.md, "SigV4"): a node of its own with two access keys."""
+"""SigV4 where signatures are verified (docs/internals/dynamodb.md, "SigV4"): a node of its own with two access keys."""
 
 import datetime
 import email.utils

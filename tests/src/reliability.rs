@@ -1,4 +1,4 @@
-//! Mixed load on a cluster whose nodes die, come and go while its partitions split and move. `docs/reliability.md`
+//! Mixed load on a cluster whose nodes die, come and go while its partitions split and move. `docs/internals/reliability.md`
 //! says what is checked; `cargo xtask reliability` is the long run, and a test of clusters the short one.
 //!
 //! The load is paced, so that unoptimised programs keep up with it on a busy machine. No key gets more than a few hundred

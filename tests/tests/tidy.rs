@@ -60,7 +60,7 @@ fn links_between_documents_lead_somewhere() {
 
 #[test]
 fn every_decision_is_in_the_index() {
-    let folder = root().join("docs/adr");
+    let folder = root().join("docs/internals/adr");
     let index = fs::read_to_string(folder.join("README.md")).unwrap();
     for entry in fs::read_dir(folder).unwrap() {
         let name = entry.unwrap().file_name().to_string_lossy().into_owned();
@@ -175,7 +175,7 @@ fn a_missing_heading_is_found() {
 #[test]
 fn citations_lead_to_pages_and_headings() {
     // Put together here, so that this file does not cite anything.
-    let folder = concat!("docs/", "reference/");
+    let folder = concat!("docs/", "internals/");
     // Pages that were never in the repository.
     let elsewhere = ["semantics", "protocol", "protocol's", "design", "design's"];
     let mut lost = Vec::new();
@@ -254,7 +254,7 @@ fn ci_runs_the_test_command_of_the_readme() {
 
 #[test]
 fn the_compatibility_page_tells_the_truth_about_operations() {
-    let page = fs::read_to_string(root().join("docs/compatibility.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/reference/compatibility.md")).unwrap();
     for operation in stator_model::Operation::ALL {
         let row =
             page.lines().find(|line| line.starts_with(&format!("| {} |", operation.as_str())));

@@ -1,4 +1,4 @@
-//! `cargo xtask bench`: measures Stator and Redis in the same run, and writes docs/benchmarks.md.
+//! `cargo xtask bench`: measures Stator and Redis in the same run, and writes docs/explanation/performance.md.
 
 use std::process::Command;
 
@@ -80,7 +80,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
                 bench.args(["--backup", &options.items]);
                 "docs/benchmarks-backup.md"
             }
-            None => "docs/benchmarks.md",
+            None => "docs/explanation/performance.md",
         }
     };
     run_command(bench.arg("--out").arg(workspace_root().join(page)))

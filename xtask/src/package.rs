@@ -1,4 +1,4 @@
-//! `cargo xtask package`: makes what people install (docs/install.md).
+//! `cargo xtask package`: makes what people install (docs/how-to/install.md).
 
 mod archive;
 mod chart;

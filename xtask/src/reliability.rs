@@ -1,4 +1,4 @@
-//! `cargo xtask reliability`: the run of `docs/reliability.md`, on processes or on the local Kubernetes.
+//! `cargo xtask reliability`: the run of `docs/internals/reliability.md`, on processes or on the local Kubernetes.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::process::Command;

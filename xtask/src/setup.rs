@@ -58,7 +58,7 @@ pub(crate) fn for_local_kubernetes() -> Result<()> {
     ensure!(
         cfg!(target_os = "linux"),
         "a local Kubernetes needs Linux; the end-to-end suite also runs on any cluster that KUBECONFIG names \
-         (docs/local-kubernetes.md)"
+         (docs/internals/local-kubernetes.md)"
     );
     ensure!(
         is_root(),

@@ -1,7 +1,7 @@
 //! The query cache: whole pages of Query and Scan, found by the full normalised request.
 //!
 //! It promises only its TTL. Writes do not touch it, and it does not fill the item cache
-//! (docs/reference/dynamodb.md, "DAX behaviour"). Of several equal requests that miss at once, one asks the store.
+//! (docs/internals/dynamodb.md, "DAX behaviour"). Of several equal requests that miss at once, one asks the store.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The native DAX protocol on a connection (docs/reference/dax-protocol.md, "Overview in one page").
+//! The native DAX protocol on a connection (docs/internals/dax-protocol.md, "Overview in one page").
 //!
 //! Requests come one after another, and each is answered in one write. The node never closes an idle connection: a
 //! client that has kept it in its pool would lose its next request. Only a request that has begun has a deadline.

@@ -1,6 +1,6 @@
 //! The messages between cache nodes: one call, one answer, over HTTP/1.1 on 8112.
 //!
-//! A message is the body of a POST to the path of its call; see [`crate::message`] and `docs/formats.md`.
+//! A message is the body of a POST to the path of its call; see [`crate::message`] and `docs/internals/formats.md`.
 //! [`Forward`](super::Forward) is not one of them: it carries a client's request as it is.
 
 use serde::de::DeserializeOwned;

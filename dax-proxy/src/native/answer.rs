@@ -1,4 +1,4 @@
-//! Answers: DynamoDB JSON in the native form (docs/reference/dax-protocol.md, "Response").
+//! Answers: DynamoDB JSON in the native form (docs/internals/dax-protocol.md, "Response").
 
 mod batches;
 mod capacity;

@@ -1,4 +1,4 @@
-//! Reads and writes CBOR items, on `minicbor` (docs/reference/dax-protocol.md, "CBOR subset").
+//! Reads and writes CBOR items, on `minicbor` (docs/internals/dax-protocol.md, "CBOR subset").
 //!
 //! The reader takes every form that a client may send. The writer uses only what every client takes: definite lengths,
 //! the shortest headers, and floats of 64 bits.

@@ -1,5 +1,5 @@
 //! Expressions: clients send the syntax tree, the store reads text
-//! (docs/reference/dax-protocol.md, "Encoded expressions").
+//! (docs/internals/dax-protocol.md, "Encoded expressions").
 //!
 //! All expressions of a request share placeholders, `#0` and `:0`, which replace those of the caller. The text is kept
 //! short, because the store limits its bytes, and the client has checked another text. A tree may say more than the

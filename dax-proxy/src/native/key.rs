@@ -1,5 +1,5 @@
 //! Keys: raw bytes where that is possible, CBOR where a length is needed
-//! (docs/reference/dax-protocol.md, "Item, key and expression encodings").
+//! (docs/internals/dax-protocol.md, "Item, key and expression encodings").
 //!
 //! ```text
 //! partition key alone     S: UTF-8 | B: bytes | N: one CBOR number

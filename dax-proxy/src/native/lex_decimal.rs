@@ -1,5 +1,5 @@
 //! LexDecimal: numbers as bytes that sort like the numbers
-//! (docs/reference/dax-protocol.md, "LexDecimal (order-preserving decimal)").
+//! (docs/internals/dax-protocol.md, "LexDecimal (order-preserving decimal)").
 //!
 //! ```text
 //! header (sign and decimal exponent, 1 or 5 bytes) | groups of three digits, 10 bits each | terminator, 10 bits | zero bits
@@ -154,7 +154,7 @@ mod tests {
 
     /// A number, bytes that a client may send for it, and the bytes that we write for it; where
     /// those are empty, only reading is tested
-    /// (docs/reference/dax-protocol.md, "LexDecimal (order-preserving decimal)").
+    /// (docs/internals/dax-protocol.md, "LexDecimal (order-preserving decimal)").
     const VECTORS: [(&str, &str, &str); 22] = [
         ("0", "80", "80"),
         ("1", "c11c0000", "c11c0000"),

@@ -1,5 +1,5 @@
 //! Attribute lists: an item travels as its values and the id of the list of its attribute names
-//! (docs/reference/dax-protocol.md, "Schema and attribute-list negotiation").
+//! (docs/internals/dax-protocol.md, "Schema and attribute-list negotiation").
 //!
 //! Clients remember the meaning of an id for ever, so it must never change, on any node and after any restart. So an id
 //! is a hash of its list, and every list whose id a client has got is kept. Two nodes that have never met use the same

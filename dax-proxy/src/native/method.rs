@@ -1,4 +1,4 @@
-//! The methods of the protocol (docs/reference/dax-protocol.md, "Request"), and why a connection may not use them.
+//! The methods of the protocol (docs/internals/dax-protocol.md, "Request"), and why a connection may not use them.
 
 use stator_model::Operation;
 
@@ -54,7 +54,7 @@ impl Method {
     }
 
     /// Number of items after the empty array in an answer without an error
-    /// (docs/reference/dax-protocol.md, "Response").
+    /// (docs/internals/dax-protocol.md, "Response").
     pub(super) fn answers(self) -> usize {
         match self {
             Self::BatchGetItem => 2,
@@ -86,7 +86,7 @@ impl Method {
 }
 
 /// Why a connection is not authorised. Clients act on the third code of the answer
-/// (docs/reference/dax-protocol.md, "Failure").
+/// (docs/internals/dax-protocol.md, "Failure").
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AuthFailure {
     /// There is no signature, or it is too old, or the client's clock is off. The client authorises again and retries.

@@ -1,5 +1,5 @@
 //! Numbers: integers, big integers, decimal fractions, and floats from JavaScript
-//! (docs/reference/dax-protocol.md, "Numbers").
+//! (docs/internals/dax-protocol.md, "Numbers").
 
 use std::fmt::Write as _;
 

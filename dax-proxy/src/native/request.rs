@@ -37,7 +37,7 @@ pub(crate) enum Request<'b> {
     Data(DataRequest<'b>),
 }
 
-/// Arguments of authorizeConnection (docs/reference/dax-protocol.md, "authorizeConnection").
+/// Arguments of authorizeConnection (docs/internals/dax-protocol.md, "authorizeConnection").
 #[derive(Debug)]
 pub(crate) struct Authorization<'b> {
     pub(crate) access_key_id: Cow<'b, str>,

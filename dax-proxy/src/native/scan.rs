@@ -133,7 +133,7 @@ impl Scanner {
     }
 
     /// As [`Self::request`], for the preamble
-    /// (docs/reference/dax-protocol.md, "Connection preamble (client to server, once per connection)").
+    /// (docs/internals/dax-protocol.md, "Connection preamble (client to server, once per connection)").
     ///
     /// # Errors
     /// See [`FrameError`].

@@ -1,5 +1,5 @@
 //! Attribute values, and the two forms of an item: `list id | values` and maps
-//! (docs/reference/dax-protocol.md, "Attribute values").
+//! (docs/internals/dax-protocol.md, "Attribute values").
 
 use std::collections::BTreeMap;
 

@@ -150,7 +150,7 @@ fn requests_become_what_they_mean() {
 }
 
 /// The second client for Go always says ALL_ATTRIBUTES, the others only if their callers do
-/// (docs/reference/dax-protocol.md, "Item, key and expression encodings").
+/// (docs/internals/dax-protocol.md, "Item, key and expression encodings").
 #[test]
 fn all_attributes_are_asked_for_by_who_means_it() {
     // V15 with another Select.

@@ -1,5 +1,5 @@
 //! Shows what a hit costs inside the process, from the request's body to the finished answer. It must stay below 2 µs
-//! (docs/testing.md).
+//! (docs/internals/testing.md).
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -11,7 +11,7 @@ use stator_kit::task::TaskOwner;
 use super::{AccessOptions, FILES_INTERVAL, Options};
 
 /// How far the clock of a client of the native protocol may be off. SDKs correct their clocks by the service's answers, but
-/// these clients do not (docs/reference/dax-protocol.md, "What the server must verify").
+/// these clients do not (docs/internals/dax-protocol.md, "What the server must verify").
 const NATIVE_WINDOW: Duration = Duration::from_secs(15 * 60);
 
 pub(super) struct Credentials {

@@ -1,7 +1,7 @@
 //! What a sidecar and a cache node send each other: a POST to [`FEED_PATH`] on the port for clients, signed like any
 //! request.
 //!
-//! The bodies have the same form as the messages between cache nodes ([`crate::message`], `docs/formats.md`).
+//! The bodies have the same form as the messages between cache nodes ([`crate::message`], `docs/internals/formats.md`).
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;

@@ -1,6 +1,6 @@
 //! `ConsumedCapacity` of answers from the cache.
 //!
-//! A hit consumes 0 units (docs/reference/dynamodb.md, "DAX behaviour"). After a miss, the client is charged for its
+//! A hit consumes 0 units (docs/internals/dynamodb.md, "DAX behaviour"). After a miss, the client is charged for its
 //! own, eventually consistent read, whatever the fill has cost.
 
 use stator_model::{ApiError, item_size_bytes};
@@ -37,7 +37,7 @@ pub(crate) struct ReadCapacity {
 
 impl ReadCapacity {
     /// An eventually consistent read of an item of `item_size_bytes` (0: there is no item): half a unit for each 4 KB
-    /// or part of it, and at least one half (docs/reference/dynamodb.md, "Capacity units").
+    /// or part of it, and at least one half (docs/internals/dynamodb.md, "Capacity units").
     pub(crate) fn of_item(item_size_bytes: usize) -> Self {
         let half_units = u64::try_from(item_size_bytes.div_ceil(4_096)).unwrap_or(u64::MAX).max(1);
         Self { half_units }

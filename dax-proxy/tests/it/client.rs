@@ -176,7 +176,7 @@ impl Native {
         let (key, host) = (AccessKey::new("APP", "app-secret"), "dax.amazonaws.com");
         let signed = sign_detached(&key, "us-east-1", "dax", host, SystemWallClock.now());
         // authorizeConnection follows the preamble, and neither has an answer
-        // (docs/reference/dax-protocol.md, "authorizeConnection").
+        // (docs/internals/dax-protocol.md, "authorizeConnection").
         let mut opening = Encoder::new(PREAMBLE.to_vec());
         opening.u8(1).unwrap().i64(1_489_122_155).unwrap();
         opening.str("APP").unwrap().str(&signed.signature).unwrap();

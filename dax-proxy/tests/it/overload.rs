@@ -63,7 +63,7 @@ async fn ask_natively(proxy: &Proxy, counts: &Counts, client: usize, end: Instan
         match answer {
             Ok(()) => counts.served.fetch_add(1, Ordering::Relaxed),
             // 4, 37 and 50 are a ThrottlingException
-            // (docs/reference/dax-protocol.md, "Code paths and what applications see").
+            // (docs/internals/dax-protocol.md, "Code paths and what applications see").
             Err(codes) if codes.ends_with(&[50]) => counts.refused.fetch_add(1, Ordering::Relaxed),
             Err(codes) => panic!("{codes:?}"),
         };

@@ -1,5 +1,5 @@
 //! The errors of operations on backups, restores, exports, imports and bulk puts, in the service's words unless a comment
-//! says otherwise (docs/reference/dynamodb.md, "Backups and restores", "Exports" and "Imports and bulk puts").
+//! says otherwise (docs/internals/dynamodb.md, "Backups and restores", "Exports" and "Imports and bulk puts").
 
 use super::stream_label::stream_label;
 use crate::error::{ApiError, ErrorCode};

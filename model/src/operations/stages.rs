@@ -1,7 +1,7 @@
 //! The stages of a request on items, as types: a check out of order does not compile.
 //!
 //! Clients match on which of several errors comes first, so the order of the checks belongs to the API
-//! (docs/reference/dynamodb.md, "Validation order"):
+//! (docs/internals/dynamodb.md, "Validation order"):
 //!
 //! 1. Parsed: `PutItemRequest::parse` and its like check what the body alone tells: JSON types, the
 //!    model's constraints, attribute values, and whether expressions and placeholders go together.

@@ -1,4 +1,4 @@
-//! What is wrong with a cluster, and what to do about it. Pure. The remedies are those of docs/failure-modes.md.
+//! What is wrong with a cluster, and what to do about it. Pure. The remedies are those of docs/explanation/guarantees.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,7 @@
 //! ExecuteTransaction: up to 100 PartiQL statements, all of them reads or none, all or none executed.
 //!
 //! A mistake in a statement itself fails the request, and the error names the statement. A statement that does not fit its
-//! table cancels the transaction (docs/reference/dynamodb.md, "Transactions").
+//! table cancels the transaction (docs/internals/dynamodb.md, "Transactions").
 
 use std::sync::Arc;
 

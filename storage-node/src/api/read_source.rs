@@ -1,7 +1,7 @@
 //! What a page is read from: a table or one of its indexes, with the checks that depend on which.
 //!
 //! The service words some errors differently for tables and for indexes
-//! (docs/reference/dynamodb.md, "Query and Scan").
+//! (docs/internals/dynamodb.md, "Query and Scan").
 
 use std::sync::Arc;
 

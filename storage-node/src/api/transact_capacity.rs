@@ -1,5 +1,5 @@
 //! The capacity that transactions report: tables count twice and indexes once, and every number is repeated under its
-//! kind (docs/reference/dynamodb.md, "Capacity units").
+//! kind (docs/internals/dynamodb.md, "Capacity units").
 
 use std::collections::BTreeMap;
 

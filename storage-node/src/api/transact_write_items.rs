@@ -1,7 +1,7 @@
 //! TransactWriteItems: up to 100 writes and checks, all or none.
 //!
 //! A mistake in the request itself is a ValidationException. An action that does not fit the schema of its table cancels
-//! the transaction; the first such reason then stands alone (docs/reference/dynamodb.md, "Transactions").
+//! the transaction; the first such reason then stands alone (docs/internals/dynamodb.md, "Transactions").
 
 use std::sync::Arc;
 

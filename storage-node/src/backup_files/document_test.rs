@@ -1,4 +1,4 @@
-//! Runs the example of `docs/formats-backups.md` on a backup.
+//! Runs the example of `docs/internals/formats-backups.md` on a backup.
 
 use std::process::Command;
 
@@ -11,7 +11,7 @@ use crate::hlc::Hlc;
 use crate::table::change_log::ChangePosition;
 use crate::table::codec::attributes_to_bytes;
 
-const PAGE: &str = include_str!("../../../docs/formats-backups.md");
+const PAGE: &str = include_str!("../../../docs/internals/formats-backups.md");
 
 fn item(json: &str) -> Item {
     stator_model::json::parse_item(json.as_bytes()).unwrap()

@@ -25,7 +25,7 @@ pub struct PieceStart {
 /// Some rows of a replica that follow each other.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Piece {
-    /// XXH3-128 of the rows, see `docs/formats.md`.
+    /// XXH3-128 of the rows, see `docs/internals/formats.md`.
     pub digest: u128,
     pub size_bytes: u64,
     /// `None` behind the last row.

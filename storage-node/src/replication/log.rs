@@ -13,7 +13,7 @@
 //! - After a failed sync the writer writes nothing more until the log is opened again: the page cache no longer shows what
 //!   is on disk (Rebello and others, "Can Applications Recover from fsync Failures?", 2020).
 //!
-//! Byte format in `docs/formats.md`, section "Log segments".
+//! Byte format in `docs/internals/formats.md`, section "Log segments".
 
 mod directory;
 mod entry;

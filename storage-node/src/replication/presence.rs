@@ -1,7 +1,7 @@
 //! What the volume says about its groups. Without a word about a group, the founding plan counts: it says which groups a new
 //! volume has.
 //!
-//! Each row belongs to this node alone. See `docs/formats.md`, section "System keyspace".
+//! Each row belongs to this node alone. See `docs/internals/formats.md`, section "System keyspace".
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

@@ -2,7 +2,7 @@
 //!
 //! A follower that answers its leader votes for nobody else for [`Timing::election_timeout_max`]. So the leader knows that there
 //! is no other leader, for a part of that time after it has *sent* a message that a majority answered. This is its lease.
-//! `docs/adr/0027-leases.md` has the whole argument.
+//! `docs/internals/adr/0027-leases.md` has the whole argument.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;

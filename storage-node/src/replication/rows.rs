@@ -1,4 +1,4 @@
-//! Replication's own rows in the system keyspace. See `docs/formats.md`, section "System keyspace".
+//! Replication's own rows in the system keyspace. See `docs/internals/formats.md`, section "System keyspace".
 //!
 //! All begin with the byte 1 and the group's id, so that a group's rows are one range.
 

@@ -4,7 +4,7 @@
 //! blocks to a file in the log's directory, and syncs it before it replaces anything. So after a crash the install goes on
 //! from the file.
 //!
-//! Byte format in `docs/formats.md`, section "Snapshots".
+//! Byte format in `docs/internals/formats.md`, section "Snapshots".
 
 use std::io;
 use std::ops::Bound;

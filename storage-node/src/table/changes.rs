@@ -180,7 +180,7 @@ impl EntryChange {
                     put: Some((after.key.clone(), stored(&after))),
                 })
             }
-            // A changed key is a removal and an insertion, and costs both (docs/reference/dynamodb.md, "Capacity units").
+            // A changed key is a removal and an insertion, and costs both (docs/internals/dynamodb.md, "Capacity units").
             (Some(before), Some(after)) => Some(Self {
                 units: write_units(before.size_bytes(), 0) + write_units(0, after.size_bytes()),
                 remove: Some(before.key),

@@ -135,7 +135,7 @@ pub fn evaluate<'a>(
 }
 
 /// As [`evaluate`], for an action of a transaction. There the limit on an updated item counts the item alone
-/// (docs/reference/dynamodb.md, "Item size").
+/// (docs/internals/dynamodb.md, "Item size").
 ///
 /// # Errors
 /// As [`evaluate`].

@@ -3,7 +3,7 @@
 use stator_model::number::Number;
 use stator_model::value::AttributeValue;
 
-/// Times that are further back than five years are taken for mistakes and never expire (docs/reference/dynamodb.md, "TTL").
+/// Times that are further back than five years are taken for mistakes and never expire (docs/internals/dynamodb.md, "TTL").
 const OLDEST_SECONDS: i64 = 5 * 365 * 24 * 60 * 60;
 
 /// Whether an item whose TTL attribute is `value` has expired at `now_seconds` since 1970. Only a number counts, and only if it

@@ -117,7 +117,7 @@ impl<'a> ItemRules<'a> {
         Ok(())
     }
 
-    /// An item and its entries in local indexes share one limit (docs/reference/dynamodb.md, "Limits").
+    /// An item and its entries in local indexes share one limit (docs/internals/dynamodb.md, "Limits").
     fn check_collection_size(&self, item: &Item, message: &str) -> Result<(), ApiError> {
         if self.local.is_empty() {
             return Ok(());

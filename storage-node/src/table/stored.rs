@@ -27,7 +27,7 @@ pub struct StoredItem {
     bytes: Bytes,
     /// When the item was last written.
     pub hlc: Hlc,
-    /// DynamoDB's size of the item (docs/reference/dynamodb.md, "Item size").
+    /// DynamoDB's size of the item (docs/internals/dynamodb.md, "Item size").
     pub size_bytes: usize,
 }
 

@@ -9,7 +9,7 @@ use stator_storage_node::node::Node;
 use crate::formats::{dev_of_release, raise_by_command, seams};
 use crate::harness::{Client, Process, dev, eventually};
 
-/// The level that a volume demands of its program, as `docs/formats.md` has it.
+/// The level that a volume demands of its program, as `docs/internals/formats.md` has it.
 pub(crate) fn volume_level(volume: &Path) -> u8 {
     std::fs::read(volume.join("identity")).unwrap()[8]
 }

@@ -138,7 +138,7 @@ async fn wait_until_free(client: &Client, port: u16, sets: &[Vec<String>]) {
     }
 }
 
-/// A dead coordinator's locks last for five seconds (`docs/limits.md`). This leaves time for the test's own requests on a slow
+/// A dead coordinator's locks last for five seconds (`docs/reference/limits.md`). This leaves time for the test's own requests on a slow
 /// machine. Locks that no leader frees last for ever.
 const FREE_WITHIN: Duration = Duration::from_secs(20);
 

@@ -129,7 +129,7 @@ fn set_apart(sim: &turmoil::Sim<'_>, is_apart: bool) {
     }
 }
 
-/// Makes a log forget how far the group's ended replicas had been: it says term 0 and index 0 instead (`docs/formats.md`, "Record").
+/// Makes a log forget how far the group's ended replicas had been: it says term 0 and index 0 instead (`docs/internals/formats.md`, "Record").
 fn forget_floors(disk: &LossyDirectory) {
     const HEADER: usize = 8;
     const BODY: usize = 21;

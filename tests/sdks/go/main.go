@@ -1,4 +1,4 @@
-// The AWS SDK for Go v2 against the endpoint in AWS_ENDPOINT_URL: see docs/testing.md.
+// The AWS SDK for Go v2 against the endpoint in AWS_ENDPOINT_URL: see docs/internals/testing.md.
 package main
 
 import (

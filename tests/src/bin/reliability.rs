@@ -1,4 +1,4 @@
-//! The long run of `docs/reliability.md` on processes. `cargo xtask reliability` starts it.
+//! The long run of `docs/internals/reliability.md` on processes. `cargo xtask reliability` starts it.
 
 #![expect(clippy::print_stdout, reason = "a command-line tool")]
 

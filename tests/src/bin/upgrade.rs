@@ -1,7 +1,7 @@
 //! Rolls nodes from one release to another and back under load, and checks every answer. `cargo xtask upgrade` runs it.
 //!
 //! Three storage nodes begin with the older programs. One after another they are replaced by the newer ones as
-//! `docs/upgrade.md` says, then by the older ones again, then by the newer ones for good. Then three cache nodes do the
+//! `docs/how-to/upgrade.md` says, then by the older ones again, then by the newer ones for good. Then three cache nodes do the
 //! same. A request that an SDK with its default retries would have given up ends the run with an error. At the very end the
 //! formats are raised, after which no storage node can go back.
 

@@ -1,4 +1,4 @@
-//! The native DAX protocol, as far as GetItem needs it (docs/reference/dax-protocol.md, "Requests").
+//! The native DAX protocol, as far as GetItem needs it (docs/internals/dax-protocol.md, "Requests").
 
 use bytes::Bytes;
 use minicbor::data::Type;

@@ -33,7 +33,7 @@ pub enum Step {
     Add,
     /// A node is drained and leaves. Another one is killed meanwhile.
     Remove,
-    /// All nodes are stopped and started in turn, as `docs/upgrade.md` says.
+    /// All nodes are stopped and started in turn, as `docs/how-to/upgrade.md` says.
     Roll,
     /// The same with nodes of an earlier release, and then the formats are raised. No partition changes before that.
     Upgrade,

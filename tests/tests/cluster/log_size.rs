@@ -18,7 +18,7 @@ const ITEMS: u64 = 1000;
 const CONNECTIONS: usize = 32;
 const ROUND: Duration = Duration::from_secs(5);
 
-/// The bound in `docs/limits.md`, which includes the segment that is made ahead.
+/// The bound in `docs/reference/limits.md`, which includes the segment that is made ahead.
 const LOG_SIZE_MAX: u64 = 1 << 30;
 /// The log when no node is away: 256 MiB are kept, 64 MiB may wait for the engine, and two segments are unfinished.
 const LOG_SIZE_QUIET: u64 = 352 << 20;

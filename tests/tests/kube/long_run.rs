@@ -1,4 +1,4 @@
-//! The run of `docs/reliability.md` on Kubernetes. The test only edits a manifest, kills containers and deletes volumes; the operator
+//! The run of `docs/internals/reliability.md` on Kubernetes. The test only edits a manifest, kills containers and deletes volumes; the operator
 //! does the rest. boto3 uses the cluster's Service.
 //!
 //! `cargo xtask reliability --kubernetes` runs it, and the suite skips it. It needs the local cluster, where names of pods resolve.

@@ -47,7 +47,7 @@ pub(super) fn lay_out_common(stripped: &Path, prefix: &Path) -> Result<()> {
     run(Command::new(program_path("dev", MANUALS)).arg(&share))?;
     write(&share.join("man/man1/kubectl-stator.1"), ".so man1/stator.1\n")?;
     write(&share.join("doc/stator/copyright"), source("LICENSE")?)?;
-    write(&share.join("doc/stator/install.md"), source("docs/install.md")?)?;
+    write(&share.join("doc/stator/install.md"), source("docs/how-to/install.md")?)?;
     let set_up = prefix.join("lib/stator/set-up");
     write(&set_up, source("packaging/set-up")?)?;
     make_executable(&set_up)

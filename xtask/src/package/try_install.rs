@@ -1,4 +1,4 @@
-//! `cargo xtask package --try-install`: installs the last commit as docs/install.md tells people to, and uses it.
+//! `cargo xtask package --try-install`: installs the last commit as docs/how-to/install.md tells people to, and uses it.
 //!
 //! It compiles everything again, which is why `cargo xtask test` does not run it.
 

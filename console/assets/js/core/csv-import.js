@@ -1,4 +1,4 @@
-// Items from CSV, by the rules of docs/item-files.md.
+// Items from CSV, by the rules of docs/reference/item-files.md.
 
 import { lineFinder, nextLine } from "./file-text.js";
 import { plural, quoted } from "./format.js";

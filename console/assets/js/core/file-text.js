@@ -1,4 +1,4 @@
-// From the bytes of a file to its text (docs/item-files.md).
+// From the bytes of a file to its text (docs/reference/item-files.md).
 
 import { fileKind, gunzip } from "./bytes.js";
 

@@ -1,4 +1,4 @@
-// Items as the text of a file, as `stator export` writes them (docs/item-files.md).
+// Items as the text of a file, as `stator export` writes them (docs/reference/item-files.md).
 
 import { writeJson } from "./json.js";
 import { plainItem, toText } from "./plain.js";

@@ -1,4 +1,4 @@
-// Items from JSON, with or without types, in the shapes of docs/item-files.md.
+// Items from JSON, with or without types, in the shapes of docs/reference/item-files.md.
 
 import { lineFinder, nextLine } from "./file-text.js";
 import { isObject, JsonReader } from "./json.js";

@@ -1,4 +1,4 @@
-//! Who a connection belongs to (docs/reference/dax-protocol.md, "authorizeConnection").
+//! Who a connection belongs to (docs/internals/dax-protocol.md, "authorizeConnection").
 
 use std::sync::Arc;
 use std::time::Duration;

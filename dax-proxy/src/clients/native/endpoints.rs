@@ -1,4 +1,4 @@
-//! Which nodes a client learns of (docs/reference/dax-protocol.md, "endpoints (cluster discovery and health check)").
+//! Which nodes a client learns of (docs/internals/dax-protocol.md, "endpoints (cluster discovery and health check)").
 
 use std::net::SocketAddr;
 

@@ -1,7 +1,7 @@
 //! Passes requests of callers whose key is not the sidecar's (ADR 0020) on to the cluster, which decides who they are
 //! and what they may do.
 //!
-//! What a client signs names neither host nor connection (docs/reference/dax-protocol.md, "What is signed"), so a cache
+//! What a client signs names neither host nor connection (docs/internals/dax-protocol.md, "What is signed"), so a cache
 //! node accepts it as this process would. Each such connection gets its own connection to the cluster, on which the
 //! client's bytes go unchanged. Nothing is cached.
 //!

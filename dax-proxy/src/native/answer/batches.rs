@@ -1,5 +1,5 @@
 //! Answers of BatchGetItem, two items, and of BatchWriteItem, three
-//! (docs/reference/dax-protocol.md, "Batch and transaction responses").
+//! (docs/internals/dax-protocol.md, "Batch and transaction responses").
 
 use std::collections::BTreeMap;
 

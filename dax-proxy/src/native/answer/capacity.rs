@@ -1,5 +1,5 @@
 //! Consumed capacity and sizes of item collections
-//! (docs/reference/dax-protocol.md, "Consumed capacity and item collection metrics").
+//! (docs/internals/dax-protocol.md, "Consumed capacity and item collection metrics").
 //!
 //! ```text
 //! compact    bytes: table name | units | table's units or null | global indexes or null | local indexes or null

@@ -1,5 +1,5 @@
 //! Errors: a path of codes, a message, and the name that the API has for the error
-//! (docs/reference/dax-protocol.md, "Errors").
+//! (docs/internals/dax-protocol.md, "Errors").
 
 use http::StatusCode;
 use serde::Deserialize;

@@ -1,4 +1,4 @@
-//! Items in answers (docs/reference/dax-protocol.md, "Items in responses"), and the answers about one item.
+//! Items in answers (docs/internals/dax-protocol.md, "Items in responses"), and the answers about one item.
 
 use stator_model::expression::DocumentPath;
 use stator_model::{Item, KeySchema};

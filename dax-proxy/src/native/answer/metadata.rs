@@ -1,5 +1,5 @@
 //! Answers about nodes, keys and attribute lists
-//! (docs/reference/dax-protocol.md, "endpoints (cluster discovery and health check)").
+//! (docs/internals/dax-protocol.md, "endpoints (cluster discovery and health check)").
 
 use std::net::IpAddr;
 

@@ -1,5 +1,5 @@
 //! Answers of TransactGetItems and TransactWriteItems
-//! (docs/reference/dax-protocol.md, "Batch and transaction responses").
+//! (docs/internals/dax-protocol.md, "Batch and transaction responses").
 
 use serde::Deserialize;
 use serde_json::value::RawValue;

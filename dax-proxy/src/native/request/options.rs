@@ -1,5 +1,5 @@
 //! The options of an operation: a map whose keys are small numbers
-//! (docs/reference/dax-protocol.md, "Item, key and expression encodings").
+//! (docs/internals/dax-protocol.md, "Item, key and expression encodings").
 
 use std::borrow::Cow;
 

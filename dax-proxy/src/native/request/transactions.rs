@@ -1,4 +1,4 @@
-//! TransactGetItems and TransactWriteItems: columns of equal length (docs/reference/dax-protocol.md, "Requests").
+//! TransactGetItems and TransactWriteItems: columns of equal length (docs/internals/dax-protocol.md, "Requests").
 
 use super::super::answer::Shape;
 use super::super::cbor::{Read, Reader, unreadable};

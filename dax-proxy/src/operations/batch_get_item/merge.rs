@@ -9,7 +9,7 @@ use crate::answer::Answer;
 use crate::upstream::StoreAnswer;
 use crate::wire::{CapacityMode, Members, ObjectWriter, ReadCapacity, array};
 
-/// Most bytes of items in one answer; other keys are unprocessed (docs/reference/dynamodb.md, "Batches"). This counts
+/// Most bytes of items in one answer; other keys are unprocessed (docs/internals/dynamodb.md, "Batches"). This counts
 /// JSON, which is never smaller than what DynamoDB counts.
 const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
 

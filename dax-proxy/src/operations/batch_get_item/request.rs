@@ -14,7 +14,7 @@ use crate::operations::{Proxy, item_key};
 use crate::upstream::Table;
 use crate::wire::{CapacityMode, Members, ObjectWriter, array, item_json, parse_item};
 
-/// Keys in one call (docs/reference/dynamodb.md, "Batches").
+/// Keys in one call (docs/internals/dynamodb.md, "Batches").
 const KEYS_MAX: usize = 100;
 
 /// Members of a table's part that the cache understands.

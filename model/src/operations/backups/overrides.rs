@@ -1,7 +1,7 @@
 //! What a restored table takes from its source, and what from the request.
 //!
 //! It takes keys, indexes, billing, throughput and encryption. Stream, expiry, tags, resource policy, deletion
-//! protection, storage class, warm throughput and point-in-time recovery begin anew (docs/reference/dynamodb.md, "Backups
+//! protection, storage class, warm throughput and point-in-time recovery begin anew (docs/internals/dynamodb.md, "Backups
 //! and restores").
 
 use serde::{Deserialize, Serialize};

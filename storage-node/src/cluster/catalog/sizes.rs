@@ -9,7 +9,7 @@ use super::rows::PartitionRow;
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Size {
     pub items: u64,
-    /// DynamoDB's size of all of them (docs/reference/dynamodb.md, "Item size").
+    /// DynamoDB's size of all of them (docs/internals/dynamodb.md, "Item size").
     pub bytes: u64,
 }
 

@@ -20,7 +20,7 @@ use crate::cluster::catalog::rows::{
 use crate::cluster::catalog::{CatalogState, Table};
 use crate::formats::message::decode;
 
-/// Tables that are restored at the same time (docs/reference/dynamodb.md, "Backups and restores").
+/// Tables that are restored at the same time (docs/internals/dynamodb.md, "Backups and restores").
 const RESTORES_MAX: usize = 50;
 
 /// What the leader of the meta group needs to know of a restore: the body of `ControlOperation::RestoreTable`. Nodes send it since

@@ -20,7 +20,7 @@ use crate::cluster::catalog::rows::{
 };
 use crate::formats::message::decode;
 
-/// How long a `ClientToken` answers with what it has made (docs/reference/dynamodb.md, "Exports" and "Imports and bulk puts").
+/// How long a `ClientToken` answers with what it has made (docs/internals/dynamodb.md, "Exports" and "Imports and bulk puts").
 const TOKEN_MILLIS: u64 = 8 * 60 * 60 * 1_000;
 /// Transfers that run or wait, of each kind. DynamoDB has different numbers for each.
 const RUNNING_MAX: usize = 50;

@@ -1,6 +1,6 @@
 //! Counting the items of tables and indexes, for DescribeTable.
 //!
-//! As in DynamoDB the figures are those of the last count (docs/reference/dynamodb.md, "Control plane"). Each node slowly
+//! As in DynamoDB the figures are those of the last count (docs/internals/dynamodb.md, "Control plane"). Each node slowly
 //! reads its own replicas and estimates the partitions that lie elsewhere. For tables without any partition on this node it
 //! takes over the figures of a node that has one.
 

@@ -1,4 +1,4 @@
-//! The bytes of a log command. See `docs/formats.md`, section "Log command".
+//! The bytes of a log command. See `docs/internals/formats.md`, section "Log command".
 //!
 //! Integers are big-endian, and a byte string follows its length as `u32`. Decoding takes slices of the input and copies no
 //! value.

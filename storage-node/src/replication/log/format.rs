@@ -1,4 +1,4 @@
-//! The bytes of a segment: a header, then batches of records. See `docs/formats.md`, section "Log segments".
+//! The bytes of a segment: a header, then batches of records. See `docs/internals/formats.md`, section "Log segments".
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 

@@ -1,4 +1,4 @@
-//! Records: what the writer puts into a batch, one after another. See `docs/formats.md`, section "Log segments".
+//! Records: what the writer puts into a batch, one after another. See `docs/internals/formats.md`, section "Log segments".
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The write units of index entries, case by case (docs/reference/dynamodb.md, "Capacity units"), and the records of a change.
+//! The write units of index entries, case by case (docs/internals/dynamodb.md, "Capacity units"), and the records of a change.
 
 use stator_model::key::{KeyAttribute, ScalarType};
 use stator_model::value::AttributeValue;

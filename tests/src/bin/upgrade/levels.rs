@@ -16,7 +16,7 @@ use stator_tests::node_processes::{NodeProcesses, root_key};
 
 use super::{LIMIT, clients, status, tour, wait_replicated};
 
-/// The place of the level in a volume's identity file, see `docs/formats.md`.
+/// The place of the level in a volume's identity file, see `docs/internals/formats.md`.
 const LEVEL_AT: usize = 8;
 
 pub(super) async fn check(cluster: &mut NodeProcesses, old: &Path, new: &Path) -> Result<()> {
@@ -59,7 +59,7 @@ pub(super) async fn check(cluster: &mut NodeProcesses, old: &Path, new: &Path) -
     Ok(())
 }
 
-/// Runs the command as `docs/upgrade.md` has it.
+/// Runs the command as `docs/how-to/upgrade.md` has it.
 fn raise(cluster: &NodeProcesses, program: &Path) -> Result<()> {
     let ended = Command::new(program)
         .args(["raise-formats", "--admin", cluster.admin(0).endpoint()])
