@@ -7,7 +7,7 @@ use stator_model::limits::{ITEM_SIZE_BYTES_MAX, PROVISIONED_UNITS_MAX};
 
 use crate::config::PlanOptions;
 
-/// The rows "three nodes" at 32 connections of docs/explanation/performance.md, rounded down. A test compares them.
+/// The rates at 32 connections in docs/explanation/performance.md, "Three nodes", rounded down. A test compares them.
 const MEASURED: Measured =
     Measured { processors: 2.0, writes: 1_900.0, eventual_reads: 25_000.0, strong_reads: 5_800.0 };
 /// At the peak, nodes are this busy.
@@ -15,14 +15,14 @@ const BUSY_SHARE: f64 = 0.5;
 const COPIES: f64 = 3.0;
 const MIB: f64 = 1024.0 * 1024.0;
 const GIB: f64 = 1024.0 * MIB;
-/// With [`REWRITE_FACTOR`] this gives what docs/benchmarks-scale.md has measured for small items.
+/// With [`REWRITE_FACTOR`] this gives the disk space of small items in docs/explanation/performance.md, "Sizing".
 const ITEM_OVERHEAD_BYTES: f64 = 100.0;
-/// The engine rewrites its files in the background (docs/scaling.md).
+/// The engine rewrites its files in the background, by compaction.
 const REWRITE_FACTOR: f64 = 2.0;
 /// The log, the engine's journals and the reserve at their largest (docs/reference/limits.md, docs/explanation/guarantees.md).
 const FIXED_DISK_BYTES: f64 = 3.0 * GIB;
 const FIXED_MEMORY_BYTES: f64 = 512.0 * MIB;
-/// Ten million items took 328 MiB more than ten thousand (docs/benchmarks-scale.md).
+/// Ten million items took 328 MiB more than ten thousand (docs/explanation/performance.md, "Sizing").
 const ITEM_MEMORY_BYTES: f64 = 35.0;
 
 #[derive(Debug, Serialize)]

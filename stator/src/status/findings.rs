@@ -1,4 +1,4 @@
-//! What is wrong with a cluster, and what to do about it. Pure. The remedies are those of docs/explanation/guarantees.md.
+//! What is wrong with a cluster, and what to do about it. Pure. The remedies are those of docs/how-to/troubleshoot.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -104,7 +104,10 @@ impl Scrub {
 
     /// Notes a damaged file, or with `group_id` a replica that differs.
     pub fn note_damage(&self, node_id: u64, description: String, group_id: Option<u32>, now: u64) {
-        tracing::error!(description, "the data of this node is damaged; see docs/scrub.md");
+        tracing::error!(
+            description,
+            "the data of this node is damaged; see docs/how-to/troubleshoot.md"
+        );
         let kind = if group_id.is_some() { DamageKind::Replica } else { DamageKind::File };
         let damage =
             Damage { kind, description, group_id, found_at_millis: now, ..Damage::default() };

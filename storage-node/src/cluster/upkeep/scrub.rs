@@ -219,7 +219,7 @@ impl Cluster {
                 running.pass.found_damage = true;
             }
             Verdict::Disputed => {
-                tracing::error!(%group, "replicas differ, and no majority says which is right; see docs/scrub.md");
+                tracing::error!(%group, "replicas differ, and no majority says which is right; see docs/how-to/troubleshoot.md");
                 running.pass.disputed_groups.push(group.0);
             }
             Verdict::Unknown => running.pass.uncompared_groups.push(group.0),
