@@ -248,11 +248,12 @@ def test_a_plan_has_the_units_that_a_node_charges(stator, api, table):
 def test_a_plan_promises_no_more_than_the_benchmarks_show():
     """Runs differ, so the figures of the plan may be up to a quarter higher than the last one."""
     page = (ROOT / "docs/explanation/performance.md").read_text()
+    three_nodes = page.split("\n## Three nodes\n")[1].split("\n## ")[0]
     measured = Stator().json("plan", "--item-size", "1KB")["measured"]
     for name, row in [
         ("writes", "PutItem"),
         ("eventualReads", "GetItem"),
         ("strongReads", "GetItem strongly consistent"),
     ]:
-        rate = int(re.search(rf"^\| {row}, three nodes \(serve, signed\) \| 32 \| (\d+)", page, re.MULTILINE)[1])
+        rate = int(re.search(rf"^\| {row} \| 32 \| (\d+)", three_nodes, re.MULTILINE)[1])
         assert measured[name] <= 1.25 * rate, f"update MEASURED in stator/src/plan/estimate.rs: {row}"

@@ -8,6 +8,8 @@ use clap::{Args, ValueEnum};
 use crate::process::{cargo, on_path, program_path, run as run_command, workspace_root};
 use crate::setup::{Needed, packages};
 
+const PAGE: &str = "docs/explanation/performance.md";
+
 /// Flags of `cargo xtask bench`.
 #[derive(Args)]
 pub(crate) struct Options {
@@ -17,14 +19,13 @@ pub(crate) struct Options {
     /// Number of rounds.
     #[arg(long, default_value = "3")]
     rounds: String,
-    /// Compare a table of `--items` items of 100 bytes with one of ten thousand instead, and write docs/benchmarks-scale.md.
+    /// Compare a table of `--items` items of 100 bytes with one of ten thousand instead, and print the report.
     #[arg(long)]
     scale: bool,
-    /// Delete a table with a tenth of `--items` items and then one with all of them instead, and write
-    /// docs/benchmarks-deletion.md.
+    /// Delete a table with a tenth of `--items` items and then one with all of them instead, and print the report.
     #[arg(long, conflicts_with_all = ["scale", "subject", "only"])]
     delete: bool,
-    /// Measure this subject instead.
+    /// Measure this subject instead, and print the report.
     #[arg(value_enum, conflicts_with = "scale")]
     subject: Option<Subject>,
     /// Measure only the rows whose name contains this text, and print them instead of writing a page.
@@ -37,9 +38,9 @@ pub(crate) struct Options {
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Subject {
-    /// The cache: hits, misses and memory. Writes docs/benchmarks-dax.md.
+    /// The cache: hits, misses and memory.
     Dax,
-    /// Backup, restore, export and import of `--items` items, and clients during a backup. Writes docs/benchmarks-backup.md.
+    /// Backup, restore, export and import of `--items` items, and clients during a backup.
     Backup,
 }
 
@@ -61,29 +62,15 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         "--rounds",
         &options.rounds,
     ]);
-    if let Some(only) = &options.only {
-        bench.args(["--only", only]);
-    }
-    let page = if options.scale {
-        bench.args(["--scale", &options.items]);
-        "docs/benchmarks-scale.md"
-    } else if options.delete {
-        bench.args(["--delete", &options.items]);
-        "docs/benchmarks-deletion.md"
-    } else {
-        match options.subject {
-            Some(Subject::Dax) => {
-                bench.arg("--dax");
-                "docs/benchmarks-dax.md"
-            }
-            Some(Subject::Backup) => {
-                bench.args(["--backup", &options.items]);
-                "docs/benchmarks-backup.md"
-            }
-            None => "docs/explanation/performance.md",
-        }
+    match (&options.only, options.subject) {
+        (Some(only), _) => bench.args(["--only", only]),
+        (None, Some(Subject::Dax)) => bench.arg("--dax"),
+        (None, Some(Subject::Backup)) => bench.args(["--backup", &options.items]),
+        (None, None) if options.scale => bench.args(["--scale", &options.items]),
+        (None, None) if options.delete => bench.args(["--delete", &options.items]),
+        (None, None) => bench.arg("--out").arg(workspace_root().join(PAGE)),
     };
-    run_command(bench.arg("--out").arg(workspace_root().join(page)))
+    run_command(&mut bench)
 }
 
 /// Builds the measured programs and the load generator, but not the Kubernetes parts of the workspace.

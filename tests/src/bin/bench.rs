@@ -12,8 +12,6 @@ mod backup;
 mod cache;
 #[path = "bench/deletion.rs"]
 mod deletion;
-#[path = "bench/floors.rs"]
-mod floors;
 #[path = "bench/machine.rs"]
 mod machine;
 #[path = "bench/network.rs"]
@@ -37,7 +35,7 @@ use stator_tests::load::{Load, Measured, Parser, dax, http, resp};
 use stator_tests::node_processes::root_key;
 use tokio::runtime::Runtime;
 
-use servers::{Endpoint, Servers};
+use servers::{Endpoint, REDIS, Servers};
 
 const VALUE_BYTES: usize = 1024;
 /// The most connections of a row. Each uses keys of its own, so that writers wait for the disk and not for each other.
@@ -80,13 +78,14 @@ pub(crate) struct Options {
     /// Measures only rows whose name contains this text, and prints them without writing the page.
     #[arg(long)]
     only: Option<String>,
-    /// The page to write.
-    #[arg(long)]
-    out: PathBuf,
+    /// Writes the page of all rows to this file, besides printing it.
+    #[arg(long, conflicts_with_all = ["scale", "delete", "dax", "backup", "only"])]
+    out: Option<PathBuf>,
 }
 
 /// One row of the page.
 pub(crate) struct Row {
+    /// The operation, a comma, and the label of the deployment.
     name: String,
     connections: usize,
     address: SocketAddr,
@@ -144,19 +143,19 @@ fn main() -> Result<()> {
     let runtime = Runtime::new().context("no runtime")?;
     if options.dax {
         let measured = (options.rounds, Duration::from_secs(options.seconds));
-        return cache::run(&runtime, &options.bin_dir, measured, &options.out);
+        return cache::run(&runtime, &options.bin_dir, measured);
     }
     if let Some(items) = options.backup {
         let measured = (options.rounds, Duration::from_secs(options.seconds));
-        return backup::run(&runtime, &options.bin_dir, items, measured, &options.out);
+        return backup::run(&runtime, &options.bin_dir, items, measured);
     }
     if let Some(items) = options.scale {
         let measured = (options.rounds, Duration::from_secs(options.seconds));
-        return scale::run(&runtime, &options.bin_dir, items, measured, &options.out);
+        return scale::run(&runtime, &options.bin_dir, items, measured);
     }
     if let Some(items) = options.delete {
         let measured = Duration::from_secs(options.seconds) * u32::try_from(options.rounds)?;
-        return deletion::run(&runtime, &options.bin_dir, items, measured, &options.out);
+        return deletion::run(&runtime, &options.bin_dir, items, measured);
     }
     let folder = tempfile::tempdir().context("no temporary folder")?;
     let fsync = machine::fsync_time(folder.path())?;
@@ -196,8 +195,10 @@ fn main() -> Result<()> {
         return Ok(());
     }
     let tables = runtime.block_on(machine::tables(&servers))?;
-    let page = page::page(&options, &rows, fsync, &tables)?;
-    std::fs::write(&options.out, &page).context("cannot write the page")?;
+    let page = page::page(&options, &machine::describe(), &rows, fsync, &tables)?;
+    if let Some(out) = &options.out {
+        std::fs::write(out, &page).context("cannot write the page")?;
+    }
     println!("{page}");
     Ok(())
 }
@@ -266,8 +267,8 @@ fn rows(servers: &Servers) -> Vec<Row> {
             let get = |number| resp::get(&name(number));
             let sets = Box::new(move || Ok((0..REQUESTS).map(set).collect()));
             let gets = Box::new(move || Ok((0..REQUESTS).map(get).collect()));
-            add("Redis SET".into(), redis, resp::parse, sets, None);
-            add("Redis GET".into(), redis, resp::parse, gets, None);
+            add(format!("SET, {REDIS}"), redis, resp::parse, sets, None);
+            add(format!("GET, {REDIS}"), redis, resp::parse, gets, None);
         }
         for endpoint in servers.all() {
             let (label, address) = (&endpoint.label, endpoint.address);

@@ -15,7 +15,6 @@ use tokio::runtime::Runtime;
 use tokio::time::{Instant, sleep};
 
 use crate::deletion::item;
-use crate::floors::word;
 use crate::scale::{disk_mib, load as fill};
 use crate::servers::{Endpoint, Servers, table};
 use crate::{machine, median};
@@ -66,13 +65,12 @@ struct Row {
     recovery: Vec<Measured>,
 }
 
-/// Measures everything on one node, and writes the page.
+/// Measures everything on one node, and prints the report.
 pub(crate) fn run(
     runtime: &Runtime,
     bin: &Path,
     items: u64,
     (rounds, duration): (usize, Duration),
-    out: &Path,
 ) -> Result<()> {
     let folder = tempfile::tempdir().context("no temporary folder")?;
     let store = folder.path().join("store");
@@ -93,9 +91,8 @@ pub(crate) fn run(
         }
     }
     let transferred = runtime.block_on(export_and_import(&client, &store))?;
-    let page = page(&written, &restored, &transferred, &rows)?;
-    std::fs::write(out, &page).context("cannot write the page")?;
-    println!("{page}");
+    let report = report(&written, &restored, &transferred, &rows)?;
+    println!("{report}");
     Ok(())
 }
 
@@ -312,42 +309,38 @@ async fn export_and_import(client: &Client, store: &Path) -> Result<[Done; 2]> {
     Ok([export, import])
 }
 
-fn page(
+fn report(
     written: &Done,
     restored: &[Done],
     [export, import]: &[Done; 2],
     rows: &[Row],
 ) -> Result<String> {
-    let mut page = String::from("# Backups\n\n");
+    let mut report = String::from("# Backups\n\n");
     writeln!(
-        page,
+        report,
         "One node (`serve`, signatures verified) with a folder as its backup store, items of 90 bytes, everything on one \
          machine and in one run by `cargo xtask bench backup`, on {}.\n",
         machine::describe()
     )?;
-    page.push_str("| | items | seconds | items per second | files, MiB |\n");
-    page.push_str("| --- | --- | --- | --- | --- |\n");
+    report.push_str("| | items | seconds | items per second | files, MiB |\n");
+    report.push_str("| --- | --- | --- | --- | --- |\n");
     for done in std::iter::once(written).chain(restored).chain([export, import]) {
         let Done { name, items, seconds, files_mib } = done;
         let files = files_mib.map(|mib| format!("{mib:.0}")).unwrap_or_default();
-        writeln!(page, "| {name} | {items} | {seconds:.1} | {:.0} | {files} |", done.rate())?;
+        writeln!(report, "| {name} | {items} | {seconds:.1} | {:.0} | {files} |", done.rate())?;
     }
     let times = import.rate() / written.rate();
+    writeln!(report, "\nAn import is {times:.1} times as fast as BatchWriteItem.")?;
     writeln!(
-        page,
-        "\nAn import is {times:.1} times as fast as BatchWriteItem; at least 10 is asked for: {}.",
-        word(times >= 10.0)
-    )?;
-    writeln!(
-        page,
+        report,
         "\nClients of the same table at {CONNECTIONS} connections, with values of 1 KB: during a whole backup, from CreateBackup until it is \
          AVAILABLE, and for as long without one; also while the table has point-in-time recovery. Medians of {} rounds. Of a backup that takes \
          longer, the first {} seconds are measured.\n",
         rows.first().map_or(0, |row| row.with.len()),
         MEASURED_MAX.as_secs()
     )?;
-    page.push_str("| | per second | median, us | 99 %, us | the backup took, s |\n");
-    page.push_str("| --- | --- | --- | --- | --- |\n");
+    report.push_str("| | per second | median, us | 99 %, us | the backup took, s |\n");
+    report.push_str("| --- | --- | --- | --- | --- |\n");
     for row in rows {
         let took = format!("{:.1}", median(row.seconds.iter().copied()));
         for (when, rounds, took) in [
@@ -357,24 +350,23 @@ fn page(
         ] {
             let (rate, median, high) = (rate(rounds), micros(rounds, 0.5), micros(rounds, 0.99));
             writeln!(
-                page,
+                report,
                 "| {}, {when} | {rate:.0} | {median:.0} | {high:.0} | {took} |",
                 row.operation
             )?;
         }
     }
-    page.push('\n');
+    report.push('\n');
     for row in rows {
         let lost = |rounds| 100.0 * (1.0 - rate(rounds) / rate(&row.without));
         let (backup, recovery) = (lost(&row.with), lost(&row.recovery));
         writeln!(
-            page,
-            "A backup costs {backup:.1} % of {}; less than 5 % is asked for: {}. Recovery costs {recovery:.1} %.",
-            row.operation,
-            word(backup < 5.0)
+            report,
+            "A backup costs {backup:.1} % of {}. Recovery costs {recovery:.1} %.",
+            row.operation
         )?;
     }
-    Ok(page)
+    Ok(report)
 }
 
 fn rate(rounds: &[Measured]) -> f64 {

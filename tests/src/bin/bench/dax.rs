@@ -109,7 +109,6 @@ pub(crate) fn run(
     runtime: &Runtime,
     bin: &Path,
     (rounds, duration): (usize, Duration),
-    out: &Path,
 ) -> Result<()> {
     let folder = tempfile::tempdir().context("no temporary folder")?;
     let servers = runtime.block_on(Servers::start_caches(bin, folder.path(), CACHE_MIB))?;
@@ -126,9 +125,8 @@ pub(crate) fn run(
     }
     let before = bounded.resident_mib()?;
     runtime.block_on(fill(bounded))?;
-    let page = page(&rows, (before, bounded.resident_mib()?))?;
-    std::fs::write(out, &page).context("cannot write the page")?;
-    println!("{page}");
+    let report = report(&rows, (before, bounded.resident_mib()?))?;
+    println!("{report}");
     Ok(())
 }
 
@@ -253,27 +251,33 @@ async fn fill(cache: &Endpoint) -> Result<()> {
     Ok(())
 }
 
-fn page(rows: &[Row], (before_mib, after_mib): (f64, f64)) -> Result<String> {
-    let mut page = String::from("# The cache\n\n");
+fn report(rows: &[Row], (before_mib, after_mib): (f64, f64)) -> Result<String> {
+    let mut report = String::from("# The cache\n\n");
     writeln!(
-        page,
+        report,
         "Values of 1 KB, `serve` with signatures verified, everything on one machine and in one run by `cargo xtask bench \
          dax`, on {}.\nA miss is read through a cache whose entries live for a millisecond. A network is a relay that holds \
          every message back for {} us. Processor time is that of the server which is asked, for each request.\n",
         machine::describe(),
         ONE_WAY.as_micros()
     )?;
-    page.push_str("| | connections | per second | median, us | processor time, us |\n");
-    page.push_str("| --- | --- | --- | --- | --- |\n");
+    report.push_str("| | connections | per second | median, us | processor time, us |\n");
+    report.push_str("| --- | --- | --- | --- | --- |\n");
     for row in rows {
         let connections = row.load.connections;
-        write!(page, "| {} | {connections} | {:.0} | {:.0} |", row.name, row.rate(), row.micros())?;
+        write!(
+            report,
+            "| {} | {connections} | {:.0} | {:.0} |",
+            row.name,
+            row.rate(),
+            row.micros()
+        )?;
         match row.processor_micros() {
-            Some(micros) => writeln!(page, " {micros:.0} |")?,
-            None => writeln!(page, " |")?,
+            Some(micros) => writeln!(report, " {micros:.0} |")?,
+            None => writeln!(report, " |")?,
         }
     }
-    page.push_str("\n| floor | asked | measured |\n| --- | --- | --- |\n");
+    report.push_str("\n| | measured |\n| --- | --- |\n");
     let row = |name: &str, connections| {
         let of = |row: &&Row| row.name == name && row.load.connections == connections;
         rows.iter().find(of)
@@ -282,10 +286,10 @@ fn page(rows: &[Row], (before_mib, after_mib): (f64, f64)) -> Result<String> {
         if let (Some(redis), Some(native), Some(json)) =
             (row(REDIS, connections), row(NATIVE_HIT, connections), row(HIT, connections))
         {
-            for (name, hit, most) in [("native", native, 1.5), ("JSON", json, 2.5)] {
+            for (name, hit) in [("native", native), ("JSON", json)] {
                 writeln!(
-                    page,
-                    "| cost of a hit beside Redis GET, {name}, {connections} connections | {most} | {:.2} |",
+                    report,
+                    "| cost of a hit beside Redis GET, {name}, {connections} connections | {:.2} |",
                     redis.rate() / hit.rate()
                 )?;
             }
@@ -297,16 +301,16 @@ fn page(rows: &[Row], (before_mib, after_mib): (f64, f64)) -> Result<String> {
         // A hit takes one hop and hardly anything else.
         if let (Some(hop), Some(direct), Some(miss)) = (row(hit, 1), row(direct, 1), row(miss, 1)) {
             writeln!(
-                page,
-                "| a miss beside a direct read and one hop, {place}, 1 connection | 1.2 | {:.2} |",
+                report,
+                "| a miss beside a direct read and one hop, {place}, 1 connection | {:.2} |",
                 miss.micros() / (direct.micros() + hop.micros())
             )?;
         }
     }
     if let (Some(hit), Some(miss)) = (row(NATIVE_HIT, 1), row(MISS, 1)) {
         writeln!(
-            page,
-            "| median of a hit, native, 1 connection, us | 300 | {:.0} |\n| 99th percentile of a miss, 1 connection, us | 10,000 | {:.0} |",
+            report,
+            "| median of a hit, native, 1 connection, us | {:.0} |\n| 99th percentile of a miss, 1 connection, us | {:.0} |",
             hit.micros(),
             miss.micros_at(0.99)
         )?;
@@ -314,16 +318,15 @@ fn page(rows: &[Row], (before_mib, after_mib): (f64, f64)) -> Result<String> {
     let time = |name| row(name, 32)?.processor_micros();
     if let (Some(direct), Some(hit)) = (time(DIRECT), time(NATIVE_HIT)) {
         writeln!(
-            page,
-            "| native hits for the processor time of one direct read, 32 connections | 10 | {:.1} |",
+            report,
+            "| native hits for the processor time of one direct read, 32 connections | {:.1} |",
             direct / hit
         )?;
     }
-    let most = 1.3 * f64::from(CACHE_MIB) + 64.0;
     writeln!(
-        page,
+        report,
         "| MiB resident of a cache bounded to {CACHE_MIB} MiB, after a million small items through it ({before_mib:.0} before) \
-         | {most:.0} | {after_mib:.0} |"
+         | {after_mib:.0} |"
     )?;
-    Ok(page)
+    Ok(report)
 }

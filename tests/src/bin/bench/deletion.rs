@@ -1,6 +1,6 @@
 //! Deleting a large table: how long it takes until its space is back, and whether another table notices.
 //!
-//! One node deletes a table of a tenth of the items first, then one of all of them, so that the page shows whether the time
+//! One node deletes a table of a tenth of the items first, then one of all of them, so that the report shows whether the time
 //! grows with the number of items or faster.
 
 use std::fmt::Write as _;
@@ -57,14 +57,8 @@ struct Latencies {
     first_failure: Option<String>,
 }
 
-/// Deletes both tables and writes the page. Before each deletion the other table is measured for `duration`.
-pub(crate) fn run(
-    runtime: &Runtime,
-    bin: &Path,
-    items: u64,
-    duration: Duration,
-    out: &Path,
-) -> Result<()> {
+/// Deletes both tables and prints the report. Before each deletion the other table is measured for `duration`.
+pub(crate) fn run(runtime: &Runtime, bin: &Path, items: u64, duration: Duration) -> Result<()> {
     let folder = tempfile::tempdir().context("no temporary folder")?;
     let servers = runtime.block_on(Servers::start_single(bin, folder.path()))?;
     let endpoint = servers.all().first().context("no node")?;
@@ -76,9 +70,8 @@ pub(crate) fn run(
         eprintln!("loading and deleting {items} items");
         deletions.push(runtime.block_on(load_and_delete(endpoint, &files, items, duration))?);
     }
-    let page = page(&deletions)?;
-    std::fs::write(out, &page).context("cannot write the page")?;
-    println!("{page}");
+    let report = report(&deletions)?;
+    println!("{report}");
     Ok(())
 }
 
@@ -232,46 +225,46 @@ impl Latencies {
     }
 }
 
-fn page(deletions: &[Deletion]) -> Result<String> {
-    let mut page = String::from("# Deleting a table\n\n");
+fn report(deletions: &[Deletion]) -> Result<String> {
+    let mut report = String::from("# Deleting a table\n\n");
     writeln!(
-        page,
+        report,
         "One node (`serve`, signatures verified) deletes two tables with items of 90 bytes, one after the other, while \
          {CLIENTS} clients read and write another table; by `cargo xtask bench --delete`, on {}.",
         machine::describe()
     )?;
     writeln!(
-        page,
+        report,
         "The space is back when the engine's files have lost nine tenths of what the table had added to them. \
          Files that hold only the table's items go at once. The other items wait for a compaction, so a small table can take longer \
          than a large one.\n"
     )?;
-    page.push_str("| items | on disk, MiB | name free after, s | space back after, s |\n");
-    page.push_str("| --- | --- | --- | --- |\n");
+    report.push_str("| items | on disk, MiB | name free after, s | space back after, s |\n");
+    report.push_str("| --- | --- | --- | --- |\n");
     for deletion in deletions {
         let Deletion { items, size_mib, gone, back, .. } = deletion;
         let (gone, back) = (gone.as_secs_f64(), back.as_secs_f64());
-        writeln!(page, "| {items} | {size_mib:.0} | {gone:.1} | {back:.1} |")?;
+        writeln!(report, "| {items} | {size_mib:.0} | {gone:.1} | {back:.1} |")?;
     }
     if let [few, many] = deletions {
         let times = many.back.as_secs_f64() / few.back.as_secs_f64();
         writeln!(
-            page,
+            report,
             "\nTen times the items took {times:.1} times as long; 100 would mean that the time grows with their square."
         )?;
     }
-    page.push_str("\nThe other table, in milliseconds:\n\n");
-    page.push_str("| | reads, median | 99 % | longest | writes, median | 99 % | longest | failed requests |\n");
-    page.push_str("| --- | --- | --- | --- | --- | --- | --- | --- |\n");
+    report.push_str("\nThe other table, in milliseconds:\n\n");
+    report.push_str("| | reads, median | 99 % | longest | writes, median | 99 % | longest | failed requests |\n");
+    report.push_str("| --- | --- | --- | --- | --- | --- | --- | --- |\n");
     for deletion in deletions {
         let items = deletion.items;
-        writeln!(page, "| before {items} items are deleted | {} |", deletion.before.cells())?;
-        writeln!(page, "| while {items} items are deleted | {} |", deletion.during.cells())?;
+        writeln!(report, "| before {items} items are deleted | {} |", deletion.before.cells())?;
+        writeln!(report, "| while {items} items are deleted | {} |", deletion.during.cells())?;
     }
     for latencies in deletions.iter().flat_map(|deletion| [&deletion.before, &deletion.during]) {
         if let Some(failure) = &latencies.first_failure {
-            writeln!(page, "\nA request failed: `{failure}`")?;
+            writeln!(report, "\nA request failed: `{failure}`")?;
         }
     }
-    Ok(page)
+    Ok(report)
 }

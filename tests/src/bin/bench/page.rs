@@ -1,113 +1,114 @@
-//! The page: what was measured, on which machine, how far it spreads, and which floors it meets.
+//! The page docs/explanation/performance.md: the figures of one run, then fixed notes.
 
 use std::fmt::Write as _;
 use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::{Options, Row, floors, machine};
+use crate::servers::{CACHED, DEV, REDIS, SINGLE, THREE};
+use crate::{Options, Row, machine};
 
-/// What the figures mean and where the time goes, written by hand after a profile.
+/// The end of the page. Its figures come from a profile and from the other benchmarks, so a run does not change them.
 const NOTES: &str = include_str!("notes.md");
+
+/// The label, heading and introduction of each deployment, in the order of the page.
+const SECTIONS: [(&str, &str, &str); 5] = [
+    (
+        THREE,
+        "Three nodes",
+        "Three nodes run `storage-node serve` and verify signatures, without TLS or read leases.\n\
+         The client sends every request to the first node.",
+    ),
+    (SINGLE, "One node", "One node runs `storage-node serve` and verifies signatures."),
+    (
+        CACHED,
+        "A cache in front of one node",
+        "Reads are cache hits, and writes go through to the node.",
+    ),
+    (DEV, "One node in dev mode", "`storage-node dev` verifies no signatures."),
+    (REDIS, "Redis", "Redis is the baseline for this machine, and keeps its data in memory only."),
+];
 
 pub(crate) fn page(
     options: &Options,
+    hardware: &str,
     rows: &[Row],
     fsync: Duration,
     tables: &machine::Tables,
 ) -> Result<String> {
+    let Options { rounds, seconds, .. } = options;
+    Ok(format!(
+        "# Performance\n\n\
+         `cargo xtask bench --rounds {rounds} --seconds {seconds}` measured everything down to \"One node, idle\" in one run, \
+         and wrote this page.\n\
+         The load generator and all servers shared one machine: {hardware}.\n\
+         A write of 4 KB with fdatasync took {} us (median).\n\n\
+         Items have 1 KB, and PutItem is durable before it is acknowledged.\n\
+         Each figure is the median of the rounds, with the slowest and fastest round in brackets.\n\
+         {}{}\n{NOTES}",
+        fsync.as_micros(),
+        figures(rows)?,
+        idle_node(tables),
+    ))
+}
+
+/// A section for each deployment that has rows.
+pub(crate) fn figures(rows: &[Row]) -> Result<String> {
     let mut page = String::new();
-    head(&mut page, options, fsync)?;
-    page.push_str(&figures(rows)?);
-    writeln!(page, "\n## One node, idle\n")?;
-    writeln!(
-        page,
-        "Start to the first answer: median {:.0} ms of {} starts on an empty volume.",
-        tables.start_ms,
-        machine::STARTS
-    )?;
-    writeln!(
-        page,
-        "CreateTable to ACTIVE: median {:.1} ms over {} tables, 1 connection.",
-        tables.create_ms, tables.count
-    )?;
-    writeln!(
-        page,
-        "Resident memory: {:.1} MiB before and {:.1} MiB after these tables, {:.1} KiB per idle table.",
-        tables.before_mib,
-        tables.after_mib,
-        tables.kib_per_table()
-    )?;
-    writeln!(page, "\n## Floors\n")?;
-    writeln!(page, "| what | floor | here | |")?;
-    writeln!(page, "| --- | --- | --- | --- |")?;
-    for floor in floors::judge(rows, fsync, tables) {
-        writeln!(page, "{floor}")?;
+    for (label, heading, introduction) in SECTIONS {
+        let suffix = format!(", {label}");
+        let rows: Vec<_> =
+            rows.iter().filter_map(|row| Some((row.name.strip_suffix(&suffix)?, row))).collect();
+        if !rows.is_empty() {
+            writeln!(page, "\n## {heading}\n\n{introduction}\n")?;
+            section(&mut page, &rows)?;
+        }
     }
-    write!(page, "\n{NOTES}")?;
     Ok(page)
 }
 
-fn head(page: &mut String, options: &Options, fsync: Duration) -> Result<()> {
-    writeln!(page, "# Benchmarks\n")?;
-    writeln!(
-        page,
-        "`cargo xtask bench` measures all rows in one run on one machine and writes this page;"
-    )?;
-    writeln!(
-        page,
-        "clients and servers share its processors, so the ratios within the run are what counts.\n"
-    )?;
-    writeln!(page, "Machine: {}.", machine::describe())?;
-    writeln!(page, "Median time of a write of 4 KB and fdatasync: {} us.", fsync.as_micros())?;
-    writeln!(
-        page,
-        "{} rounds of {} s for each row; values of 1 KB; median [smallest, largest] of the rounds.",
-        options.rounds, options.seconds
-    )?;
-    writeln!(
-        page,
-        "PutItem is durable before it is acknowledged; Redis keeps its data in memory.\n"
-    )?;
-    Ok(())
-}
-
-/// The table of all rows.
-pub(crate) fn figures(rows: &[Row]) -> Result<String> {
-    let mut page = String::new();
-    writeln!(
-        page,
-        "| row | connections | requests/s | to Redis | p50 us | p99 us | writes per fsync |"
-    )?;
-    writeln!(page, "| --- | --- | --- | --- | --- | --- | --- |")?;
-    let mut failures = String::new();
-    for row in rows {
+/// Writes the rows of one deployment, each with the name of its operation.
+fn section(page: &mut String, rows: &[(&str, &Row)]) -> Result<()> {
+    writeln!(page, "| operation | connections | requests/s | p50/p99, us |")?;
+    writeln!(page, "|---|---|---|---|")?;
+    let mut rows = rows.to_vec();
+    rows.sort_by_key(|(_, row)| std::cmp::Reverse(row.connections));
+    for (operation, row) in &rows {
         let rates = row.rates();
-        let writes = row.writes_per_fsync();
         writeln!(
             page,
-            "| {} | {} | {:.0} [{:.0}, {:.0}] | {} | {} | {} | {} |",
-            row.name,
+            "| {operation} | {} | {:.0} [{:.0}–{:.0}] | {}/{} |",
             row.connections,
             row.rate(),
             rates.first().copied().unwrap_or(0.0),
             rates.last().copied().unwrap_or(0.0),
-            floors::to_redis(rows, row)
-                .map_or_else(|| "-".to_owned(), |ratio| format!("{ratio:.2}")),
             row.latency_us(0.5),
             row.latency_us(0.99),
-            writes.map_or_else(|| "-".to_owned(), |writes| format!("{writes:.1}")),
         )?;
+    }
+    for (operation, row) in &rows {
+        let connections = row.connections;
+        if let Some(writes) = row.writes_per_fsync().filter(|_| connections > 1) {
+            writeln!(page, "\nAt {connections} connections, {writes:.1} writes shared an fsync.")?;
+        }
         for round in &row.rounds {
             if let Some(failure) = &round.first_failure {
-                writeln!(
-                    failures,
-                    "\n{}: {} failures, the first: `{failure}`",
-                    row.name, round.failures
-                )?;
+                let count = round.failures;
+                writeln!(page, "\n{operation} failed {count} times, first with `{failure}`.")?;
             }
         }
     }
-    page.push_str(&failures);
-    Ok(page)
+    Ok(())
+}
+
+fn idle_node(tables: &machine::Tables) -> String {
+    let machine::Tables { start_ms, count, create_ms, before_mib, after_mib } = tables;
+    format!(
+        "\n## One node, idle\n\n\
+         On an empty volume, a node answers {start_ms:.0} ms after its start (median of {}).\n\
+         A new table is `ACTIVE` after {create_ms:.1} ms (median of {count}).\n\
+         Resident memory grows from {before_mib:.1} MiB to {after_mib:.1} MiB with these tables: {:.1} KiB per idle table.\n",
+        machine::STARTS,
+        tables.kib_per_table(),
+    )
 }

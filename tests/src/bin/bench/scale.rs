@@ -35,13 +35,12 @@ struct Side {
     rounds: Vec<Measured>,
 }
 
-/// Loads both tables, measures both in turn, and writes the page.
+/// Loads both tables, measures both in turn, and prints the report.
 pub(crate) fn run(
     runtime: &Runtime,
     bin: &Path,
     items: u64,
     (rounds, duration): (usize, Duration),
-    out: &Path,
 ) -> Result<()> {
     let folder = tempfile::tempdir().context("no temporary folder")?;
     let servers = runtime.block_on(Servers::start_single(bin, folder.path()))?;
@@ -70,9 +69,8 @@ pub(crate) fn run(
             side.rounds.push(load.run()?);
         }
     }
-    let page = page(&sides, folder.path(), endpoint)?;
-    std::fs::write(out, &page).context("cannot write the page")?;
-    println!("{page}");
+    let report = report(&sides, folder.path(), endpoint)?;
+    println!("{report}");
     Ok(())
 }
 
@@ -142,16 +140,16 @@ fn reads(endpoint: &Endpoint, table: &str, items: u64) -> Result<Vec<Bytes>> {
         .collect()
 }
 
-fn page(sides: &[Side], folder: &Path, endpoint: &Endpoint) -> Result<String> {
-    let mut page = String::from("# The number of items\n\n");
+fn report(sides: &[Side], folder: &Path, endpoint: &Endpoint) -> Result<String> {
+    let mut report = String::from("# The number of items\n\n");
     writeln!(
-        page,
+        report,
         "One node (`serve`, signatures verified), items of 100 bytes, GetItem at {CONNECTIONS} connections, keys spread \
          over the whole table; both tables in one run by `cargo xtask bench --scale`, on {}.\n",
         machine::describe()
     )?;
-    page.push_str("| items | GetItem, per second | median, us | 99 %, us | loaded, items per second | resident afterwards, MiB |\n");
-    page.push_str("| --- | --- | --- | --- | --- | --- |\n");
+    report.push_str("| items | GetItem, per second | median, us | 99 %, us | loaded, items per second | resident afterwards, MiB |\n");
+    report.push_str("| --- | --- | --- | --- | --- | --- |\n");
     for side in sides {
         let failures: u64 = side.rounds.iter().map(|round| round.failures).sum();
         anyhow::ensure!(failures == 0, "{failures} reads failed");
@@ -167,7 +165,7 @@ fn page(sides: &[Side], folder: &Path, endpoint: &Endpoint) -> Result<String> {
         #[expect(clippy::cast_precision_loss, reason = "far below 2^52")]
         let loaded = side.items as f64 / side.seconds;
         writeln!(
-            page,
+            report,
             "| {} | {:.0} | {:.0} | {:.0} | {loaded:.0} | {:.0} |",
             side.items,
             median(side.rounds.iter().map(|round| round.rate)),
@@ -180,19 +178,19 @@ fn page(sides: &[Side], folder: &Path, endpoint: &Endpoint) -> Result<String> {
         sides.iter().map(|side| median(side.rounds.iter().map(|round| round.rate))).collect();
     if let [few, many] = rates.as_slice() {
         writeln!(
-            page,
-            "\nThe small table answers {:.2} times as fast as the large one; at most 2 is asked for.",
+            report,
+            "\nThe small table answers {:.2} times as fast as the large one.",
             few / many
         )?;
     }
     writeln!(
-        page,
+        report,
         "After the reads the node has {:.0} MiB resident and {:.0} MiB on disk. The engine's cache (64 MiB) and its memtables \
          (16 MiB for each of three keyspaces) are bounded; the rest are the filters and indexes of its tables on disk.",
         endpoint.resident_mib()?,
         disk_mib(folder)?
     )?;
-    Ok(page)
+    Ok(report)
 }
 
 /// The size of all files below a folder.

@@ -11,8 +11,14 @@ use serde_json::{Value, json};
 use stator_tests::client::{Client, Key};
 use stator_tests::node_processes::root_key;
 
-use crate::floors::{CACHED, SINGLE, THREE};
 use crate::network::far;
+
+// The labels of the deployments, which end the names of their rows.
+pub(crate) const THREE: &str = "three nodes";
+pub(crate) const SINGLE: &str = "one node";
+pub(crate) const DEV: &str = "one node in dev mode";
+pub(crate) const CACHED: &str = "a cache in front of one node";
+pub(crate) const REDIS: &str = "Redis";
 
 const START_LIMIT: Duration = Duration::from_secs(30);
 
@@ -83,7 +89,7 @@ impl Servers {
     pub(crate) async fn start(bin: &Path, folder: &Path) -> Result<Self> {
         let mut servers = Self::none(bin, folder)?;
         servers.start_redis().await?;
-        let dev = servers.dev_node("one node (dev, unverified)").await?;
+        let dev = servers.dev_node(DEV).await?;
         let single = servers.cluster(SINGLE, 1).await?;
         let three = servers.cluster(THREE, 3).await?;
         let cached = servers.proxy(CACHED, &single).await?;
