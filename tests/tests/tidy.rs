@@ -5,6 +5,12 @@
     reason = "a test ends at the first thing that is not as it should be"
 )]
 
+#[path = "tidy/citations.rs"]
+mod citations;
+#[path = "tidy/documents.rs"]
+mod documents;
+#[path = "tidy/markdown.rs"]
+mod markdown;
 #[path = "tidy/walls.rs"]
 mod walls;
 
@@ -38,170 +44,6 @@ fn files(ending: &str) -> Vec<PathBuf> {
     assert!(!found.is_empty(), "no {ending} files: the walk is broken");
     found.sort();
     found
-}
-
-#[test]
-fn links_between_documents_lead_somewhere() {
-    let mut broken = Vec::new();
-    for document in files(".md") {
-        let text = fs::read_to_string(&document).unwrap();
-        for target in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
-            let path = target.split('#').next().unwrap();
-            if path.is_empty() || path.contains("://") {
-                continue;
-            }
-            if !document.parent().unwrap().join(path).exists() {
-                broken.push(format!("{}: {target}", document.display()));
-            }
-        }
-    }
-    assert!(broken.is_empty(), "broken links:\n{}", broken.join("\n"));
-}
-
-#[test]
-fn every_decision_is_in_the_index() {
-    let folder = root().join("docs/internals/adr");
-    let index = fs::read_to_string(folder.join("README.md")).unwrap();
-    for entry in fs::read_dir(folder).unwrap() {
-        let name = entry.unwrap().file_name().to_string_lossy().into_owned();
-        assert!(
-            name == "README.md" || index.contains(&format!("({name})")),
-            "{name} is not listed"
-        );
-    }
-}
-
-/// The parts of a Markdown text outside of fenced code, line by line.
-fn prose(text: &str) -> impl Iterator<Item = &str> {
-    let mut is_code = false;
-    text.lines().filter(move |line| {
-        let is_fence = line.trim_start().starts_with("```");
-        is_code ^= is_fence;
-        !is_code && !is_fence
-    })
-}
-
-/// The path that a piece of code in a document begins with. Where the piece names several by `{a,b}` or `*`, it is their
-/// folder.
-fn path_in(code: &str) -> &str {
-    let path = code.split([' ', '#']).next().unwrap();
-    match path.find(['{', '*']) {
-        Some(end) => path[..end].rsplit_once('/').unwrap().0,
-        None => path,
-    }
-}
-
-#[test]
-fn paths_in_documents_lead_somewhere() {
-    const FOLDERS: [&str; 13] = [
-        "charts/",
-        "console/",
-        "crds/",
-        "dax-proxy/",
-        "docs/",
-        "examples/",
-        "front/",
-        "kit/",
-        "model/",
-        "operator/",
-        "storage-node/",
-        "tests/",
-        "xtask/",
-    ];
-    let is_checked =
-        |path: &Path| path.starts_with("docs") || path == "ARCHITECTURE.md" || path == "README.md";
-    let mut lost = Vec::new();
-    for document in files(".md") {
-        let name = document.strip_prefix(root()).unwrap();
-        if !is_checked(name) {
-            continue;
-        }
-        let text = fs::read_to_string(&document).unwrap();
-        let pieces = prose(&text).flat_map(|line| line.split('`').skip(1).step_by(2));
-        for piece in pieces.filter(|piece| FOLDERS.iter().any(|folder| piece.starts_with(folder))) {
-            if !root().join(path_in(piece)).exists() {
-                lost.push(format!("{}: {piece}", name.display()));
-            }
-        }
-    }
-    assert!(lost.is_empty(), "these paths lead nowhere:\n{}", lost.join("\n"));
-}
-
-/// A source as one line without the marks of comments, so that a citation may run over two lines.
-fn unwrapped(source: &str) -> String {
-    let lines = source.lines().map(|line| {
-        let line = line.trim();
-        let marks = ["//!", "///", "//", "#"];
-        marks.iter().find_map(|mark| line.strip_prefix(mark)).unwrap_or(line).trim()
-    });
-    lines.collect::<Vec<_>>().join(" ")
-}
-
-/// What `text` cites behind the name of a page, `, "One heading" and "Another"`, as far as the page has no such heading.
-/// A heading may be cited without what it has in parentheses.
-fn missing_headings(page: &str, text: &str) -> Vec<String> {
-    let headings: Vec<_> = prose(page).filter_map(|line| line.strip_prefix('#')).collect();
-    let headings = headings.iter().map(|heading| heading.trim_start_matches('#').trim());
-    let known: Vec<_> =
-        headings.flat_map(|heading| [heading, heading.split(" (").next().unwrap()]).collect();
-    let mut missing = Vec::new();
-    let mut rest = text;
-    while let Some(cited) =
-        [", \"", " and \"", ", and \""].iter().find_map(|mark| rest.strip_prefix(mark))
-    {
-        let heading = known.iter().find(|heading| {
-            cited.strip_prefix(**heading).is_some_and(|behind| behind.starts_with('"'))
-        });
-        let length =
-            heading.map_or_else(|| cited.find('"').unwrap_or(cited.len()), |heading| heading.len());
-        if heading.is_none() {
-            missing.push(cited[..length].to_owned());
-        }
-        rest = cited.get(length + 1..).unwrap_or_default();
-    }
-    missing
-}
-
-#[test]
-fn a_missing_heading_is_found() {
-    let page = "# Page\n## Keys (\"key bytes\")\n```\n# Code\n```\n### HTTP\n";
-    let missing = |text| missing_headings(page, text);
-    assert!(missing(", \"HTTP\" and \"Keys\")").is_empty());
-    assert!(missing(", \"Keys (\"key bytes\")\")").is_empty());
-    assert!(missing(" has more").is_empty());
-    assert_eq!(missing(", \"HTTPS\" and \"HTTP\", \"Code\")"), ["HTTPS", "Code"]);
-}
-
-#[test]
-fn citations_lead_to_pages_and_headings() {
-    // Put together here, so that this file does not cite anything.
-    let folder = concat!("docs/", "internals/");
-    // Pages that were never in the repository.
-    let elsewhere = ["semantics", "protocol", "protocol's", "design", "design's"];
-    let mut lost = Vec::new();
-    for source in [files(".rs"), files(".py")].concat() {
-        let name = source.strip_prefix(root()).unwrap().display();
-        let text = unwrapped(&fs::read_to_string(&source).unwrap());
-        for cited in text.split(folder).skip(1) {
-            let Some((page, behind)) = cited.split_once(".md") else { continue };
-            match fs::read_to_string(root().join(folder).join(format!("{page}.md"))) {
-                Ok(headings) => lost.extend(
-                    missing_headings(&headings, behind)
-                        .iter()
-                        .map(|heading| format!("{name}: {page}.md has no heading {heading:?}")),
-                ),
-                Err(_) => lost.push(format!("{name}: there is no {folder}{page}.md")),
-            }
-        }
-        for (at, _) in text.match_indices(" section") {
-            let page = text[..at].trim_end_matches(',').rsplit([' ', '(']).next().unwrap();
-            if elsewhere.contains(&page) {
-                let number = text[at..].split_whitespace().nth(1).unwrap_or_default();
-                lost.push(format!("{name}: section {number} of {page} is not in the repository"));
-            }
-        }
-    }
-    assert!(lost.is_empty(), "{} citations lead nowhere:\n{}", lost.len(), lost.join("\n"));
 }
 
 #[test]
@@ -242,24 +84,6 @@ fn nothing_is_left_to_do_behind_a_feature() {
         for mark in marks {
             assert!(!text.contains(mark), "{}: {mark}", source.display());
         }
-    }
-}
-
-#[test]
-fn ci_runs_the_test_command_of_the_readme() {
-    let command = "cargo xtask test";
-    assert!(fs::read_to_string(root().join(".ci/run")).unwrap().contains(command));
-    assert!(fs::read_to_string(root().join("README.md")).unwrap().contains(command));
-}
-
-#[test]
-fn the_compatibility_page_tells_the_truth_about_operations() {
-    let page = fs::read_to_string(root().join("docs/reference/compatibility.md")).unwrap();
-    for operation in stator_model::Operation::ALL {
-        let row =
-            page.lines().find(|line| line.starts_with(&format!("| {} |", operation.as_str())));
-        let row = row.unwrap_or_else(|| panic!("{} has no row", operation.as_str()));
-        assert_eq!(row.contains("| built |"), operation.is_built(), "{row}");
     }
 }
 
