@@ -5,72 +5,83 @@ images:
   # The registry of the images, such as registry.example.com/stator. Without it images are never pulled: each Kubernetes node must
   # have `local/stator-storage-node` and the others, which `cargo xtask images` builds.
   registry: ""
-  # Default: the chart's appVersion.
+  # The tag of all images. Default: the chart's appVersion.
   tag: ""
+  # The pull policy for images from a registry.
   pullPolicy: IfNotPresent
-  # Names of Secrets, or `{name: …}` as in a pod.
+  # Image pull secrets: names of Secrets, or `{name: …}` as in a pod.
   pullSecrets: []
 
 operator:
-  # One operator leads. Others stand by to replace it.
+  # The number of operator pods. One leads. The others stand by to replace it.
   replicas: 1
-  # As in RUST_LOG. It can be changed on the ops port while the operator runs.
+  # The log filter, as in RUST_LOG. It can be changed on the ops port while the operator runs.
   logFilter: info
   # Seconds after which the operator checks an object again that needs no change.
   resyncSeconds: 30
+  # Requests and limits of the operator's container.
   resources:
     requests: {cpu: 20m, memory: 64Mi}
     limits: {memory: 256Mi}
+  # The node selector of the operator's pods.
   nodeSelector: {}
+  # The tolerations of the operator's pods.
   tolerations: []
+  # The affinity of the operator's pods.
   affinity: {}
+  # The PriorityClass of the operator's pods.
   priorityClassName: ""
-  # Annotations and labels of the pods.
+  # Further annotations of the operator's pods.
   annotations: {}
+  # Further labels of the operator's pods.
   labels: {}
   # Further environment variables, as in a container.
   env: []
   serviceAccount:
+    # Annotations of the operator's ServiceAccount.
     annotations: {}
 
-# Install the custom resource definitions with the release. They and their objects stay when the release is uninstalled.
 crds:
+  # Install the custom resource definitions with the release. They and their objects stay when the release is uninstalled.
   install: true
 
-# Give each pod with the annotation `stator.dev/dax-sidecar: NAME` a cache of its own, in front of the DaxCluster NAME.
 webhook:
+  # Give each pod with the annotation `stator.dev/dax-sidecar: NAME` a cache of its own, in front of the DaxCluster NAME.
   enabled: true
 
-# Protect storage nodes, cache nodes and the operator by NetworkPolicies.
 networkPolicies:
+  # Protect storage nodes, cache nodes and the operator by NetworkPolicies.
   enabled: true
 
 # PodMonitors and rules need the Prometheus operator. Its Prometheus may select them by a label: that of kube-prometheus-stack wants
 # `release: NAME-OF-ITS-RELEASE`.
 monitoring:
-  # Have Prometheus scrape storage nodes, cache nodes and the operator.
   podMonitors:
+    # Have Prometheus scrape storage nodes, cache nodes and the operator.
     enabled: false
+    # Further labels of the PodMonitors.
     labels: {}
     # Where storage and cache nodes are looked for. Default: in all namespaces.
     namespaces: []
-    # Default: that of Prometheus.
+    # The scrape interval. Default: that of Prometheus.
     interval: ""
-  # The alerts of files/alerts.yaml, as a PrometheusRule.
   rules:
+    # Install the alerts of files/alerts.yaml, as a PrometheusRule.
     enabled: false
+    # Further labels of the PrometheusRule.
     labels: {}
     # Changes by the name of the alert: `enabled`, `expr`, `for`, `labels`, `annotations`.
     overrides: {}
     #   StatorSlowRequests: {enabled: false}
     #   StatorNodeDown: {for: 1m, labels: {severity: critical}}
-  # The dashboards of files/dashboards, as ConfigMaps for Grafana's sidecar.
   dashboards:
+    # Install the dashboards of files/dashboards, as ConfigMaps for Grafana's sidecar.
     enabled: false
-    # What the sidecar looks for. Default: `grafana_dashboard: "1"`.
+    # The labels that the sidecar looks for. Default: `grafana_dashboard: "1"`.
     labels: {}
+    # Annotations of the ConfigMaps.
     annotations: {}
-    # Default: that of the release.
+    # The namespace of the ConfigMaps. Default: that of the release.
     namespace: ""
 
 # The spec of the StorageCluster `default`, which the operator creates in a namespace when the first Table is applied there.
@@ -86,7 +97,7 @@ storageCluster:
     # storageClassName: fast
   # A Region of Amazon's, or any other name of a-z, 0-9 and `-`. It cannot be changed once the cluster exists.
   region: us-east-1
-  # Twelve digits. Put them in quotes if the first is a zero. The account cannot be changed either.
+  # The account in ARNs: twelve digits, in quotes if the first is a zero. It cannot be changed once the cluster exists.
   accountId: "000000000000"
   # Where clusters keep backups. Each has a folder of its own there. The Secret has to be in the namespace of the cluster.
   # backup:
@@ -100,17 +111,20 @@ storageCluster:
   topologyKey: topology.kubernetes.io/zone
   # `preferred` for clusters with fewer Kubernetes nodes than racks, such as a kind cluster of one node.
   podAntiAffinityType: required
-  # Raise them with more data or connections. A node that runs short of memory first evicts pods that use more than their request.
+  # Requests and limits of each storage node. Raise them with more data or connections.
+  # A Kubernetes node that runs short of memory first evicts pods that use more than their request.
   resources:
     requests: {cpu: 250m, memory: 512Mi}
     limits: {memory: 2Gi}
 
 # The DaxCluster `default`, which the operator creates together with the StorageCluster `default`.
 daxCluster:
+  # Whether the operator creates it.
   enabled: true
   spec:
-    # One primary and up to ten replicas. Each has this much memory for its caches.
+    # The number of cache nodes: one primary and up to ten replicas.
     replicas: 1
+    # Memory for the caches of each cache node.
     memory: 256Mi
     itemTTL: 5m
     queryTTL: 5m

@@ -1,6 +1,18 @@
-//! Writes the manual pages and shell completions of the shipped programs, from the definitions of their flags.
+//! Writes what is generated from the definitions of flags, custom resources and chart values: manual pages and shell completions,
+//! or the reference pages of the manual.
 //!
-//! It is a program of its own, so that neither they nor xtask link the generators. `cargo xtask package` runs it.
+//! It is a program of its own, so that neither the shipped programs nor xtask link the generators. `cargo xtask package` runs it.
+
+#[path = "manuals/chart_values.rs"]
+mod chart_values;
+#[path = "manuals/crds.rs"]
+mod crds;
+#[path = "manuals/flags.rs"]
+mod flags;
+#[path = "manuals/markdown.rs"]
+mod markdown;
+#[path = "manuals/schema.rs"]
+mod schema;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,29 +22,50 @@ use clap::{Command, CommandFactory as _, Parser};
 use clap_complete::Shell;
 use clap_mangen::Man;
 
-/// Writes manual pages and shell completions.
+/// Writes manual pages and shell completions, or the generated reference pages.
 #[derive(Parser)]
 struct Arguments {
     /// A folder that will be installed as /usr/share or /usr/local/share.
-    share: PathBuf,
+    #[arg(required_unless_present = "reference")]
+    share: Option<PathBuf>,
+    /// Write flags.md, crds.md and chart-values.md into this folder. Run it from the root of the repository.
+    #[arg(long, value_name = "FOLDER")]
+    reference: Option<PathBuf>,
 }
 
 fn main() -> Result<()> {
-    let Arguments { share } = Arguments::parse();
-    let programs = [
+    let Arguments { share, reference } = Arguments::parse();
+    if let Some(share) = share {
+        for program in programs() {
+            write_completions(&program, &share)?;
+            write_pages(&built(program), &share.join("man/man1"))?;
+        }
+    }
+    reference.map_or(Ok(()), |folder| write_reference(&folder))
+}
+
+fn programs() -> [Command; 4] {
+    [
         stator_storage_node::config::Cli::command(),
         stator_dax_proxy::config::Cli::command(),
         stator_operator::config::Cli::command(),
         stator::config::Cli::command(),
-    ];
-    for program in programs {
-        write_completions(&program, &share)?;
-        let mut program = program.disable_help_subcommand(true);
-        // This gives each subcommand its full name and the global flags.
-        program.build();
-        write_pages(&program, &share.join("man/man1"))?;
-    }
-    Ok(())
+    ]
+}
+
+/// Gives each subcommand its full name and the global flags.
+fn built(program: Command) -> Command {
+    let mut program = program.disable_help_subcommand(true);
+    program.build();
+    program
+}
+
+fn write_reference(folder: &Path) -> Result<()> {
+    let resources = crds::resources()?;
+    let values = chart_values::page(Path::new("charts/stator"), &resources)?;
+    write(&folder.join("flags.md"), flags::page(&programs().map(built)).as_bytes())?;
+    write(&folder.join("crds.md"), crds::page(&resources).as_bytes())?;
+    write(&folder.join("chart-values.md"), values.as_bytes())
 }
 
 /// Writes a page for the command, and one for each command below it.
