@@ -160,5 +160,6 @@ def test_an_alert_fires_for_its_fault_and_not_without_it(case, tmp_path):
 def test_every_alert_has_a_case_advice_and_a_row_in_the_manual():
     assert {case.alert for case in CASES} == set(ALERTS)
     assert all(rule["annotations"]["description"] for rule in ALERTS.values())
-    rows = re.findall(r"^\| `(Stator\w+)` \| (\w+) \|", (ROOT / "docs/how-to/monitor.md").read_text(), re.MULTILINE)
+    page = (ROOT / "docs/how-to/troubleshoot.md").read_text()
+    rows = re.findall(r"^\| `(Stator\w+)` \| (\w+) \|", page, re.MULTILINE)
     assert rows == [(name, rule["labels"]["severity"]) for name, rule in ALERTS.items()]
