@@ -48,7 +48,7 @@ pub(crate) fn client(program: PathBuf, endpoint: &Endpoint) -> Command {
     command
 }
 
-/// The certificate authority of the cache, read as `docs/reference/kubernetes.md` tells users.
+/// The certificate authority of the cache, read as `docs/how-to/secure.md` tells users.
 fn cache_authority() -> String {
     let template = "--output=go-template={{index .data \"ca.crt\" | base64decode}}";
     run(&mut kubectl(&["get", "secret", "default-dax-tls", template]))

@@ -71,7 +71,7 @@ fn condition(kind: &str) -> Option<(String, String)> {
     Some((found["reason"].as_str()?.to_owned(), found["message"].as_str()?.to_owned()))
 }
 
-/// Ends all storage nodes and deletes their volumes, as `docs/reference/kubernetes.md` tells users.
+/// Ends all storage nodes and deletes their volumes, as `docs/how-to/recover-a-lost-cluster.md` tells users.
 fn lose_all_volumes() {
     let pause =
         |change: &str| run(&mut kubectl(&["annotate", "storagecluster", "default", change]));
