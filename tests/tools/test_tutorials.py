@@ -1,0 +1,124 @@
+"""The commands of the tutorials work as they are written. `tests/tests/kube/tutorial.py` has that for Kubernetes.
+
+The pages name fixed ports. So each test has loopback addresses of its own, which stand for the machines.
+"""
+
+import os
+import pathlib
+import random
+import shlex
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+
+import boto3
+import manual
+import pytest
+from botocore.client import BaseClient
+from botocore.config import Config
+from conftest import conformance
+
+STORE_KEY_ID, STORE_SECRET = "my-key-id", "my-secret"
+
+
+@pytest.fixture
+def network() -> str:
+    """The first three numbers of loopback addresses that no other test uses."""
+    return f"127.{random.randint(1, 254)}.{random.randint(0, 255)}"
+
+
+@pytest.fixture
+def store(tmp_path: pathlib.Path) -> Iterator[BaseClient]:
+    """An S3 server with the bucket and the key of the tutorial."""
+    (port,) = conformance.free_ports(1)
+    (tmp_path / "objects").mkdir()
+    key = ["--access-key-id", STORE_KEY_ID, "--secret-access-key", STORE_SECRET]
+    server = subprocess.Popen([os.environ["STATOR_S3_SERVER"], tmp_path / "objects", "--port", str(port), *key])
+    try:
+        client = boto3.client(
+            "s3",
+            endpoint_url=f"http://127.0.0.1:{port}",
+            region_name="us-east-1",
+            aws_access_key_id=STORE_KEY_ID,
+            aws_secret_access_key=STORE_SECRET,
+            config=Config(s3={"addressing_style": "path"}),
+        )
+        deadline = time.monotonic() + conformance.START_SECONDS
+        while not listens(port):
+            assert server.poll() is None and time.monotonic() < deadline, "the S3 server does not start"
+            time.sleep(0.02)
+        client.create_bucket(Bucket="my-bucket")
+        yield client
+    finally:
+        server.terminate()
+        server.wait(20)
+
+
+def listens(port: int) -> bool:
+    with socket.socket() as attempt:
+        return attempt.connect_ex(("127.0.0.1", port)) == 0
+
+
+def program(variable: str) -> str:
+    return f'exec {shlex.quote(os.environ[variable])} "$@"'
+
+
+def with_commands(folder: pathlib.Path, scripts: dict[str, str]) -> dict[str, str]:
+    """An environment whose PATH has these shell scripts, `stator` and the AWS CLI."""
+    folder.mkdir()
+    for name, script in {"stator": program("STATOR_CLI"), **scripts}.items():
+        (folder / name).write_text(f"#!/bin/sh\n{script}\n")
+        (folder / name).chmod(0o755)
+    path = [str(folder), str(pathlib.Path(sys.executable).parent), os.environ["PATH"]]
+    return manual.environment() | {"PATH": os.pathsep.join(path)}
+
+
+def test_a_first_table_on_a_laptop(tmp_path: pathlib.Path, network: str) -> None:
+    host = f"{network}.1"
+    # Only the host of the default addresses changes.
+    scripts = {
+        "storage-node": f"STATOR_LISTEN={host}:8000 STATOR_OPS_LISTEN={host}:9090 {program('STATOR_STORAGE_NODE')}",
+        "dax-proxy": f"STATOR_LISTEN={host}:8111 STATOR_OPS_LISTEN={host}:9091 {program('STATOR_DAX_PROXY')}",
+    }
+    steps = manual.steps("tutorials/laptop.md", {"127.0.0.1": host})
+    manual.follow(manual.without(steps, "Build"), tmp_path, with_commands(tmp_path / "bin", scripts))
+
+
+def test_three_machines_lose_everything_and_get_it_back(
+    tmp_path: pathlib.Path, network: str, store: BaseClient
+) -> None:
+    # A machine is a home directory. As with the real ssh, a command there gets none of the workstation's variables.
+    homes = tmp_path / "homes"
+    for number in (11, 12, 13):
+        (homes / f"{network}.{number}").mkdir(parents=True)
+    scripts = {
+        "storage-node": program("STATOR_STORAGE_NODE"),
+        "ssh": f'cd {shlex.quote(str(homes))}/"$1" && exec env -i PATH="$PATH" HOME="$PWD" bash -c "$2"',
+        "scp": f'exec cp "$1" "$2" {shlex.quote(str(homes))}/"${{3%%:*}}/${{3#*:}}"',
+    }
+    addresses = {"10.0.0.": f"{network}."}
+    tutorial = manual.steps(
+        "tutorials/three-machines.md", addresses | {"https://s3.example.com": store.meta.endpoint_url}
+    )
+    # After the tutorial's own restore, the cluster is lost again. The how-to brings it back from the first location.
+    locations = {"s3://my-bucket/stator/LOST-CLUSTER-ID": "$LOCATION", "BACKUP-ID": "${BACKUP##*/}"}
+    how_to = manual.steps("how-to/recover-a-lost-cluster.md", addresses | locations)
+    steps = [
+        *manual.without(tutorial, "Stop"),
+        *manual.under(tutorial, "Lose everything"),
+        *manual.under(how_to, "Without Kubernetes"),
+        manual.Step("The items are back", "stator scan orders --consistent", "o-1 20\no-2 35"),
+        *manual.under(how_to, "Restore a single table"),
+        manual.Step("The single table is there", "stator tables", "orders-copy …"),
+        *manual.under(tutorial, "Stop"),
+    ]
+    manual.follow(steps, tmp_path, with_commands(tmp_path / "bin", scripts))
+
+
+def test_a_step_fails_with_its_command_or_with_other_output(tmp_path: pathlib.Path) -> None:
+    manual.follow([manual.Step("right", "echo 'a  b c'", "a b …")], tmp_path, manual.environment())
+    for wrong in (manual.Step("fails", "false\ntrue"), manual.Step("differs", "echo a", "b")):
+        with pytest.raises(AssertionError, match=wrong.heading):
+            manual.follow([wrong], tmp_path, manual.environment())
