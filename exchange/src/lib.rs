@@ -1,6 +1,6 @@
 //! Files of items that people bring and take away: CSV, DynamoDB JSON and Ion, plain or compressed.
 //!
-//! [`read`] turns any of them into rows, each with an item or the reason why it has none. [`export`] writes what
+//! [`read()`] turns any of them into rows, each with an item or the reason why it has none. [`export`] writes what
 //! ExportTableToPointInTime leaves in a bucket, and [`CsvWriter`] and [`write_plain_item`] write files for people.
 //! The crate knows neither tables on a server nor where a file lies. No input makes it panic, and a row has a limit:
 //! [`ROW_BYTES_MAX`].

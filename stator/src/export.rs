@@ -1,6 +1,6 @@
 //! `stator export`: the items of a table into a file.
 //!
-//! Several parts of the table are read at the same time. One thread writes the file ([`file`]), which appears under its name when
+//! Several parts of the table are read at the same time. One thread writes the file ([`mod@file`]), which appears under its name when
 //! it is whole.
 
 mod file;

@@ -4,7 +4,7 @@
 //! order and at most once. This layer knows log entries and bytes, not items or tables.
 //!
 //! # Reading and writing
-//! Read from the [`Engine`](crate::engine::Engine) that [`Replication::start`] got. Write through [`GroupHandle::propose`]
+//! Read from the [`Engine`] that [`Replication::start`] got. Write through [`GroupHandle::propose`]
 //! only. For a strongly consistent read, call [`GroupHandle::read_index`] first.
 //!
 //! # Rules that callers rely on

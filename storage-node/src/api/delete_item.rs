@@ -1,4 +1,4 @@
-//! DeleteItem. See [`write`] for the rest of its path.
+//! DeleteItem. See [`mod@write`] for the rest of its path.
 
 use bytes::Bytes;
 use stator_model::error::ApiError;

@@ -1,4 +1,4 @@
-//! PutItem. See [`write`] for the rest of its path.
+//! PutItem. See [`mod@write`] for the rest of its path.
 
 use bytes::Bytes;
 use stator_model::error::ApiError;

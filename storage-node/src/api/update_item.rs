@@ -1,4 +1,4 @@
-//! UpdateItem. See [`write`] for the rest of its path.
+//! UpdateItem. See [`mod@write`] for the rest of its path.
 
 use bytes::Bytes;
 use stator_model::error::ApiError;

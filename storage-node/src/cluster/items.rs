@@ -1,6 +1,6 @@
 //! Reading and writing items.
 //!
-//! - [`write`] sends a write to the leader of the item's partition, which carries it out.
+//! - [`mod@write`] sends a write to the leader of the item's partition, which carries it out.
 //! - [`decide`] is the pure part of that: may the write happen, and what does it change? Transactions and expiry use it, too.
 //! - [`known`] is what the decision asks the leader.
 //! - [`read`] reads items by key, [`page`] the pages of Query and Scan.

@@ -12,7 +12,7 @@ pub struct StreamArn<'a> {
     pub account_id: &'a str,
     /// Name of the table.
     pub table_name: &'a str,
-    /// The label, which says when the stream was enabled: see [`crate::operations::stream_label`].
+    /// The label, which says when the stream was enabled: see [`crate::operations::stream_label()`].
     pub label: &'a str,
 }
 

@@ -1,4 +1,4 @@
-//! Whether this node's clock can be believed, as last judged ([`judge`]). `upkeep/clocks.rs` compares the clocks.
+//! Whether this node's clock can be believed, as last judged ([`mod@judge`]). `upkeep/clocks.rs` compares the clocks.
 
 pub(in crate::cluster) mod judge;
 
