@@ -9,7 +9,6 @@ Exports and imports need an object store: by default a directory, with `--object
 with `--endpoint` the S3 at `--s3-endpoint`.
 """
 
-import contextlib
 import itertools
 import json
 import os
@@ -43,7 +42,7 @@ def pytest_addoption(parser):
     parser.addoption("--endpoint", default=None, help="run against this endpoint, not a node of our own")
     parser.addoption("--cluster", action="store_true", help="run against three nodes of our own")
     parser.addoption("--unrest", action="store_true", help="change the leaders of --cluster all the time")
-    stores = ["directory", "s3-server", "moto", "azurite"]
+    stores = ["directory", "s3-server", "moto", "azurite", "minio"]
     parser.addoption("--object-store", default="directory", choices=stores, help="where our nodes keep backups")
     parser.addoption("--s3-endpoint", default=None, help="where exports and imports of --endpoint have their buckets")
 
@@ -64,10 +63,23 @@ def pytest_generate_tests(metafunc):
         metafunc.parametrize("endpoint", names, indirect=True, scope="session")
 
 
-# Below the ports that outgoing connections take: one of those could have a port before its program is started. Runs at the same
-# time get ports of their own.
-PORTS = range(*map(int, os.environ.get("STATOR_TEST_PORTS", "15000-30000").split("-")))
-given_ports = set()
+# Below the ports that outgoing connections take: one of those could have a port before its program is started.
+PORTS = range(15000, 30000)
+reservations: list[socket.socket] = []
+
+
+def reserve(port: int) -> bool:
+    """Reserves a free port until this process ends, by a UDP socket with the same number. All suites do so, and run side by side."""
+    reservation = socket.socket(type=socket.SOCK_DGRAM)
+    try:
+        reservation.bind(("127.0.0.1", port))
+        with socket.socket() as listener:
+            listener.bind(("127.0.0.1", port))
+    except OSError:
+        reservation.close()
+        return False
+    reservations.append(reservation)
+    return True
 
 
 def free_ports(count):
@@ -75,11 +87,7 @@ def free_ports(count):
     ports = []
     while len(ports) < count:
         port = random.choice(PORTS)
-        if port in given_ports:
-            continue
-        given_ports.add(port)
-        with socket.socket() as listener, contextlib.suppress(OSError):
-            listener.bind(("127.0.0.1", port))
+        if reserve(port):
             ports.append(port)
     return ports
 

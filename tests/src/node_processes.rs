@@ -3,12 +3,10 @@
 pub(crate) mod spread;
 
 use std::fs::File;
-use std::net::TcpListener;
+use std::net::{TcpListener, UdpSocket};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::LazyLock;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -49,14 +47,18 @@ const PORTS: Range<u16> = 12_000..28_000;
 /// Lines of each node's log that are shown after a failure.
 const LAST_LINES: usize = 15;
 
-/// A free port. Within one process, no call gives the same port again.
+/// A free port, reserved until this process ends.
+///
+/// The reservation is a UDP socket with the same number, as in every other suite. So no test takes the port of a stopped node.
 fn free_port() -> Result<u16> {
-    static NEXT: LazyLock<AtomicU64> = LazyLock::new(|| AtomicU64::new(OsRandom.next_u64() >> 1));
     for _ in PORTS {
-        let place = NEXT.fetch_add(1, Ordering::Relaxed) % u64::from(PORTS.end - PORTS.start);
-        let port = PORTS.start + u16::try_from(place)?;
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            return Ok(port);
+        let place = OsRandom.below(u64::from(PORTS.end - PORTS.start));
+        let address = ("127.0.0.1", PORTS.start + u16::try_from(place)?);
+        if let Ok(reservation) = UdpSocket::bind(address)
+            && TcpListener::bind(address).is_ok()
+        {
+            std::mem::forget(reservation);
+            return Ok(address.1);
         }
     }
     anyhow::bail!("no free port in {PORTS:?}")

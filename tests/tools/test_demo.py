@@ -31,8 +31,7 @@ def ports():
     for _ in range(100):
         [first] = conformance.free_ports(1)
         row = range(first, first + PORTS)
-        if row[-1] in conformance.PORTS and conformance.given_ports.isdisjoint(row[1:]) and all(map(is_free, row)):
-            conformance.given_ports.update(row)
+        if row[-1] in conformance.PORTS and all(map(conformance.reserve, row[1:])):
             return row
     raise RuntimeError(f"no {PORTS} free ports in a row")
 
@@ -42,7 +41,7 @@ def start(tmp_path, ports):
     started = []
 
     def call(*flags, **variables):
-        command = [os.environ["STATOR_XTASK"], "demo", "--no-build", "--python", sys.executable]
+        command = [os.environ["STATOR_XTASK"], "demo", "--no-build", "--profile", "dev", "--python", sys.executable]
         command += ["--data-dir", tmp_path / "data", "--first-port", str(ports[0]), *flags]
         # The group stands for the terminal's: Ctrl-C reaches all of it.
         demo = subprocess.Popen(

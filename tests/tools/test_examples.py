@@ -548,7 +548,9 @@ def test_a_reader_follows_a_pointer_that_has_changed(client, other, objects):
 
 def figures(heading):
     """The numbers in the table under a heading, row by row."""
-    section = (ROOT / "docs/explanation/designing-tables.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    section = (
+        (ROOT / "docs/explanation/designing-tables.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    )
     rows = [line.strip("| ").split(" | ") for line in section.splitlines() if line.startswith("|")][2:]
     return [[float(cell.removesuffix(" KB")) for cell in row if cell[0].isdigit()] for row in rows]
 

@@ -1,10 +1,9 @@
 //! Starts nodes as processes, and speaks DynamoDB JSON to them.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,6 +11,7 @@ use http::{Request, StatusCode};
 use serde_json::{Value, json};
 use stator_kit::clock::{SystemWallClock, WallClock as _};
 use stator_kit::http::{ClientOptions, HttpClient};
+use stator_kit::rng::{OsRandom, RandomSource as _};
 use stator_kit::sigv4::{AccessKey, Signer};
 use stator_kit::task::TaskOwner;
 use tempfile::TempDir;
@@ -20,16 +20,16 @@ use tokio::time::{Instant, sleep};
 /// Longest wait for anything that must happen.
 pub(crate) const SOON: Duration = Duration::from_secs(90);
 
-/// A port that was free a moment ago. Each call in this process returns another one. All are below the ports that the system
-/// gives to outgoing connections, so that no connection takes it meanwhile.
+/// A free port, reserved until this process ends. It is below the ports that the system gives to outgoing connections.
+///
+/// The reservation is a UDP socket with the same number, as in every other suite. So no test takes the port of a stopped node.
 pub(crate) fn free_port() -> u16 {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    // Another process of tests begins at another port.
-    let start = std::process::id().wrapping_mul(101);
     loop {
-        let next = NEXT.fetch_add(1, Ordering::Relaxed).wrapping_add(start);
-        let port = 10_000 + u16::try_from(next % 20_000).unwrap();
-        if TcpListener::bind(loopback(port)).is_ok() {
+        let port = 10_000 + u16::try_from(OsRandom.below(20_000)).unwrap();
+        if let Ok(reservation) = UdpSocket::bind(loopback(port))
+            && TcpListener::bind(loopback(port)).is_ok()
+        {
+            std::mem::forget(reservation);
             return port;
         }
     }

@@ -1,7 +1,8 @@
 //! Three cache nodes in this process over one store, with links that can be cut.
 
+use std::mem::forget;
+use std::net::UdpSocket;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -18,8 +19,12 @@ use super::links::{Link, Mode, TestLease};
 use crate::client::{cache_options, item, key, start};
 use crate::fake_store::{FakeStore, until};
 
-/// Number of clusters that this process has started.
-static CLUSTERS: AtomicU32 = AtomicU32::new(0);
+/// The first three bytes of loopback addresses that no other test uses. A UDP socket reserves them until this process ends.
+fn free_network() -> String {
+    let mut networks = (0..=u8::MAX).map(|number| format!("127.10.{number}"));
+    let reserve = |network: &String| UdpSocket::bind(format!("{network}.1:8112")).map(forget);
+    networks.find(|network| reserve(network).is_ok()).unwrap()
+}
 
 /// How the nodes find their primary.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -71,8 +76,7 @@ impl Nodes {
         let lease = TestLease::new();
         // A stopped node gives its ports up and takes them again later. Meanwhile no other test may use them, so each
         // cluster has its own addresses.
-        let number = CLUSTERS.fetch_add(1, Ordering::Relaxed);
-        let network = format!("127.{}.{number}", 10 + std::process::id() % 200);
+        let network = free_network();
         let addresses: Vec<String> =
             (0..count).map(|node| format!("{network}.{}:8112", node + 1)).collect();
         let mut nodes = Vec::new();
