@@ -12,6 +12,7 @@ pub mod collections;
 pub mod frozen;
 pub mod http;
 pub mod ops;
+pub mod planted;
 pub mod rng;
 pub mod shutdown;
 pub mod sigv4;

@@ -8,6 +8,7 @@
 //!
 //! A process that must shut down in an order (clients first, then the log) uses one owner for each stage.
 
+pub mod blocking;
 mod see_through;
 
 use std::any::Any;
@@ -184,7 +185,9 @@ impl TaskOwner {
             return receiver;
         }
         let id = running.reserve();
-        let handle = self.inner.foreground.spawn_blocking(move || {
+        let tracked = self.inner.foreground.token();
+        let handle = blocking::spawn(move || {
+            let _tracked = tracked;
             let _registration = Registration { owner: &owner.inner, id };
             match std::panic::catch_unwind(AssertUnwindSafe(work)) {
                 Ok(value) => drop(result.send(value)),

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use stator_kit::planted::assert_caught;
 use tokio::time::Instant;
 
 use super::driven_store::DrivenStore;
@@ -373,14 +374,14 @@ fn the_same_holds_over_moka_when_it_evicts() {
 
 #[test]
 fn every_planted_bug_is_caught() {
-    for bug in [
-        PlantedBug::FillOverwritesNewerWrite,
-        PlantedBug::ReadersJoinAcrossAWrite,
-        PlantedBug::OverlappingWriteIsStored,
-        PlantedBug::UnknownWriteLeavesTheEntry,
+    for (bug, pinned) in [
+        (PlantedBug::FillOverwritesNewerWrite, 5),
+        (PlantedBug::ReadersJoinAcrossAWrite, 6),
+        (PlantedBug::OverlappingWriteIsStored, 1),
+        (PlantedBug::UnknownWriteLeavesTheEntry, 11),
     ] {
-        let caught = (0..2_000).find_map(|seed| run(seed, None, Some(bug)).err());
-        assert!(caught.is_some(), "{bug:?} was not caught");
+        println!("{bug:?}");
+        assert_caught(pinned, 0..2_000, |seed| run(seed, None, Some(bug)).is_err());
     }
 }
 

@@ -32,6 +32,7 @@ use futures::future::try_join_all;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use stator_kit::access::Principal;
+use stator_kit::planted::assert_caught;
 use stator_kit::rng::{RandomSource as _, SeededRandom};
 use stator_kit::task::TaskOwner;
 use stator_model::Operation;
@@ -446,16 +447,15 @@ fn seeds() -> u64 {
 
 #[test]
 fn every_mistake_is_caught() {
-    for mistake in [
-        Mistake::ChangesAreNotCarriedOut,
-        Mistake::LeasesLastTooLong,
-        Mistake::SilenceIsConsent,
-        Mistake::SessionsBeginWithWhatWasHeld,
-        Mistake::FillsReadAnyReplica,
+    for (mistake, pinned) in [
+        (Mistake::ChangesAreNotCarriedOut, 0),
+        (Mistake::LeasesLastTooLong, 1),
+        (Mistake::SilenceIsConsent, 0),
+        (Mistake::SessionsBeginWithWhatWasHeld, 0),
+        (Mistake::FillsReadAnyReplica, 0),
     ] {
-        let caught = (0..200).find_map(|seed| run(seed, Some(mistake)).err());
-        println!("{mistake:?}: {caught:?}");
-        assert!(caught.is_some(), "{mistake:?} was not caught");
+        println!("{mistake:?}");
+        assert_caught(pinned, 0..200, |seed| run(seed, Some(mistake)).is_err());
     }
 }
 

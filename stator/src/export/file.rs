@@ -8,6 +8,7 @@ use indicatif::ProgressBar;
 use serde_json::value::RawValue;
 use stator_exchange::export::ExportFormat;
 use stator_exchange::{Columns, CsvStyle, CsvWriter, write_plain_item};
+use stator_kit::task::blocking;
 use stator_model::json::{item_to_json, parse_item, parse_items};
 use stator_model::{Item, KeySchema};
 use tempfile::tempfile;
@@ -70,7 +71,7 @@ impl ItemFile {
         bar: &ProgressBar,
     ) -> Result<Finished> {
         let mut line = Vec::new();
-        while let Some(page) = pages.blocking_recv() {
+        while let Some(page) = blocking::recv(&mut pages) {
             let items = parse_items(page.get().as_bytes())
                 .map_err(|error| anyhow::anyhow!(error.message.unwrap_or_default()))
                 .context("the service sent something that is no item")?;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, bail};
 use indicatif::ProgressBar;
 use stator_exchange::{CsvOptions, Format, ReadOptions, Remedy, TableKeys, read};
+use stator_kit::task::blocking;
 use stator_kit::text::Encoding;
 use stator_model::json::item_to_json;
 use tokio::sync::mpsc;
@@ -101,7 +102,7 @@ impl Files {
             }
         }
         for (batch, queue) in batches.into_iter().zip(&self.queues) {
-            if !batch.is_empty() && queue.blocking_send(batch).is_err() {
+            if !batch.is_empty() && blocking::send(queue, batch).is_err() {
                 return Ok(());
             }
         }
@@ -138,7 +139,7 @@ impl Files {
             let put = Put { place, key, item: item_to_json(&item) };
             if let (Some(batch), Some(queue)) = (batches.get_mut(writer), self.queues.get(writer))
                 && let Some(full) = batch.add(put)
-                && queue.blocking_send(full).is_err()
+                && blocking::send(queue, full).is_err()
             {
                 return Ok(false);
             }

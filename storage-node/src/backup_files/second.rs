@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
+use stator_kit::task::blocking;
 use stator_model::operations::JobId;
 
 use super::entry::FileEntry;
@@ -67,7 +68,7 @@ async fn copy_file(
     let body = from.get(&file.path).await.map_err(|problem| CopyError::Source(problem.into()))?;
     let (entry, read) = (file.clone(), body.clone());
     // A hash of some megabytes is too long for a thread that serves requests.
-    match tokio::task::spawn_blocking(move || check(&entry, &read)).await {
+    match blocking::spawn(move || check(&entry, &read)).await {
         Ok(checked) => checked.map_err(CopyError::Source)?,
         Err(problem) => {
             let (store, reason) = (to.to_string(), problem.to_string());

@@ -20,6 +20,7 @@ use std::time::Duration;
 use object_store::ObjectStore;
 use object_store::path::Path;
 use parking_lot::Mutex;
+use stator_kit::task::blocking;
 use tokio::time::Instant;
 
 use self::connect::{Secret, connect, read_secret};
@@ -183,7 +184,7 @@ impl Bucket {
         }
         let bucket = Arc::clone(self);
         // Making a client reads all authorities that the system trusts.
-        let renewed = tokio::task::spawn_blocking(move || bucket.renew()).await;
+        let renewed = blocking::spawn(move || bucket.renew()).await;
         if let Ok(Err(reason)) = renewed {
             tracing::warn!(store = %self.place, reason, "the Secret of the backup store cannot be used, going on with the old one");
         }

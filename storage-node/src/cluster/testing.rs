@@ -1,11 +1,12 @@
 //! Three nodes in one process, for tests: real groups, catalogs and background work, over memory and simulated time.
 //!
-//! Use it in a test with paused time. Every call between nodes takes some milliseconds, and a node can be cut off: its clients still
+//! Use it inside [`simulate`]. Every call between nodes takes some milliseconds, and a node can be cut off: its clients still
 //! reach it, so it may believe for a while that it leads. The clocks of the nodes are a little apart.
 //! [`machines`] lets nodes crash, join and lose their volumes, and [`churn`] does all that at random.
 
 pub(in crate::cluster) mod churn;
 mod machines;
+mod simulation;
 mod wires;
 
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use stator_model::value::{AttributeValue, Item};
 use tokio::time::{Instant, sleep};
 
 use self::machines::Site;
+pub(in crate::cluster) use self::simulation::{assert_repeats, simulate};
 use self::wires::Wires;
 use super::catalog::rows::{ArchiveReaderRow, GroupRow, LastChange, group_key, table_key};
 use super::catalog::{CatalogState, Table};

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use stator_kit::task::TaskOwner;
+use stator_kit::task::blocking;
 use tokio::sync::{mpsc, oneshot};
 
 use super::Execution;
@@ -70,7 +71,7 @@ impl EngineWriter {
 }
 
 fn run(engine: &dyn Engine, mut jobs: mpsc::Receiver<Job>) {
-    while let Some(Job::Write { batch, done }) = jobs.blocking_recv() {
+    while let Some(Job::Write { batch, done }) = blocking::recv(&mut jobs) {
         // A group that has stopped does not wait for the answer.
         drop(done.send(engine.write(batch)));
     }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use serde_json::{Value, json};
+use stator_kit::task::blocking;
 use stator_storage_node::engine::{
     Direction, Engine as _, FjallEngine, FjallOptions, Keyspace, WriteBatch,
 };
@@ -79,7 +80,7 @@ async fn scrub(admin_port: u16) -> (bool, String) {
     let mut command = Command::new(PROGRAM);
     command.args(["scrub", &format!("--admin=http://{}", loopback(admin_port))]).env_clear();
     command.envs([("AWS_ACCESS_KEY_ID", KEY_ID), ("AWS_SECRET_ACCESS_KEY", SECRET)]);
-    let ended = tokio::task::spawn_blocking(move || command.output()).await.unwrap().unwrap();
+    let ended = blocking::spawn(move || command.output()).await.unwrap().unwrap();
     (ended.status.success(), String::from_utf8([ended.stdout, ended.stderr].concat()).unwrap())
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
+use stator_kit::planted::assert_caught;
 use stator_storage_node::replication::{NodeId, seed_randomness_of_this_thread};
 
 use crate::client::{Client, History, KEYS, READERS, WANDERERS};
@@ -318,40 +319,38 @@ fn one_seed_gives_one_trace() {
     assert!(first.len() > 100);
 }
 
-fn caught(bug: Bug, invariant: &str) {
-    let found = (0..8).any(|seed| {
-        let violations = run(seed, bug).violations;
-        violations.iter().any(|violation| violation.contains(invariant))
+fn caught(bug: Bug, invariant: &str, pinned: u64) {
+    assert_caught(pinned, 0..8, |seed| {
+        run(seed, bug).violations.iter().any(|violation| violation.contains(invariant))
     });
-    assert!(found, "{bug:?} was not caught");
 }
 
 #[test]
 fn disks_that_lie_are_caught() {
-    caught(Bug::LyingDisks, "invariant 1");
+    caught(Bug::LyingDisks, "invariant 1", 0);
 }
 
 #[test]
 fn a_read_without_a_majority_is_caught() {
-    caught(Bug::ReadWithoutMajority, "invariant 2");
+    caught(Bug::ReadWithoutMajority, "invariant 2", 0);
 }
 
 #[test]
 fn a_lease_that_is_longer_than_that_of_the_followers_is_caught() {
-    caught(Bug::LongLease, "invariant 2");
+    caught(Bug::LongLease, "invariant 2", 0);
 }
 
 #[test]
 fn a_node_that_votes_for_anybody_after_a_restart_is_caught() {
-    caught(Bug::ForgottenPromise, "invariant 2");
+    caught(Bug::ForgottenPromise, "invariant 2", 0);
 }
 
 #[test]
 fn a_retry_as_a_new_request_is_caught() {
-    caught(Bug::RetryAsNewRequest, "invariant 2");
+    caught(Bug::RetryAsNewRequest, "invariant 2", 0);
 }
 
 #[test]
 fn a_replica_that_differs_is_caught() {
-    caught(Bug::ForgetfulEngine, "invariant 4");
+    caught(Bug::ForgetfulEngine, "invariant 4", 0);
 }

@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use object_store::path::Path;
 use object_store::{Error as Cause, ObjectStore, ObjectStoreExt as _, PutMode};
+use stator_kit::task::blocking;
 
 use super::place::{Service, joined};
 use super::refusal::explain;
@@ -226,8 +227,7 @@ impl BackupStore {
         }
         if self.bucket.place.service == Service::Directory && !at.as_ref().is_empty() {
             let directory = joined(&self.bucket.place.bucket, at.as_ref());
-            let removed =
-                tokio::task::spawn_blocking(move || std::fs::remove_dir_all(directory)).await;
+            let removed = blocking::spawn(move || std::fs::remove_dir_all(directory)).await;
             // What is left are empty directories and files that a crash has left half-written.
             tracing::debug!(folder, ?removed, "removed a directory of the backup store");
         }

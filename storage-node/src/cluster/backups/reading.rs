@@ -3,6 +3,7 @@
 //! One task reads files ahead, and a thread of its own merges them. So neither waits for the other, and few files are in memory.
 
 use bytes::Bytes;
+use stator_kit::task::blocking;
 use tokio::sync::mpsc;
 
 use super::patience::{Failure, Obstacle, persist};
@@ -89,16 +90,16 @@ fn merge_files<R: Rows>(
     mut files: mpsc::Receiver<Read>,
     mut rows: R,
 ) -> Result<R::Output, Obstacle> {
-    let mut next = files.blocking_recv();
+    let mut next = blocking::recv(&mut files);
     while let Some(Read::Changes(entry, body)) = next {
         merge.add_changes(&entry, body)?;
-        next = files.blocking_recv();
+        next = blocking::recv(&mut files);
     }
     let mut merged = merge.merge()?;
     while let Some(Read::Items(entry, body)) = next {
         merged.add_items(&entry, body)?;
         take_rows(&mut merged, &mut rows)?;
-        next = files.blocking_recv();
+        next = blocking::recv(&mut files);
     }
     let Some(Read::End) = next else {
         return Err(Obstacle::Final("the files could not be read to the end".to_owned()));

@@ -10,6 +10,7 @@
 use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _};
+use stator_kit::task::blocking;
 use stator_model::error::ApiError;
 use stator_model::key::KeySchema;
 use tokio::sync::mpsc;
@@ -134,7 +135,7 @@ struct Loader {
 }
 
 fn send(batches: &mpsc::Sender<Batch>, batch: Batch) -> Result<(), Failure> {
-    let sent = batches.blocking_send(batch);
+    let sent = blocking::send(batches, batch);
     sent.map_err(|_| Failure("the new table takes no items".to_owned()))
 }
 

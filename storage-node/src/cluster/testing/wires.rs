@@ -11,6 +11,7 @@ use stator_kit::rng::{RandomSource as _, SeededRandom};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+use super::simulation::record;
 use crate::cluster::Cluster;
 use crate::replication::NodeId;
 use crate::rpc::{RpcError, Service, Transport, TransportError};
@@ -73,6 +74,7 @@ impl Transport for Wire {
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let (wires, from, is_sent) =
             (Arc::clone(&self.wires), self.from, !self.ended.is_cancelled());
+        record(from, to, &payload);
         let travel = || self.travel + self.random.jitter(self.travel * 8);
         let (there, back) = (travel(), travel());
         let lost = move || TransportError::Lost { to, reason: "cut off".to_owned() };
@@ -93,6 +95,7 @@ impl Transport for Wire {
                 });
                 let answer = answer.await.ok().filter(|_| !owner.token().is_cancelled());
                 let answer = answer.unwrap_or(Err(RpcError::Failed("stopped".to_owned())));
+                record(to, from, answer.as_deref().unwrap_or_default());
                 sleep(back).await;
                 if !wires.connects(from, to) {
                     return std::future::pending().await;

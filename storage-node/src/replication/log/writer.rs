@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use stator_kit::task::blocking;
 use tokio::sync::mpsc;
 
 use super::super::ids::GroupId;
@@ -163,7 +164,7 @@ impl Writer {
 
     /// Serves requests on a thread of its own until it is closed or all handles are gone.
     pub(super) fn run_blocking(mut self) {
-        while let Some(first) = self.requests.blocking_recv() {
+        while let Some(first) = blocking::recv(&mut self.requests) {
             let mut batch = vec![first];
             self.take_waiting(&mut batch);
             for _ in 0..LINGER_ROUNDS {

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::*;
 use crate::cluster::handle::Upkeep;
 use crate::cluster::message::ControlOperation;
-use crate::cluster::testing::{TestNodes, write};
+use crate::cluster::testing::{TestNodes, simulate, write};
 use crate::replication::GroupId;
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -36,48 +36,52 @@ fn row(node: &Cluster) -> Arc<BackupRow> {
     node.catalog.current().backups.values().next().cloned().unwrap()
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_backup_is_restored_from_its_copy_when_the_first_store_is_lost() {
-    let upkeep = Upkeep { archive_every: Duration::from_millis(300), ..Upkeep::default() };
-    let nodes = TestNodes::start_at(FormatLevel::BACKUPS, 1, upkeep).await;
-    let arn = back_up(&nodes).await;
-    let (node, deadline) = (&nodes.nodes[0], Instant::now() + LIMIT);
-    let id = JobId::parse(arn.rsplit('/').next().unwrap()).unwrap();
-    let is_copied = || node.backup_copy(id).is_some_and(|copy| copy.copied_date_time.is_some());
-    nodes.eventually("copied", is_copied).await;
-    let location = node.backup_copy(id).unwrap().location.unwrap();
-    assert!(location.ends_with(&format!("/backups/{id}")), "{location}");
+#[test]
+fn a_backup_is_restored_from_its_copy_when_the_first_store_is_lost() {
+    simulate(async {
+        let upkeep = Upkeep { archive_every: Duration::from_millis(300), ..Upkeep::default() };
+        let nodes = TestNodes::start_at(FormatLevel::BACKUPS, 1, upkeep).await;
+        let arn = back_up(&nodes).await;
+        let (node, deadline) = (&nodes.nodes[0], Instant::now() + LIMIT);
+        let id = JobId::parse(arn.rsplit('/').next().unwrap()).unwrap();
+        let is_copied = || node.backup_copy(id).is_some_and(|copy| copy.copied_date_time.is_some());
+        nodes.eventually("copied", is_copied).await;
+        let location = node.backup_copy(id).unwrap().location.unwrap();
+        assert!(location.ends_with(&format!("/backups/{id}")), "{location}");
 
-    nodes.store.delete_folder("backups").await.unwrap();
-    let body = json!({"TargetTableName": "again", "BackupArn": arn}).to_string();
-    let request = RestoreTableFromBackupRequest::parse(body.as_bytes()).unwrap();
-    node.restore_from_backup(&request, deadline).await.unwrap();
-    let is_active = || node.catalog.table("again").is_some_and(|table| table.is_active());
-    nodes.eventually("restored", is_active).await;
+        nodes.store.delete_folder("backups").await.unwrap();
+        let body = json!({"TargetTableName": "again", "BackupArn": arn}).to_string();
+        let request = RestoreTableFromBackupRequest::parse(body.as_bytes()).unwrap();
+        node.restore_from_backup(&request, deadline).await.unwrap();
+        let is_active = || node.catalog.table("again").is_some_and(|table| table.is_active());
+        nodes.eventually("restored", is_active).await;
 
-    let leader = nodes.leader_of(GroupId::META).unwrap();
-    let row = row(&leader);
-    let removed = BackupStateRow::Removed { since_millis: 5, failure: None };
-    let deleted = BackupRow { state: removed, ..(*row).clone() };
-    assert!(leader.copy_is_left_to_itself(&deleted, 5).await);
-    let manifest = format!("backups/{id}/backup.json");
-    assert!(nodes.second_store.get(&manifest).await.is_ok());
-    // The nodes of tests keep no copies of deleted backups.
-    leader.tend_second_store().await.unwrap();
-    assert!(nodes.second_store.get(&manifest).await.is_err());
-    nodes.stop().await;
+        let leader = nodes.leader_of(GroupId::META).unwrap();
+        let row = row(&leader);
+        let removed = BackupStateRow::Removed { since_millis: 5, failure: None };
+        let deleted = BackupRow { state: removed, ..(*row).clone() };
+        assert!(leader.copy_is_left_to_itself(&deleted, 5).await);
+        let manifest = format!("backups/{id}/backup.json");
+        assert!(nodes.second_store.get(&manifest).await.is_ok());
+        // The nodes of tests keep no copies of deleted backups.
+        leader.tend_second_store().await.unwrap();
+        assert!(nodes.second_store.get(&manifest).await.is_err());
+        nodes.stop().await;
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn the_first_store_under_another_name_is_no_second_one() {
-    let nodes = TestNodes::start_at(FormatLevel::BACKUPS, 1, Upkeep::default()).await;
-    let node = &nodes.nodes[0];
-    nodes.eventually("seen", || node.second.mark().is_some()).await;
-    let claimed = nodes.store.get("cluster.json").await.unwrap();
-    nodes.second_store.put("cluster.json", claimed).await.unwrap();
-    node.look_at_second_store().await;
-    assert_eq!(node.second.mark(), None);
-    let problem = node.second.problem().unwrap();
-    assert!(problem.contains("the same place as the first"), "{problem}");
-    nodes.stop().await;
+#[test]
+fn the_first_store_under_another_name_is_no_second_one() {
+    simulate(async {
+        let nodes = TestNodes::start_at(FormatLevel::BACKUPS, 1, Upkeep::default()).await;
+        let node = &nodes.nodes[0];
+        nodes.eventually("seen", || node.second.mark().is_some()).await;
+        let claimed = nodes.store.get("cluster.json").await.unwrap();
+        nodes.second_store.put("cluster.json", claimed).await.unwrap();
+        node.look_at_second_store().await;
+        assert_eq!(node.second.mark(), None);
+        let problem = node.second.problem().unwrap();
+        assert!(problem.contains("the same place as the first"), "{problem}");
+        nodes.stop().await;
+    });
 }

@@ -19,7 +19,7 @@ use crate::cluster::catalog::rows::{BackupRow, BackupStateRow, RecordingRow};
 use crate::cluster::group::close::faults::{self, Fault};
 use crate::cluster::handle::Upkeep;
 use crate::cluster::message::ControlOperation;
-use crate::cluster::testing::{GROUPS, TestNodes, write};
+use crate::cluster::testing::{GROUPS, TestNodes, simulate, write};
 use crate::engine::Keyspace;
 use crate::formats::FormatLevel;
 use crate::replication::GroupId;
@@ -112,56 +112,63 @@ impl Backup {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn no_changes_are_recorded_while_held_items_are_copied() {
-    let backup = Backup::begin(1).await;
-    let ends = || {
-        backup.nodes.nodes.iter().all(|node| {
-            let table = node.catalog.table("orders").unwrap();
-            table.row.extras.archive.is_none() && table.row.readers_settled
-        })
-    };
-    backup.nodes.eventually("archived no more", ends).await;
-    let before = backup.records();
-    backup.put_all("later").await;
-    assert_eq!(backup.records(), before);
-    // Another leader of the meta group would find the backup like this.
-    let (meta, id) = (backup.nodes.leader_of(GroupId::META).unwrap(), backup.row().id);
-    let copy = async {
-        sleep(Duration::from_secs(1)).await;
-        backup.copy_items();
-    };
-    join(async { meta.make_backup(id).await.unwrap() }, copy).await;
-    assert!(backup.is_right(RecordingRow::Over).await);
-    backup.nodes.stop().await;
+#[test]
+fn no_changes_are_recorded_while_held_items_are_copied() {
+    simulate(async {
+        let backup = Backup::begin(1).await;
+        let ends = || {
+            backup.nodes.nodes.iter().all(|node| {
+                let table = node.catalog.table("orders").unwrap();
+                table.row.extras.archive.is_none() && table.row.readers_settled
+            })
+        };
+        backup.nodes.eventually("archived no more", ends).await;
+        let before = backup.records();
+        backup.put_all("later").await;
+        assert_eq!(backup.records(), before);
+        // Another leader of the meta group would find the backup like this.
+        let (meta, id) = (backup.nodes.leader_of(GroupId::META).unwrap(), backup.row().id);
+        let copy = async {
+            sleep(Duration::from_secs(1)).await;
+            backup.copy_items();
+        };
+        join(async { meta.make_backup(id).await.unwrap() }, copy).await;
+        assert!(backup.is_right(RecordingRow::Over).await);
+        backup.nodes.stop().await;
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_leader_that_does_not_hold_the_items_is_caught() {
-    faults::set(Some(Fault::NothingHeld));
-    let backup = Backup::begin(3).await;
-    backup.put_all("later").await;
-    backup.copy_items();
-    assert!(!backup.is_right(RecordingRow::Over).await);
-    backup.nodes.stop().await;
+#[test]
+fn a_leader_that_does_not_hold_the_items_is_caught() {
+    simulate(async {
+        faults::set(Some(Fault::NothingHeld));
+        let backup = Backup::begin(3).await;
+        backup.put_all("later").await;
+        backup.copy_items();
+        assert!(!backup.is_right(RecordingRow::Over).await);
+        backup.nodes.stop().await;
+    });
 }
 
 /// The leader of a partition is gone, and with it the items that it held. In the meantime the table was deleted, and the backup is all that
 /// is left of it.
-#[tokio::test(start_paused = true)]
-async fn a_backup_whose_items_are_held_no_more_begins_anew_although_its_table_is_deleted() {
-    let backup = Backup::begin(2).await;
-    backup.put_all("later").await;
-    backup.control(ControlOperation::DeleteTable).await.unwrap();
-    let leaders = GROUPS.map(|group| backup.nodes.leader_of(group).unwrap().node_id());
-    // The test asks the second node.
-    let victim = [0, 2].into_iter().find(|at| leaders.contains(&backup.nodes.nodes[*at].node_id()));
-    backup.nodes.cut_off(victim.unwrap(), true);
-    sleep(Duration::from_secs(10)).await;
-    backup.nodes.cut_off(victim.unwrap(), false);
-    backup.copy_items();
-    assert!(backup.is_right(RecordingRow::Throughout).await);
-    let is_gone = || backup.nodes.nodes[1].catalog.table("orders").is_none();
-    backup.nodes.eventually("deleted", is_gone).await;
-    backup.nodes.stop().await;
+#[test]
+fn a_backup_whose_items_are_held_no_more_begins_anew_although_its_table_is_deleted() {
+    simulate(async {
+        let backup = Backup::begin(2).await;
+        backup.put_all("later").await;
+        backup.control(ControlOperation::DeleteTable).await.unwrap();
+        let leaders = GROUPS.map(|group| backup.nodes.leader_of(group).unwrap().node_id());
+        // The test asks the second node.
+        let victim =
+            [0, 2].into_iter().find(|at| leaders.contains(&backup.nodes.nodes[*at].node_id()));
+        backup.nodes.cut_off(victim.unwrap(), true);
+        sleep(Duration::from_secs(10)).await;
+        backup.nodes.cut_off(victim.unwrap(), false);
+        backup.copy_items();
+        assert!(backup.is_right(RecordingRow::Throughout).await);
+        let is_gone = || backup.nodes.nodes[1].catalog.table("orders").is_none();
+        backup.nodes.eventually("deleted", is_gone).await;
+        backup.nodes.stop().await;
+    });
 }

@@ -10,49 +10,51 @@ use crate::cluster::catalog::rows::{BackupRow, BackupStateRow, Row as _, backup_
 use crate::cluster::control::Change;
 use crate::cluster::handle::Upkeep;
 use crate::cluster::message::ControlOperation;
-use crate::cluster::testing::{TestNodes, write};
+use crate::cluster::testing::{TestNodes, simulate, write};
 use crate::formats::FormatLevel;
 use crate::replication::GroupId;
 
 const SOON: Duration = Duration::from_secs(60);
 
-#[tokio::test(start_paused = true)]
-async fn a_complete_backup_only_gets_its_row() {
-    let upkeep = Upkeep { archive_every: Duration::from_millis(200), ..Upkeep::default() };
-    let nodes = TestNodes::start_at(FormatLevel::BACKUPS, 1, upkeep).await;
-    let table = nodes.create_table("orders").await;
-    let (first, soon) = (&nodes.nodes[0], Instant::now() + SOON);
-    for key in ["a", "b", "c"] {
-        first.write(&write(&table, key, Some(&[])), soon).await.unwrap();
-    }
-    let body = json!({"TableName": "orders", "BackupName": "nightly"});
-    let create = || {
-        let (operation, body) = (ControlOperation::CreateBackup, Bytes::from(body.to_string()));
-        first.control(operation, body, soon)
-    };
-    // There are no backups before the nodes know that they see the same store.
-    while let Err(refusal) = create().await {
-        assert!(Instant::now() < soon, "{refusal}");
-        sleep(Duration::from_millis(100)).await;
-    }
-    let meta = || nodes.leader_of(GroupId::META);
-    let row = || meta()?.catalog.current().backups.values().next().map(|row| (**row).clone());
-    let is_available = || row().is_some_and(|row| row.state == BackupStateRow::Available);
-    nodes.eventually("backed up", is_available).await;
-    let whole = row().unwrap();
-    assert_eq!(whole.item_count, 3);
+#[test]
+fn a_complete_backup_only_gets_its_row() {
+    simulate(async {
+        let upkeep = Upkeep { archive_every: Duration::from_millis(200), ..Upkeep::default() };
+        let nodes = TestNodes::start_at(FormatLevel::BACKUPS, 1, upkeep).await;
+        let table = nodes.create_table("orders").await;
+        let (first, soon) = (&nodes.nodes[0], Instant::now() + SOON);
+        for key in ["a", "b", "c"] {
+            first.write(&write(&table, key, Some(&[])), soon).await.unwrap();
+        }
+        let body = json!({"TableName": "orders", "BackupName": "nightly"});
+        let create = || {
+            let (operation, body) = (ControlOperation::CreateBackup, Bytes::from(body.to_string()));
+            first.control(operation, body, soon)
+        };
+        // There are no backups before the nodes know that they see the same store.
+        while let Err(refusal) = create().await {
+            assert!(Instant::now() < soon, "{refusal}");
+            sleep(Duration::from_millis(100)).await;
+        }
+        let meta = || nodes.leader_of(GroupId::META);
+        let row = || meta()?.catalog.current().backups.values().next().map(|row| (**row).clone());
+        let is_available = || row().is_some_and(|row| row.state == BackupStateRow::Available);
+        nodes.eventually("backed up", is_available).await;
+        let whole = row().unwrap();
+        assert_eq!(whole.item_count, 3);
 
-    // Now it could not be made once more.
-    let body = Bytes::from(json!({"TableName": "orders"}).to_string());
-    first.control(ControlOperation::DeleteTable, body, soon).await.unwrap();
-    let is_deleted = || meta().is_some_and(|meta| meta.catalog.table("orders").is_none());
-    nodes.eventually("deleted", is_deleted).await;
-    // So it looks if the leader goes after it has written the manifest.
-    let found = BackupRow { state: BackupStateRow::Creating, item_count: 0, ..whole.clone() };
-    let rows = vec![(backup_key(found.id), Some(found.encode()))];
-    let meta = meta().unwrap();
-    meta.change_for_backups(|_, _| Change::of_rows(rows, Vec::new())).await.unwrap();
-    nodes.eventually("finished", || row().as_ref() != Some(&found)).await;
-    assert_eq!(row(), Some(whole));
-    nodes.stop().await;
+        // Now it could not be made once more.
+        let body = Bytes::from(json!({"TableName": "orders"}).to_string());
+        first.control(ControlOperation::DeleteTable, body, soon).await.unwrap();
+        let is_deleted = || meta().is_some_and(|meta| meta.catalog.table("orders").is_none());
+        nodes.eventually("deleted", is_deleted).await;
+        // So it looks if the leader goes after it has written the manifest.
+        let found = BackupRow { state: BackupStateRow::Creating, item_count: 0, ..whole.clone() };
+        let rows = vec![(backup_key(found.id), Some(found.encode()))];
+        let meta = meta().unwrap();
+        meta.change_for_backups(|_, _| Change::of_rows(rows, Vec::new())).await.unwrap();
+        nodes.eventually("finished", || row().as_ref() != Some(&found)).await;
+        assert_eq!(row(), Some(whole));
+        nodes.stop().await;
+    });
 }

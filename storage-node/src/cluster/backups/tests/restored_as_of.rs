@@ -23,6 +23,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{join_all, join5};
 use serde_json::{Value, json};
+use stator_kit::planted::assert_caught;
 use stator_kit::rng::RandomSource as _;
 use stator_model::operations::{JobId, RestoreTableToPointInTimeRequest};
 use stator_model::value::{AttributeValue, Item};
@@ -40,7 +41,7 @@ use crate::cluster::control::table_uuid;
 use crate::cluster::group::close::faults::{self, Fault};
 use crate::cluster::handle::{Cluster, Upkeep};
 use crate::cluster::message::ControlOperation;
-use crate::cluster::testing::{GROUPS, Surroundings, TestNodes, write};
+use crate::cluster::testing::{GROUPS, Surroundings, TestNodes, assert_repeats, simulate, write};
 use crate::cluster::transactions::{TransactAction, TransactWrite};
 use crate::engine::Keyspace;
 use crate::formats::FormatLevel;
@@ -483,38 +484,38 @@ async fn run(seed: u64, fault: Option<Fault>) -> Vec<String> {
     found
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_table_restored_to_a_moment_has_exactly_the_writes_up_to_it() {
+#[test]
+fn a_table_restored_to_a_moment_has_exactly_the_writes_up_to_it() {
     let asked = std::env::var("STATOR_RESTORE_SEEDS").ok();
     let seeds = asked.map_or(SEEDS, |seeds| seeds.parse().unwrap());
     for seed in 0..seeds {
-        let violations = run(seed, None).await;
+        let violations = simulate(run(seed, None));
         assert!(violations.is_empty(), "seed {seed}:\n{}", violations.join("\n"));
     }
 }
 
-async fn is_caught(fault: Fault) {
+#[test]
+fn a_history_repeats_from_its_seed() {
+    assert_repeats(|| simulate(run(3, None)));
+}
+
+fn is_caught(fault: Fault, pinned: u64) {
     let first = if fault == Fault::SuccessorsIgnored { 2 } else { 0 };
-    for seed in (first..).step_by(4).take(SEEDS_WITH_BUG) {
-        if let Some(violation) = run(seed, Some(fault)).await.first() {
-            println!("{fault:?}, seed {seed}: {violation}");
-            return;
-        }
-    }
-    panic!("{fault:?} was not noticed");
+    let seeds = (first..).step_by(4).take(SEEDS_WITH_BUG);
+    assert_caught(pinned, seeds, |seed| !simulate(run(seed, Some(fault))).is_empty());
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_moment_that_was_closed_before_its_last_write_is_caught() {
-    is_caught(Fault::LatchesIgnored).await;
+#[test]
+fn a_moment_that_was_closed_before_its_last_write_is_caught() {
+    is_caught(Fault::LatchesIgnored, 4);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_moment_that_was_closed_over_a_transaction_is_caught() {
-    is_caught(Fault::LocksIgnored).await;
+#[test]
+fn a_moment_that_was_closed_over_a_transaction_is_caught() {
+    is_caught(Fault::LocksIgnored, 0);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_restore_without_the_changes_of_successors_is_caught() {
-    is_caught(Fault::SuccessorsIgnored).await;
+#[test]
+fn a_restore_without_the_changes_of_successors_is_caught() {
+    is_caught(Fault::SuccessorsIgnored, 2);
 }

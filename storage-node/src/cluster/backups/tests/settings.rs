@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::cluster::handle::Upkeep;
 use crate::cluster::message::ControlOperation;
-use crate::cluster::testing::TestNodes;
+use crate::cluster::testing::{TestNodes, simulate};
 use crate::formats::FormatLevel;
 
 async fn set_recovery_days(nodes: &TestNodes, days: u32) {
@@ -26,48 +26,52 @@ async fn set_recovery_days(nodes: &TestNodes, days: u32) {
 
 /// A write that seems to fail may have happened. A partition would then move to a group that the file does not name, and a restore
 /// would lack its last changes.
-#[tokio::test(start_paused = true)]
-async fn settings_that_change_back_are_written_again() {
-    let nodes = TestNodes::start_at(FormatLevel::BACKUPS, 1, Upkeep::default()).await;
-    nodes.create_table("orders").await;
-    let is_known = || {
-        let catalog = &nodes.nodes[0].catalog;
-        let table = catalog.table("orders").unwrap();
-        table.row.extras.archive.is_some() && catalog.current().store_knows_groups(&table)
-    };
-    set_recovery_days(&nodes, 35).await;
-    nodes.eventually("written", is_known).await;
+#[test]
+fn settings_that_change_back_are_written_again() {
+    simulate(async {
+        let nodes = TestNodes::start_at(FormatLevel::BACKUPS, 1, Upkeep::default()).await;
+        nodes.create_table("orders").await;
+        let is_known = || {
+            let catalog = &nodes.nodes[0].catalog;
+            let table = catalog.table("orders").unwrap();
+            table.row.extras.archive.is_some() && catalog.current().store_knows_groups(&table)
+        };
+        set_recovery_days(&nodes, 35).await;
+        nodes.eventually("written", is_known).await;
 
-    nodes.cut_store_off(true);
-    set_recovery_days(&nodes, 7).await;
-    set_recovery_days(&nodes, 35).await;
-    assert!(!is_known(), "the catalog trusts a file that it has tried to replace");
+        nodes.cut_store_off(true);
+        set_recovery_days(&nodes, 7).await;
+        set_recovery_days(&nodes, 35).await;
+        assert!(!is_known(), "the catalog trusts a file that it has tried to replace");
 
-    nodes.cut_store_off(false);
-    nodes.eventually("written again", is_known).await;
-    nodes.stop().await;
+        nodes.cut_store_off(false);
+        nodes.eventually("written again", is_known).await;
+        nodes.stop().await;
+    });
 }
 
 /// Otherwise `stator recover` would bring a deleted table back, or miss one.
-#[tokio::test(start_paused = true)]
-async fn names_of_tables_that_change_back_are_written_again() {
-    let nodes = TestNodes::start_at(FormatLevel::BACKUPS, 1, Upkeep::default()).await;
-    nodes.create_table("orders").await;
-    set_recovery_days(&nodes, 35).await;
-    let store = &nodes.store;
-    let listed = store.get("tables.json").await.unwrap();
+#[test]
+fn names_of_tables_that_change_back_are_written_again() {
+    simulate(async {
+        let nodes = TestNodes::start_at(FormatLevel::BACKUPS, 1, Upkeep::default()).await;
+        nodes.create_table("orders").await;
+        set_recovery_days(&nodes, 35).await;
+        let store = &nodes.store;
+        let listed = store.get("tables.json").await.unwrap();
 
-    nodes.cut_store_off(true);
-    nodes.create_table("brief").await;
-    sleep(Duration::from_secs(5)).await;
-    store.put("tables.json", Bytes::from("a write that seemed to fail")).await.unwrap();
-    let body = Bytes::from(json!({"TableName": "brief"}).to_string());
-    let soon = Instant::now() + Duration::from_secs(60);
-    nodes.nodes[0].control(ControlOperation::DeleteTable, body, soon).await.unwrap();
-    sleep(Duration::from_secs(30)).await;
+        nodes.cut_store_off(true);
+        nodes.create_table("brief").await;
+        sleep(Duration::from_secs(5)).await;
+        store.put("tables.json", Bytes::from("a write that seemed to fail")).await.unwrap();
+        let body = Bytes::from(json!({"TableName": "brief"}).to_string());
+        let soon = Instant::now() + Duration::from_secs(60);
+        nodes.nodes[0].control(ControlOperation::DeleteTable, body, soon).await.unwrap();
+        sleep(Duration::from_secs(30)).await;
 
-    nodes.cut_store_off(false);
-    sleep(Duration::from_secs(60)).await;
-    assert_eq!(store.get("tables.json").await.unwrap(), listed);
-    nodes.stop().await;
+        nodes.cut_store_off(false);
+        sleep(Duration::from_secs(60)).await;
+        assert_eq!(store.get("tables.json").await.unwrap(), listed);
+        nodes.stop().await;
+    });
 }

@@ -5,6 +5,7 @@ use std::io::{self, Read};
 use bytes::{Buf as _, Bytes};
 use futures::{StreamExt as _, TryStreamExt as _};
 use stator_exchange::{Compression, CsvOptions, Format, ReadOptions, TableKeys};
+use stator_kit::task::blocking;
 use stator_model::operations::{CsvOptions as GivenCsv, InputCompressionType, InputFormat};
 use tokio::sync::mpsc;
 
@@ -102,7 +103,7 @@ impl<'r> FileReader<'r> {
 impl Read for FileReader<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         while self.rest.is_empty() && !self.has_ended {
-            match self.pieces.blocking_recv() {
+            match blocking::recv(self.pieces) {
                 Some(Piece::Bytes(bytes)) => self.rest = bytes,
                 Some(Piece::File(_) | Piece::End) => self.has_ended = true,
                 None => return Err(io::ErrorKind::ConnectionAborted.into()),
@@ -120,7 +121,7 @@ impl Read for FileReader<'_> {
 impl Drop for FileReader<'_> {
     fn drop(&mut self) {
         while !self.has_ended {
-            self.has_ended = !matches!(self.pieces.blocking_recv(), Some(Piece::Bytes(_)));
+            self.has_ended = !matches!(blocking::recv(self.pieces), Some(Piece::Bytes(_)));
         }
     }
 }
@@ -181,10 +182,10 @@ mod tests {
             sender.try_send(piece).unwrap();
         }
         drop(sender);
-        assert!(matches!(pieces.blocking_recv(), Some(Piece::File(_))));
+        assert!(matches!(blocking::recv(&mut pieces), Some(Piece::File(_))));
         let mut first = [0; 1];
         FileReader::new(&mut pieces).read_exact(&mut first).unwrap();
-        assert!(matches!(pieces.blocking_recv(), Some(Piece::File(next)) if next.path == "b"));
+        assert!(matches!(blocking::recv(&mut pieces), Some(Piece::File(next)) if next.path == "b"));
         let mut whole = String::new();
         FileReader::new(&mut pieces).read_to_string(&mut whole).unwrap();
         assert_eq!((&first, whole.as_str()), (b"a", "ef"));

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::cluster::handle::{Cluster, Upkeep};
 use crate::cluster::message::ControlOperation;
-use crate::cluster::testing::{TestNodes, write};
+use crate::cluster::testing::{TestNodes, simulate, write};
 use crate::engine::Keyspace;
 use crate::formats::FormatLevel;
 use crate::replication::GroupId;
@@ -110,66 +110,76 @@ async fn export(nodes: &TestNodes) -> String {
     done.export_manifest.unwrap().replace("manifest-summary.json", "data/")
 }
 
-#[tokio::test(start_paused = true)]
-async fn items_leave_a_table_and_come_back_although_leaders_are_cut_off() {
-    let nodes = begin(1).await;
-    let folder = export(&nodes).await;
+#[test]
+fn items_leave_a_table_and_come_back_although_leaders_are_cut_off() {
+    simulate(async {
+        let nodes = begin(1).await;
+        let folder = export(&nodes).await;
 
-    let request = json!({
-        "S3BucketSource": {"S3Bucket": "bucket", "S3KeyPrefix": folder},
-        "InputFormat": "DYNAMODB_JSON", "InputCompressionType": "GZIP",
-        "TableCreationParameters": {
-            "TableName": "again", "BillingMode": "PAY_PER_REQUEST",
-            "KeySchema": [{"AttributeName": "pk", "KeyType": "HASH"}],
-            "AttributeDefinitions": [{"AttributeName": "pk", "AttributeType": "S"}],
-        },
+        let request = json!({
+            "S3BucketSource": {"S3Bucket": "bucket", "S3KeyPrefix": folder},
+            "InputFormat": "DYNAMODB_JSON", "InputCompressionType": "GZIP",
+            "TableCreationParameters": {
+                "TableName": "again", "BillingMode": "PAY_PER_REQUEST",
+                "KeySchema": [{"AttributeName": "pk", "KeyType": "HASH"}],
+                "AttributeDefinitions": [{"AttributeName": "pk", "AttributeType": "S"}],
+            },
+        });
+        let request = ImportTableRequest::parse(&bytes(&request)).unwrap();
+        let answer = accepted(|deadline| nodes.nodes[0].import_table(&request, deadline)).await;
+        let answer: Value = serde_json::from_slice(&answer).unwrap();
+        let arn = text(&answer, "/ImportTableDescription/ImportArn").to_owned();
+        let (cut, node) = cut_worker_off(&nodes);
+        let described = || node.describe_import(&arn).ok();
+        let has_ended =
+            || described().is_some_and(|it| it.import_status != ImportStatus::InProgress);
+        nodes.eventually("imported", has_ended).await;
+        nodes.cut_off(cut, false);
+        let done = described().unwrap();
+        assert_eq!(done.import_status, ImportStatus::Completed, "{done:?}");
+        assert_eq!((done.imported_item_count, done.error_count), (ITEMS as u64, 0));
+        assert_eq!(count(&nodes, "again").await, ITEMS);
+        assert!(nodes.table("again").await.is_active());
+        nodes.stop().await;
     });
-    let request = ImportTableRequest::parse(&bytes(&request)).unwrap();
-    let answer = accepted(|deadline| nodes.nodes[0].import_table(&request, deadline)).await;
-    let answer: Value = serde_json::from_slice(&answer).unwrap();
-    let arn = text(&answer, "/ImportTableDescription/ImportArn").to_owned();
-    let (cut, node) = cut_worker_off(&nodes);
-    let described = || node.describe_import(&arn).ok();
-    let has_ended = || described().is_some_and(|it| it.import_status != ImportStatus::InProgress);
-    nodes.eventually("imported", has_ended).await;
-    nodes.cut_off(cut, false);
-    let done = described().unwrap();
-    assert_eq!(done.import_status, ImportStatus::Completed, "{done:?}");
-    assert_eq!((done.imported_item_count, done.error_count), (ITEMS as u64, 0));
-    assert_eq!(count(&nodes, "again").await, ITEMS);
-    assert!(nodes.table("again").await.is_active());
-    nodes.stop().await;
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_bulk_put_ends_under_the_next_leader() {
-    const RECORDS: usize = 600;
-    let nodes = begin(2).await;
-    let line = |number| format!("{{\"Item\":{{\"pk\":{{\"S\":\"n{number}\"}}}}}}\n");
-    let is_new = r#"{"Item":{"pk":{"S":"k1"}},"ConditionExpression":"attribute_not_exists(pk)"}"#;
-    let file = (0..RECORDS).map(line).collect::<String>() + is_new + "\nbad\n";
-    nodes.store.put("bucket/in/a", Bytes::from(file)).await.unwrap();
-    let request = json!({
-        "TableName": "orders", "MaxWriteRequestUnits": 1_024,
-        "InputS3Configuration": {"S3Bucket": "bucket", "InputFormat": "DYNAMODB_JSON", "S3KeyPrefix": "in/"},
-        "OutputS3Configuration": {"S3Bucket": "bucket", "S3KeyPrefix": "out", "OutputType": ["ERROR", "CONDITION_CHECK_FAILURE"]},
+#[test]
+fn a_bulk_put_ends_under_the_next_leader() {
+    simulate(async {
+        const RECORDS: usize = 600;
+        let nodes = begin(2).await;
+        let line = |number| format!("{{\"Item\":{{\"pk\":{{\"S\":\"n{number}\"}}}}}}\n");
+        let is_new =
+            r#"{"Item":{"pk":{"S":"k1"}},"ConditionExpression":"attribute_not_exists(pk)"}"#;
+        let file = (0..RECORDS).map(line).collect::<String>() + is_new + "\nbad\n";
+        nodes.store.put("bucket/in/a", Bytes::from(file)).await.unwrap();
+        let request = json!({
+            "TableName": "orders", "MaxWriteRequestUnits": 1_024,
+            "InputS3Configuration": {"S3Bucket": "bucket", "InputFormat": "DYNAMODB_JSON", "S3KeyPrefix": "in/"},
+            "OutputS3Configuration": {"S3Bucket": "bucket", "S3KeyPrefix": "out", "OutputType": ["ERROR", "CONDITION_CHECK_FAILURE"]},
+        });
+        let request = StartBulkPutItemsRequest::parse(&bytes(&request)).unwrap();
+        let answer = accepted(|deadline| nodes.nodes[0].start_bulk_put(&request, deadline)).await;
+        let answer: Value = serde_json::from_slice(&answer).unwrap();
+        let arn = text(&answer, "/BulkOperationDescription/BulkOperationArn").to_owned();
+        let (cut, node) = cut_worker_off(&nodes);
+        let described = || node.describe_bulk_put(&arn).ok();
+        let has_ended = || described().is_some_and(|it| it.bulk_operation_status.is_final());
+        nodes.eventually("put", has_ended).await;
+        nodes.cut_off(cut, false);
+        let done = described().unwrap();
+        assert_eq!(
+            done.bulk_operation_status,
+            BulkOperationStatus::CompletedWithErrors,
+            "{done:?}"
+        );
+        assert_eq!((done.processed_item_count, done.failed_item_count), (RECORDS as u64 + 2, 1));
+        assert_eq!(count(&nodes, "orders").await, ITEMS + RECORDS);
+        let reports = nodes.store.list("bucket/out").await.unwrap();
+        for kind in ["/errors/", "/condition-check-failures/", "/manifest-files.json"] {
+            assert!(reports.iter().any(|file| file.path.contains(kind)), "{kind} in {reports:?}");
+        }
+        nodes.stop().await;
     });
-    let request = StartBulkPutItemsRequest::parse(&bytes(&request)).unwrap();
-    let answer = accepted(|deadline| nodes.nodes[0].start_bulk_put(&request, deadline)).await;
-    let answer: Value = serde_json::from_slice(&answer).unwrap();
-    let arn = text(&answer, "/BulkOperationDescription/BulkOperationArn").to_owned();
-    let (cut, node) = cut_worker_off(&nodes);
-    let described = || node.describe_bulk_put(&arn).ok();
-    let has_ended = || described().is_some_and(|it| it.bulk_operation_status.is_final());
-    nodes.eventually("put", has_ended).await;
-    nodes.cut_off(cut, false);
-    let done = described().unwrap();
-    assert_eq!(done.bulk_operation_status, BulkOperationStatus::CompletedWithErrors, "{done:?}");
-    assert_eq!((done.processed_item_count, done.failed_item_count), (RECORDS as u64 + 2, 1));
-    assert_eq!(count(&nodes, "orders").await, ITEMS + RECORDS);
-    let reports = nodes.store.list("bucket/out").await.unwrap();
-    for kind in ["/errors/", "/condition-check-failures/", "/manifest-files.json"] {
-        assert!(reports.iter().any(|file| file.path.contains(kind)), "{kind} in {reports:?}");
-    }
-    nodes.stop().await;
 }

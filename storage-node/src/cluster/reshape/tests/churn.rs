@@ -6,14 +6,15 @@
 use std::time::Duration;
 
 use futures::future::{join_all, join3};
+use stator_kit::planted::assert_caught;
 use tokio::time::Instant;
 
 use super::clients::NAME;
 use super::history::{History, number_in};
 use crate::cluster::backups::tests::moments::{check_moments, restorable, switch_recovery_on};
 use crate::cluster::group::close::faults::{self, Fault};
-use crate::cluster::testing::TestNodes;
 use crate::cluster::testing::churn::{Churn, Counts};
+use crate::cluster::testing::{TestNodes, assert_repeats, simulate};
 use crate::cluster::{PartitionLimits, Upkeep};
 use crate::formats::FormatLevel;
 use crate::hlc::Hlc;
@@ -62,20 +63,13 @@ async fn run(seed: u64, fault: Option<Fault>) -> (Vec<String>, Counts) {
     (violations, counts)
 }
 
-/// Each history has a runtime of its own, so it takes the same course alone as among others.
-fn run_alone(seed: u64, fault: Option<Fault>) -> (Vec<String>, Counts) {
-    let mut builder = tokio::runtime::Builder::new_current_thread();
-    builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_be_bytes()));
-    builder.enable_all().start_paused(true).build().unwrap().block_on(Box::pin(run(seed, fault)))
-}
-
 #[test]
 fn the_invariants_hold_while_nodes_groups_and_partitions_come_and_go() {
     let first = number_in("STATOR_CHURN_FIRST_SEED").unwrap_or(0);
     let mut all = Counts::new();
     for seed in first..first + number_in("STATOR_CHURN_SEEDS").unwrap_or(SEEDS) {
         println!("seed {seed}");
-        let (violations, counts) = run_alone(seed, None);
+        let (violations, counts) = simulate(run(seed, None));
         assert!(violations.is_empty(), "seed {seed}:\n{}", violations.join("\n"));
         counts.into_iter().for_each(|(what, count)| *all.entry(what).or_default() += count);
     }
@@ -86,10 +80,15 @@ fn the_invariants_hold_while_nodes_groups_and_partitions_come_and_go() {
 }
 
 #[test]
+fn a_history_repeats_from_its_seed() {
+    assert_repeats(|| simulate(run(3, None)));
+}
+
+#[test]
 fn a_replica_that_goes_before_its_group_has_let_it_go_is_caught() {
     let is_caught = |seed| {
-        let (violations, _) = run_alone(seed, Some(Fault::MembersNotAsked));
+        let (violations, _) = simulate(run(seed, Some(Fault::MembersNotAsked)));
         violations.iter().any(|violation| violation.contains("counts on a replica"))
     };
-    assert!((0..SEEDS_WITH_BUG).map(|number| number * 2).any(is_caught));
+    assert_caught(0, (0..SEEDS_WITH_BUG).map(|number| number * 2), is_caught);
 }

@@ -19,7 +19,7 @@ use crate::cluster::message::transactions::{
     ActionMessage, Attempt, PrepareMessage, Prepared, RunMessage, TransactionRequest,
 };
 use crate::cluster::message::{DataAnswer, DataRequest, Refusal};
-use crate::cluster::testing::{TestNodes, ask_for_group};
+use crate::cluster::testing::{TestNodes, ask_for_group, simulate};
 use crate::cluster::transactions::TransactionToken;
 use crate::cluster::{Cluster, ItemWrite, PartitionLimits, TransactAction, TransactWrite, Upkeep};
 use crate::formats::FormatLevel;
@@ -94,68 +94,72 @@ async fn lock(nodes: &TestNodes, table: &Arc<Table>, attempt: Attempt) {
     assert!(matches!(prepared, Prepared::Locked { .. }), "{prepared:?}");
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_group_ends_when_a_node_has_left_and_requests_that_name_it_go_on() {
-    let (nodes, old) = grown(false).await;
-    let node = &nodes.nodes[0];
-    let with_token = transaction(&old, 1, Some("first"));
-    assert!(!node.transact_write(&with_token, soon()).await.unwrap().replayed);
-    shrink(&nodes).await;
-    nodes.eventually("ended", || is_gone(&nodes)).await;
-    let groups = node.cluster_status().await.groups;
-    assert!(groups.iter().map(|group| group.group_id).eq(0..SURPLUS.0), "{groups:?}");
+#[test]
+fn a_group_ends_when_a_node_has_left_and_requests_that_name_it_go_on() {
+    simulate(async {
+        let (nodes, old) = grown(false).await;
+        let node = &nodes.nodes[0];
+        let with_token = transaction(&old, 1, Some("first"));
+        assert!(!node.transact_write(&with_token, soon()).await.unwrap().replayed);
+        shrink(&nodes).await;
+        nodes.eventually("ended", || is_gone(&nodes)).await;
+        let groups = node.cluster_status().await.groups;
+        assert!(groups.iter().map(|group| group.group_id).eq(0..SURPLUS.0), "{groups:?}");
 
-    assert!(node.transact_write(&with_token, soon()).await.unwrap().replayed);
-    // A message of its last leader comes late.
-    lock(&nodes, &old, Attempt { record: 5, term: 1, number: 1 }).await;
-    sleep(Duration::from_secs(3)).await;
-    let without_token = transaction(&old, 2, None);
-    node.transact_write(&without_token, soon()).await.unwrap();
-    for action in transaction(&old, 3, None).actions {
-        node.write(&action.write, soon()).await.unwrap();
-    }
-    let lists: BTreeSet<_> = scan(node, source(&old, None)).await.into_iter().collect();
-    assert_eq!(lists, (0..ITEMS).map(|pk| ((pk, 0), vec![1, 2, 3])).collect());
-    nodes.stop().await;
+        assert!(node.transact_write(&with_token, soon()).await.unwrap().replayed);
+        // A message of its last leader comes late.
+        lock(&nodes, &old, Attempt { record: 5, term: 1, number: 1 }).await;
+        sleep(Duration::from_secs(3)).await;
+        let without_token = transaction(&old, 2, None);
+        node.transact_write(&without_token, soon()).await.unwrap();
+        for action in transaction(&old, 3, None).actions {
+            node.write(&action.write, soon()).await.unwrap();
+        }
+        let lists: BTreeSet<_> = scan(node, source(&old, None)).await.into_iter().collect();
+        assert_eq!(lists, (0..ITEMS).map(|pk| ((pk, 0), vec![1, 2, 3])).collect());
+        nodes.stop().await;
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_group_stays_while_it_runs_a_transaction_and_a_node_that_was_away_removes_it_later() {
-    let (nodes, table) = grown(false).await;
-    // Whichever of them leads the group.
-    let attempt = Attempt { record: 5, term: 1, number: 1 };
-    let enter = |node: &Arc<Cluster>| node.running.enter(SURPLUS.0, attempt, 1, 1);
-    let running: Vec<Entered> = nodes.nodes.iter().map(enter).collect();
-    shrink(&nodes).await;
-    nodes.eventually("vacated", || nodes.nodes[0].catalog.current().is_vacated(SURPLUS)).await;
-    sleep(Duration::from_secs(3)).await;
-    assert!(!nodes.nodes[0].catalog.current().has_ended(SURPLUS));
-    nodes.nodes[0].transact_write(&transaction(&table, 1, None), soon()).await.unwrap();
-    // From a router that has to keep its coordinator, because an attempt had no answer.
-    let actions = transaction(&table, 2, None).actions;
-    let newest = nodes.table(NAME).await;
-    let run = RunMessage {
-        request_id: 6,
-        record: 6,
-        fingerprint: 0,
-        coordinator: SURPLUS.0,
-        actions: actions.iter().map(|action| message_of(&action.write, &newest)).collect(),
-        deadline_millis: 5_000,
-    };
-    let (run, leader) =
-        (DataRequest::Transaction(TransactionRequest::Run(run)), nodes.leader_of(SURPLUS));
-    let answer = nodes.nodes[0].call(leader.unwrap().node_id(), &run, soon()).await;
-    assert!(matches!(answer, Ok(DataAnswer::Refused(Refusal::StaleRoute))), "{answer:?}");
+#[test]
+fn a_group_stays_while_it_runs_a_transaction_and_a_node_that_was_away_removes_it_later() {
+    simulate(async {
+        let (nodes, table) = grown(false).await;
+        // Whichever of them leads the group.
+        let attempt = Attempt { record: 5, term: 1, number: 1 };
+        let enter = |node: &Arc<Cluster>| node.running.enter(SURPLUS.0, attempt, 1, 1);
+        let running: Vec<Entered> = nodes.nodes.iter().map(enter).collect();
+        shrink(&nodes).await;
+        nodes.eventually("vacated", || nodes.nodes[0].catalog.current().is_vacated(SURPLUS)).await;
+        sleep(Duration::from_secs(3)).await;
+        assert!(!nodes.nodes[0].catalog.current().has_ended(SURPLUS));
+        nodes.nodes[0].transact_write(&transaction(&table, 1, None), soon()).await.unwrap();
+        // From a router that has to keep its coordinator, because an attempt had no answer.
+        let actions = transaction(&table, 2, None).actions;
+        let newest = nodes.table(NAME).await;
+        let run = RunMessage {
+            request_id: 6,
+            record: 6,
+            fingerprint: 0,
+            coordinator: SURPLUS.0,
+            actions: actions.iter().map(|action| message_of(&action.write, &newest)).collect(),
+            deadline_millis: 5_000,
+        };
+        let (run, leader) =
+            (DataRequest::Transaction(TransactionRequest::Run(run)), nodes.leader_of(SURPLUS));
+        let answer = nodes.nodes[0].call(leader.unwrap().node_id(), &run, soon()).await;
+        assert!(matches!(answer, Ok(DataAnswer::Refused(Refusal::StaleRoute))), "{answer:?}");
 
-    let away = nodes.nodes[2].node_id();
-    nodes.crash(&[away]).await;
-    drop(running);
-    nodes.eventually("ended", || nodes.nodes[0].catalog.current().has_ended(SURPLUS)).await;
-    let back = nodes.restart(away).await;
-    assert!(back.replication.held_groups().contains(&SURPLUS));
-    nodes.eventually("removed", || !back.replication.held_groups().contains(&SURPLUS)).await;
-    nodes.eventually("ready", || back.obstacle().is_none()).await;
-    nodes.stop().await;
+        let away = nodes.nodes[2].node_id();
+        nodes.crash(&[away]).await;
+        drop(running);
+        nodes.eventually("ended", || nodes.nodes[0].catalog.current().has_ended(SURPLUS)).await;
+        let back = nodes.restart(away).await;
+        assert!(back.replication.held_groups().contains(&SURPLUS));
+        nodes.eventually("removed", || !back.replication.held_groups().contains(&SURPLUS)).await;
+        nodes.eventually("ready", || back.obstacle().is_none()).await;
+        nodes.stop().await;
+    });
 }
 
 /// Adds a group of which two founders do not exist, and writes `table` in the same change.
@@ -171,41 +175,47 @@ async fn form_in_vain(nodes: &TestNodes, group_id: u32, table: Option<TableRow>)
     meta.change_catalog(RequestId(meta.request_id()), soon(), |_, _| Ok(change)).await.unwrap();
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_new_group_is_not_given_up_while_a_table_has_a_partition_in_it() {
-    let nodes = TestNodes::start_at(FormatLevel::RESHAPES, 3, Upkeep::default()).await;
-    let (mut row, group_id) = (nodes.create_table(NAME).await.row.clone(), 4);
-    row.partitions[0].group_id = group_id;
-    form_in_vain(&nodes, group_id, Some(row)).await;
-    sleep(Duration::from_secs(30)).await;
-    let state = nodes.nodes[0].catalog.current();
-    assert!(state.groups.contains_key(&group_id) && state.ending.is_empty());
-    nodes.stop().await;
+#[test]
+fn a_new_group_is_not_given_up_while_a_table_has_a_partition_in_it() {
+    simulate(async {
+        let nodes = TestNodes::start_at(FormatLevel::RESHAPES, 3, Upkeep::default()).await;
+        let (mut row, group_id) = (nodes.create_table(NAME).await.row.clone(), 4);
+        row.partitions[0].group_id = group_id;
+        form_in_vain(&nodes, group_id, Some(row)).await;
+        sleep(Duration::from_secs(30)).await;
+        let state = nodes.nodes[0].catalog.current();
+        assert!(state.groups.contains_key(&group_id) && state.ending.is_empty());
+        nodes.stop().await;
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_new_group_that_gets_no_leader_without_its_missing_founders_is_given_up() {
-    let nodes = TestNodes::start_at(FormatLevel::RESHAPES, 3, Upkeep::default()).await;
-    let group_id = 4;
-    form_in_vain(&nodes, group_id, None).await;
-    let is_given_up = || {
-        let (first, group) = (&nodes.nodes[0], GroupId(group_id));
-        let state = first.catalog.current();
-        state.forming.is_none()
-            && state.has_ended(group)
-            && !first.replication.held_groups().contains(&group)
-    };
-    nodes.eventually("given up", is_given_up).await;
-    nodes.stop().await;
+#[test]
+fn a_new_group_that_gets_no_leader_without_its_missing_founders_is_given_up() {
+    simulate(async {
+        let nodes = TestNodes::start_at(FormatLevel::RESHAPES, 3, Upkeep::default()).await;
+        let group_id = 4;
+        form_in_vain(&nodes, group_id, None).await;
+        let is_given_up = || {
+            let (first, group) = (&nodes.nodes[0], GroupId(group_id));
+            let state = first.catalog.current();
+            state.forming.is_none()
+                && state.has_ended(group)
+                && !first.replication.held_groups().contains(&group)
+        };
+        nodes.eventually("given up", is_given_up).await;
+        nodes.stop().await;
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_group_stays_while_a_stream_has_records_in_it() {
-    let (nodes, table) = grown(true).await;
-    nodes.nodes[0].transact_write(&transaction(&table, 1, None), soon()).await.unwrap();
-    shrink(&nodes).await;
-    sleep(Duration::from_secs(10)).await;
-    assert!(!nodes.nodes[0].catalog.current().is_vacated(SURPLUS));
-    nodes.eventually("ended", || is_gone(&nodes)).await;
-    nodes.stop().await;
+#[test]
+fn a_group_stays_while_a_stream_has_records_in_it() {
+    simulate(async {
+        let (nodes, table) = grown(true).await;
+        nodes.nodes[0].transact_write(&transaction(&table, 1, None), soon()).await.unwrap();
+        shrink(&nodes).await;
+        sleep(Duration::from_secs(10)).await;
+        assert!(!nodes.nodes[0].catalog.current().is_vacated(SURPLUS));
+        nodes.eventually("ended", || is_gone(&nodes)).await;
+        nodes.stop().await;
+    });
 }

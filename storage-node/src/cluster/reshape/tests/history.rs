@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures::future::{join, join_all, join3};
 use parking_lot::Mutex;
+use stator_kit::planted::assert_caught;
 use stator_kit::rng::RandomSource as _;
 use tokio::time::{Instant, sleep};
 
@@ -22,8 +23,8 @@ use crate::cluster::catalog::Table;
 use crate::cluster::group::close::faults::{self, Fault};
 use crate::cluster::handle::{Cluster, Upkeep};
 use crate::cluster::message::StreamPlace;
-use crate::cluster::testing::TestNodes;
 use crate::cluster::testing::churn::Counts;
+use crate::cluster::testing::{TestNodes, assert_repeats, simulate};
 use crate::cluster::{PageQuery, TransactAction, TransactWrite};
 use crate::engine::{Direction, Keyspace};
 use crate::formats::FormatLevel;
@@ -32,7 +33,7 @@ use crate::table::change_log::StreamRecord;
 use crate::table::codec::decode_attributes;
 
 const SEEDS: u64 = 8;
-/// About one history in eight shows a hand-over with locks, and timing differs from run to run. The first that does ends the test.
+/// About one history in eight shows a hand-over with locks.
 const SEEDS_WITH_BUG: u64 = 120;
 const CLIENTS: u64 = 4;
 const PARTITION_KEYS: u64 = 4;
@@ -351,12 +352,12 @@ pub(super) fn number_in(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().map(|text| text.parse().unwrap())
 }
 
-#[tokio::test(start_paused = true)]
-async fn no_write_is_lost_or_made_twice_while_partitions_split_move_and_merge() {
+#[test]
+fn no_write_is_lost_or_made_twice_while_partitions_split_move_and_merge() {
     let first = number_in("STATOR_RESHAPE_FIRST_SEED").unwrap_or(0);
     let mut all = Counts::new();
     for seed in first..first + number_in("STATOR_RESHAPE_SEEDS").unwrap_or(SEEDS) {
-        let (violations, counts) = run(seed, None).await;
+        let (violations, counts) = simulate(run(seed, None));
         assert!(violations.is_empty(), "seed {seed}:\n{}", violations.join("\n"));
         counts.into_iter().for_each(|(what, count)| *all.entry(what).or_default() += count);
         println!("up to seed {seed}: {all:?}");
@@ -364,22 +365,22 @@ async fn no_write_is_lost_or_made_twice_while_partitions_split_move_and_merge() 
     assert!(all.values().all(|count| *count > 0), "too little has happened: {all:?}");
 }
 
-async fn is_caught(fault: Fault) {
-    for seed in (0..SEEDS_WITH_BUG).map(|number| number * 2) {
-        if let Some(violation) = run(seed, Some(fault)).await.0.first() {
-            println!("{fault:?}, seed {seed}: {violation}");
-            return;
-        }
-    }
-    panic!("{fault:?} was not noticed");
+#[test]
+fn a_history_repeats_from_its_seed() {
+    assert_repeats(|| simulate(run(7, None)));
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_copy_without_the_last_writes_is_caught() {
-    is_caught(Fault::LastWritesNotCopied).await;
+fn is_caught(fault: Fault, pinned: u64) {
+    let seeds = (0..SEEDS_WITH_BUG).map(|number| number * 2);
+    assert_caught(pinned, seeds, |seed| !simulate(run(seed, Some(fault))).0.is_empty());
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_hand_over_in_the_middle_of_a_transaction_is_caught() {
-    is_caught(Fault::HandedOverLocked).await;
+#[test]
+fn a_copy_without_the_last_writes_is_caught() {
+    is_caught(Fault::LastWritesNotCopied, 0);
+}
+
+#[test]
+fn a_hand_over_in_the_middle_of_a_transaction_is_caught() {
+    is_caught(Fault::HandedOverLocked, 8);
 }

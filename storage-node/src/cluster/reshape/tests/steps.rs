@@ -16,7 +16,7 @@ use crate::cluster::group::state::partitions_of;
 use crate::cluster::handle::{Cluster, Upkeep};
 use crate::cluster::items::write_message::to_message;
 use crate::cluster::message::{ControlOperation, WriteMessage};
-use crate::cluster::testing::{GROUPS, TestNodes};
+use crate::cluster::testing::{GROUPS, TestNodes, simulate};
 use crate::cluster::{PageQuery, TransactAction, TransactWrite, TransactionToken};
 use crate::engine::{Direction, Keyspace};
 use crate::formats::FormatLevel;
@@ -50,167 +50,188 @@ fn is_filling(node: &Cluster) -> bool {
     stages.into_iter().any(|(_, row)| matches!(row.stage, Stage::Filling { .. }))
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_write_that_is_repeated_after_its_partition_has_moved_gets_its_first_answer() {
-    let (nodes, table, at) = filled(1, false, Upkeep::default()).await;
-    let partition = &table.row.partitions[at];
-    let message = to_message(&append(&table, (0, 0), 7), &table, partition);
-    let message = WriteMessage { request_id: 5, deadline_millis: 3_000, ..message };
-    let leader = nodes.leader_of(GroupId(partition.group_id)).unwrap();
-    let first = leader.write_for_router(message.clone()).await;
-    nodes.reshape(NAME, at, away(&table, at)).await;
-    let leader = nodes.leader_of(GroupId(partition.group_id)).unwrap();
-    assert_eq!(leader.write_for_router(message).await, Ok(first.unwrap()));
-    assert_eq!(scan(&leader, source(&table, None)).await, [((0, 0), vec![0, 7])]);
-    nodes.stop().await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_copy_is_given_up_and_removed_when_another_node_leads_its_source() {
-    let (nodes, table, at) = filled(1_100, false, Upkeep::default()).await;
-    let group = GroupId(table.row.partitions[at].group_id);
-    let leader = nodes.leader_of(group).unwrap();
-    let leader = nodes.nodes.iter().position(|node| Arc::ptr_eq(node, &leader)).unwrap();
-    nodes.begin_reshape(NAME, at, away(&table, at)).await;
-    while !nodes.nodes.iter().any(|node| is_filling(node)) {
-        sleep(Duration::from_millis(1)).await;
-    }
-    nodes.cut_off(leader, true);
-    sleep(Duration::from_secs(3)).await;
-    nodes.cut_off(leader, false);
-    let is_clean = |node: &Arc<Cluster>| {
-        let layout = &node.catalog.table(NAME).unwrap().row.extras.layout;
-        layout.reshape.is_none() && layout.former.is_empty() && rows(node, Keyspace::Items) == 2_200
-    };
-    nodes.eventually("clean", || nodes.nodes.iter().all(is_clean)).await;
-    assert_eq!(nodes.table(NAME).await.row.partitions, table.row.partitions);
-    nodes.reshape(NAME, at, away(&table, at)).await;
-    assert_eq!(scan(&nodes.nodes[1], source(&table, None)).await.len(), 1_100);
-    nodes.stop().await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_table_that_is_deleted_at_any_step_leaves_nothing() {
-    let upkeep = Upkeep { stream_retention: Duration::from_secs(2), ..Upkeep::default() };
-    for millis in [0, 40, 80, 120] {
-        let (nodes, table, at) = filled(20, true, upkeep).await;
+#[test]
+fn a_write_that_is_repeated_after_its_partition_has_moved_gets_its_first_answer() {
+    simulate(async {
+        let (nodes, table, at) = filled(1, false, Upkeep::default()).await;
+        let partition = &table.row.partitions[at];
+        let message = to_message(&append(&table, (0, 0), 7), &table, partition);
+        let message = WriteMessage { request_id: 5, deadline_millis: 3_000, ..message };
+        let leader = nodes.leader_of(GroupId(partition.group_id)).unwrap();
+        let first = leader.write_for_router(message.clone()).await;
         nodes.reshape(NAME, at, away(&table, at)).await;
-        nodes.begin_reshape(NAME, at, away(&*nodes.table(NAME).await, at)).await;
-        sleep(Duration::from_millis(millis)).await;
-        control(&nodes, ControlOperation::DeleteTable, json!({"TableName": NAME})).await;
-        let is_empty = |node: &Arc<Cluster>| {
-            let known =
-                |group: &GroupId| partitions_of(&*node.engine.snapshot(), *group).unwrap().len();
-            let left = rows(node, Keyspace::Items) + rows(node, Keyspace::Changes);
-            left + GROUPS.iter().map(known).sum::<usize>() == 0
-        };
-        nodes.eventually("empty", || nodes.nodes.iter().all(is_empty)).await;
+        let leader = nodes.leader_of(GroupId(partition.group_id)).unwrap();
+        assert_eq!(leader.write_for_router(message).await, Ok(first.unwrap()));
+        assert_eq!(scan(&leader, source(&table, None)).await, [((0, 0), vec![0, 7])]);
         nodes.stop().await;
-    }
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn an_index_that_is_added_at_any_step_gets_all_items() {
-    for millis in [0, 40, 80, 120] {
-        let (nodes, table, at) = filled(20, false, Upkeep::default()).await;
+#[test]
+fn a_copy_is_given_up_and_removed_when_another_node_leads_its_source() {
+    simulate(async {
+        let (nodes, table, at) = filled(1_100, false, Upkeep::default()).await;
+        let group = GroupId(table.row.partitions[at].group_id);
+        let leader = nodes.leader_of(group).unwrap();
+        let leader = nodes.nodes.iter().position(|node| Arc::ptr_eq(node, &leader)).unwrap();
         nodes.begin_reshape(NAME, at, away(&table, at)).await;
-        sleep(Duration::from_millis(millis)).await;
-        let index = json!({
-            "IndexName": "by-x",
-            "KeySchema": [{"AttributeName": "x", "KeyType": "HASH"}],
-            "Projection": {"ProjectionType": "ALL"},
-        });
-        let body = json!({
-            "TableName": NAME,
-            "AttributeDefinitions": [{"AttributeName": "x", "AttributeType": "S"}],
-            "GlobalSecondaryIndexUpdates": [{"Create": index}],
-        });
-        control(&nodes, ControlOperation::UpdateTable, body).await;
-        let node = &nodes.nodes[0];
-        nodes.table(NAME).await;
-        let is_active = || {
-            node.catalog.table(NAME).unwrap().row.global_indexes[1].status == IndexStatusRow::Active
+        while !nodes.nodes.iter().any(|node| is_filling(node)) {
+            sleep(Duration::from_millis(1)).await;
+        }
+        nodes.cut_off(leader, true);
+        sleep(Duration::from_secs(3)).await;
+        nodes.cut_off(leader, false);
+        let is_clean = |node: &Arc<Cluster>| {
+            let layout = &node.catalog.table(NAME).unwrap().row.extras.layout;
+            layout.reshape.is_none()
+                && layout.former.is_empty()
+                && rows(node, Keyspace::Items) == 2_200
         };
-        nodes.eventually("indexed", || is_active() && nodes.rests(NAME)).await;
-        node.write(&append(&table, (0, 0), 1), soon()).await.unwrap();
-        sleep(Duration::from_secs(1)).await;
-        let table = nodes.table(NAME).await;
-        assert_eq!(table.row.partitions[at].epoch, 2);
-        assert_eq!(
-            scan(node, source(&table, Some("by-x"))).await,
-            scan(node, source(&table, None)).await
-        );
+        nodes.eventually("clean", || nodes.nodes.iter().all(is_clean)).await;
+        assert_eq!(nodes.table(NAME).await.row.partitions, table.row.partitions);
+        nodes.reshape(NAME, at, away(&table, at)).await;
+        assert_eq!(scan(&nodes.nodes[1], source(&table, None)).await.len(), 1_100);
         nodes.stop().await;
-    }
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_page_that_is_short_of_time_ends_early_only_after_many_partitions() {
-    let (nodes, table, _) = filled(0, false, Upkeep::default()).await;
-    let node = &nodes.nodes[0];
-    for pk in 0..20 {
-        node.write(&append(&table, (pk, 0), pk), soon()).await.unwrap();
-    }
-    let query = PageQuery { consistent: true, ..PageQuery::default() };
-    let late_page = async || {
-        let (table, deadline) = (nodes.table(NAME).await, Instant::now() + Duration::from_secs(1));
-        node.scan(source(&table, None), (0, u64::MAX), None, &query, deadline).await.unwrap()
-    };
-    let page = late_page().await;
-    assert!(page.count == 20 && page.last_key.is_none(), "{page:?}");
-    for _ in 0..8 {
-        let middle = nodes.table(NAME).await.row.partitions[0].middle().unwrap();
-        nodes.reshape(NAME, 0, Shape::Split(middle)).await;
-    }
-    let page = late_page().await;
-    assert!((1..20).contains(&page.count) && page.last_key.is_some(), "{page:?}");
-    nodes.stop().await;
+#[test]
+fn a_table_that_is_deleted_at_any_step_leaves_nothing() {
+    simulate(async {
+        let upkeep = Upkeep { stream_retention: Duration::from_secs(2), ..Upkeep::default() };
+        for millis in [0, 40, 80, 120] {
+            let (nodes, table, at) = filled(20, true, upkeep).await;
+            nodes.reshape(NAME, at, away(&table, at)).await;
+            nodes.begin_reshape(NAME, at, away(&*nodes.table(NAME).await, at)).await;
+            sleep(Duration::from_millis(millis)).await;
+            control(&nodes, ControlOperation::DeleteTable, json!({"TableName": NAME})).await;
+            let is_empty = |node: &Arc<Cluster>| {
+                let known = |group: &GroupId| {
+                    partitions_of(&*node.engine.snapshot(), *group).unwrap().len()
+                };
+                let left = rows(node, Keyspace::Items) + rows(node, Keyspace::Changes);
+                left + GROUPS.iter().map(known).sum::<usize>() == 0
+            };
+            nodes.eventually("empty", || nodes.nodes.iter().all(is_empty)).await;
+            nodes.stop().await;
+        }
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_page_passes_many_empty_partitions_in_a_few_rounds() {
-    let (nodes, table, _) = filled(0, false, Upkeep::default()).await;
-    for _ in 0..40 {
-        let middle = nodes.table(NAME).await.row.partitions[0].middle().unwrap();
-        nodes.reshape(NAME, 0, Shape::Split(middle)).await;
-    }
-    let node = &nodes.nodes[0];
-    for pk in 0..6 {
-        node.write(&append(&table, (pk, 0), pk), soon()).await.unwrap();
-    }
-    // A round takes ten milliseconds of simulated time.
-    let (table, started) = (nodes.table(NAME).await, Instant::now());
-    assert_eq!(scan(node, source(&table, None)).await.len(), 6);
-    assert!(started.elapsed() < Duration::from_millis(250), "{:?}", started.elapsed());
-    nodes.stop().await;
+#[test]
+fn an_index_that_is_added_at_any_step_gets_all_items() {
+    simulate(async {
+        for millis in [0, 40, 80, 120] {
+            let (nodes, table, at) = filled(20, false, Upkeep::default()).await;
+            nodes.begin_reshape(NAME, at, away(&table, at)).await;
+            sleep(Duration::from_millis(millis)).await;
+            let index = json!({
+                "IndexName": "by-x",
+                "KeySchema": [{"AttributeName": "x", "KeyType": "HASH"}],
+                "Projection": {"ProjectionType": "ALL"},
+            });
+            let body = json!({
+                "TableName": NAME,
+                "AttributeDefinitions": [{"AttributeName": "x", "AttributeType": "S"}],
+                "GlobalSecondaryIndexUpdates": [{"Create": index}],
+            });
+            control(&nodes, ControlOperation::UpdateTable, body).await;
+            let node = &nodes.nodes[0];
+            nodes.table(NAME).await;
+            let is_active = || {
+                node.catalog.table(NAME).unwrap().row.global_indexes[1].status
+                    == IndexStatusRow::Active
+            };
+            nodes.eventually("indexed", || is_active() && nodes.rests(NAME)).await;
+            node.write(&append(&table, (0, 0), 1), soon()).await.unwrap();
+            sleep(Duration::from_secs(1)).await;
+            let table = nodes.table(NAME).await;
+            assert_eq!(table.row.partitions[at].epoch, 2);
+            assert_eq!(
+                scan(node, source(&table, Some("by-x"))).await,
+                scan(node, source(&table, None)).await
+            );
+            nodes.stop().await;
+        }
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_transaction_that_is_sent_again_while_it_runs_gets_its_outcome() {
-    let (nodes, table, _) = filled(0, false, Upkeep::default()).await;
-    let action = |pk| TransactAction { write: append(&table, (pk, 0), 1), check_only: false };
-    let token = Some(TransactionToken::new("token", b"the same"));
-    let transaction = TransactWrite { actions: (0..8).map(action).collect(), token };
-    let sent = nodes.nodes.iter().map(|node| node.transact_write(&transaction, soon()));
-    let firsts =
-        join_all(sent).await.into_iter().filter(|written| !written.as_ref().unwrap().replayed);
-    assert_eq!(firsts.count(), 1);
-    let lists = scan(&nodes.nodes[0], source(&table, None)).await;
-    assert!(lists.into_iter().eq((0..8).map(|pk| ((pk, 0), vec![1]))));
-    nodes.stop().await;
+#[test]
+fn a_page_that_is_short_of_time_ends_early_only_after_many_partitions() {
+    simulate(async {
+        let (nodes, table, _) = filled(0, false, Upkeep::default()).await;
+        let node = &nodes.nodes[0];
+        for pk in 0..20 {
+            node.write(&append(&table, (pk, 0), pk), soon()).await.unwrap();
+        }
+        let query = PageQuery { consistent: true, ..PageQuery::default() };
+        let late_page = async || {
+            let (table, deadline) =
+                (nodes.table(NAME).await, Instant::now() + Duration::from_secs(1));
+            node.scan(source(&table, None), (0, u64::MAX), None, &query, deadline).await.unwrap()
+        };
+        let page = late_page().await;
+        assert!(page.count == 20 && page.last_key.is_none(), "{page:?}");
+        for _ in 0..8 {
+            let middle = nodes.table(NAME).await.row.partitions[0].middle().unwrap();
+            nodes.reshape(NAME, 0, Shape::Split(middle)).await;
+        }
+        let page = late_page().await;
+        assert!((1..20).contains(&page.count) && page.last_key.is_some(), "{page:?}");
+        nodes.stop().await;
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_former_partition_goes_when_its_records_are_too_old() {
-    let upkeep = Upkeep { stream_retention: Duration::from_secs(5), ..Upkeep::default() };
-    let (nodes, table, at) = filled(3, true, upkeep).await;
-    nodes.reshape(NAME, at, Shape::Split(table.row.partitions[at].middle().unwrap())).await;
-    let node = &nodes.nodes[0];
-    let shards =
-        async || node.stream_shards(&node.streams(Some(NAME))[0], soon()).await.unwrap().len();
-    assert_eq!(shards().await, 6);
-    let is_gone = || node.catalog.table(NAME).unwrap().row.extras.layout.former.is_empty();
-    nodes.eventually("gone", is_gone).await;
-    assert_eq!(shards().await, 5);
-    nodes.stop().await;
+#[test]
+fn a_page_passes_many_empty_partitions_in_a_few_rounds() {
+    simulate(async {
+        let (nodes, table, _) = filled(0, false, Upkeep::default()).await;
+        for _ in 0..40 {
+            let middle = nodes.table(NAME).await.row.partitions[0].middle().unwrap();
+            nodes.reshape(NAME, 0, Shape::Split(middle)).await;
+        }
+        let node = &nodes.nodes[0];
+        for pk in 0..6 {
+            node.write(&append(&table, (pk, 0), pk), soon()).await.unwrap();
+        }
+        // A round takes ten milliseconds of simulated time.
+        let (table, started) = (nodes.table(NAME).await, Instant::now());
+        assert_eq!(scan(node, source(&table, None)).await.len(), 6);
+        assert!(started.elapsed() < Duration::from_millis(250), "{:?}", started.elapsed());
+        nodes.stop().await;
+    });
+}
+
+#[test]
+fn a_transaction_that_is_sent_again_while_it_runs_gets_its_outcome() {
+    simulate(async {
+        let (nodes, table, _) = filled(0, false, Upkeep::default()).await;
+        let action = |pk| TransactAction { write: append(&table, (pk, 0), 1), check_only: false };
+        let token = Some(TransactionToken::new("token", b"the same"));
+        let transaction = TransactWrite { actions: (0..8).map(action).collect(), token };
+        let sent = nodes.nodes.iter().map(|node| node.transact_write(&transaction, soon()));
+        let firsts =
+            join_all(sent).await.into_iter().filter(|written| !written.as_ref().unwrap().replayed);
+        assert_eq!(firsts.count(), 1);
+        let lists = scan(&nodes.nodes[0], source(&table, None)).await;
+        assert!(lists.into_iter().eq((0..8).map(|pk| ((pk, 0), vec![1]))));
+        nodes.stop().await;
+    });
+}
+
+#[test]
+fn a_former_partition_goes_when_its_records_are_too_old() {
+    simulate(async {
+        let upkeep = Upkeep { stream_retention: Duration::from_secs(5), ..Upkeep::default() };
+        let (nodes, table, at) = filled(3, true, upkeep).await;
+        nodes.reshape(NAME, at, Shape::Split(table.row.partitions[at].middle().unwrap())).await;
+        let node = &nodes.nodes[0];
+        let shards =
+            async || node.stream_shards(&node.streams(Some(NAME))[0], soon()).await.unwrap().len();
+        assert_eq!(shards().await, 6);
+        let is_gone = || node.catalog.table(NAME).unwrap().row.extras.layout.former.is_empty();
+        nodes.eventually("gone", is_gone).await;
+        assert_eq!(shards().await, 5);
+        nodes.stop().await;
+    });
 }

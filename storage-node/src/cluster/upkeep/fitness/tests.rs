@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::cluster::Upkeep;
-use crate::cluster::testing::{GROUPS, Surroundings, TestNodes, write};
+use crate::cluster::testing::{GROUPS, Surroundings, TestNodes, simulate, write};
 use crate::formats::FormatLevel;
 use crate::replication::GroupId;
 
@@ -78,74 +78,91 @@ async fn check(expected: Trouble, set_fault: impl Fn(&TestNodes, bool)) {
     nodes.stop().await;
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_node_with_a_slow_disk_gives_way() {
-    check(Trouble::Disk, |nodes, is_slow| {
-        let delay = Duration::from_millis(if is_slow { 300 } else { 0 });
-        nodes.nodes[0].replication.sync_times().simulate_delay(delay);
-    })
-    .await;
+#[test]
+fn a_node_with_a_slow_disk_gives_way() {
+    simulate(async {
+        check(Trouble::Disk, |nodes, is_slow| {
+            let delay = Duration::from_millis(if is_slow { 300 } else { 0 });
+            nodes.nodes[0].replication.sync_times().simulate_delay(delay);
+        })
+        .await;
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_node_whose_disk_hangs_gives_way() {
-    check(Trouble::Disk, |nodes, hangs| {
-        let node = &nodes.nodes[0];
-        node.replication.sync_times().simulate_delay(FIVE_SECONDS * 2 * u32::from(hangs));
-    })
-    .await;
+#[test]
+fn a_node_whose_disk_hangs_gives_way() {
+    simulate(async {
+        check(Trouble::Disk, |nodes, hangs| {
+            let node = &nodes.nodes[0];
+            node.replication.sync_times().simulate_delay(FIVE_SECONDS * 2 * u32::from(hangs));
+        })
+        .await;
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_node_that_nobody_can_call_gives_way() {
-    check(Trouble::Network, |nodes, is_cut| {
-        nodes.cut_calls(1, 0, is_cut);
-        nodes.cut_calls(2, 0, is_cut);
-    })
-    .await;
+#[test]
+fn a_node_that_nobody_can_call_gives_way() {
+    simulate(async {
+        check(Trouble::Network, |nodes, is_cut| {
+            nodes.cut_calls(1, 0, is_cut);
+            nodes.cut_calls(2, 0, is_cut);
+        })
+        .await;
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_node_that_one_other_cannot_reach_gives_way() {
-    check(Trouble::Network, |nodes, is_cut| {
-        nodes.cut_calls(1, 0, is_cut);
-        nodes.cut_calls(0, 1, is_cut);
-    })
-    .await;
+#[test]
+fn a_node_that_one_other_cannot_reach_gives_way() {
+    simulate(async {
+        check(Trouble::Network, |nodes, is_cut| {
+            nodes.cut_calls(1, 0, is_cut);
+            nodes.cut_calls(0, 1, is_cut);
+        })
+        .await;
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn no_write_waits_two_seconds_when_a_leader_falls_silent() {
-    for seed in 0..6 {
-        let nodes = settled_nodes(seed).await;
-        let scenario = async {
-            sleep(Duration::from_millis(1_000 + seed * 70)).await;
-            nodes.cut_off(0, true);
-            sleep(FIVE_SECONDS).await;
-        };
-        let slowest = while_clients_write(&nodes, scenario).await;
-        assert!(slowest > Duration::from_secs(1), "seed {seed}: no write went to the silent node");
-        assert!(slowest < Duration::from_secs(2), "seed {seed}: {slowest:?}");
+#[test]
+fn no_write_waits_two_seconds_when_a_leader_falls_silent() {
+    simulate(async {
+        for seed in 0..6 {
+            let nodes = settled_nodes(seed).await;
+            let scenario = async {
+                sleep(Duration::from_millis(1_000 + seed * 70)).await;
+                nodes.cut_off(0, true);
+                sleep(FIVE_SECONDS).await;
+            };
+            let slowest = while_clients_write(&nodes, scenario).await;
+            assert!(
+                slowest > Duration::from_secs(1),
+                "seed {seed}: no write went to the silent node"
+            );
+            assert!(slowest < Duration::from_secs(2), "seed {seed}: {slowest:?}");
+            nodes.stop().await;
+        }
+    });
+}
+
+#[test]
+fn other_nodes_answer_what_a_leader_cannot_read() {
+    simulate(async {
+        let surroundings = Surroundings { has_real_timing: true, ..Surroundings::default() };
+        let nodes =
+            TestNodes::start_in(surroundings, FormatLevel::NEWEST, 1, Upkeep::default()).await;
+        let table = nodes.create_table("orders").await;
+        let (put, soon) = (write(&table, "k", Some(&[])), || Instant::now() + FIVE_SECONDS);
+        nodes.nodes[0].write(&put, soon()).await.unwrap();
+        sleep(Duration::from_secs(1)).await;
+        let leader =
+            nodes.leader_of(GroupId(table.partition_for(&put.key).unwrap().group_id)).unwrap();
+        nodes.damage(leader.node_id());
+
+        let began = Instant::now();
+        assert!(leader.get(&table, &put.key, false, soon()).await.unwrap().is_some());
+        assert!(began.elapsed() < Duration::from_millis(50), "any replica will do");
+        assert!(leader.get(&table, &put.key, true, soon()).await.unwrap().is_some());
+        leader.write(&write(&table, "k", None), soon()).await.unwrap();
+        assert_eq!(leader.trouble(), Some(Trouble::Damage));
         nodes.stop().await;
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn other_nodes_answer_what_a_leader_cannot_read() {
-    let surroundings = Surroundings { has_real_timing: true, ..Surroundings::default() };
-    let nodes = TestNodes::start_in(surroundings, FormatLevel::NEWEST, 1, Upkeep::default()).await;
-    let table = nodes.create_table("orders").await;
-    let (put, soon) = (write(&table, "k", Some(&[])), || Instant::now() + FIVE_SECONDS);
-    nodes.nodes[0].write(&put, soon()).await.unwrap();
-    sleep(Duration::from_secs(1)).await;
-    let leader = nodes.leader_of(GroupId(table.partition_for(&put.key).unwrap().group_id)).unwrap();
-    nodes.damage(leader.node_id());
-
-    let began = Instant::now();
-    assert!(leader.get(&table, &put.key, false, soon()).await.unwrap().is_some());
-    assert!(began.elapsed() < Duration::from_millis(50), "any replica will do");
-    assert!(leader.get(&table, &put.key, true, soon()).await.unwrap().is_some());
-    leader.write(&write(&table, "k", None), soon()).await.unwrap();
-    assert_eq!(leader.trouble(), Some(Trouble::Damage));
-    nodes.stop().await;
+    });
 }

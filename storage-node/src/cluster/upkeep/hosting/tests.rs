@@ -6,7 +6,7 @@ use super::*;
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{ClusterRow, GroupRow};
 use crate::cluster::handle::Upkeep;
-use crate::cluster::testing::{GROUPS, Surroundings, TestNodes, write};
+use crate::cluster::testing::{GROUPS, Surroundings, TestNodes, simulate, write};
 use crate::formats::FormatLevel;
 
 const SOON: Duration = Duration::from_secs(30);
@@ -82,111 +82,120 @@ async fn start(seed: u64) -> TestNodes {
     TestNodes::start_in(surroundings, FormatLevel::FIRST, seed, Upkeep::default()).await
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_group_moves_to_another_node_and_back_while_clients_write() {
-    let nodes = start(11).await;
-    let table = nodes.create_table("orders").await;
-    let [group, ..] = GROUPS;
-    assert!(nodes.nodes[3].groups.get(group).is_none());
+#[test]
+fn a_group_moves_to_another_node_and_back_while_clients_write() {
+    simulate(async {
+        let nodes = start(11).await;
+        let table = nodes.create_table("orders").await;
+        let [group, ..] = GROUPS;
+        assert!(nodes.nodes[3].groups.get(group).is_none());
 
-    let mut written = 0;
-    while written < OLD_ITEMS {
-        let item = write(&table, &format!("k{written}"), Some(&[("v", "1")]));
-        nodes.nodes[0].write(&item, Instant::now() + SOON).await.unwrap();
-        written += 1;
-    }
-    // Until every replica has them.
-    sleep(Duration::from_secs(1)).await;
-    for (voters, from, to) in [([1, 2, 4], 2, 3), ([1, 2, 3], 3, 2)] {
-        let is_moved = Cell::new(false);
-        let moving = async {
-            nodes.assign(group, &voters).await;
-            let asked = &nodes.nodes[0];
-            asked.barrier(Instant::now() + SOON).await.unwrap();
-            let status = asked.cluster_status().await;
-            assert_eq!(status.under_replicated_groups, 1, "a copy is still missing");
-            wait_moved(&nodes, group, from, to).await;
-            // For requests that begin when everything has settled.
-            sleep(Duration::from_secs(2)).await;
-            is_moved.set(true);
-        };
-        let writing = use_table(&nodes, &table, written, &is_moved);
-        (written, ()) = futures::future::join(writing, moving).await;
-        assert!(nodes.nodes[from].groups.get(group).is_none());
+        let mut written = 0;
+        while written < OLD_ITEMS {
+            let item = write(&table, &format!("k{written}"), Some(&[("v", "1")]));
+            nodes.nodes[0].write(&item, Instant::now() + SOON).await.unwrap();
+            written += 1;
+        }
+        // Until every replica has them.
+        sleep(Duration::from_secs(1)).await;
+        for (voters, from, to) in [([1, 2, 4], 2, 3), ([1, 2, 3], 3, 2)] {
+            let is_moved = Cell::new(false);
+            let moving = async {
+                nodes.assign(group, &voters).await;
+                let asked = &nodes.nodes[0];
+                asked.barrier(Instant::now() + SOON).await.unwrap();
+                let status = asked.cluster_status().await;
+                assert_eq!(status.under_replicated_groups, 1, "a copy is still missing");
+                wait_moved(&nodes, group, from, to).await;
+                // For requests that begin when everything has settled.
+                sleep(Duration::from_secs(2)).await;
+                is_moved.set(true);
+            };
+            let writing = use_table(&nodes, &table, written, &is_moved);
+            (written, ()) = futures::future::join(writing, moving).await;
+            assert!(nodes.nodes[from].groups.get(group).is_none());
 
-        // The new replica has everything, and answers for itself. The node without one asks others.
-        for at in [from, to] {
-            for number in 0..written {
-                check_item(&nodes, &table, number, at, false).await;
-                check_item(&nodes, &table, number, at, true).await;
+            // The new replica has everything, and answers for itself. The node without one asks others.
+            for at in [from, to] {
+                for number in 0..written {
+                    check_item(&nodes, &table, number, at, false).await;
+                    check_item(&nodes, &table, number, at, true).await;
+                }
             }
         }
-    }
-    assert!(written > 100, "only {written} items were written meanwhile");
-    let status = nodes.nodes[0].cluster_status().await;
-    assert_eq!(status.under_replicated_groups, 0, "{:?}", status.groups);
-    nodes.stop().await;
+        assert!(written > 100, "only {written} items were written meanwhile");
+        let status = nodes.nodes[0].cluster_status().await;
+        assert_eq!(status.under_replicated_groups, 0, "{:?}", status.groups);
+        nodes.stop().await;
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_replica_stays_while_the_group_counts_on_it() {
-    let nodes = start(12).await;
-    let [group, ..] = GROUPS;
-    nodes.cut_off(3, true);
-    nodes.assign(group, &[1, 2, 4]).await;
-    sleep(Duration::from_secs(20)).await;
-    let old = nodes.nodes[2].groups.get(group);
-    assert!(old.is_some_and(|local| local.replica.is_voter()), "the new node has no copy yet");
-    nodes.cut_off(3, false);
-    wait_moved(&nodes, group, 2, 3).await;
-    nodes.stop().await;
+#[test]
+fn a_replica_stays_while_the_group_counts_on_it() {
+    simulate(async {
+        let nodes = start(12).await;
+        let [group, ..] = GROUPS;
+        nodes.cut_off(3, true);
+        nodes.assign(group, &[1, 2, 4]).await;
+        sleep(Duration::from_secs(20)).await;
+        let old = nodes.nodes[2].groups.get(group);
+        assert!(old.is_some_and(|local| local.replica.is_voter()), "the new node has no copy yet");
+        nodes.cut_off(3, false);
+        wait_moved(&nodes, group, 2, 3).await;
+        nodes.stop().await;
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_node_that_was_away_learns_that_a_group_has_left_it() {
-    let nodes = start(13).await;
-    let table = nodes.create_table("orders").await;
-    let [group, ..] = GROUPS;
-    nodes.eventually("led by the first", || nodes.nodes[0].leads_meta()).await;
-    nodes.cut_off(2, true);
-    nodes.assign(group, &[1, 2, 4]).await;
-    let votes = || nodes.nodes[3].groups.get(group).is_some_and(|local| local.replica.is_voter());
-    nodes.eventually("with another member", votes).await;
-    // Until it has given up the leaders that it knew.
-    sleep(Duration::from_secs(5)).await;
-    nodes.cut_off(2, false);
-    // It still believes that it votes, and nobody in the group tells it otherwise.
-    for number in 0..OLD_ITEMS {
-        let item = write(&table, &format!("k{number}"), Some(&[("v", "1")]));
-        nodes.nodes[2].write(&item, Instant::now() + REQUEST_TIMEOUT).await.unwrap();
-    }
-    wait_moved(&nodes, group, 2, 3).await;
-    nodes.stop().await;
+#[test]
+fn a_node_that_was_away_learns_that_a_group_has_left_it() {
+    simulate(async {
+        let nodes = start(13).await;
+        let table = nodes.create_table("orders").await;
+        let [group, ..] = GROUPS;
+        nodes.eventually("led by the first", || nodes.nodes[0].leads_meta()).await;
+        nodes.cut_off(2, true);
+        nodes.assign(group, &[1, 2, 4]).await;
+        let votes =
+            || nodes.nodes[3].groups.get(group).is_some_and(|local| local.replica.is_voter());
+        nodes.eventually("with another member", votes).await;
+        // Until it has given up the leaders that it knew.
+        sleep(Duration::from_secs(5)).await;
+        nodes.cut_off(2, false);
+        // It still believes that it votes, and nobody in the group tells it otherwise.
+        for number in 0..OLD_ITEMS {
+            let item = write(&table, &format!("k{number}"), Some(&[("v", "1")]));
+            nodes.nodes[2].write(&item, Instant::now() + REQUEST_TIMEOUT).await.unwrap();
+        }
+        wait_moved(&nodes, group, 2, 3).await;
+        nodes.stop().await;
+    });
 }
 
 /// The leader of a group may take a node back just when its replica ends.
-#[tokio::test(start_paused = true)]
-async fn a_replica_that_has_stopped_starts_again_while_nobody_can_say_that_it_is_left_out() {
-    let nodes = start(14).await;
-    let [group, ..] = GROUPS;
-    let leaver = &nodes.nodes[2];
-    let old = leaver.groups.get(group).unwrap();
-    nodes.assign(group, &[1, 2, 4]).await;
-    let ends = async {
-        while leaver.groups.get(group).is_some() {
-            sleep(Duration::from_millis(1)).await;
-        }
-    };
-    tokio::time::timeout(SOON * 2, ends).await.unwrap();
-    // The node has made sure once, and has no answer yet to its second question.
-    nodes.cut_off(2, true);
-    nodes.eventually("here again", || leaver.groups.get(group).is_some()).await;
-    let again = leaver.groups.get(group).unwrap();
-    assert!(!Arc::ptr_eq(&again, &old));
-    let (before, now) = (old.replica.status(), again.replica.status());
-    assert!(before.applied > 0 && now.applied == before.applied, "{before:?} {now:?}");
-    // It is still not wanted.
-    nodes.cut_off(2, false);
-    wait_moved(&nodes, group, 2, 3).await;
-    nodes.stop().await;
+#[test]
+fn a_replica_that_has_stopped_starts_again_while_nobody_can_say_that_it_is_left_out() {
+    simulate(async {
+        let nodes = start(14).await;
+        let [group, ..] = GROUPS;
+        let leaver = &nodes.nodes[2];
+        let old = leaver.groups.get(group).unwrap();
+        nodes.assign(group, &[1, 2, 4]).await;
+        let ends = async {
+            while leaver.groups.get(group).is_some() {
+                sleep(Duration::from_millis(1)).await;
+            }
+        };
+        tokio::time::timeout(SOON * 2, ends).await.unwrap();
+        // The node has made sure once, and has no answer yet to its second question.
+        nodes.cut_off(2, true);
+        nodes.eventually("here again", || leaver.groups.get(group).is_some()).await;
+        let again = leaver.groups.get(group).unwrap();
+        assert!(!Arc::ptr_eq(&again, &old));
+        let (before, now) = (old.replica.status(), again.replica.status());
+        assert!(before.applied > 0 && now.applied == before.applied, "{before:?} {now:?}");
+        // It is still not wanted.
+        nodes.cut_off(2, false);
+        wait_moved(&nodes, group, 2, 3).await;
+        nodes.stop().await;
+    });
 }

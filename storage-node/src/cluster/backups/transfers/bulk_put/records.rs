@@ -1,6 +1,7 @@
 //! Reading records, on a thread of its own.
 
 use stator_exchange::{FileError, PutCondition, ReadOptions, Row, TableKeys, read};
+use stator_kit::task::blocking;
 use stator_model::value::{Item, item_size_bytes};
 use tokio::sync::mpsc;
 
@@ -50,10 +51,10 @@ struct Stopped;
 
 impl Reader {
     pub(super) fn run(self, mut pieces: mpsc::Receiver<Piece>) {
-        while let Some(piece) = pieces.blocking_recv() {
+        while let Some(piece) = blocking::recv(&mut pieces) {
             let Piece::File(file) = piece else { continue };
             let Ok(problem) = self.read(&file, &mut pieces) else { return };
-            if self.found.blocking_send(Found::End { file, problem }).is_err() {
+            if blocking::send(&self.found, Found::End { file, problem }).is_err() {
                 return;
             }
         }
@@ -112,7 +113,7 @@ impl Reader {
 
     fn send(&self, file: &StoredFile, records: Vec<Record>, through: u64) -> Result<(), Stopped> {
         let found = Found::Records { key: file.path.clone(), records, through };
-        self.found.blocking_send(found).map_err(|_| Stopped)
+        blocking::send(&self.found, found).map_err(|_| Stopped)
     }
 }
 
@@ -144,7 +145,7 @@ mod tests {
         };
         reader.run(pieces);
         let mut seen = Vec::new();
-        while let Some(step) = steps.blocking_recv() {
+        while let Some(step) = blocking::recv(&mut steps) {
             match step {
                 Found::Records { records, through, .. } => {
                     let bad = records.iter().filter_map(|record| record.put.as_ref().err());

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use stator_exchange::export::{Change, DataFile, DataFileWriter, ExportFormat};
+use stator_kit::task::blocking;
 use stator_model::key::KeySchema;
 use stator_model::operations::{ExportFilter, ExportViewType};
 use stator_model::value::{Item, item_size_bytes};
@@ -69,7 +70,7 @@ impl ExportedRows {
         let written = std::mem::replace(&mut self.writer, next).finish();
         let (body, file) = written.map_err(|error| Failure(error.to_string()))?;
         self.in_file = 0;
-        let sent = self.files.blocking_send(Exported { body, file });
+        let sent = blocking::send(&self.files, Exported { body, file });
         sent.map_err(|_| Failure("the bucket takes no files".to_owned()))
     }
 
@@ -158,7 +159,7 @@ mod tests {
         }
         rows.end().unwrap();
         let mut text = String::new();
-        while let Some(file) = written.blocking_recv() {
+        while let Some(file) = blocking::recv(&mut written) {
             flate2::read::GzDecoder::new(&*file.body).read_to_string(&mut text).unwrap();
         }
         let mut lines: Vec<_> = text.lines().map(str::to_owned).collect();

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use stator_exchange::{FileError, ReadOptions, Row, TableKeys, read};
+use stator_kit::task::blocking;
 use stator_model::error::ApiError;
 use stator_model::key::PrimaryKey;
 use stator_model::operations::check_put_size;
@@ -49,7 +50,7 @@ impl Parser {
     /// # Errors
     /// Nobody takes the items, or the rest of the input did not come. The other side knows why.
     pub(super) fn run(mut self, mut pieces: mpsc::Receiver<Piece>) -> Result<Parsed, Trouble> {
-        while let Some(piece) = pieces.blocking_recv() {
+        while let Some(piece) = blocking::recv(&mut pieces) {
             let Piece::File(file) = piece else { continue };
             let before = self.parsed.counts.items;
             if let Some(reason) = self.read(&file, &mut pieces)? {
@@ -126,7 +127,7 @@ impl Parser {
 }
 
 fn send(batches: &mpsc::Sender<Batch>, batch: Batch) -> Result<(), Trouble> {
-    batches.blocking_send(batch).map_err(|_| stopping())
+    blocking::send(batches, batch).map_err(|_| stopping())
 }
 
 /// Refuses what PutItem refuses.

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures::future::{join_all, join3};
 use parking_lot::Mutex;
+use stator_kit::planted::assert_caught;
 use stator_kit::rng::RandomSource as _;
 use tokio::time::{Instant, sleep};
 
@@ -17,7 +18,7 @@ use super::write;
 use crate::cluster::catalog::Table;
 use crate::cluster::group::close::faults::{self, Fault};
 use crate::cluster::handle::Upkeep;
-use crate::cluster::testing::{GROUPS, TestNodes};
+use crate::cluster::testing::{GROUPS, TestNodes, assert_repeats, simulate};
 use crate::cluster::transactions::{TransactAction, TransactWrite};
 use crate::hlc::Hlc;
 use crate::replication::GroupId;
@@ -224,36 +225,36 @@ async fn run(seed: u64, fault: Option<Fault>) -> Vec<String> {
     violations
 }
 
-#[tokio::test(start_paused = true)]
-async fn what_a_group_has_closed_is_in_the_store_and_nothing_follows() {
+#[test]
+fn what_a_group_has_closed_is_in_the_store_and_nothing_follows() {
     for seed in 0..2 {
-        let violations = run(seed, None).await;
+        let violations = simulate(run(seed, None));
         assert!(violations.is_empty(), "seed {seed}:\n{}", violations.join("\n"));
     }
 }
 
-async fn is_caught(fault: Fault) {
-    // One history in three shows the rarest fault, so two dozen miss it less than once in ten thousand runs.
-    for seed in 0..24 {
-        if let Some(violation) = run(seed, Some(fault)).await.first() {
-            println!("{fault:?}: {violation}");
-            return;
-        }
-    }
-    panic!("{fault:?} was not noticed");
+#[test]
+fn a_history_repeats_from_its_seed() {
+    assert_repeats(|| simulate(run(1, None)));
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_leader_that_does_not_wait_for_writes_is_caught() {
-    is_caught(Fault::LatchesIgnored).await;
+fn is_caught(fault: Fault, pinned: u64) {
+    // One history in three shows the rarest fault.
+    let seeds = 0..24;
+    assert_caught(pinned, seeds, |seed| !simulate(run(seed, Some(fault))).is_empty());
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_leader_that_closes_over_a_transaction_is_caught() {
-    is_caught(Fault::LocksIgnored).await;
+#[test]
+fn a_leader_that_does_not_wait_for_writes_is_caught() {
+    is_caught(Fault::LatchesIgnored, 0);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_leader_that_tells_its_successors_nothing_is_caught() {
-    is_caught(Fault::NothingLogged).await;
+#[test]
+fn a_leader_that_closes_over_a_transaction_is_caught() {
+    is_caught(Fault::LocksIgnored, 0);
+}
+
+#[test]
+fn a_leader_that_tells_its_successors_nothing_is_caught() {
+    is_caught(Fault::NothingLogged, 1);
 }

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::cluster::catalog::groups::GROUPS_PER_NODE;
 use crate::cluster::message::ControlOperation;
-use crate::cluster::testing::{Surroundings, TestNodes, write};
+use crate::cluster::testing::{Surroundings, TestNodes, simulate, write};
 use crate::cluster::{PartitionLimits, Upkeep};
 use crate::formats::FormatLevel;
 use crate::replication::GroupId;
@@ -96,40 +96,47 @@ async fn make_table(nodes: &TestNodes, name: &str) {
     nodes.nodes[0].control(ControlOperation::UpdateTable, body, soon()).await.unwrap();
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_cluster_that_has_grown_spreads_groups_replicas_leaders_and_partitions_and_settles() {
-    let count = std::env::var("STATOR_SIM_NODES").map_or(NODES, |count| count.parse().unwrap());
-    let heartbeat = Duration::from_millis(400);
-    let surroundings = Surroundings { heartbeat, clocks_differ: false, ..Surroundings::default() };
-    let partitions = PartitionLimits { window: Duration::from_secs(4), ..Default::default() };
-    let upkeep = Upkeep { partitions, ..Upkeep::default() };
-    let nodes = TestNodes::start_in(surroundings, FormatLevel::RESHAPES, 1, upkeep).await;
-    let tables = (count * GROUPS_PER_NODE * PARTITIONS_PER_GROUP).div_ceil(PARTITIONS_PER_TABLE);
-    let names: Vec<String> = (0..tables).map(|number| format!("table-{number}")).collect();
-    for name in &names {
-        make_table(&nodes, name).await;
-    }
-    let began = Instant::now();
-    for number in 4..=count {
-        nodes.join(&format!("node-{number}"), RACKS[(number - 1) % 3]).await;
-    }
-    let version = || nodes.nodes[0].catalog.current().version;
-    loop {
-        let before = (version(), Spread::of(&nodes));
-        println!("after {:.0?}: version {}, {:?}", began.elapsed(), before.0, before.1);
-        sleep(SETTLED_FOR).await;
-        if before.1.is_even(count) && before == (version(), Spread::of(&nodes)) {
-            break;
+#[test]
+fn a_cluster_that_has_grown_spreads_groups_replicas_leaders_and_partitions_and_settles() {
+    simulate(async {
+        let count = std::env::var("STATOR_SIM_NODES").map_or(NODES, |count| count.parse().unwrap());
+        let heartbeat = Duration::from_millis(400);
+        let surroundings =
+            Surroundings { heartbeat, clocks_differ: false, ..Surroundings::default() };
+        let partitions = PartitionLimits { window: Duration::from_secs(4), ..Default::default() };
+        let upkeep = Upkeep { partitions, ..Upkeep::default() };
+        let nodes = TestNodes::start_in(surroundings, FormatLevel::RESHAPES, 1, upkeep).await;
+        let tables =
+            (count * GROUPS_PER_NODE * PARTITIONS_PER_GROUP).div_ceil(PARTITIONS_PER_TABLE);
+        let names: Vec<String> = (0..tables).map(|number| format!("table-{number}")).collect();
+        for name in &names {
+            make_table(&nodes, name).await;
         }
-        assert!(began.elapsed().as_secs() < SECONDS_PER_NODE_MAX * count as u64, "{before:?}");
-    }
-    for (name, key) in
-        names.iter().flat_map(|name| (0..ITEMS_PER_TABLE).map(move |key| (name, key)))
-    {
-        let node = nodes.any_node().await;
-        let table = node.catalog.table(name).unwrap();
-        let key = write(&table, &key.to_string(), None).key;
-        assert!(node.get(&table, &key, true, soon()).await.unwrap().is_some(), "{name} {key:?}");
-    }
-    nodes.stop().await;
+        let began = Instant::now();
+        for number in 4..=count {
+            nodes.join(&format!("node-{number}"), RACKS[(number - 1) % 3]).await;
+        }
+        let version = || nodes.nodes[0].catalog.current().version;
+        loop {
+            let before = (version(), Spread::of(&nodes));
+            println!("after {:.0?}: version {}, {:?}", began.elapsed(), before.0, before.1);
+            sleep(SETTLED_FOR).await;
+            if before.1.is_even(count) && before == (version(), Spread::of(&nodes)) {
+                break;
+            }
+            assert!(began.elapsed().as_secs() < SECONDS_PER_NODE_MAX * count as u64, "{before:?}");
+        }
+        for (name, key) in
+            names.iter().flat_map(|name| (0..ITEMS_PER_TABLE).map(move |key| (name, key)))
+        {
+            let node = nodes.any_node().await;
+            let table = node.catalog.table(name).unwrap();
+            let key = write(&table, &key.to_string(), None).key;
+            assert!(
+                node.get(&table, &key, true, soon()).await.unwrap().is_some(),
+                "{name} {key:?}"
+            );
+        }
+        nodes.stop().await;
+    });
 }
