@@ -19,7 +19,7 @@ from botocore.config import Config
 from conftest import ACCESS_KEY, REGION, SECRET_KEY, START_SECONDS, free_ports
 
 # Every client of S3 gets a key: without one it would ask the network for it.
-KEY = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "secret"}
+KEY = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "secret-of-the-test"}
 AZURE_ACCOUNT, AZURE_KEY = "test", base64.b64encode(b"secret").decode()
 
 
@@ -145,6 +145,9 @@ def opened(kind, folder):
     elif kind == "azurite":
         arguments = ["azurite-blob", "--blobHost", "127.0.0.1", "--blobPort", str(port), "--location", str(folder)]
         arguments += ["--disableTelemetry", "--skipApiVersionCheck", "--silent"]
+    elif kind == "minio":
+        arguments = ["minio", "server", "--quiet", "--address", f"127.0.0.1:{port}", "--certs-dir", str(folder / "certs")]
+        arguments += [str(folder / "objects")]
     else:
         objects = folder / "objects"
         objects.mkdir()
@@ -152,6 +155,8 @@ def opened(kind, folder):
         arguments = [os.environ["STATOR_S3_SERVER"], str(objects), "--port", str(port), *keys]
     with open(folder / "log", "wb") as log:
         environment = {**os.environ, "AZURITE_ACCOUNTS": f"{AZURE_ACCOUNT}:{AZURE_KEY}"}
+        environment |= {"MINIO_ROOT_USER": KEY["AWS_ACCESS_KEY_ID"], "MINIO_ROOT_PASSWORD": KEY["AWS_SECRET_ACCESS_KEY"]}
+        environment |= {"MINIO_UPDATE": "off", "MINIO_BROWSER": "off"}
         server = subprocess.Popen(arguments, stdout=log, stderr=log, env=environment)
     try:
         wait_for(port, server)

@@ -8,10 +8,11 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
+use crate::linted;
 use crate::pair::{
     CACHE, CACHE_TLS, Cache, NODE, client_environment, ports_are_free, with_temporary_cache,
 };
-use crate::process::{build, cache_directory, on_path, run as run_command, workspace_root};
+use crate::process::{cache_directory, on_path, run as run_command, workspace_root};
 use crate::python;
 use crate::sdks::{java, javascript};
 use crate::setup::{NODE_JS, Needed, packages};
@@ -31,6 +32,7 @@ const TOOLS: [Needed; 2] = [
 
 /// Runs each client's matrix of operations once. The programs must have been built.
 pub(crate) fn run_once() -> Result<()> {
+    ports_are_free()?;
     let mut matrices = matrices()?;
     with_temporary_cache("dev", Cache::default(), || {
         matrices.iter_mut().try_for_each(|matrix| {
@@ -41,10 +43,14 @@ pub(crate) fn run_once() -> Result<()> {
     })
 }
 
+/// Fetches the clients.
+pub(crate) fn install() -> Result<()> {
+    matrices().map(drop)
+}
+
 /// Fetches the clients, and returns the commands that run their matrices.
 fn matrices() -> Result<[Command; 2]> {
     packages(&TOOLS)?;
-    ports_are_free()?;
     let (sources, cache) = (workspace_root().join("tests/dax"), cache_directory()?);
     Ok([
         javascript(&sources.join("javascript"), &cache.join("dax-javascript"), "matrix.mjs")?,
@@ -54,8 +60,9 @@ fn matrices() -> Result<[Command; 2]> {
 
 /// Builds everything, then runs each client's matrix of operations without TLS, under TLS and with three nodes.
 pub(crate) fn run() -> Result<()> {
+    ports_are_free()?;
     let mut matrices = matrices()?;
-    build("dev", &["storage-node", "dax-proxy"])?;
+    linted::build_programs(&["storage-node", "dax-proxy"])?;
     let folder = std::env::temp_dir().join(format!("stator-certificate-{}", std::process::id()));
     std::fs::create_dir_all(&folder).context("no temporary folder")?;
     let outcome = make_certificate(&folder).and_then(|()| {

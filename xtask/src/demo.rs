@@ -41,8 +41,8 @@ pub(crate) struct Options {
     /// Run the demo on a real Kubernetes: on kind if there is Docker, else on three kubelets on this machine.
     #[arg(long, value_enum, num_args = 0..=1, default_missing_value = "auto")]
     kubernetes: Option<Target>,
-    /// Build profile of the programs: dev builds in minutes, release builds longer and makes the fastest programs.
-    #[arg(long, default_value = "dev")]
+    /// Build profile of the programs: demo builds in minutes, release builds longer and makes the fastest programs.
+    #[arg(long, default_value = "demo")]
     profile: String,
     /// Run the programs as they were last built.
     #[arg(long, conflicts_with = "kubernetes")]

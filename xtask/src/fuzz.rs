@@ -5,8 +5,9 @@ use std::process::Command;
 use anyhow::Result;
 use clap::Args;
 
+use crate::linted;
 use crate::pair::{CACHE, NODE, ports_are_free, with_temporary};
-use crate::process::{build, program_path, run as run_command};
+use crate::process::{program_path, run as run_command};
 
 /// Flags of `cargo xtask fuzz-requests`.
 #[derive(Args)]
@@ -22,7 +23,7 @@ pub(crate) struct Options {
 /// Fails at the first answer with a status other than 200, 400 and 413, and when a program has ended.
 pub(crate) fn run(options: &Options) -> Result<()> {
     ports_are_free()?;
-    build("dev", &["storage-node", "dax-proxy", "request-fuzzer"])?;
+    linted::build_programs(&["storage-node", "dax-proxy", "request-fuzzer"])?;
     let mut fuzzer = Command::new(program_path("dev", "request-fuzzer"));
     for endpoint in [NODE, CACHE] {
         fuzzer.args(["--endpoint", &format!("http://{endpoint}")]);

@@ -6,40 +6,42 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use crate::process::{self, cache_directory, program_path};
-use crate::{images, linted};
+use crate::{images, linted, nextest};
 
 /// The tag of the image that the end-to-end suite rolls out.
 const NEXT: &str = "next";
-/// The module of the test that takes thirty minutes.
-const LONG_RUN: &str = "long_run::";
+/// The test that takes thirty minutes.
+const LONG_RUN: &str = "test(long_run::)";
 
-/// Installs system packages and builds the programs of the local cluster. The first time this takes minutes.
+/// Installs the system packages and the programs of the local cluster.
 pub(crate) fn set_up() -> Result<()> {
     linted::build()?;
     process::run(local().arg("setup"))
 }
 
-/// Runs the test of the local cluster itself, then the end-to-end suite on a cluster of its own. The user's own local cluster is not
-/// touched.
-pub(crate) fn end_to_end(python: &Path) -> Result<()> {
+/// Runs the test of the local cluster itself, and writes a JUnit report to `report`.
+pub(crate) fn test_local_cluster(report: &Path) -> Result<()> {
     linted::build()?;
-    process::run(&mut suite(linted::cargo(&[])?, "local_kubernetes"))
-        .context("the local cluster's test")?;
-    on_own_cluster("end-to-end", python, &["--skip", LONG_RUN], &[])
+    process::run(&mut suite("local_kubernetes", report)?).context("the local cluster's test")
+}
+
+/// Runs the end-to-end suite on a cluster of its own. The user's own local cluster is not touched.
+pub(crate) fn end_to_end(python: &Path, report: &Path) -> Result<()> {
+    let mut suite = suite("kube", report)?;
+    suite.args(["--filterset", &format!("not {LONG_RUN}")]);
+    on_own_cluster("end-to-end", python, &suite)
 }
 
 /// Runs the one test that the suite skips.
 pub(crate) fn long_run(python: &Path, variables: &[(&str, &str)]) -> Result<()> {
-    on_own_cluster("reliability", python, &[LONG_RUN], variables)
+    let report = process::target_directory().join("test-reports/kubernetes-soak.xml");
+    let mut suite = suite("kube", &report)?;
+    suite.args(["--profile=long", "--no-capture", "--filterset", LONG_RUN]);
+    on_own_cluster("reliability", python, suite.envs(variables.iter().copied()))
 }
 
-/// Runs the tests of the suite that `filter` picks, on a new cluster with this name.
-fn on_own_cluster(
-    name: &str,
-    python: &Path,
-    filter: &[&str],
-    variables: &[(&str, &str)],
-) -> Result<()> {
+/// Runs `suite` on a new cluster with this name.
+fn on_own_cluster(name: &str, python: &Path, suite: &Command) -> Result<()> {
     let pack = |tag: &str, out: Option<PathBuf>| {
         images::pack(&images::Options { profile: "dev".to_owned(), tag: tag.to_owned(), out })
     };
@@ -57,8 +59,7 @@ fn on_own_cluster(
         .context("cannot remove the cluster of an earlier run that failed")?;
     process::run(cluster().arg("up"))?;
     let outcome = process::run(cluster().arg("load-image").args(archives)).and_then(|()| {
-        let mut suite = suite_inside(cluster(), python)?;
-        process::run(suite.args(filter).envs(variables.iter().copied())).context("end-to-end suite")
+        process::run(&mut inside(cluster(), suite, python)).context("end-to-end suite")
     });
     if outcome.is_err() {
         println!(
@@ -71,26 +72,22 @@ fn on_own_cluster(
     process::run(cluster().arg("down"))
 }
 
-/// `inside` is the command of a local cluster.
-fn suite_inside(mut inside: Command, python: &Path) -> Result<Command> {
-    let cargo = linted::cargo(&[])?;
-    inside.args(["exec", "--"]).arg(cargo.get_program()).args(cargo.get_args());
-    for (name, value) in cargo.get_envs() {
-        inside.env(name, value.unwrap_or_default());
+/// Makes `cluster`, the command of a local cluster, run `suite` inside that cluster.
+fn inside(mut cluster: Command, suite: &Command, python: &Path) -> Command {
+    cluster.args(["exec", "--"]).arg(suite.get_program()).args(suite.get_args());
+    for (name, value) in suite.get_envs() {
+        cluster.env(name, value.unwrap_or_default());
     }
     let next = format!("local/stator-{}:{NEXT}", process::PROGRAMS[0]);
-    let mut suite = suite(inside, "kube");
-    suite.env("STATOR_PYTHON", python);
-    suite.env("STATOR_NEXT_STORAGE_NODE_IMAGE", next);
-    Ok(suite)
+    cluster.current_dir(process::workspace_root());
+    cluster.env("STATOR_PYTHON", python).env("STATOR_NEXT_STORAGE_NODE_IMAGE", next);
+    cluster
 }
 
-/// The tests share one cluster, so they run one after another. Their output appears at once.
-fn suite(mut command: Command, name: &str) -> Command {
-    command.current_dir(process::workspace_root());
-    command.args(["test", "--workspace", "--locked", "--offline", "--test", name]);
-    command.args(["--", "--ignored", "--nocapture", "--test-threads=1"]);
-    command
+fn suite(name: &str, report: &Path) -> Result<Command> {
+    let mut command = nextest::command(report)?;
+    command.args(["--offline", "--run-ignored=only", "--status-level=pass", "--test", name]);
+    Ok(command)
 }
 
 fn local() -> Command {

@@ -4,35 +4,67 @@
 //! clippy's compiler is rustc with more lints, and its programs run like any others.
 //! Cargo keeps them apart from those that rustc has built, so all phases of a test run use this compiler.
 
+use std::ffi::OsString;
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::process;
+use crate::{dependency_cache, process};
 
-/// A cargo command in the workspace root that uses clippy's compiler, and optimises the storage node a little.
-pub(crate) fn cargo(arguments: &[&str]) -> Result<Command> {
-    let mut command = process::cargo(&["--config", "xtask/optimised.toml"]);
-    command.args(arguments);
-    let driver = Path::new(command.get_program()).with_file_name("clippy-driver");
+/// The settings of cargo that optimise the storage node a little.
+pub(crate) const OPTIMISED: &str = "xtask/optimised.toml";
+
+/// Set for the phases that follow the build of a test run. They must not build again, or they would wait for each other.
+pub(crate) const IS_BUILT: &str = "STATOR_IS_BUILT";
+
+/// `-D warnings`, in the form in which `cargo clippy` passes it to its compiler.
+const DENY_WARNINGS: &str = "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__";
+
+/// The environment in which cargo uses clippy's compiler.
+pub(crate) fn variables() -> Result<Vec<(&'static str, OsString)>> {
+    let driver = Path::new(process::cargo(&[]).get_program()).with_file_name("clippy-driver");
     ensure!(
         driver.is_file(),
         "clippy is missing ({}): rustup component add clippy",
         driver.display()
     );
-    command.env("RUSTC_WORKSPACE_WRAPPER", driver);
-    command.env("CLIPPY_ARGS", DENY_WARNINGS);
+    let mut variables =
+        vec![("RUSTC_WORKSPACE_WRAPPER", driver.into()), ("CLIPPY_ARGS", DENY_WARNINGS.into())];
+    // A clone that is thrown away has no use for incremental state, which takes time to write.
+    if std::env::var_os("CI").is_some() {
+        variables.push(("CARGO_INCREMENTAL", "0".into()));
+    }
+    Ok(variables)
+}
+
+/// A cargo command in the workspace root that uses clippy's compiler, and optimises the storage node a little.
+fn cargo(arguments: &[&str]) -> Result<Command> {
+    let mut command = process::cargo(&["--config", OPTIMISED]);
+    command.args(arguments).envs(variables()?);
     Ok(command)
 }
 
-/// `-D warnings`, in the form in which `cargo clippy` passes it to its compiler.
-const DENY_WARNINGS: &str = "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__";
-
 /// Builds every program and test.
 pub(crate) fn build() -> Result<()> {
-    let mut command = cargo(&["build", "--workspace", "--all-targets", "--locked"])?;
-    process::run(&mut command).context("programs and tests, with clippy's warnings as errors")
+    build_targets(&["--all-targets"])
+}
+
+/// Builds these programs exactly as [`build`] does, so that all commands that test something share one build.
+pub(crate) fn build_programs(programs: &[&str]) -> Result<()> {
+    let programs = programs.iter().flat_map(|program| ["--bin", program]);
+    build_targets(
+        &["--features", "stator-tests/as-in-tests"].into_iter().chain(programs).collect::<Vec<_>>(),
+    )
+}
+
+fn build_targets(targets: &[&str]) -> Result<()> {
+    if std::env::var_os(IS_BUILT).is_some() {
+        return Ok(());
+    }
+    dependency_cache::restore()?;
+    let mut command = cargo(&["build", "--workspace", "--locked"])?;
+    process::run(command.args(targets)).context("the build, with clippy's warnings as errors")
 }
 
 #[cfg(test)]

@@ -11,13 +11,16 @@
 )]
 
 mod bench;
+mod conda;
 mod dax_clients;
 mod demo;
+mod dependency_cache;
 mod fuzz;
 mod images;
 mod kubernetes;
 mod linted;
 mod local_kubernetes;
+mod nextest;
 mod package;
 mod pair;
 mod process;
@@ -47,7 +50,7 @@ struct Arguments {
 enum Command {
     /// Run one or three storage nodes and a cache on this machine, with the table of examples/orders.yaml.
     Demo(demo::Options),
-    /// Install what the tests need, run all of them, and print how long each phase took.
+    /// Install what the tests need, run them, and print how long each phase took. `--long` runs the long tests.
     Test(test::Options),
     /// Build container images of storage-node, dax-proxy and operator, without Docker.
     Images(images::Options),
@@ -71,7 +74,7 @@ enum Command {
     Promotions(promotions::Options),
     /// Run a short program with each of the AWS SDKs, against a storage node and through a cache.
     Sdks(sdks::Options),
-    /// Upgrade nodes from a release to this version, back, and forward again, under load, and check every answer.
+    /// Upgrade nodes from each release to this version, back, and forward again, under load, and check every answer.
     Upgrade(upgrade::Options),
 }
 

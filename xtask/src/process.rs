@@ -1,5 +1,6 @@
 //! Runs other programs.
 
+use std::ffi::OsString;
 use std::fs::File;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -25,6 +26,37 @@ pub(crate) fn cache_directory() -> Result<PathBuf> {
     }
     let home = std::env::var_os("HOME").context("neither STATOR_CACHE nor HOME is set")?;
     Ok(PathBuf::from(home).join(".cache/stator"))
+}
+
+/// Waits until no other command of any clone has the lock with this name. Dropping the file releases it.
+pub(crate) fn lock(name: &str) -> Result<File> {
+    let folder = cache_directory()?.join("locks");
+    std::fs::create_dir_all(&folder).context("cannot create the cache folder")?;
+    let file = File::create(folder.join(name)).context("cannot create a lock")?;
+    file.lock().with_context(|| format!("cannot lock {name}"))?;
+    Ok(file)
+}
+
+/// Returns the folder of the cache with this name. Unless that was done before, `create` has to create and fill it.
+pub(crate) fn cached(name: &str, create: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
+    let (_lock, folder) = (lock(name)?, cache_directory()?.join(name));
+    let complete = folder.join("complete");
+    if !complete.is_file() {
+        if folder.exists() {
+            std::fs::remove_dir_all(&folder)
+                .with_context(|| format!("cannot remove the incomplete {name}"))?;
+        }
+        create(&folder)?;
+        std::fs::write(complete, "").with_context(|| format!("cannot mark {name} as complete"))?;
+    }
+    Ok(folder)
+}
+
+/// FNV-1a with 64 bits, which is the same on every machine and in every release.
+pub(crate) fn fingerprint(text: &str) -> u64 {
+    text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
+    })
 }
 
 /// A command in the workspace root that runs the same cargo as this program.
@@ -70,10 +102,15 @@ pub(crate) fn build_command(profile: &str, programs: &[&str]) -> Command {
         _ => "the first time takes minutes",
     };
     println!("building {} ({profile} profile: {minutes} on two cores)", programs.join(", "));
-    // With `--workspace` dependencies always have the same features, whatever is built, so each is compiled once.
-    let mut command = cargo(&["build", "--workspace", "--locked", "--profile", profile]);
+    let mut command = cargo(&["build", "--locked", "--profile", profile]);
     if profile == "dev" {
-        command.args(["--features", "stator-tests/as-in-tests"]);
+        // The dependencies get the features that they have in the tests, so each is compiled once for both.
+        command.args(["--workspace", "--features", "stator-tests/as-in-tests"]);
+    } else if programs.iter().all(|program| PROGRAMS.contains(program)) {
+        // The dependencies get only the features that these programs need.
+        command.args(programs.iter().map(|program| format!("--package=stator-{program}")));
+    } else {
+        command.arg("--workspace");
     }
     command.args(programs.iter().map(|program| format!("--bin={program}")));
     command
@@ -99,6 +136,12 @@ pub(crate) fn program_path(profile: &str, name: &str) -> PathBuf {
 pub(crate) fn on_path(name: &str) -> bool {
     std::env::var_os("PATH")
         .is_some_and(|path| std::env::split_paths(&path).any(|folder| folder.join(name).is_file()))
+}
+
+/// The `PATH` with this folder first.
+pub(crate) fn path_with(folder: &Path) -> Result<OsString> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    Ok(std::env::join_paths([folder.to_owned()].into_iter().chain(std::env::split_paths(&path)))?)
 }
 
 /// Lines of its log that are shown when a child has ended.

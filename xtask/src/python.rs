@@ -5,7 +5,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use crate::process::{build, cache_directory, on_path, program_path, run, workspace_root};
+use crate::linted;
+use crate::process::{cached, fingerprint, on_path, program_path, run, workspace_root};
 
 /// Requirements of the tests, with the AWS CLI and the DAX client for Python.
 pub(crate) const TESTS: &str = "tests/requirements.txt";
@@ -20,33 +21,22 @@ pub(crate) fn environment(requirements: &str) -> Result<PathBuf> {
     let requirements = workspace_root().join(requirements);
     let text = std::fs::read_to_string(&requirements)
         .with_context(|| format!("cannot read {}", requirements.display()))?;
-    let directory = cache_directory()?.join(format!("python-{:016x}", fingerprint(&text)));
-    let bin = directory.join("bin");
-    let done = directory.join("complete");
-    if done.is_file() {
-        return Ok(bin);
-    }
-    anyhow::ensure!(
-        on_path("python3"),
-        "python3 is needed for the stock AWS clients; please install it"
-    );
-    println!(
-        "creating a Python environment with boto3, which takes half a minute, or two minutes with the AWS CLI"
-    );
-    if directory.exists() {
-        std::fs::remove_dir_all(&directory).context("cannot remove an incomplete environment")?;
-    }
-    std::fs::create_dir_all(&directory).context("cannot create the cache folder")?;
-    run(Command::new("python3").args(["-m", "venv"]).arg(&directory))?;
-    install(&bin, &requirements)?;
-    std::fs::write(&done, "").context("cannot mark the environment as complete")?;
-    Ok(bin)
+    let directory = cached(&format!("python-{:016x}", fingerprint(&text)), |directory| {
+        anyhow::ensure!(
+            on_path("python3"),
+            "python3 is needed for the stock AWS clients; please install it"
+        );
+        println!("creating a Python environment with boto3, which takes up to a minute");
+        run(Command::new("python3").args(["-m", "venv"]).arg(directory))?;
+        install(&directory.join("bin"), &requirements)
+    })?;
+    Ok(directory.join("bin"))
 }
 
 /// Builds the nodes, and returns a command that runs a Python program of `tests`, which starts them.
 pub(crate) fn with_nodes(program: &str) -> Result<Command> {
     let bin = environment(TESTS)?;
-    build("dev", &["storage-node", "dax-proxy"])?;
+    linted::build_programs(&["storage-node", "dax-proxy"])?;
     let mut command = Command::new(bin.join("python"));
     command
         .arg(workspace_root().join("tests").join(program))
@@ -69,13 +59,8 @@ pub(crate) fn pytest(bin: &Path, folder: &str) -> Command {
 
 fn install(bin: &Path, requirements: &Path) -> Result<()> {
     run(Command::new(bin.join("python"))
-        .args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--requirement"])
+        .args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check"])
+        // Python compiles a module when it is first imported, and most never are.
+        .args(["--no-compile", "--requirement"])
         .arg(requirements))
-}
-
-/// FNV-1a with 64 bits, which is the same on every machine and in every release.
-fn fingerprint(text: &str) -> u64 {
-    text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
-    })
 }

@@ -1,6 +1,6 @@
 //! `cargo xtask sdks`: runs a short program with each of the AWS SDKs other than Python's.
 //!
-//! It is not part of `cargo xtask test`, because the SDKs are large. They are downloaded and built in the cache folder.
+//! It is part of `cargo xtask test --long`, because the SDKs are large. They are downloaded and built in the cache folder.
 //! The conformance suite covers boto3 and the AWS CLI.
 
 use std::path::Path;
@@ -9,12 +9,13 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 
+use crate::linted;
 use crate::pair::{CACHE, NODE, client_environment, ports_are_free, with_temporary};
-use crate::process::{build, cache_directory, on_path, run as run_command, workspace_root};
+use crate::process::{cache_directory, on_path, run as run_command, workspace_root};
 use crate::python;
 
 /// Flags of `cargo xtask sdks`.
-#[derive(Args)]
+#[derive(Args, Default)]
 pub(crate) struct Options {
     /// Run only these SDKs (default: all).
     #[arg(long, value_enum, value_delimiter = ',')]
@@ -60,7 +61,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         println!("==> building the {sdk:?} program");
         programs.push((sdk, sdk.build(&cache)?));
     }
-    build("dev", &["storage-node", "dax-proxy"])?;
+    linted::build_programs(&["storage-node", "dax-proxy"])?;
     with_temporary("dev", || {
         for endpoint in [NODE, CACHE] {
             println!("==> against http://{endpoint}");
@@ -114,17 +115,24 @@ impl Sdk {
 /// Downloads the packages of a Node.js program, and returns the command that runs it. Node.js looks for packages beside the program and
 /// above it, so the program is copied to the folder of its packages.
 pub(crate) fn javascript(sources: &Path, cache: &Path, program: &str) -> Result<Command> {
+    node_packages(sources, cache)?;
+    std::fs::copy(sources.join(program), cache.join(program))
+        .with_context(|| format!("cannot copy {program}"))?;
+    let mut command = Command::new("node");
+    command.arg(cache.join(program));
+    Ok(command)
+}
+
+/// Installs the packages that `package-lock.json` in `sources` pins into the folder `cache`.
+pub(crate) fn node_packages(sources: &Path, cache: &Path) -> Result<()> {
     std::fs::create_dir_all(cache).context("cannot create the cache folder")?;
-    for file in ["package.json", "package-lock.json", program] {
+    for file in ["package.json", "package-lock.json"] {
         std::fs::copy(sources.join(file), cache.join(file))
             .with_context(|| format!("cannot copy {file}"))?;
     }
     run_command(
         Command::new("npm").args(["ci", "--no-audit", "--no-fund", "--silent"]).current_dir(cache),
-    )?;
-    let mut command = Command::new("node");
-    command.arg(cache.join(program));
-    Ok(command)
+    )
 }
 
 fn go(sources: &Path, cache: &Path) -> Result<Command> {

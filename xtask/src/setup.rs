@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Result, bail, ensure};
 
-use crate::process::{on_path, run};
+use crate::process::{lock, on_path, run};
 
 /// A tool that the machine must have, and its Debian packages.
 pub(crate) struct Needed {
@@ -63,8 +63,11 @@ pub(crate) fn for_local_kubernetes() -> Result<()> {
     ensure!(
         is_root(),
         "a local Kubernetes needs root, because it creates namespaces and control groups; `cargo xtask test --only \
-         build,rust,conformance,dax-clients,tools` runs all phases that do not need it"
+         build,rust,conformance,conformance-cluster,dax-clients,tools` runs all phases that do not need it"
     );
+    if on_path("micromamba") {
+        return Ok(());
+    }
     packages(&[GO])?;
     if let Some(minor) = go().as_deref().and_then(go_minor)
         && minor < GO_MINOR_MIN
@@ -93,6 +96,8 @@ fn go_minor(said: &str) -> Option<u32> {
 
 /// Installs the tools that are missing.
 pub(crate) fn packages(needed: &[Needed]) -> Result<()> {
+    // Phases that run side by side would fail at the lock of apt.
+    let _lock = lock("packages")?;
     let missing = || needed.iter().filter(|needed| !(needed.found)());
     let packages: Vec<_> = missing().map(|needed| needed.package).collect();
     if packages.is_empty() {

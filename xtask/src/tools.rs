@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::process::{on_path, program_path, run, workspace_root};
+use crate::process::{on_path, path_with, program_path, run, workspace_root};
 use crate::python;
 use crate::setup::{self, Needed};
 
@@ -36,15 +36,19 @@ const SCRIPTS: [&str; 4] = [
     "packaging/debian/postrm",
 ];
 
-/// Lints, then tests. The programs must have been built.
-pub(crate) fn test() -> Result<()> {
-    setup::packages(&NEEDED)?;
+pub(crate) fn install() -> Result<()> {
+    setup::packages(&NEEDED)
+}
+
+/// Lints, then tests, and writes a JUnit report to `report`. The programs must have been built.
+pub(crate) fn test(report: &Path) -> Result<()> {
+    install()?;
     let bin = python::environment(python::TESTS)?;
     lint(&bin)?;
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let path = std::env::join_paths([bin.clone()].into_iter().chain(std::env::split_paths(&path)))?;
     run(python::pytest(&bin, "tools")
-        .env("PATH", path)
+        .arg("--junit-xml")
+        .arg(report)
+        .env("PATH", path_with(&bin)?)
         .env("STATOR_CLI", program_path("dev", "stator"))
         .env("STATOR_OPERATOR", program_path("dev", "operator"))
         .env("STATOR_XTASK", program_path("dev", "xtask"))
@@ -72,6 +76,9 @@ fn helm() -> Result<PathBuf> {
     let mut programs = Command::new(program_path("dev", "local-kubernetes"));
     programs.arg("programs").stderr(std::process::Stdio::inherit());
     let said = programs.output().context("cannot start local-kubernetes")?;
-    ensure!(said.status.success(), "these tests need helm, or Go to build it");
+    ensure!(
+        said.status.success(),
+        "these tests need helm, micromamba to install it, or Go to build it"
+    );
     Ok(Path::new(String::from_utf8_lossy(&said.stdout).trim_end()).join("helm"))
 }

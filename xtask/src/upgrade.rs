@@ -7,70 +7,76 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use clap::Args;
 
+use crate::linted;
 use crate::process::{
-    build, cache_directory, cargo, program_path, run as run_command, workspace_root,
+    cache_directory, cached, cargo, lock, program_path, run as run_command, workspace_root,
 };
 
 /// The programs that are upgraded.
 const REPLACED: [&str; 2] = ["storage-node", "dax-proxy"];
 
+/// The commit of each release, oldest first: 0.1 and 0.2.
+pub(crate) const RELEASES: [&str; 2] = ["008d308", "f6d6e16"];
+
 /// Flags of `cargo xtask upgrade`.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Commit of the release to upgrade from.
-    #[arg(long, default_value = "008d308")]
-    from: String,
+    /// Commits of the releases to upgrade from.
+    #[arg(long, value_delimiter = ',', default_values = RELEASES)]
+    from: Vec<String>,
 }
 
 /// Fails when data was lost or a request failed.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    let old = release(&options.from)?;
-    build("dev", &["storage-node", "dax-proxy", "upgrade"])?;
+    linted::build_programs(&["storage-node", "dax-proxy", "upgrade"])?;
     let new = program_path("dev", "storage-node");
     let new = new.parent().context("a program without a folder")?;
-    run_command(
-        Command::new(program_path("dev", "upgrade")).arg("--old").arg(old).arg("--new").arg(new),
-    )
+    for commit in &options.from {
+        let old = release(commit)?;
+        println!("from {commit}");
+        let mut upgrade = Command::new(program_path("dev", "upgrade"));
+        run_command(upgrade.arg("--old").arg(old).arg("--new").arg(new))?;
+    }
+    Ok(())
 }
 
 /// The folder with the programs of a release. They are built once and kept.
 pub(crate) fn release(commit: &str) -> Result<PathBuf> {
     let id = commit_id(commit)?;
-    let kept = cache_directory()?.join("releases").join(&id);
-    if REPLACED.iter().all(|program| kept.join(program).is_file()) {
-        return Ok(kept);
-    }
-    println!(
-        "building the programs of {commit}, which takes some minutes, and only the first time"
-    );
-    fs::create_dir_all(&kept).context("no folder for the release")?;
-    let (source, target) = (kept.join("source"), kept.join("target"));
-    remove_source(&source)?;
-    git(&["worktree", "add", "--detach", "--force"], &source, &[&id])?;
-    let built = run_command(
-        cargo(&[
-            "build",
-            "--locked",
-            "-p",
-            "stator-storage-node",
-            "-p",
-            "stator-dax-proxy",
-            "--bins",
-            // Old nodes run for a minute under a light load, and optimising their dependencies is most of the build.
-            "--config",
-            "profile.dev.package.\"*\".opt-level=0",
-        ])
-        .current_dir(&source)
-        .env("CARGO_TARGET_DIR", &target),
-    );
-    remove_source(&source)?;
-    built?;
-    for program in REPLACED {
-        fs::copy(target.join("debug").join(program), kept.join(program))
-            .with_context(|| format!("{program} was not built"))?;
-    }
-    fs::remove_dir_all(&target).context("cannot remove the files of the build")?;
-    Ok(kept)
+    cached(&format!("release-{id}"), |kept| {
+        println!(
+            "building the programs of {commit}, which takes some minutes, and only the first time"
+        );
+        // Releases share their build directory, and so the dependencies that they have in common.
+        let _lock = lock("releases")?;
+        let target = cache_directory()?.join("releases");
+        let source = target.join("source");
+        remove_source(&source)?;
+        git(&["worktree", "add", "--detach", "--force"], &source, &[&id])?;
+        let built = build_release(&source, &target);
+        remove_source(&source)?;
+        built?;
+        fs::create_dir_all(kept).context("no folder for the release")?;
+        for program in REPLACED {
+            fs::copy(target.join("debug").join(program), kept.join(program))
+                .with_context(|| format!("{program} was not built"))?;
+        }
+        Ok(())
+    })
+}
+
+/// Builds without optimisation and debug information, whatever profiles the release has: old nodes run for minutes under a light load.
+fn build_release(source: &Path, target: &Path) -> Result<()> {
+    let manifest = source.join("Cargo.toml");
+    let text = fs::read_to_string(&manifest).context("cannot read the release's manifest")?;
+    let (without_profiles, _) = text.split_once("\n[profile.").unwrap_or((&text, ""));
+    // validit has openraft check its whole state at each access, if it has debug assertions.
+    let profiles = "[profile.dev]\ndebug = false\nincremental = false\npackage.validit.debug-assertions = false\n";
+    fs::write(&manifest, format!("{without_profiles}\n{profiles}"))
+        .context("cannot write the release's manifest")?;
+    let mut build = cargo(&["build", "--locked", "--bins"]);
+    build.args(["-p", "stator-storage-node", "-p", "stator-dax-proxy"]);
+    run_command(build.current_dir(source).env("CARGO_TARGET_DIR", target))
 }
 
 fn commit_id(commit: &str) -> Result<String> {

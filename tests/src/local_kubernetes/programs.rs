@@ -1,5 +1,6 @@
-//! The programs that the cluster runs. They are built from source into a cache outside of the repository.
+//! The programs that the cluster runs. They are kept in a cache outside of the repository.
 //!
+//! Where micromamba exists they come from conda-forge. Otherwise they are built from source.
 //! The Go module in `tests/local-kubernetes/` pins the versions of the programs and of all their dependencies. One build
 //! makes all of them, since they share most packages. The name of their folder depends on what they were built from, so
 //! another version is built beside the old one.
@@ -9,6 +10,7 @@
     reason = "real builds take real time: nothing here is simulated"
 )]
 
+mod conda;
 pub mod packages;
 
 use std::fs;
@@ -67,31 +69,42 @@ pub struct Programs {
 }
 
 impl Programs {
-    /// Finds the programs in the cache, or builds them.
+    /// Finds the programs in the cache, or installs or builds them.
     ///
     /// # Errors
     ///
-    /// If Go is missing or too old, or the build fails.
+    /// If they have to be built and Go is missing or too old, or the build fails.
     pub fn ensure(progress: Progress<'_>) -> Result<Self> {
         let all = cache_directory()?.join("programs");
-        let folder = all.join(folder_name()?);
-        if folder.exists() {
+        let built = all.join(folder_name()?);
+        let installed = all.join(format!("conda-{:016x}", checksum(&conda::PACKAGES)));
+        let found =
+            || [built.clone(), installed.join("bin")].into_iter().find(|folder| folder.exists());
+        if let Some(folder) = found() {
             return Ok(Self { folder });
         }
-        // Another process that comes meanwhile waits, and then finds the programs built.
+        // Another process that comes meanwhile waits, and then finds the programs.
         fs::create_dir_all(&all).with_context(|| all.display().to_string())?;
         let lock = fs::File::create(all.join("lock")).context("the lock of the programs")?;
         lock.lock().context("the lock of the programs")?;
-        if !folder.exists() {
-            progress(
-                "building Kubernetes, etcd, CoreDNS and helm from source, once per version: \
-                 about nine minutes on two slow cores",
-            );
-            let start = Instant::now();
-            build(&folder, progress)?;
-            progress(&format!("built in {} s", start.elapsed().as_secs()));
+        if found().is_none() && conda::is_available() {
+            progress("installing Kubernetes, etcd, CoreDNS and helm from conda-forge");
+            // conda-forge does not have every package for every platform.
+            if let Err(problem) = conda::install(&installed) {
+                progress(&format!("they are not available from conda-forge: {problem:#}"));
+            }
         }
-        Ok(Self { folder })
+        if let Some(folder) = found() {
+            return Ok(Self { folder });
+        }
+        progress(
+            "building Kubernetes, etcd, CoreDNS and helm from source, once per version: \
+             about nine minutes on two slow cores",
+        );
+        let start = Instant::now();
+        build(&built, progress)?;
+        progress(&format!("built in {} s", start.elapsed().as_secs()));
+        Ok(Self { folder: built })
     }
 
     /// The API server.
@@ -144,14 +157,14 @@ impl Programs {
 /// `kubernetes-<version>-<checksum of the sources>`.
 fn folder_name() -> Result<String> {
     let version = version(GO_MOD, "k8s.io/kubernetes")?;
-    // 64-bit FNV-1a gives the same on every machine and with every release.
-    let checksum = SOURCES
-        .iter()
-        .flat_map(|text| text.bytes())
-        .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
-            (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-        });
-    Ok(format!("kubernetes-{version}-{checksum:016x}"))
+    Ok(format!("kubernetes-{version}-{:016x}", checksum(&SOURCES)))
+}
+
+/// 64-bit FNV-1a, which gives the same on every machine and with every release.
+fn checksum(texts: &[&str]) -> u64 {
+    texts.iter().flat_map(|text| text.bytes()).fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+    })
 }
 
 /// The version that a go.mod requires of a module.
@@ -163,12 +176,17 @@ fn version<'a>(go_mod: &'a str, module: &str) -> Result<&'a str> {
         .with_context(|| format!("no requirement of {module} in go.mod"))
 }
 
-fn build(folder: &Path, progress: Progress<'_>) -> Result<()> {
-    // The folder gets its name when all programs are in it. So an interrupted build leaves no incomplete set.
+/// A free path beside `folder`. It is renamed when all programs are in it, so an interruption leaves no incomplete set.
+fn partial(folder: &Path) -> Result<PathBuf> {
     let partial = folder.with_file_name("partial");
     if partial.exists() {
         fs::remove_dir_all(&partial).with_context(|| partial.display().to_string())?;
     }
+    Ok(partial)
+}
+
+fn build(folder: &Path, progress: Progress<'_>) -> Result<()> {
+    let partial = partial(folder)?;
     fs::create_dir(&partial).with_context(|| partial.display().to_string())?;
     let go = go()?;
     let all = packages_to_compile(&go)?;
@@ -270,6 +288,17 @@ mod tests {
         assert!(version.starts_with("v1."), "{version}");
         let name = folder_name().unwrap();
         assert!(name.starts_with(&format!("kubernetes-{version}-")), "{name}");
+    }
+
+    #[test]
+    fn conda_and_the_module_pin_the_same_minor_versions() {
+        for (package, module) in
+            [("kubernetes-server", "k8s.io/kubernetes"), ("kubernetes-helm", "helm.sh/helm/v3")]
+        {
+            let (minor, _) = version(GO_MOD, module).unwrap()[1..].rsplit_once('.').unwrap();
+            let pinned = format!("{package}={minor}.");
+            assert!(conda::PACKAGES.iter().any(|package| package.starts_with(&pinned)), "{pinned}");
+        }
     }
 
     #[test]

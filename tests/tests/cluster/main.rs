@@ -29,7 +29,7 @@ use stator_tests::node_processes::NodeProcesses;
 /// How long a cluster may take on a loaded machine until it serves.
 const START_LIMIT: Duration = Duration::from_secs(60);
 
-/// Each test has the machine to itself, or it would measure the load of the others.
+/// One of these tests runs at a time, because each fills two cores. Under nextest, the group `clusters` sees to that.
 async fn alone() -> tokio::sync::MutexGuard<'static, ()> {
     static MACHINE: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
     MACHINE.lock().await

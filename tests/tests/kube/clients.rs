@@ -5,7 +5,7 @@ use std::process::Command;
 
 use super::endpoints::{self, Endpoint};
 use super::installation::turn;
-use super::kubectl::{kubectl, run};
+use super::kubectl::{NAMESPACE, kubectl, run};
 
 /// The root access key of the namespace, read as the documentation tells users.
 pub(crate) fn root_key() -> (String, String) {
@@ -113,4 +113,16 @@ fn stock_clients_use_the_table_through_the_cache_service() {
     let endpoint = endpoints::service("dax", 8111);
     boto3(&endpoint, "cache");
     command_line(&endpoint);
+}
+
+#[test]
+#[ignore = "needs a Kubernetes cluster; cargo xtask test --only setup,kubernetes runs it"]
+fn the_tutorial_works_as_written() {
+    let _turn = turn();
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kube/tutorial.py");
+    let path = std::env::var_os("PATH").unwrap();
+    let beside_python = python().parent().map(PathBuf::from);
+    let path = std::env::join_paths(beside_python.into_iter().chain(std::env::split_paths(&path)));
+    let said = run(Command::new(python()).args([script, NAMESPACE]).env("PATH", path.unwrap()));
+    assert!(said.ends_with("the tutorial works as written"), "{said}");
 }

@@ -35,7 +35,7 @@ pub(crate) struct Turn {
 pub(crate) fn turn() -> Turn {
     // A test that failed poisons the lock. The next one checks for itself whether the installation is healthy.
     let guard = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-    INSTALL.call_once(install);
+    INSTALL.call_once(install_once_per_run);
     healthy();
     Turn { _guard: guard }
 }
@@ -107,6 +107,18 @@ fn backup_volume(directory: &Path) -> Value {
         },
     });
     json!({"apiVersion": "v1", "kind": "List", "items": [volume, claim]})
+}
+
+/// Under nextest each test is a process of its own. A label on the namespace tells it that this run has installed everything.
+fn install_once_per_run() {
+    let Ok(run_id) = std::env::var("NEXTEST_RUN_ID") else { return install() };
+    let label = format!("stator-e2e-run={run_id}");
+    if run(&mut kubectl::kubectl(&["get", "namespaces", "--output=name", "--selector", &label]))
+        .is_empty()
+    {
+        install();
+        run(&mut kubectl::kubectl(&["label", "--overwrite", "namespace", NAMESPACE, &label]));
+    }
 }
 
 fn install() {

@@ -36,7 +36,7 @@ pub(super) fn demo(options: &Options, serving: &Serving<'_>, stop: &AtomicBool) 
             .arg(workspace_root().join("examples/demo.py"))
             .args([&table, "--store", &format!("http://{}", addresses.first.api)]),
     )?;
-    if options.profile == "dev" {
+    if options.profile != "release" {
         println!("these programs are not optimised; --profile release builds the fast ones");
     }
     if options.nodes == Nodes::Three {

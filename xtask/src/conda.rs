@@ -1,0 +1,39 @@
+//! Installs tools into the cache folder: from conda-forge where micromamba exists, else from source.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::Result;
+
+use crate::process::{cached, cargo, on_path, run};
+
+/// Installs a package of conda-forge, such as `name=1.2`, and returns the folder with its programs.
+pub(crate) fn install(package: &str) -> Result<PathBuf> {
+    let prefix = cached(&format!("conda-{}", package.replace('=', "-")), |prefix| {
+        run(Command::new("micromamba")
+            .args(["create", "--yes", "--quiet", "--override-channels", "--channel=conda-forge"])
+            .arg("--prefix")
+            .arg(prefix)
+            .arg(package))
+    })?;
+    Ok(prefix.join("bin"))
+}
+
+/// Installs a subcommand of cargo, whose crate, package and program have the same name. Returns the program.
+pub(crate) fn cargo_tool(name: &str, version: &str) -> Result<PathBuf> {
+    if on_path("micromamba") {
+        match install(&format!("{name}={version}")) {
+            Ok(programs) => return Ok(programs.join(name)),
+            // conda-forge does not have every package for every platform.
+            Err(problem) => println!("{name} is not available from conda-forge: {problem:#}"),
+        }
+    }
+    let root = cached(&format!("{name}-{version}"), |root| {
+        println!("building {name}, which takes some minutes, and only the first time");
+        run(cargo(&["install", "--locked", "--debug", "--version", version, name, "--root"])
+            .arg(root)
+            // Outside the workspace, whose flags for rustc are not the tool's.
+            .current_dir(std::env::temp_dir()))
+    })?;
+    Ok(root.join("bin").join(name))
+}

@@ -1,0 +1,32 @@
+//! Runs Rust tests with cargo-nextest: each in a process of its own, and those of all crates side by side.
+//!
+//! `.config/nextest.toml` has the time limits, and says which tests run one at a time.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result};
+
+use crate::process::workspace_root;
+use crate::{conda, linted};
+
+const VERSION: &str = "0.9.132";
+
+pub(crate) fn program() -> Result<PathBuf> {
+    conda::cargo_tool("cargo-nextest", VERSION)
+}
+
+/// A command that runs the tests of the workspace, and writes a JUnit report to `report`. It takes more flags of `nextest run`.
+pub(crate) fn command(report: &Path) -> Result<Command> {
+    // nextest takes the path of a report only from a file of settings.
+    let settings = report.with_extension("toml");
+    fs::create_dir_all(report.parent().unwrap_or(report)).context("no folder for the report")?;
+    let text = format!("profile.default.junit.path = {:?}\n", report.display().to_string());
+    fs::write(&settings, text).context("cannot write the settings of nextest")?;
+    let mut command = Command::new(program()?);
+    command.current_dir(workspace_root()).envs(linted::variables()?);
+    command.args(["nextest", "run", "--workspace", "--locked", "--config", linted::OPTIMISED]);
+    command.arg(format!("--tool-config-file=xtask:{}", settings.display()));
+    Ok(command)
+}

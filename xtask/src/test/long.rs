@@ -1,0 +1,133 @@
+//! The phases of `cargo xtask test --long`. Most run a test of the default run for longer, or a command of `cargo xtask` in short form.
+
+use std::process::Command;
+
+use anyhow::{Context, Result, anyhow};
+
+use super::junit;
+use super::suites::pytest;
+use crate::process::{cache_directory, cargo, on_path, path_with, run, workspace_root};
+use crate::{conda, nextest, sdks, setup, upgrade};
+
+/// The variables that make seeded tests longer.
+const SEEDS: [(&str, &str); 8] = [
+    ("STATOR_STRICT_SEEDS", "1"),
+    ("STATOR_SIM_SEEDS", "40"),
+    ("STATOR_CHURN_SEEDS", "24"),
+    ("STATOR_RESHAPE_SEEDS", "32"),
+    ("STATOR_RESTORE_SEEDS", "24"),
+    ("STATOR_CACHE_MODEL_SEEDS", "100"),
+    ("STATOR_SIM_NODES", "15"),
+    ("STATOR_PLACEMENT_NODES", "30"),
+];
+const SEEDED_TESTS: &str = "test(/_caught$/) | test(three_nodes_keep_their_promises) | test(the_invariants_hold) \
+    | test(no_write_is_lost_or_made_twice) | test(restored_as_of::) | test(model_test::) | test(placement::tests::)";
+
+const ENDURANCE: [(&str, &str); 5] = [
+    ("STATOR_SEQUENCE_STEPS", "5000"),
+    ("STATOR_KILLS", "10"),
+    ("STATOR_ENGINE_WRITE_SECONDS", "60"),
+    ("STATOR_CACHE_FAULT_SECONDS", "60"),
+    ("STATOR_OVERLOAD_SECONDS", "30"),
+];
+const ENDURANCE_TESTS: &str = "(binary(=cluster) & test(/^sequences::|leaders_are_killed|a_paused_node_catches_up/)) \
+    | test(never_stands_still) | (package(stator-dax-proxy) & test(/^(cluster::history|overload)::/))";
+
+/// The files of the conformance suite that use an object store.
+const STORE_TESTS: [&str; 5] = [
+    "test_backups.py",
+    "test_recovery.py",
+    "test_exports.py",
+    "test_imports.py",
+    "test_bulk_puts.py",
+];
+const MINIO: &str = "minio-server=2025.01.20.14.49.07";
+
+/// `cargo deny check advisories` is left out: it needs a database from the internet, and its result changes without a commit.
+pub(super) fn deny() -> Result<()> {
+    let mut deny = Command::new(conda::cargo_tool("cargo-deny", "0.19.0")?);
+    run(deny
+        .current_dir(workspace_root())
+        .args(["--locked", "check", "bans", "licenses", "sources"]))
+}
+
+/// No crate is published, so the documentation is for contributors: it has the private items, and may link to them.
+pub(super) fn doc() -> Result<()> {
+    let flags = "-D warnings -A rustdoc::private-intra-doc-links --cfg tokio_unstable";
+    let mut doc = cargo(&["doc", "--workspace", "--locked", "--no-deps", "--lib", "--keep-going"]);
+    run(doc.arg("--document-private-items").env("RUSTDOCFLAGS", flags))
+}
+
+pub(super) fn seeds() -> Result<()> {
+    let mut tests = nextest::command(&junit::file("seeds"))?;
+    run(tests.args(["--profile=long", "--filterset", SEEDED_TESTS]).envs(SEEDS))
+}
+
+pub(super) fn endurance() -> Result<()> {
+    let mut tests = nextest::command(&junit::file("endurance"))?;
+    run(tests.args(["--profile=long", "--filterset", ENDURANCE_TESTS]).envs(ENDURANCE))?;
+    let mut away = pytest("dax", "api-server-away")?;
+    run(away.args(["-k", "without_the_api_server"]).env("STATOR_API_AWAY_SECONDS", "60"))
+}
+
+pub(super) fn upgrade() -> Result<()> {
+    xtask(&["upgrade"])
+}
+
+pub(super) fn soaks() -> Result<()> {
+    let [first_release, ..] = upgrade::RELEASES;
+    xtask(&["reliability", "--minutes=2", "--seed=1", "--from", first_release])?;
+    xtask(&["soak-store", "--seconds=90", "--pause-seconds=10", "--writers=8"])?;
+    xtask(&["soak", "--seconds=60", "--seed=1"])?;
+    xtask(&["promotions", "--kills=5"])?;
+    xtask(&["fuzz-requests", "--seconds=30", "--seed=1"])
+}
+
+pub(super) fn kubernetes_soak() -> Result<()> {
+    xtask(&["reliability", "--kubernetes", "--minutes=2", "--seed=1"])
+}
+
+pub(super) fn stores() -> Result<()> {
+    setup::packages(&[setup::NODE_JS])?;
+    let azurite = cache_directory()?.join("azurite");
+    sdks::node_packages(&workspace_root().join("tests/conformance/azurite"), &azurite)?;
+    let mut stores = vec![
+        ("s3-server", None),
+        ("moto", None),
+        ("azurite", Some(azurite.join("node_modules/.bin"))),
+    ];
+    if on_path("micromamba") {
+        stores.push(("minio", Some(conda::install(MINIO)?)));
+    } else {
+        println!("MinIO is not tested: it comes from conda-forge, and micromamba is missing");
+    }
+    for (store, programs) in stores {
+        let mut tests = pytest("conformance", store)?;
+        if let Some(programs) = programs {
+            tests.env("PATH", path_with(&programs)?);
+        }
+        run(tests.args(["--object-store", store]).args(STORE_TESTS))?;
+    }
+    Ok(())
+}
+
+/// Each file has a test that mostly waits, so they run side by side.
+pub(super) fn incremental_exports() -> Result<()> {
+    let test = |file: &str| {
+        let mut tests = pytest("conformance", &format!("incremental-{file}"))?;
+        run(tests
+            .arg(format!("test_{file}.py"))
+            .args(["-k", "an_incremental_export"])
+            .env("STATOR_TEST_INCREMENTAL", "1"))
+    };
+    std::thread::scope(|scope| {
+        let other = scope.spawn(|| test("partitions"));
+        test("exports").and(other.join().map_err(|_| anyhow!("a run of pytest panicked"))?)
+    })
+}
+
+/// Runs another command of this program.
+fn xtask(arguments: &[&str]) -> Result<()> {
+    println!("cargo xtask {}", arguments.join(" "));
+    run(Command::new(std::env::current_exe().context("cannot find xtask")?).args(arguments))
+}

@@ -1,0 +1,88 @@
+//! The phases of both test runs.
+
+use anyhow::Result;
+use clap::ValueEnum;
+
+use super::{junit, long, suites};
+use crate::{dax_clients, kubernetes, sdks, tools};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Phase {
+    /// Check the format, then build every program and test, with clippy's warnings as errors.
+    #[value(alias = "lint")]
+    Build,
+    /// Fetch what the other phases need, beside the build. Without this phase, each fetches its own.
+    Downloads,
+    /// Install the packages and programs of the local Kubernetes.
+    Setup,
+    /// Unit, property, simulation and integration tests.
+    Rust,
+    /// boto3 against a storage node, directly and through the cache.
+    Conformance,
+    /// boto3 against three storage nodes.
+    ConformanceCluster,
+    /// The DAX clients for Python, JavaScript and Java.
+    DaxClients,
+    /// The console in Chromium, the command line, alerts in Prometheus, packages, the demo, examples and tutorials.
+    Tools,
+    /// The end-to-end suite on the local Kubernetes.
+    Kubernetes,
+    /// Long: licences, bans and sources of dependencies.
+    Deny,
+    /// Long: the API documentation builds without a warning.
+    Doc,
+    /// Long: more seeds of every simulation, and the pinned seeds of planted bugs.
+    Seeds,
+    /// Long: the tests with processes, and that of the engine, for longer and with more faults.
+    Endurance,
+    /// Long: from each release to this version, back, and forward again.
+    Upgrade,
+    /// Long: the soaks of store and cache, the reliability run and the request fuzzer, in short form.
+    Soaks,
+    /// Long: the conformance suite while leaders change all the time.
+    Unrest,
+    /// Long: backups, exports and imports on servers for S3 and Azure Blob Storage.
+    Stores,
+    /// Long: incremental exports, which have to wait for 15 minutes.
+    IncrementalExports,
+    /// Long: the AWS SDKs, the Kinesis Client Library, and the DAX clients under TLS and with three cache nodes.
+    Sdks,
+    /// Long: the local Kubernetes itself survives faults and leaves nothing behind.
+    LocalKubernetes,
+    /// Long: the reliability run on the local Kubernetes, in short form.
+    KubernetesSoak,
+}
+
+impl Phase {
+    pub(super) fn name(self) -> String {
+        self.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned())
+    }
+
+    pub(super) fn run(self) -> Result<()> {
+        match self {
+            Self::Build => suites::build(),
+            Self::Downloads => suites::downloads(),
+            Self::Setup => kubernetes::set_up(),
+            Self::Rust => suites::rust(),
+            Self::Conformance => suites::conformance("conformance", &[]),
+            Self::ConformanceCluster => suites::conformance("conformance-cluster", &["--cluster"]),
+            Self::DaxClients => suites::dax_python().and_then(|()| dax_clients::run_once()),
+            Self::Tools => tools::test(&junit::file("tools")),
+            Self::Kubernetes => suites::kubernetes(),
+            Self::Deny => long::deny(),
+            Self::Doc => long::doc(),
+            Self::Seeds => long::seeds(),
+            Self::Endurance => long::endurance(),
+            Self::Upgrade => long::upgrade(),
+            Self::Soaks => long::soaks(),
+            Self::Unrest => suites::conformance("unrest", &["--cluster", "--unrest"]),
+            Self::Stores => long::stores(),
+            Self::IncrementalExports => long::incremental_exports(),
+            Self::Sdks => sdks::run(&sdks::Options::default()).and_then(|()| dax_clients::run()),
+            Self::LocalKubernetes => {
+                kubernetes::test_local_cluster(&junit::file("local-kubernetes"))
+            }
+            Self::KubernetesSoak => long::kubernetes_soak(),
+        }
+    }
+}

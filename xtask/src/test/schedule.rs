@@ -1,0 +1,146 @@
+//! Which phases run side by side, and the processes that run them.
+//!
+//! Stages run one after another, and a failure ends the run after its stage. The lanes of a stage run side by side, because most
+//! tests wait for timeouts, disks and each other. The phases of a lane run one after another, also after a failure.
+
+use std::fs::{self, File};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow};
+
+use super::junit;
+use super::phase::Phase::{self, *};
+use super::report::{Outcome, Times};
+use crate::linted;
+
+type Lane = Vec<Phase>;
+type Stage = Vec<Lane>;
+
+const PREPARATION: [&[&[Phase]]; 2] = [&[&[Build], &[Downloads]], &[&[Setup]]];
+
+/// `Kubernetes` and `Rust` share a lane: each keeps two cores busy at times, and together they make requests time out.
+const DEFAULT: &[&[Phase]] =
+    &[&[Kubernetes, Rust], &[Conformance, ConformanceCluster, DaxClients, Tools]];
+/// `Sdks` and `Soaks` share a lane, because both listen on the usual ports.
+const LONG: &[&[Phase]] = &[
+    &[Deny, Upgrade, Doc, Seeds, Endurance, LocalKubernetes, KubernetesSoak],
+    &[Stores, Sdks, Unrest, Soaks],
+    &[IncrementalExports],
+];
+
+/// The stages of a run. If `only` names phases, they have exactly these.
+pub(super) fn select(is_long: bool, only: &[Phase]) -> Vec<Stage> {
+    let tests = match (only.is_empty(), is_long) {
+        (true, false) => vec![DEFAULT],
+        (true, true) => vec![LONG],
+        (false, _) => vec![DEFAULT, LONG],
+    };
+    let is_chosen = |phase: &Phase| only.is_empty() || only.contains(phase);
+    let stage = |lanes: &[&[Phase]]| -> Stage {
+        let lanes = lanes.iter().map(|lane| lane.iter().copied().filter(is_chosen).collect());
+        lanes.filter(|lane: &Lane| !lane.is_empty()).collect()
+    };
+    PREPARATION.into_iter().chain(tests).map(stage).filter(|stage| !stage.is_empty()).collect()
+}
+
+/// Returns the outcome of each phase that ran.
+pub(super) fn run(stages: &[Stage]) -> Result<Vec<Outcome>> {
+    let mut outcomes: Vec<Outcome> = Vec::new();
+    for stage in stages {
+        let is_built = outcomes.iter().any(|outcome| outcome.phase == Build);
+        let run_lane = |lane: &Lane| -> Result<Vec<Outcome>> {
+            let is_live = |phase| stage.len() == 1 || phase == Build;
+            lane.iter().map(|phase| run_phase(*phase, is_live(*phase), is_built)).collect()
+        };
+        let lanes: Vec<_> = std::thread::scope(|scope| {
+            let lanes: Vec<_> = stage.iter().map(|lane| scope.spawn(|| run_lane(lane))).collect();
+            lanes.into_iter().map(|lane| lane.join()).collect()
+        });
+        for lane in lanes {
+            outcomes.extend(lane.map_err(|_| anyhow!("a lane panicked"))??);
+        }
+        if outcomes.iter().any(|outcome| !outcome.has_passed) {
+            break;
+        }
+    }
+    Ok(outcomes)
+}
+
+/// Runs its arguments, and then writes the processor time of all descendants to the file `$0`.
+const TIMED: &str = r#""$@"; status=$?; times > "$0"; exit $status"#;
+
+/// A phase that `is_live` prints as it goes. Any other one prints to a log, which is shown when the phase has ended.
+fn run_phase(phase: Phase, is_live: bool, is_built: bool) -> Result<Outcome> {
+    let name = phase.name();
+    let file = |ending| junit::folder().join(format!("{name}.{ending}"));
+    let (log, times) = (file("log"), file("times"));
+    let mut command = Command::new("sh");
+    command.args(["-c", TIMED]).arg(&times).arg(junit::folder().join(junit::PROGRAM));
+    command.args(["test", "--phase", &name]).stdin(Stdio::null());
+    if is_built {
+        command.env(linted::IS_BUILT, "1");
+    }
+    if is_live {
+        println!("==> {name}");
+    } else {
+        println!("==> {name} has begun; its log is {}", log.display());
+        let output = File::create(&log).context("cannot create a log")?;
+        command.stdout(output.try_clone()?).stderr(output);
+    }
+    let start = Instant::now();
+    let has_passed = command.status().context("cannot start sh")?.success();
+    let wall = start.elapsed();
+    let processor = fs::read_to_string(&times).ok().and_then(|text| time_of_children(&text));
+    let said = if is_live { Vec::new() } else { fs::read(&log).context("cannot read a log")? };
+    let verdict = if has_passed { "passed" } else { "FAILED" };
+    println!("{}==> {name} {verdict}", String::from_utf8_lossy(&said));
+    Ok(Outcome { phase, has_passed, times: Times { wall, processor } })
+}
+
+/// Reads what the shell's `times` prints: user and system time of the shell, then those of its children.
+fn time_of_children(text: &str) -> Option<Duration> {
+    let seconds = |time: &str| {
+        let (minutes, seconds) = time.strip_suffix('s')?.split_once('m')?;
+        // Some shells print the decimal mark of the locale.
+        Some(minutes.parse::<f64>().ok()? * 60.0 + seconds.replace(',', ".").parse::<f64>().ok()?)
+    };
+    let all: Option<f64> = text.lines().nth(1)?.split_whitespace().map(seconds).sum();
+    Duration::try_from_secs_f64(all?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::ValueEnum as _;
+
+    use super::*;
+
+    #[test]
+    fn every_phase_is_in_one_run_once_and_the_preparation_in_both() {
+        let count = |is_long, phase: &Phase| {
+            select(is_long, &[]).iter().flatten().flatten().filter(|other| *other == phase).count()
+        };
+        for phase in Phase::value_variants() {
+            let runs = if [Build, Downloads, Setup].contains(phase) { 2 } else { 1 };
+            assert_eq!(count(false, phase) + count(true, phase), runs, "{phase:?}");
+        }
+    }
+
+    #[test]
+    fn only_the_named_phases_run_and_the_build_comes_first() {
+        assert_eq!(select(false, &[Doc, Rust, Build]), [[[Build]], [[Rust]], [[Doc]]]);
+    }
+
+    #[test]
+    fn the_shell_reports_the_status_and_the_processor_time_of_its_child() {
+        let folder = tempfile::tempdir().unwrap();
+        let times = folder.path().join("times");
+        let mut shell = Command::new("sh");
+        shell.args(["-c", TIMED]).arg(&times).args(["sh", "-c", "exit 3"]);
+        assert_eq!(shell.status().unwrap().code(), Some(3));
+        assert!(time_of_children(&fs::read_to_string(times).unwrap()).is_some());
+        let read = time_of_children("0m0.00s 0m0.01s\n2m1.50s 0m3,50s\n");
+        assert_eq!(read, Some(Duration::from_secs(125)));
+        assert_eq!(time_of_children("0m0.00s 0m0.01s\n"), None);
+    }
+}
