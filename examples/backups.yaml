@@ -18,6 +18,8 @@ spec:
     region: us-east-1
     # For MinIO and other services that speak S3:
     # endpoint: http://minio.storage.svc:9000
+    # The images have no root certificates. For a store with https, name a ConfigMap that has them:
+    # certificateAuthority: {configMapName: store-ca, key: ca.crt}
     secretName: backup-store
     recoveryPeriodInDays: 7
     # A second store, in case the first one is lost:

@@ -53,7 +53,7 @@ fn root() -> &'static Path {
     tests.parent().unwrap()
 }
 
-/// The example that the README shows.
+/// The example that the tutorial applies.
 pub(crate) fn example() -> String {
     std::fs::read_to_string(root().join("examples/orders.yaml")).unwrap()
 }

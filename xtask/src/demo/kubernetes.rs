@@ -157,7 +157,7 @@ impl Cluster {
         if self.target == Target::Current {
             println!(
                 "the nodes must have the images of this chart: cargo xtask images builds them, and \
-                 README.md says how to load them"
+                 docs/how-to/install.md says how"
             );
         } else {
             helm.args(["--set", &format!("images.tag={TAG}")]);
