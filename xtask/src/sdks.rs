@@ -165,7 +165,9 @@ pub(crate) fn java(sources: &Path, cache: &Path, main: &str) -> Result<Command> 
 
 fn rust(sources: &Path, cache: &Path) -> Result<Command> {
     run_command(
-        Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+        // The build takes minutes, and the long run has tests with timeouts beside it.
+        Command::new("nice")
+            .arg(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
             .args(["build", "--locked"])
             .current_dir(sources)
             .env("CARGO_TARGET_DIR", cache),

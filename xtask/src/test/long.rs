@@ -70,6 +70,10 @@ pub(super) fn endurance() -> Result<()> {
     run(away.args(["-k", "without_the_api_server"]).env("STATOR_API_AWAY_SECONDS", "60"))
 }
 
+pub(super) fn releases() -> Result<()> {
+    upgrade::RELEASES.into_iter().try_for_each(|commit| upgrade::release(commit).map(drop))
+}
+
 pub(super) fn upgrade() -> Result<()> {
     xtask(&["upgrade"])
 }

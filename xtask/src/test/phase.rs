@@ -31,6 +31,8 @@ pub(super) enum Phase {
     Deny,
     /// Long: the API documentation builds without a warning.
     Doc,
+    /// Long: build the programs of each release. Without this phase, `upgrade` and `soaks` build them.
+    Releases,
     /// Long: more seeds of every simulation, and the pinned seeds of planted bugs.
     Seeds,
     /// Long: the tests with processes, and that of the engine, for longer and with more faults.
@@ -71,6 +73,7 @@ impl Phase {
             Self::Kubernetes => suites::kubernetes(),
             Self::Deny => long::deny(),
             Self::Doc => long::doc(),
+            Self::Releases => long::releases(),
             Self::Seeds => long::seeds(),
             Self::Endurance => long::endurance(),
             Self::Upgrade => long::upgrade(),

@@ -24,10 +24,13 @@ const DEFAULT: &[&[Phase]] =
     &[&[Kubernetes, Rust], &[Conformance, ConformanceCluster, DaxClients, Tools]];
 /// `Sdks` and `Soaks` share a lane, because both listen on the usual ports.
 const LONG: &[&[Phase]] = &[
-    &[Deny, Upgrade, Doc, Seeds, Endurance, LocalKubernetes, KubernetesSoak],
-    &[Stores, Sdks, Unrest, Soaks],
+    COMPUTING,
+    &[Stores, Sdks, Soaks],
+    &[Unrest, LocalKubernetes, KubernetesSoak, Endurance, Upgrade],
     &[IncrementalExports],
 ];
+/// These phases have no timeouts in real time. They run with a low priority, on the processor time that the others leave.
+const COMPUTING: &[Phase] = &[Deny, Doc, Releases, Seeds];
 
 /// The stages of a run. If `only` names phases, they have exactly these.
 pub(super) fn select(is_long: bool, only: &[Phase]) -> Vec<Stage> {
@@ -76,8 +79,14 @@ fn run_phase(phase: Phase, is_live: bool, is_built: bool) -> Result<Outcome> {
     let file = |ending| junit::folder().join(format!("{name}.{ending}"));
     let (log, times) = (file("log"), file("times"));
     let mut command = Command::new("sh");
-    command.args(["-c", TIMED]).arg(&times).arg(junit::folder().join(junit::PROGRAM));
-    command.args(["test", "--phase", &name]).stdin(Stdio::null());
+    command.args(["-c", TIMED]).arg(&times);
+    if COMPUTING.contains(&phase) {
+        command.arg("nice");
+    }
+    command
+        .arg(junit::folder().join(junit::PROGRAM))
+        .args(["test", "--phase", &name])
+        .stdin(Stdio::null());
     if is_built {
         command.env(linted::IS_BUILT, "1");
     }
