@@ -17,7 +17,9 @@
 //!   writers down before: [`pace`] watches level 0, and [`keeper`] the flushes.
 //! - Fjall syncs a table file only when it is complete, and removes obsolete files while it holds its locks. Either can keep
 //!   reads and writes waiting for a second. [`trickle`] syncs files while they grow, and [`trash`] removes them.
+//! - Fjall cannot open a store whose creation was interrupted. [`creation`] removes it.
 
+mod creation;
 mod journal;
 mod keeper;
 mod pace;
@@ -117,6 +119,7 @@ impl FjallEngine {
     /// # Errors
     /// [`EngineError::Io`] when the directory cannot be read or written, or another process has it open.
     pub fn open(directory: &Path, options: &FjallOptions) -> Result<Self, EngineError> {
+        creation::undo_if_interrupted(directory).map_err(|cause| error(cause.into()))?;
         if let Ok(journal) = newest_journal(directory) {
             let cut = journal::cut_interrupted_end(&directory.join("lock"), &journal);
             cut.map_err(|cause| error(cause.into()))?;
