@@ -2,7 +2,7 @@
 
 By default the suite starts a storage node (`storage-node dev`) and a cache in front of it and runs every test
 against both. With `--cluster` it starts three nodes (`storage-node serve`, which verifies signatures) instead; with
-`--unrest` their leaders change all the time: an answer may come late, and is never another. With
+`--unrest` their leaders change all the time: an answer may come late or time out, and is never wrong. With
 `--endpoint URL` it runs against that endpoint (the real service included), with the credentials of the environment.
 
 Exports and imports need an object store: by default a directory, with `--object-store` a server of our own, and
@@ -253,8 +253,19 @@ def endpoint(request):
 
 
 @pytest.fixture(scope="session")
-def client(endpoint):
-    return make_client(endpoint)
+def client(endpoint, request):
+    made = make_client(endpoint)
+    if request.config.getoption("--unrest"):
+        for operation in ("TransactWriteItems", "TransactGetItems"):
+            made.meta.events.register(f"needs-retry.dynamodb.{operation}", pause_before_retry)
+    return made
+
+
+def pause_before_retry(response, attempts, **_):
+    """With new leaders five times a second, a transaction can time out. Its retry has the same token, so it counts once."""
+    code = response and response[1].get("Error", {}).get("Code")
+    is_unknown = code == "InternalServerError" or (attempts > 1 and code == "TransactionInProgressException")
+    return 0.5 if is_unknown and attempts < 20 else None
 
 
 @pytest.fixture

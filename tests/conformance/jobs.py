@@ -344,7 +344,12 @@ class Transfers:
             number += 1
             self.begun[group] = number
             puts = ({"TableName": self.table, "Item": self.item(group, n, number)} for n in range(self.WIDTH))
-            self.client.transact_write_items(TransactItems=[{"Put": put} for put in puts])
+            try:
+                self.client.transact_write_items(TransactItems=[{"Put": put} for put in puts])
+            except self.client.exceptions.TransactionCanceledException as error:
+                # After a change of leaders, the transaction before it can still have a lock.
+                assert {reason["Code"] for reason in error.response["CancellationReasons"]} <= {"None", "TransactionConflict"}
+                continue
             self.acknowledged[group] = number
 
     def more(self):

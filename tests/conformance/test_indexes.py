@@ -213,6 +213,9 @@ def test_unprojected_attributes_are_fetched_and_charged_item_by_item(client, loc
         "Table": {"CapacityUnits": 3.0},
         "LocalSecondaryIndexes": {"by-n": {"CapacityUnits": 1.0}},
     }
+    # The replica that answers an eventually consistent read may not have the last item yet.
+    seen = lambda: local_query(client, local_items, pk, "with-x", ConsistentRead=False, Limit=next(LIMITS))["Count"]
+    eventually(lambda: seen() == 6, "all items on the replica")
     named = local_query(
         client,
         local_items,
