@@ -113,10 +113,10 @@ fn pods_keep_their_names_and_volumes(cluster: &Cluster, folder: &Path) {
     cluster.wait_for("echo-1", "socat", &["-", "TCP:echo-1.echo.default.svc:8080"]);
     let exec = ["exec", "echo-0", "--", "socat", "-", "TCP:echo-2.echo:8080"];
     cluster.wait_for("echo-2", "kubectl", &exec);
-    let through_service = cluster.try_run("socat", &["-", "TCP:any:8080"]).unwrap();
-    assert!(through_service.starts_with("echo-"), "{through_service:?}");
-    let exec = ["exec", "echo-0", "--", "socat", "-", "TCP:any:8080"];
-    assert!(cluster.try_run("kubectl", &exec).unwrap().starts_with("echo-"));
+    // kube-proxy writes the rules of a Service a moment after its pods are ready.
+    let any = r#"name=$(socat - TCP:any:8080) && echo "${name%-*}""#;
+    cluster.wait_for("echo", "sh", &["-c", any]);
+    cluster.wait_for("echo", "kubectl", &["exec", "echo-0", "--", "sh", "-c", any]);
 }
 
 fn nothing_leads_out(cluster: &Cluster) {
