@@ -256,6 +256,7 @@ def endpoint(request):
 def client(endpoint, request):
     made = make_client(endpoint)
     if request.config.getoption("--unrest"):
+        made.leaders_change = True
         for operation in ("TransactWriteItems", "TransactGetItems"):
             made.meta.events.register(f"needs-retry.dynamodb.{operation}", pause_before_retry)
     return made

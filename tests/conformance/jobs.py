@@ -348,6 +348,8 @@ class Transfers:
                 self.client.transact_write_items(TransactItems=[{"Put": put} for put in puts])
             except self.client.exceptions.TransactionCanceledException as error:
                 # After a change of leaders, the transaction before it can still have a lock.
+                if not vars(self.client).get("leaders_change"):
+                    raise
                 assert {reason["Code"] for reason in error.response["CancellationReasons"]} <= {"None", "TransactionConflict"}
                 continue
             self.acknowledged[group] = number
