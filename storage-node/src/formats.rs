@@ -41,9 +41,15 @@ impl FormatLevel {
     /// Partitions split, move and merge from this level on, and a cluster gets more groups.
     pub const RESHAPES: Self = Self(2);
 
+    /// From this level on a volume records what it must contain, and peers remember how far it had come.
+    pub const VOLUME_CHECKS: Self = Self(3);
+
+    /// From this level on the catalog records which history in the backup store belongs to the cluster.
+    pub const HISTORIES: Self = Self(3);
+
     /// The newest level that this program reads and writes. Whoever raises it describes in `docs/internals/formats.md` what the
     /// level brings.
-    pub const NEWEST: Self = Self(2);
+    pub const NEWEST: Self = Self(3);
 
     /// The level with this number; there is none below [`FormatLevel::FIRST`].
     #[must_use]

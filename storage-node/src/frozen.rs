@@ -1,6 +1,6 @@
 //! Helpers for tests that compare today's formats with the bytes of each level. Those of level 1 are as commit 008d308 wrote them.
 //!
-//! `frozen/level-1.txt` and `frozen/level-2.txt` only ever grow. A new kind of message or row needs a new line, which the failing test prints. When a
+//! The files in `frozen/` only ever grow. A new kind of message or row needs a new line, which the failing test prints. When a
 //! test calls a line *changed*, another release cannot read the format any more; `docs/internals/formats.md`, section "Changing a
 //! format", says what to do instead.
 

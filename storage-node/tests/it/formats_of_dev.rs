@@ -24,7 +24,7 @@ async fn a_new_directory_begins_with_the_newest_level_and_older_programs_refuse_
 
     let older = dev_of_release(dir.path().to_owned(), FormatLevel::FIRST);
     let refused = Node::start(older, seams()).await.err().unwrap().to_string();
-    assert!(refused.contains("the volume is at format level 2"), "{refused}");
+    assert!(refused.contains("the volume is at format level 3"), "{refused}");
     node.start();
     node.wait_ready(&client).await;
 }
@@ -56,7 +56,7 @@ async fn the_command_raises_the_tables_of_every_region() {
     assert_eq!(levels, [1, 1, 1]);
 
     let (raised, said) = raise_by_command(node.api, &[]);
-    assert!(raised && said.contains("writes formats of level 2"), "{said}");
+    assert!(raised && said.contains("writes formats of level 3"), "{said}");
     let levels = [volume_level(dir.path()), level_of("eu-west-1"), level_of("sa-east-1")];
     assert_eq!(levels, [2, 2, 2]);
     // Nobody has used this Region since the node started.
