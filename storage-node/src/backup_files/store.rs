@@ -5,9 +5,15 @@
 
 mod calls;
 mod connect;
+mod connection;
 mod encrypted;
+mod listing;
+#[cfg(test)]
+pub(crate) mod mock;
 mod options;
 mod place;
+mod probe;
+mod redaction;
 mod refusal;
 #[cfg(test)]
 mod tests;
@@ -15,24 +21,17 @@ mod upload;
 
 use std::path::Path as FilePath;
 use std::sync::Arc;
-use std::time::Duration;
 
-use object_store::ObjectStore;
 use object_store::path::Path;
-use parking_lot::Mutex;
-use stator_kit::task::blocking;
-use tokio::time::Instant;
 
-use self::connect::{Secret, connect, read_secret};
+use self::connection::Connection;
 use self::place::{Place, Service, joined};
 
-pub use self::calls::StoredFile;
 pub use self::connect::{StoreSettings, parse_option};
 pub use self::encrypted::FileEncryption;
+pub use self::listing::StoredFile;
+pub use self::probe::{ProbeFailure, Rights};
 pub use self::refusal::StoreError;
-
-/// How often the folder of a Secret is read again. Kubernetes itself needs up to a minute or two to renew it.
-const SECRET_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The folder of one cluster in an object store. Cheap to clone. Every call has a deadline and retries what can be retried.
 ///
@@ -49,14 +48,7 @@ struct Bucket {
     settings: StoreSettings,
     /// Of the settings' URL, or another one of the same service.
     place: Place,
-    client: Mutex<Client>,
-}
-
-/// The client in use, and what it was made with.
-struct Client {
-    store: Arc<dyn ObjectStore>,
-    secret: Option<Secret>,
-    read_at: Instant,
+    connection: Arc<Connection>,
 }
 
 /// As the URL of the folder.
@@ -76,12 +68,17 @@ impl std::fmt::Debug for BackupStore {
 impl BackupStore {
     /// The folder `folder` below the URL of the settings. Nothing is connected yet.
     ///
+    /// If the Secret, the CA file or the directory cannot be read, calls fail with the reason until it can.
+    ///
     /// # Errors
-    /// [`StoreError::Refused`] if the settings make no sense.
+    /// [`StoreError::Refused`] if the URL or the name of an option is invalid.
     pub fn open(settings: &StoreSettings, folder: &str) -> Result<Self, StoreError> {
         let place =
             Place::parse(&settings.url).map_err(|reason| refused("backup store", reason))?;
-        Self::at(settings, place)?.folder(folder)
+        options::of_flags(place.service, &settings.options)
+            .map_err(|reason| refused(&place.to_string(), reason))?;
+        let connection = Connection::new(settings, &place);
+        Self::with(settings, place, Arc::new(connection)).folder(folder)
     }
 
     /// A store in memory, for tests. Clones share its files.
@@ -89,8 +86,9 @@ impl BackupStore {
     pub fn in_memory() -> Self {
         let place =
             Place { service: Service::Memory, bucket: String::new(), folder: String::new() };
-        let store = Arc::new(object_store::memory::InMemory::new());
-        Self::with(StoreSettings::default(), place, store, None)
+        let settings = StoreSettings::default();
+        let connection = Connection::new(&settings, &place);
+        Self::with(&settings, place, Arc::new(connection))
     }
 
     /// A store in a directory, which is made if it is missing.
@@ -127,7 +125,7 @@ impl BackupStore {
         if place.service == Service::Memory {
             return Ok(Self { bucket: Arc::clone(&self.bucket), folder: place.folder });
         }
-        Self::at(&self.bucket.settings, place)
+        self.sibling(place)
     }
 
     /// Any other folder, by its URL: what a restore reads. The options are the same.
@@ -143,7 +141,7 @@ impl BackupStore {
             let reason = "the options of this node are for another kind of store";
             return Err(refused(url, format!("{reason}, {self}")));
         }
-        Self::at(&self.bucket.settings, place)
+        self.sibling(place)
     }
 
     /// Whether a folder lies in this store, by its URL. It may be that of another cluster.
@@ -152,57 +150,25 @@ impl BackupStore {
         Place::parse(url).is_ok_and(|place| self.bucket.place.has(&place))
     }
 
+    /// Another place of the same service. Within one bucket the client is shared, because building one parses all CA roots.
+    fn sibling(&self, place: Place) -> Result<Self, StoreError> {
+        let Bucket { settings, place: own, connection } = &*self.bucket;
+        if place.bucket == own.bucket {
+            return Ok(Self::with(settings, place, Arc::clone(connection)));
+        }
+        Self::at(settings, place)
+    }
+
+    /// Fails if no client can be built now.
     fn at(settings: &StoreSettings, place: Place) -> Result<Self, StoreError> {
-        let told = |reason| refused(&place.to_string(), reason);
-        let secret = settings.secret.as_deref().map(read_secret).transpose().map_err(told)?;
-        let store = connect(&place, settings, secret.as_ref()).map_err(told)?;
-        Ok(Self::with(settings.clone(), place, store, secret))
+        let connection = Connection::new(settings, &place);
+        connection.current().map_err(|reason| refused(&place.to_string(), reason))?;
+        Ok(Self::with(settings, place, Arc::new(connection)))
     }
 
-    fn with(
-        settings: StoreSettings,
-        place: Place,
-        store: Arc<dyn ObjectStore>,
-        secret: Option<Secret>,
-    ) -> Self {
+    fn with(settings: &StoreSettings, place: Place, connection: Arc<Connection>) -> Self {
         let folder = place.folder.clone();
-        let client = Mutex::new(Client { store, secret, read_at: Instant::now() });
-        Self { bucket: Arc::new(Bucket { settings, place, client }), folder }
-    }
-}
-
-impl Bucket {
-    /// The client to use now. Reads the Secret again if that was long ago, or if the store has just refused the key.
-    async fn client(self: &Arc<Self>, was_refused: bool) -> Arc<dyn ObjectStore> {
-        {
-            let mut client = self.client.lock();
-            let is_fresh = client.read_at.elapsed() < SECRET_INTERVAL && !was_refused;
-            if client.secret.is_none() || is_fresh {
-                return Arc::clone(&client.store);
-            }
-            client.read_at = Instant::now();
-        }
-        let bucket = Arc::clone(self);
-        // Making a client reads all authorities that the system trusts.
-        let renewed = blocking::spawn(move || bucket.renew()).await;
-        if let Ok(Err(reason)) = renewed {
-            tracing::warn!(store = %self.place, reason, "the Secret of the backup store cannot be used, going on with the old one");
-        }
-        Arc::clone(&self.client.lock().store)
-    }
-
-    fn renew(&self) -> Result<(), String> {
-        let Some(folder) = &self.settings.secret else { return Ok(()) };
-        let secret = read_secret(folder)?;
-        if self.client.lock().secret.as_ref() == Some(&secret) {
-            return Ok(());
-        }
-        let store = connect(&self.place, &self.settings, Some(&secret))?;
-        let mut client = self.client.lock();
-        client.store = store;
-        client.secret = Some(secret);
-        tracing::info!(store = %self.place, "the Secret of the backup store has changed");
-        Ok(())
+        Self { bucket: Arc::new(Bucket { settings: settings.clone(), place, connection }), folder }
     }
 }
 

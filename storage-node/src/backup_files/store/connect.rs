@@ -8,6 +8,7 @@ use std::time::Duration;
 use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::list::PaginatedListStore;
 use object_store::local::LocalFileSystem;
 use object_store::memory::InMemory;
 use object_store::{
@@ -15,8 +16,10 @@ use object_store::{
 };
 use stator_kit::text;
 
-use super::options::{Options, gather};
+use super::options::{self, GOOGLE_KEY_FILES, Options};
 use super::place::{Place, Service};
+use super::redaction::Redaction;
+use super::refusal::explain_build;
 
 /// A file of a Secret is a key or a JSON document with one.
 const SECRET_BYTES_MAX: u64 = 64 * 1024;
@@ -45,9 +48,11 @@ pub struct StoreSettings {
 /// The options may have keys in them.
 impl fmt::Debug for StoreSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names: Vec<_> = self.options.iter().map(|(name, _)| name).collect();
+        let names: Vec<_> = self.options.iter().map(|(name, _)| options::shown(name)).collect();
+        let url =
+            Place::parse(&self.url).map_or_else(|_| "invalid".to_owned(), |at| at.to_string());
         f.debug_struct("StoreSettings")
-            .field("url", &self.url)
+            .field("url", &url)
             .field("options", &names)
             .field("secret", &self.secret)
             .field("ca", &self.ca)
@@ -92,37 +97,95 @@ pub(super) fn read_secret(folder: &Path) -> Result<Secret, String> {
     Ok(secret)
 }
 
+/// A client of one bucket.
+pub(super) struct Client {
+    pub(super) store: Arc<dyn ObjectStore>,
+    /// The same client, if the service lists by any prefix and not only by folder.
+    pub(super) pages: Option<Arc<dyn PaginatedListStore>>,
+    /// For its errors.
+    pub(super) redaction: Redaction,
+}
+
+impl Client {
+    fn local(store: impl ObjectStore) -> Self {
+        Self { store: Arc::new(store), pages: None, redaction: Redaction::default() }
+    }
+
+    fn remote(store: impl ObjectStore + PaginatedListStore) -> Self {
+        let store = Arc::new(store);
+        Self { store: store.clone(), pages: Some(store), redaction: Redaction::default() }
+    }
+}
+
 /// Makes a client. It connects with the first request.
 pub(super) fn connect(
     place: &Place,
     settings: &StoreSettings,
     secret: Option<&Secret>,
-) -> Result<Arc<dyn ObjectStore>, String> {
-    let options =
-        gather(place.service, &settings.options, secret.map(Vec::as_slice), |variable| {
+) -> Result<Client, String> {
+    let given = secret.zip(settings.secret.as_deref());
+    let given = given.map(|(secret, folder)| with_key_files(place.service, secret, folder));
+    let mut options =
+        options::gather(place.service, &settings.options, given.as_deref(), |variable| {
             std::env::var(variable).ok()
         })?;
-    let built = match place.service {
-        Service::Memory => return Ok(Arc::new(InMemory::new())),
+    let build = match place.service {
+        Service::Memory => return Ok(Client::local(InMemory::new())),
         Service::Directory => return directory(Path::new(&place.bucket)),
-        Service::S3 => s3(place, options, http_client(settings)?),
-        Service::Google => google(place, options, http_client(settings)?),
-        Service::Azure => azure(place, options, http_client(settings)?),
+        Service::S3 => s3,
+        Service::Google => google,
+        Service::Azure => azure,
     };
-    built.map_err(|error| match error {
-        // The rest of the text only names the service again.
-        object_store::Error::Generic { source, .. } => source.to_string(),
-        error => error.to_string(),
-    })
+    options::check_values(&options)?;
+    let redaction = redaction(place.service, &options, secret);
+    let http = http_client(settings)?;
+    let mut built = build(place, options.clone(), http.clone());
+    if built.is_err() && options::endpoint(&options).is_some_and(|url| url.starts_with("http://")) {
+        // The HTTP client insists on the system's CA roots, although it needs none for this endpoint.
+        options.insert("disable_system_certificates".to_owned(), "true".to_owned());
+        built = build(place, options, http);
+    }
+    match built {
+        Ok(client) => Ok(Client { redaction, ..client }),
+        Err(error) => Err(explain_build(&error, &redaction)),
+    }
 }
 
-fn directory(path: &Path) -> Result<Arc<dyn ObjectStore>, String> {
-    if !path.is_dir() {
-        return Err(format!("there is no folder {}; is the volume mounted?", path.display()));
+/// Two of Google's options name a key file. In a Secret, a file of such a name usually is the key.
+fn with_key_files(service: Service, secret: &Secret, folder: &Path) -> Secret {
+    let entries = secret.iter().map(|(name, value)| {
+        let option = options::known(service, name).unwrap_or_default();
+        if GOOGLE_KEY_FILES.contains(&option.as_str()) && value.starts_with('{') {
+            return (name.clone(), folder.join(name).display().to_string());
+        }
+        (name.clone(), value.clone())
+    });
+    entries.collect()
+}
+
+/// Covers every value of the Secret, all credentials among the options, and the key files that they name.
+fn redaction(service: Service, options: &Options, secret: Option<&Secret>) -> Redaction {
+    let files = GOOGLE_KEY_FILES.iter().filter_map(|name| options.get(*name));
+    let files: Vec<String> =
+        files.filter_map(|path| text::read(Path::new(path), SECRET_BYTES_MAX).ok()).collect();
+    let of_secret = secret.into_iter().flatten().map(|(_, value)| value.as_str());
+    let values = options::sensitive_values(service, options).into_iter().chain(of_secret);
+    Redaction::of(values.chain(files.iter().map(String::as_str)))
+}
+
+/// The reason for users, if the directory of a store does not exist.
+pub(super) fn missing_directory(path: &Path) -> Option<String> {
+    (!path.is_dir())
+        .then(|| format!("there is no folder {}; is the volume mounted?", path.display()))
+}
+
+fn directory(path: &Path) -> Result<Client, String> {
+    if let Some(reason) = missing_directory(path) {
+        return Err(reason);
     }
     let files = LocalFileSystem::new_with_prefix(path).map_err(|error| error.to_string())?;
     // By default a file could be empty after a power cut.
-    Ok(Arc::new(files.with_fsync(true)))
+    Ok(Client::local(files.with_fsync(true)))
 }
 
 fn http_client(settings: &StoreSettings) -> Result<ClientOptions, String> {
@@ -159,45 +222,41 @@ fn retries() -> RetryConfig {
     RetryConfig { backoff, max_retries: RETRIES, retry_timeout: RETRY_TIME }
 }
 
-fn s3(
-    place: &Place,
-    mut options: Options,
-    client: ClientOptions,
-) -> object_store::Result<Arc<dyn ObjectStore>> {
+fn s3(place: &Place, mut options: Options, client: ClientOptions) -> object_store::Result<Client> {
     adapt_s3(&place.bucket, &mut options);
     let mut builder = AmazonS3Builder::new().with_client_options(client).with_retry(retries());
     for (name, value) in options {
         builder = builder.with_config(name.parse()?, value);
     }
-    Ok(Arc::new(builder.with_bucket_name(&place.bucket).build()?))
+    Ok(Client::remote(builder.with_bucket_name(&place.bucket).build()?))
 }
 
 fn google(
     place: &Place,
     mut options: Options,
     client: ClientOptions,
-) -> object_store::Result<Arc<dyn ObjectStore>> {
+) -> object_store::Result<Client> {
     allow_plain(&mut options, "google_base_url");
     let mut builder =
         GoogleCloudStorageBuilder::new().with_client_options(client).with_retry(retries());
     for (name, value) in options {
         builder = builder.with_config(name.parse()?, value);
     }
-    Ok(Arc::new(builder.with_bucket_name(&place.bucket).build()?))
+    Ok(Client::remote(builder.with_bucket_name(&place.bucket).build()?))
 }
 
 fn azure(
     place: &Place,
     mut options: Options,
     client: ClientOptions,
-) -> object_store::Result<Arc<dyn ObjectStore>> {
+) -> object_store::Result<Client> {
     allow_plain(&mut options, "azure_storage_endpoint");
     let mut builder =
         MicrosoftAzureBuilder::new().with_client_options(client).with_retry(retries());
     for (name, value) in options {
         builder = builder.with_config(name.parse()?, value);
     }
-    Ok(Arc::new(builder.with_container_name(&place.bucket).build()?))
+    Ok(Client::remote(builder.with_container_name(&place.bucket).build()?))
 }
 
 /// An endpoint with `http://` says that its user wants no TLS.
@@ -210,6 +269,15 @@ fn allow_plain(options: &mut Options, endpoint: &str) {
 /// Makes the options mean what they mean to other clients of S3.
 fn adapt_s3(bucket: &str, options: &mut Options) {
     const BUCKET_IN_HOST: &str = "aws_virtual_hosted_style_request";
+    let is_amazon = options::endpoint(options).is_none_or(|url| {
+        let url = url.parse::<http::Uri>().unwrap_or_default();
+        let host = url.host().unwrap_or_default();
+        host.ends_with(".amazonaws.com") || host.ends_with(".amazonaws.com.cn")
+    });
+    if is_amazon {
+        // A bucket with Object Lock rejects uploads without a checksum. Some other servers reject the header.
+        options.entry("aws_checksum_algorithm".to_owned()).or_insert_with(|| "sha256".to_owned());
+    }
     // `object_store` prefers the first, too.
     let endpoint = ["aws_endpoint_url_s3", "aws_endpoint"];
     let endpoint = endpoint.into_iter().find(|name| options.contains_key(*name));
@@ -238,6 +306,8 @@ fn adapt_s3(bucket: &str, options: &mut Options) {
 mod tests {
     use super::*;
 
+    const CHECKSUM: (&str, &str) = ("aws_checksum_algorithm", "sha256");
+
     fn options(pairs: &[(&str, &str)]) -> Options {
         pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
     }
@@ -250,8 +320,8 @@ mod tests {
 
     #[test]
     fn the_bucket_is_where_the_server_expects_it() {
-        check("a", &[], &[("aws_virtual_hosted_style_request", "true")]);
-        check("a.b", &[], &[]);
+        check("a", &[], &[("aws_virtual_hosted_style_request", "true"), CHECKSUM]);
+        check("a.b", &[], &[CHECKSUM]);
         let one_by_one = ("aws_disable_bulk_delete", "true");
         check(
             "a",
@@ -266,6 +336,14 @@ mod tests {
                 &[("aws_endpoint", "https://a.host:1"), in_host, one_by_one],
             );
         }
+    }
+
+    #[test]
+    fn uploads_to_amazon_have_the_checksum_that_object_lock_requires() {
+        let endpoint = ("aws_endpoint", "https://s3.eu-west-1.amazonaws.com/");
+        check("a", &[endpoint], &[endpoint, CHECKSUM, ("aws_disable_bulk_delete", "true")]);
+        let chosen = ("aws_checksum_algorithm", "crc64nvme");
+        check("a.b", &[chosen], &[chosen]);
     }
 
     #[test]

@@ -8,6 +8,7 @@ use object_store::azure::AzureConfigKey;
 use object_store::gcp::GoogleConfigKey;
 
 use super::place::Service;
+use super::redaction::REDACTED;
 
 /// Options by the names that the crate `object_store` gives them.
 pub(super) type Options = BTreeMap<String, String>;
@@ -53,6 +54,38 @@ const CREDENTIALS: &[(Service, &[&str])] = &[
             "AZURE_SKIP_SIGNATURE",
         ],
     ),
+];
+
+/// The credentials that select a workload identity. None of them is a key, so they combine across sources: an option may name
+/// another role for the token that the environment provides.
+const WORKLOAD_IDENTITY: &[(Service, &[&str])] = &[
+    (Service::S3, &["AWS_ROLE_ARN", "AWS_ROLE_SESSION_NAME", "AWS_WEB_IDENTITY_TOKEN_FILE"]),
+    (
+        Service::Azure,
+        &["AZURE_CLIENT_ID", "AZURE_TENANT_ID", "AZURE_FEDERATED_TOKEN_FILE", "IDENTITY_ENDPOINT"],
+    ),
+];
+
+/// Secret values beside [`CREDENTIALS`].
+const OTHER_SECRETS: &[(Service, &[&str])] = &[
+    (Service::S3, &["aws_sse_customer_key_base64"]),
+    (Service::Azure, &["azure_storage_encryption_key", "azure_fabric_session_token"]),
+];
+
+/// The options whose value is the path of a key in JSON.
+pub(super) const GOOGLE_KEY_FILES: [&str; 2] =
+    ["google_service_account", "google_application_credentials"];
+
+/// The options for the URL of the service, in the order in which `object_store` prefers them.
+const ENDPOINTS: [&str; 4] =
+    ["aws_endpoint_url_s3", "aws_endpoint", "google_base_url", "azure_storage_endpoint"];
+/// The options for the URLs of services that issue credentials.
+const CREDENTIAL_ENDPOINTS: [&str; 5] = [
+    "aws_endpoint_url_sts",
+    "aws_metadata_endpoint",
+    "aws_container_credentials_full_uri",
+    "azure_storage_authority_host",
+    "azure_msi_endpoint",
 ];
 
 /// The other variables that count. `AWS_ENDPOINT_URL` does not: in many a shell it leads to this very node.
@@ -101,17 +134,11 @@ const CLIENT: &[&str] = &[
     "user_agent",
 ];
 
-/// Puts together what flags, a Secret and the environment say. The first of them that has an option counts. The environment gives
-/// credentials only if the others give none, because a key and a token of two sources do not fit.
-pub(super) fn gather(
-    service: Service,
-    flags: &[(String, String)],
-    secret: Option<&[(String, String)]>,
-    environment: impl Fn(&str) -> Option<String>,
-) -> Result<Options, String> {
+/// The options of the command line, by their canonical names.
+pub(super) fn of_flags(service: Service, flags: &[(String, String)]) -> Result<Options, String> {
     let mut options = Options::new();
     for (name, value) in flags {
-        let known = known(service, name).ok_or_else(|| unknown(service, name))?;
+        let known = known(service, name).ok_or_else(|| unknown(service, shown(name)))?;
         if matches!(known.as_str(), "aws_bucket" | "google_bucket" | "azure_container_name") {
             return Err(format!("{name}: the bucket belongs into the URL of the store"));
         }
@@ -122,6 +149,19 @@ pub(super) fn gather(
         }
         options.insert(known, value.clone());
     }
+    Ok(options)
+}
+
+/// Puts together what flags, a Secret and the environment say. The first of them that has an option counts. The environment gives
+/// credentials only if the others give none, because a key and a token of two sources do not fit. [`WORKLOAD_IDENTITY`] is the
+/// exception.
+pub(super) fn gather(
+    service: Service,
+    flags: &[(String, String)],
+    secret: Option<&[(String, String)]>,
+    environment: impl Fn(&str) -> Option<String>,
+) -> Result<Options, String> {
+    let mut options = of_flags(service, flags)?;
     if let Some(secret) = secret {
         let of_secret =
             secret.iter().filter_map(|(name, value)| Some((known(service, name)?, value)));
@@ -133,10 +173,17 @@ pub(super) fn gather(
             options.entry(name).or_insert_with(|| value.clone());
         }
     }
-    let credentials = names(CREDENTIALS, service);
-    let mut canonical = credentials.iter().filter_map(|name| known(service, name));
-    let has_credentials = canonical.any(|name| options.contains_key(&name));
-    let own = if has_credentials { &[][..] } else { credentials };
+    let (credentials, identity) = (names(CREDENTIALS, service), names(WORKLOAD_IDENTITY, service));
+    let is_given =
+        |name: &&str| known(service, name).is_some_and(|name| options.contains_key(&name));
+    let given: Vec<&str> = credentials.iter().copied().filter(is_given).collect();
+    let own = if given.is_empty() {
+        credentials
+    } else if given.iter().all(|name| identity.contains(name)) {
+        identity
+    } else {
+        &[]
+    };
     for variable in names(SURROUNDINGS, service).iter().chain(own) {
         // The other name of an option that is given already. The first store may have this endpoint, and the second another one.
         if *variable == "AWS_ENDPOINT_URL_S3" && options.contains_key("aws_endpoint") {
@@ -153,8 +200,70 @@ pub(super) fn gather(
     Ok(options)
 }
 
+/// The URL of the service, unless it is the cloud's own.
+pub(super) fn endpoint(options: &Options) -> Option<&str> {
+    ENDPOINTS.iter().find_map(|name| options.get(*name)).map(String::as_str)
+}
+
+/// Rejects values that cannot be part of a URL or a header, on which `object_store` panics. The error has no value in it.
+pub(super) fn check_values(options: &Options) -> Result<(), String> {
+    for (name, value) in options {
+        let name = name.as_str();
+        let problem = match name {
+            // JSON and PEM. A key that was given for a path fails later, as a missing file.
+            "google_service_account_key" | "proxy_ca_certificate" => None,
+            _ if GOOGLE_KEY_FILES.contains(&name) => None,
+            _ if value.contains(char::is_control) => {
+                Some("has a line break or a control character")
+            }
+            _ if ENDPOINTS.contains(&name) || CREDENTIAL_ENDPOINTS.contains(&name) => {
+                (!is_url(value)).then_some("must be a URL such as https://host:9000")
+            }
+            "aws_region" | "azure_storage_account_name" => {
+                (!is_word(value)).then_some("may have only letters, digits, '-', '_' and '.'")
+            }
+            _ => None,
+        };
+        if let Some(problem) = problem {
+            return Err(format!("{name} {problem}"));
+        }
+    }
+    Ok(())
+}
+
+fn is_url(text: &str) -> bool {
+    let Ok(url) = text.parse::<http::Uri>() else { return false };
+    let (Some("http" | "https"), Some(authority)) = (url.scheme_str(), url.authority()) else {
+        return false;
+    };
+    let host = authority.host();
+    let is_host = host.starts_with('[') || (!host.is_empty() && is_word(host));
+    is_host && (authority.as_str().ends_with(host) || authority.port_u16().is_some())
+}
+
+fn is_word(text: &str) -> bool {
+    text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+}
+
+/// The values that no error may show: credentials, encryption keys, and passwords in URLs.
+pub(super) fn sensitive_values(service: Service, options: &Options) -> Vec<&str> {
+    let all = names(CREDENTIALS, service).iter().chain(names(OTHER_SECRETS, service));
+    let all = all.filter(|name| !name.ends_with("SKIP_SIGNATURE"));
+    let values = all.filter_map(|name| options.get(&known(service, name)?)).map(String::as_str);
+    let passwords = options.values().filter_map(|value| {
+        let (user, _) = value.split_once("://")?.1.rsplit_once('@')?;
+        Some(user.split_once(':').map_or(user, |(_, password)| password))
+    });
+    values.chain(passwords).collect()
+}
+
+/// The name of an option, for messages. A key in JSON that was split at its commas yields names that are parts of the key.
+pub(super) fn shown(name: &str) -> &str {
+    if name.len() <= 40 && is_word(name) { name } else { REDACTED }
+}
+
 /// The name that `object_store` gives an option. `None` if the service has no such option.
-fn known(service: Service, name: &str) -> Option<String> {
+pub(super) fn known(service: Service, name: &str) -> Option<String> {
     fn parse<K: FromStr + AsRef<str>>(name: &str) -> Option<String> {
         name.parse::<K>().ok().map(|key| key.as_ref().to_owned())
     }
@@ -278,6 +387,42 @@ mod tests {
     }
 
     #[test]
+    fn another_role_keeps_the_token_of_the_workload_identity() {
+        let environment = [
+            ("AWS_ROLE_ARN", "first"),
+            ("AWS_WEB_IDENTITY_TOKEN_FILE", "/token"),
+            // It would take precedence over the role.
+            ("AWS_ACCESS_KEY_ID", "a"),
+        ];
+        let role = ("aws_role_arn", "second");
+        check(&[role], None, &environment, &[role, ("aws_web_identity_token_file", "/token")]);
+        let key = ("aws_access_key_id", "b");
+        check(&[key, role], None, &environment, &[key, role]);
+
+        let flags = pairs(&[("azure_client_id", "second")]);
+        let options = gather(Service::Azure, &flags, None, |name| Some(name.to_owned())).unwrap();
+        assert_eq!(options["azure_storage_client_id"], "second");
+        assert_eq!(options["azure_storage_tenant_id"], "AZURE_TENANT_ID");
+        assert_eq!(options["azure_federated_token_file"], "AZURE_FEDERATED_TOKEN_FILE");
+        assert!(!options.contains_key("azure_storage_account_key"));
+    }
+
+    #[test]
+    fn values_that_fit_into_no_request_are_refused() {
+        let is_valid = |name: &str, value: &str| {
+            check_values(&Options::from([(name.to_owned(), value.to_owned())])).is_ok()
+        };
+        for url in ["http://minio:9000", "https://a.b/c/", "http://[::1]:1", "http://u:p@host"] {
+            assert!(is_valid("aws_endpoint", url), "{url}");
+        }
+        for url in ["minio:9000", "minio", "", "http://a b", "http://a:99999", "ftp://a"] {
+            assert!(!is_valid("aws_endpoint", url), "{url}");
+        }
+        assert!(!is_valid("aws_region", "eu west") && !is_valid("aws_session_token", "a\nb"));
+        assert!(is_valid("google_service_account_key", "{\n}"));
+    }
+
+    #[test]
     fn the_endpoint_of_other_services_is_not_that_of_the_store() {
         check(&[], None, &[("AWS_ENDPOINT_URL", "http://127.0.0.1:8000")], &[]);
     }
@@ -325,7 +470,7 @@ mod tests {
 
     #[test]
     fn every_name_that_is_listed_here_is_an_option() {
-        for (service, names) in [CREDENTIALS, SURROUNDINGS, OTHERS].concat() {
+        for (service, names) in [CREDENTIALS, SURROUNDINGS, OTHERS, OTHER_SECRETS].concat() {
             for name in names.iter().chain(CLIENT) {
                 assert!(known(service, name).is_some(), "{name}");
             }

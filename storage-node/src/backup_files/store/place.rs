@@ -24,6 +24,12 @@ impl Place {
     /// Reads the URL of a store.
     pub(super) fn parse(url: &str) -> Result<Self, String> {
         let url = url.trim();
+        if has_credentials(url) {
+            return Err(
+                "the URL of a store must not contain credentials; put them into the Secret"
+                    .to_owned(),
+            );
+        }
         let Some((scheme, rest)) = url.split_once("://") else {
             let hint =
                 if url.starts_with('/') { "; for a folder, put file:// before it" } else { "" };
@@ -84,6 +90,16 @@ pub(super) fn joined(folder: &str, path: &str) -> String {
         ("", one) | (one, "") => one.to_owned(),
         (folder, path) => format!("{folder}/{path}"),
     }
+}
+
+/// Whether the URL has `user:password@` or the signature of a SAS token. Other errors quote the URL.
+fn has_credentials(url: &str) -> bool {
+    let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
+    let authority = rest.split('/').next().unwrap_or_default();
+    // A password may have a slash in it.
+    (authority.contains(':') && rest.contains('@'))
+        || url.contains("?sig=")
+        || url.contains("&sig=")
 }
 
 fn directory(url: &str, rest: &str) -> Result<Place, String> {

@@ -4,11 +4,18 @@ use std::error::Error;
 
 use object_store::Error as Cause;
 
+use super::place::Service;
+use super::redaction::Redaction;
+
+const NO_BUCKET: &str = "this bucket does not exist";
+const INVALID_KEY: &str =
+    "the name of an object has an empty segment, `.`, `..` or a control character";
+
 /// Why a call to the store failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
-    /// There is no such file.
+    /// The store itself says that it has no such file. Only reads fail this way.
     #[error("{path} is missing in the backup store")]
     Missing { path: String },
     /// Somebody has to change something first: a key, a right, a setting.
@@ -34,11 +41,22 @@ impl StoreError {
     pub fn is_temporary(&self) -> bool {
         matches!(self, Self::Unavailable { .. })
     }
+
+    #[must_use]
+    pub fn is_missing_bucket(&self) -> bool {
+        matches!(self, Self::Refused { reason, .. } if reason.starts_with(NO_BUCKET))
+    }
+
+    /// Whether a listing has met an object whose name the client cannot address.
+    #[must_use]
+    pub fn is_invalid_key(&self) -> bool {
+        matches!(self, Self::Refused { reason, .. } if reason.starts_with(INVALID_KEY))
+    }
 }
 
 /// Codes of S3, Google and Azure for what somebody has to change, and what that is.
 const REFUSALS: &[(&[&str], &str)] = &[
-    (&["NoSuchBucket", "ContainerNotFound"], "this bucket does not exist"),
+    (&["NoSuchBucket", "ContainerNotFound"], NO_BUCKET),
     (
         &[
             "RequestTimeTooSkewed",
@@ -69,6 +87,22 @@ const REFUSALS: &[(&[&str], &str)] = &[
         &["AuthorizationHeaderMalformed", "PermanentRedirect", "incorrectly configured region"],
         "the bucket is in another Region; set aws_region",
     ),
+    (
+        &["x-amz-checksum- HTTP header is required", "MissingContentMD5"],
+        "the bucket requires a checksum, as with Object Lock; set aws_checksum_algorithm=sha256",
+    ),
+    (
+        &["BlobImmutableDueTo", "RetentionPolicyNotMet", "ObjectUnderActiveHold"],
+        "a retention policy protects the file",
+    ),
+    (
+        &["No CA certificates were loaded"],
+        "this system has no CA certificates; install ca-certificates, or set --backup-ca",
+    ),
+    (
+        &["unknown variant `external_account`"],
+        "Google's workload identity federation works only on GKE; use the key of a service account",
+    ),
     (&["KMS.", "InvalidEncryptionAlgorithm"], "the store cannot encrypt with this key"),
     (
         &["UnknownIssuer", "self-signed certificate", "CaUsedAsEndEntity"],
@@ -79,33 +113,68 @@ const REFUSALS: &[(&[&str], &str)] = &[
     (&["Permission denied", "Read-only file system"], "this process may not write there"),
 ];
 
-/// What `error` means for a call about `path` in `store`.
-pub(super) fn explain(store: &str, path: &str, error: &Cause) -> StoreError {
-    let cause = innermost(error);
-    let (store, detail) = (store.to_owned(), detail(&cause));
-    let refusal = REFUSALS.iter().find(|(marks, _)| marks.iter().any(|mark| cause.contains(mark)));
-    if let Some((_, words)) = refusal {
+/// Whether the store itself says that the file does not exist. The status 404 alone is no proof: a gateway without a healthy
+/// backend sends it too.
+pub(super) fn is_missing(service: Service, error: &Cause) -> bool {
+    if !matches!(error, Cause::NotFound { .. }) {
+        return false;
+    }
+    let cause = causes(error).pop().unwrap_or_default();
+    match service {
+        Service::Directory | Service::Memory => true,
+        Service::S3 | Service::Google => element(&cause, "Code") == Some("NoSuchKey"),
+        // Of a batch of deletions, the client keeps only the reason phrases.
+        Service::Azure => {
+            element(&cause, "Code") == Some("BlobNotFound")
+                || cause.contains("The specified blob does not exist")
+        }
+    }
+}
+
+/// What `error` means for a call to `store`, unless it [`is_missing`].
+pub(super) fn explain(store: &str, error: &Cause, redaction: &Redaction) -> StoreError {
+    // The outer errors have the URL of the request, which may be signed.
+    let cause = causes(error).pop().unwrap_or_default();
+    let (store, detail) = (store.to_owned(), redaction.apply(&detail(&cause)));
+    let words = matches!(error, Cause::InvalidPath { .. }).then_some(INVALID_KEY);
+    if let Some(words) = words.or_else(|| advice(&cause)) {
         return StoreError::Refused { store, reason: format!("{words} ({detail})") };
     }
     match error {
-        Cause::NotFound { .. } => StoreError::Missing { path: path.to_owned() },
         Cause::PermissionDenied { .. }
         | Cause::Unauthenticated { .. }
         | Cause::NotSupported { .. }
         | Cause::NotImplemented { .. }
-        | Cause::InvalidPath { .. }
         | Cause::UnknownConfigurationKey { .. } => StoreError::Refused { store, reason: detail },
         _ => StoreError::Unavailable { store, reason: detail },
     }
 }
 
-/// The innermost cause: the words of the store, of the system or of TLS.
-fn innermost(error: &Cause) -> String {
-    let mut cause: &dyn Error = error;
-    while let Some(next) = cause.source() {
-        cause = next;
+/// Why a client cannot be built, down to the innermost cause.
+pub(super) fn explain_build(error: &Cause, redaction: &Redaction) -> String {
+    // The outermost text of a generic error only adds the name of the service.
+    let causes = causes(error).into_iter().skip(matches!(error, Cause::Generic { .. }).into());
+    let text = causes.reduce(|text, cause| match text.contains(&cause) {
+        true => text,
+        false => format!("{text}: {cause}"),
+    });
+    let text = text.unwrap_or_default();
+    let detail = redaction.apply(&text);
+    match advice(&text) {
+        Some(words) => format!("{words} ({detail})"),
+        None => detail,
     }
-    cause.to_string()
+}
+
+fn advice(cause: &str) -> Option<&'static str> {
+    let refusal = REFUSALS.iter().find(|(marks, _)| marks.iter().any(|mark| cause.contains(mark)));
+    refusal.map(|(_, words)| *words)
+}
+
+/// The texts of an error and of its causes. The last has the words of the store, of the system or of TLS.
+fn causes(error: &Cause) -> Vec<String> {
+    let first: &dyn Error = error;
+    std::iter::successors(Some(first), |&cause| cause.source()).map(ToString::to_string).collect()
 }
 
 /// The part of it that fits on a line.
@@ -130,7 +199,7 @@ mod tests {
 
     fn check(text: &str, expected: &str, is_temporary: bool) {
         let error = Cause::Generic { store: "S3", source: text.into() };
-        let told = explain("s3://bucket", "a", &error);
+        let told = explain("s3://bucket", &error, &Redaction::default());
         assert_eq!(told.to_string(), expected);
         assert_eq!(told.is_temporary(), is_temporary, "{told}");
     }
@@ -174,12 +243,19 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_bucket_is_no_missing_file() {
-        let missing = |text: &str| {
+    fn a_file_is_missing_only_if_the_store_says_so() {
+        let check = |service, text: &str, expected: bool| {
             let error = Cause::NotFound { path: "a".to_owned(), source: text.into() };
-            explain("s3://bucket", "a", &error)
+            assert_eq!(is_missing(service, &error), expected, "{service:?}: {text}");
         };
-        assert!(matches!(missing("<Code>NoSuchKey</Code>"), StoreError::Missing { .. }));
-        assert!(matches!(missing("<Code>NoSuchBucket</Code>"), StoreError::Refused { .. }));
+        check(Service::S3, "<Code>NoSuchKey</Code>", true);
+        check(Service::Google, "<Code>NoSuchKey</Code>", true);
+        check(Service::Azure, "<Code>BlobNotFound</Code>", true);
+        check(Service::Directory, "No such file or directory", true);
+        for service in [Service::S3, Service::Google, Service::Azure] {
+            check(service, "404 page not found", false);
+            check(service, "<Code>NoSuchBucket</Code><Key>NoSuchKey</Key>", false);
+            check(service, "<Code>ContainerNotFound</Code>", false);
+        }
     }
 }
