@@ -32,9 +32,8 @@ impl Trouble {
             StoreError::Missing { path } => {
                 Self::new("S3NoSuchKey", format!("{path} is missing in {bucket}"))
             }
-            StoreError::Refused { reason, .. } if reason.contains("bucket does not exist") => {
-                Self::new("S3NoSuchBucket", problem.to_string())
-            }
+            _ if problem.is_missing_bucket() => Self::new("S3NoSuchBucket", problem.to_string()),
+            _ if problem.is_invalid_key() => Self::new("ValidationException", problem.to_string()),
             StoreError::Refused { .. } => Self::new("S3AccessDenied", problem.to_string()),
             _ => Self::new("S3Unavailable", problem.to_string()),
         }
@@ -182,11 +181,11 @@ impl Bucket {
         .await
     }
 
-    /// All files in a folder, in the order of their keys, without those of clusters.
-    pub(super) async fn list(&self, folder: &str) -> Result<Vec<StoredFile>, Trouble> {
+    /// All files whose keys begin with `prefix`, in the order of their keys, without those of clusters.
+    pub(super) async fn list(&self, prefix: &str) -> Result<Vec<StoredFile>, Trouble> {
         let listed = self.persist(|store| {
-            let folder = folder.to_owned();
-            async move { store.list(&folder).await }
+            let prefix = prefix.to_owned();
+            async move { store.list_with_prefix(&prefix).await }
         });
         let mut files = listed.await?;
         let root = self.store.to_string();
@@ -215,6 +214,7 @@ impl std::fmt::Display for Bucket {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backup_files::store::mock::MockS3;
 
     const CLUSTER: &str = "0f1e2d3c-4b5a-6978-8796-a5b4c3d2e1f0";
 
@@ -243,6 +243,20 @@ mod tests {
     fn a_folder_does_not_encrypt() {
         assert!(check(&format!("file:///a/{CLUSTER}"), "abc", "", true).is_err());
         assert!(check(&format!("s3://a/{CLUSTER}"), "abc", "", true).is_ok());
+    }
+
+    #[tokio::test]
+    async fn an_invalid_key_fails_only_a_listing_that_includes_it() {
+        let server = MockS3::start(&[]).await;
+        for key in ["logs//2026.txt", "songs.csv"] {
+            server.insert(key, Bytes::from_static(b"x"));
+        }
+        let store = server.store().other_bucket("bucket", "").unwrap();
+        let bucket = Bucket { store, own: format!("s3://bucket/prefix/{CLUSTER}") };
+        assert_eq!(bucket.list("songs.csv").await.unwrap().len(), 1);
+        let trouble = bucket.list("logs/").await.unwrap_err();
+        assert_eq!(trouble.code, "ValidationException");
+        assert!(trouble.text.contains("logs//2026.txt"), "{trouble:?}");
     }
 
     #[tokio::test]

@@ -30,10 +30,7 @@ pub(super) async fn find_files(
     after: &str,
 ) -> Result<Vec<StoredFile>, Trouble> {
     let prefix = prefix.unwrap_or_default();
-    // A store lists whole folders.
-    let folder = prefix.rsplit_once('/').map_or("", |(folder, _)| folder);
-    let mut files = bucket.list(folder).await?;
-    files.retain(|file| file.path.starts_with(prefix));
+    let mut files = bucket.list(prefix).await?;
     if files.is_empty() {
         let text = format!("there are no files with the prefix {prefix:?} in {bucket}");
         return Err(Trouble::new("S3NoSuchKey", text));
