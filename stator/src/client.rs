@@ -113,7 +113,7 @@ impl Client {
             .method(Method::POST)
             .header("content-type", AMZ_JSON)
             .header("x-amz-target", format!("DynamoDB_20120810.{operation}"));
-        self.send(request, "/", body).await
+        self.send(request, "/", body, ATTEMPT_MAX).await
     }
 
     /// As [`Self::call`], and reads the answer.
@@ -134,7 +134,7 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, CallError> {
-        self.ask(Method::GET, path, Vec::new()).await
+        self.ask(Method::GET, path, Vec::new(), ATTEMPT_MAX).await
     }
 
     /// Sends a command to the admin API once.
@@ -146,21 +146,29 @@ impl Client {
         path: &str,
         body: Vec<u8>,
     ) -> Result<T, CallError> {
-        self.ask(Method::POST, path, body).await
+        self.ask(Method::POST, path, body, ATTEMPT_MAX).await
     }
 
-    async fn ask<T: DeserializeOwned>(
+    /// Calls the admin API once, and waits for at most `limit`.
+    pub(crate) async fn ask<T: DeserializeOwned>(
         &self,
         method: Method,
         path: &str,
         body: Vec<u8>,
+        limit: Duration,
     ) -> Result<T, CallError> {
         let request = Request::builder().method(method).header("content-type", "application/json");
-        let answer = self.send(request, path, Bytes::from(body)).await?;
+        let answer = self.send(request, path, Bytes::from(body), limit).await?;
         serde_json::from_slice(&answer).map_err(|_| self.not_served(path))
     }
 
-    async fn send(&self, request: Builder, path: &str, body: Bytes) -> Result<Bytes, CallError> {
+    async fn send(
+        &self,
+        request: Builder,
+        path: &str,
+        body: Bytes,
+        limit: Duration,
+    ) -> Result<Bytes, CallError> {
         #[derive(Deserialize)]
         #[serde(deny_unknown_fields)]
         struct Plain {
@@ -169,7 +177,7 @@ impl Client {
 
         let signed = self.signed(request.uri(format!("{}{path}", self.endpoint)), body);
         let request = signed.map_err(|error| self.unreachable(format!("{error:#}")))?;
-        let answer = Box::pin(self.http.send(request, Instant::now() + ATTEMPT_MAX)).await;
+        let answer = Box::pin(self.http.send(request, Instant::now() + limit)).await;
         let answer = answer.map_err(|error| self.unreachable(with_causes(&error)))?;
         let (parts, body) = answer.into_parts();
         if parts.status.is_success() {

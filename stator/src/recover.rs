@@ -1,8 +1,10 @@
 //! `stator recover`: all tables of a lost cluster, from its files.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use http::Method;
 use jiff::{SignedDuration, Timestamp};
 use stator_model::admin::{
     RecoverableResponse, RecoverableTable, RestoreClusterRequest, RestoreClusterResponse,
@@ -13,6 +15,9 @@ use crate::client::Client;
 use crate::config::RecoverOptions;
 use crate::output::{grid, print, say};
 
+/// A node reads several files for each table before it answers.
+const ANSWER_MAX: Duration = Duration::from_secs(30 * 60);
+
 /// Asks for the restore and lists what each table returns to. The tables fill up afterwards; DescribeTable shows when they are ready.
 ///
 /// # Errors
@@ -21,13 +26,15 @@ pub async fn run(client: &Client, options: RecoverOptions) -> Result<ExitCode> {
     let RecoverOptions { location, at, list } = options;
     if list {
         let path = format!("/v1/recoverable?location={}", escaped(&location));
-        let found: RecoverableResponse = client.get(&path).await?;
+        let found: RecoverableResponse =
+            client.ask(Method::GET, &path, Vec::new(), ANSWER_MAX).await?;
         print_rows(found.tables.iter().map(recoverable).collect(), &location).await?;
         return Ok(ExitCode::SUCCESS);
     }
     let request = RestoreClusterRequest { location: location.clone(), restore_date_time: at };
     let request = serde_json::to_vec(&request).context("the request cannot be written")?;
-    let RestoreClusterResponse { tables } = client.post("/v1/restore-cluster", request).await?;
+    let RestoreClusterResponse { tables } =
+        client.ask(Method::POST, "/v1/restore-cluster", request, ANSWER_MAX).await?;
     let complete = tables.iter().all(|table| table.source != RestoreSource::Nothing);
     print_rows(tables.iter().map(restored).collect(), &location).await?;
     Ok(if complete { ExitCode::SUCCESS } else { ExitCode::FAILURE })

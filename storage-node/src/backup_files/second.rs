@@ -2,9 +2,12 @@
 //!
 //! The folder of a cluster looks there as in the first store, so whoever reads backups also reads copies. A copy outlives its backup for
 //! some days. Until then `deleted/` has a note of the deletion. The name of a note begins with the time, so those that are due come first.
+//!
+//! The key of a second store may lack the rights to delete and to replace files. So every write here can be repeated without either.
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use stator_kit::task::blocking;
@@ -18,6 +21,10 @@ use super::store::{BackupStore, StoreError};
 
 /// Files that are in memory side by side. Stator makes none of more than 16 MiB, before compression.
 const FILES_AT_ONCE: usize = 4;
+/// The list of a cluster's tables.
+pub const TABLE_LIST: &str = "tables.json";
+/// Its later versions, in a store that has refused to replace it. They are numbered, and the last one counts.
+const TABLE_LISTS: &str = "table-lists";
 const NOTES: &str = "deleted";
 /// Notes that are read together.
 const NOTES_AT_ONCE: usize = 1_000;
@@ -57,7 +64,56 @@ pub async fn copy_backup(
     for files in missing.chunks(FILES_AT_ONCE) {
         try_join_all(files.iter().map(|file| copy_file(from, to, file))).await?;
     }
-    to.put(&path, text).await.map_err(CopyError::Target)
+    put_unless_equal(to, &path, text).await.map_err(CopyError::Target)
+}
+
+async fn put_unless_equal(store: &BackupStore, path: &str, body: Bytes) -> Result<(), StoreError> {
+    match store.get(path).await {
+        Ok(stored) if stored == body => Ok(()),
+        Ok(_) | Err(StoreError::Missing { .. }) => store.put(path, body).await,
+        Err(problem) => Err(problem),
+    }
+}
+
+/// The path of the current list of tables, in a first or a second store.
+///
+/// # Errors
+/// [`StoreError`].
+pub async fn table_list_path(store: &BackupStore) -> Result<String, StoreError> {
+    Ok(last_table_list(store).await?.map_or_else(|| TABLE_LIST.to_owned(), numbered_table_list))
+}
+
+/// Makes `list` the current list of tables.
+///
+/// # Errors
+/// [`StoreError`].
+pub async fn put_table_list(store: &BackupStore, list: Bytes) -> Result<(), StoreError> {
+    let last = last_table_list(store).await?;
+    if let Some(last) = last
+        && store.get(&numbered_table_list(last)).await? == list
+    {
+        return Ok(());
+    }
+    // Release 0.2 reads only this file, so it is updated whenever the store allows that.
+    match put_unless_equal(store, TABLE_LIST, list.clone()).await {
+        Ok(()) if last.is_none() => Ok(()),
+        Ok(()) | Err(StoreError::Refused { .. }) => {
+            store.put(&numbered_table_list(last.unwrap_or(0).saturating_add(1)), list).await
+        }
+        Err(problem) => Err(problem),
+    }
+}
+
+async fn last_table_list(store: &BackupStore) -> Result<Option<u64>, StoreError> {
+    let files = store.list(TABLE_LISTS).await?;
+    let numbers = files.iter().filter_map(|file| {
+        file.path.rsplit('/').next()?.strip_suffix(".json")?.parse::<u64>().ok()
+    });
+    Ok(numbers.max())
+}
+
+fn numbered_table_list(number: u64) -> String {
+    format!("{TABLE_LISTS}/{number:010}.json")
 }
 
 async fn copy_file(
@@ -100,7 +156,8 @@ pub async fn note_deletion(
     id: JobId,
     note: &DeletionManifest,
 ) -> Result<(), StoreError> {
-    store.put(&format!("{NOTES}/{:014}-{id}.json", note.deleted_millis), write(note)).await
+    let path = format!("{NOTES}/{:014}-{id}.json", note.deleted_millis);
+    put_unless_equal(store, &path, write(note)).await
 }
 
 /// The time of a deletion and the backup, as the path of a note says it. `None` for other files.
@@ -134,9 +191,8 @@ pub async fn remove_deleted(store: &BackupStore, until_millis: u64) -> Result<u6
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-
     use super::super::document_test::backup;
+    use super::super::store::mock::{MockS3, Quirk};
     use super::*;
 
     const FOLDER: &str = "backups/01489602797149-73d8d5bc";
@@ -168,6 +224,32 @@ mod tests {
         let (_root, first, second) = stores().await;
         copy_backup(&first, &second, FOLDER).await.unwrap();
         assert_eq!(files(&second).await, files(&first).await);
+    }
+
+    #[tokio::test]
+    async fn a_store_that_cannot_replace_files_takes_every_write_twice_and_new_lists() {
+        let (_root, first, _) = stores().await;
+        let server = MockS3::start(&[Quirk::NoReplace, Quirk::NoDelete]).await;
+        let second = server.store();
+        let id = JobId::parse(FOLDER.rsplit('/').next().unwrap()).unwrap();
+        let (backup_arn, backup_name) = ("arn".to_owned(), "b".to_owned());
+        let note = DeletionManifest { backup_arn, backup_name, deleted_millis: 1 };
+        for list in ["a", "a", "b", "b", "a"] {
+            put_table_list(&second, Bytes::from_static(list.as_bytes())).await.unwrap();
+            assert_eq!(second.get(&table_list_path(&second).await.unwrap()).await.unwrap(), list);
+            copy_backup(&first, &second, FOLDER).await.unwrap();
+            note_deletion(&second, id, &note).await.unwrap();
+        }
+        assert_eq!(second.list(TABLE_LISTS).await.unwrap().len(), 2);
+    }
+
+    #[tokio::test]
+    async fn a_store_that_can_replace_files_has_one_list() {
+        let store = BackupStore::in_memory();
+        for list in ["a", "b"] {
+            put_table_list(&store, Bytes::from_static(list.as_bytes())).await.unwrap();
+        }
+        assert_eq!(files(&store).await, [(TABLE_LIST.to_owned(), Bytes::from_static(b"b"))]);
     }
 
     #[tokio::test]

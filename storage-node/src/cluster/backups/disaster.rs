@@ -1,9 +1,10 @@
 //! Bringing back all tables of a cluster that is gone, from its folder in the object store.
 //!
-//! Tables with recovery return to one common second. A table without it returns from its newest backup. `tables.json` says which tables
-//! there were, so deleted ones stay deleted.
+//! Tables with recovery return to one common second. A table returns from its newest backup if that is newer, or if it has no recovery.
+//! `tables.json` says which tables there were, so deleted ones stay deleted.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde::{Deserialize, Serialize};
@@ -17,12 +18,13 @@ use tokio::time::Instant;
 use super::driver::Done;
 use super::patience::{Later, Obstacle};
 use super::request::told;
-use super::source::{Span, folders, last_of, spans};
+use super::source::{ClosedStamps, Span, last_of, spans};
 use super::window::second_at;
 use crate::backup_files::manifest::{
     BackupManifest, ClusterManifest, Manifest, TableRecord, load, write,
 };
 use crate::backup_files::read::FileError;
+use crate::backup_files::second::{TABLE_LIST, put_table_list, table_list_path};
 use crate::backup_files::{BackupStore, StoreError, names};
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{LaterSettingsRow, RestoreRow, SourceRow, TableStatusRow};
@@ -31,9 +33,10 @@ use crate::cluster::handle::Cluster;
 use crate::cluster::routing::REQUEST_TIMEOUT;
 use crate::hlc::Hlc;
 
-const TABLES: &str = "tables.json";
 /// Manifests that are read side by side.
 const READ_AT_ONCE: usize = 16;
+/// Later than every stamp.
+const LATEST: Hlc = Hlc(u64::MAX);
 
 /// `tables.json`: the tables of a cluster, whether they have backups or not.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -70,11 +73,37 @@ impl TablesManifest {
 struct Found {
     name: String,
     spans: Vec<Span>,
-    /// The folder of the newest backup, and its manifest.
+    /// The folder of the backup that [`Self::consider`] has chosen, and its manifest without the list of files.
     backup: Option<(String, BackupManifest)>,
 }
 
+/// The state to which a table returns.
+#[derive(Debug)]
+enum Choice<'a> {
+    Archive { cut: Hlc, table: &'a TableRecord },
+    Backup { folder: &'a str, manifest: &'a BackupManifest },
+}
+
 impl Found {
+    /// Keeps the newest backup at or before `limit`. If all are later, it keeps the one closest to `limit`.
+    fn consider(&mut self, folder: String, backup: BackupManifest, limit: Hlc) {
+        let rank = |cut: Hlc| (cut > limit, cut.0.abs_diff(limit.0));
+        if self.backup.as_ref().is_none_or(|(_, held)| rank(backup.cut) < rank(held.cut)) {
+            self.backup = Some((folder, BackupManifest { partitions: Vec::new(), ..backup }));
+        }
+    }
+
+    /// The archive at `common`, unless that would omit writes which a backup from before `limit` has.
+    fn choose(&self, common: Hlc, limit: Hlc) -> Option<Choice<'_>> {
+        let backup = self.backup.as_ref();
+        let is_newer =
+            |cut| backup.is_some_and(|(_, backup)| cut < backup.cut && backup.cut <= limit);
+        match self.until(common) {
+            Some((cut, table)) if !is_newer(cut) => Some(Choice::Archive { cut, table }),
+            _ => backup.map(|(folder, manifest)| Choice::Backup { folder, manifest }),
+        }
+    }
+
     /// The first and the last stamp to which the archive can be restored.
     fn window(&self) -> Option<(Hlc, Hlc)> {
         let earliest = self.spans.iter().filter_map(Span::earliest).min()?;
@@ -95,19 +124,13 @@ impl Cluster {
     /// Writes the names of all tables into the store.
     pub(super) async fn list_tables_in_store(&self) -> Result<Done, Later> {
         let tables = TablesManifest::of(&self.catalog.current());
-        self.archive.put(TABLES, write(&tables)).await.map_err(Obstacle::from)?;
+        self.archive.put(TABLE_LIST, write(&tables)).await.map_err(Obstacle::from)?;
         Ok(Done { listed: Some(tables), ..Done::default() })
     }
 
-    /// Brings the names of all tables in a store up to date.
+    /// Brings the names of all tables in the second store up to date.
     pub(super) async fn list_tables_in(&self, store: &BackupStore) -> Result<(), StoreError> {
-        let tables = write(&TablesManifest::of(&self.catalog.current()));
-        match store.get(TABLES).await {
-            Ok(known) if known == tables => return Ok(()),
-            Ok(_) | Err(StoreError::Missing { .. }) => {}
-            Err(problem) => return Err(problem),
-        }
-        store.put(TABLES, tables).await
+        put_table_list(store, write(&TablesManifest::of(&self.catalog.current()))).await
     }
 
     /// What can be restored from the folder of a cluster.
@@ -116,7 +139,7 @@ impl Cluster {
     /// The folder has none, or cannot be read.
     pub async fn recoverable(&self, location: &str) -> Result<RecoverableResponse, ApiError> {
         let store = self.cluster_at(location).await.map_err(told)?;
-        let found = find_tables(&store).await.map_err(told)?;
+        let found = find_tables(&store, LATEST).await.map_err(told)?;
         let tables = found.into_iter().map(|(table_id, found)| {
             let window = found.window();
             let newest_backup = found.backup.as_ref().map(|(folder, backup)| RecoverableBackup {
@@ -139,23 +162,39 @@ impl Cluster {
         Ok(RecoverableResponse { tables })
     }
 
-    /// Makes all tables of a cluster again, under their names and with all their settings.
+    /// Makes all tables of a cluster again, under their names and with all their settings. The work goes on if the future is dropped.
+    /// A repeated request gives the same answer for the tables that an earlier one has made.
     ///
     /// # Errors
     /// The folder has no cluster, or cannot be read. What is wrong with a single table is in the answer.
-    pub async fn restore_cluster(
+    pub fn restore_cluster(
+        self: &Arc<Self>,
+        request: RestoreClusterRequest,
+    ) -> impl Future<Output = Result<RestoreClusterResponse, ApiError>> + use<> {
+        let (node, token) = (Arc::clone(self), self.tasks.token());
+        let ended = self.tasks.spawn_with_result("restore a cluster", async move {
+            token.run_until_cancelled(Box::pin(node.restore_all(&request))).await
+        });
+        async move {
+            let stopping = || Err(ApiError::unavailable("the storage node is stopping"));
+            ended.await.ok().flatten().unwrap_or_else(stopping)
+        }
+    }
+
+    async fn restore_all(
         &self,
         request: &RestoreClusterRequest,
     ) -> Result<RestoreClusterResponse, ApiError> {
         let store = self.cluster_at(&request.location).await.map_err(told)?;
-        let found = find_tables(&store).await.map_err(told)?;
-        let common = match request.restore_date_time {
-            Some(time) => second_at(time),
-            None => common_moment(found.values()),
-        };
+        let wanted = request.restore_date_time.map(second_at);
+        let limit = wanted.unwrap_or(LATEST);
+        let found = find_tables(&store, limit).await.map_err(told)?;
+        let common = wanted.unwrap_or_else(|| common_moment(found.values()));
         let mut tables = Vec::new();
         for (table_id, found) in &found {
-            tables.push(self.restore_one_of_all(&store, table_id, found, common).await);
+            let choice = found.choose(common, limit);
+            let restored = self.restore_one_of_all(&store, table_id, &found.name, choice, common);
+            tables.push(restored.await);
         }
         tables.sort_by(|one, other| one.table_name.cmp(&other.table_name));
         Ok(RestoreClusterResponse { tables })
@@ -165,21 +204,22 @@ impl Cluster {
         &self,
         store: &BackupStore,
         table_id: &str,
-        found: &Found,
+        name: &str,
+        choice: Option<Choice<'_>>,
         common: Hlc,
     ) -> RestoredTable {
-        let mut told = RestoredTable { table_name: found.name.clone(), ..RestoredTable::default() };
-        let (record, url, cut) = match (found.until(common), &found.backup) {
-            (Some((cut, record)), _) => {
+        let mut told = RestoredTable { table_name: name.to_owned(), ..RestoredTable::default() };
+        let (record, url, cut) = match choice {
+            Some(Choice::Archive { cut, table }) => {
                 told.source = RestoreSource::Archive;
-                (record, format!("{store}/{}", names::table(table_id)), cut)
+                (table, format!("{store}/{}", names::table(table_id)), cut)
             }
-            (None, Some((folder, backup))) => {
+            Some(Choice::Backup { folder, manifest }) => {
                 told.source = RestoreSource::Backup;
-                told.backup_arn = Some(backup.backup_arn.clone());
-                (&backup.table, format!("{store}/{folder}"), backup.cut)
+                told.backup_arn = Some(manifest.backup_arn.clone());
+                (&manifest.table, format!("{store}/{folder}"), manifest.cut)
             }
-            (None, None) => {
+            None => {
                 told.reason = Some("it had neither recovery nor a backup".to_owned());
                 return told;
             }
@@ -190,12 +230,16 @@ impl Cluster {
             false => cut.millis(),
         });
         told.restore_date_time = Some(time);
+        let source = SourceRow::Location { url, cut: cut.0 };
+        if is_restored_from(&self.catalog.current(), name, &source) {
+            return told;
+        }
         let ordered = match record.request() {
             Err(reason) => Err(ApiError::validation(reason)),
             Ok(mut request) => {
                 let restore = RestoreRow {
-                    table_name: found.name.clone(),
-                    source: SourceRow::Location { url, cut: cut.0 },
+                    table_name: name.to_owned(),
+                    source,
                     backup_arn: told.backup_arn.clone(),
                     table_arn: Some(record.table_arn.clone()),
                     restore_date_time: time,
@@ -214,29 +258,41 @@ impl Cluster {
         told
     }
 
-    /// The folder of a cluster. Also found from the folder around it, if that has only one.
     async fn cluster_at(&self, location: &str) -> Result<BackupStore, Obstacle> {
-        let store = self.store_at(location)?;
-        if has_cluster(&store).await? {
-            return Ok(store);
+        let own_id = table_uuid(self.identity.founding.cluster_id);
+        find_cluster(self.store_at(location)?, &own_id).await
+    }
+}
+
+/// Whether the table of this name is, or is being, restored from `source`.
+fn is_restored_from(state: &CatalogState, name: &str, source: &SourceRow) -> bool {
+    let table = state.tables.get(name).filter(|table| table.row.status != TableStatusRow::Deleting);
+    let job = table.and_then(|table| state.jobs.get(&table.row.table_id));
+    job.and_then(|job| job.restore()).is_some_and(|restore| restore.source == *source)
+}
+
+/// The folder of a cluster. Also found from the folder around it, if that has only one beside the folder of the cluster that asks.
+async fn find_cluster(store: BackupStore, own_id: &str) -> Result<BackupStore, Obstacle> {
+    if cluster_id(&store).await?.is_some() {
+        return Ok(store);
+    }
+    let (mut own, mut others) = (Vec::new(), Vec::new());
+    for name in store.folders("").await? {
+        let inner = store.folder(&name)?;
+        match cluster_id(&inner).await? {
+            Some(id) if id == own_id => own.push(inner),
+            Some(_) => others.push(inner),
+            None => {}
         }
-        let mut clusters = Vec::new();
-        for name in folders(&store, "").await? {
-            let inner = store.folder(&name)?;
-            if has_cluster(&inner).await? {
-                clusters.push(inner);
-            }
-        }
-        match clusters.as_slice() {
-            [one] => Ok(one.clone()),
-            [] => Err(Obstacle::Final(format!("{store} is not the folder of a cluster"))),
-            several => {
-                let names: Vec<String> = several.iter().map(ToString::to_string).collect();
-                let names = names.join(", ");
-                Err(Obstacle::Final(format!(
-                    "{store} has several clusters; name one of them: {names}"
-                )))
-            }
+    }
+    let clusters = if others.is_empty() { own } else { others };
+    match clusters.as_slice() {
+        [one] => Ok(one.clone()),
+        [] => Err(Obstacle::Final(format!("{store} is not the folder of a cluster"))),
+        several => {
+            let names: Vec<String> = several.iter().map(ToString::to_string).collect();
+            let names = names.join(", ");
+            Err(Obstacle::Final(format!("{store} has several clusters; name one of them: {names}")))
         }
     }
 }
@@ -254,20 +310,20 @@ fn common_moment<'a>(found: impl Iterator<Item = &'a Found>) -> Hlc {
     let open = open.filter_map(|span| Some((span.earliest()?, span.through)));
     let moments = open.map(|(earliest, through)| (earliest, last_of(whole(through) + 999)));
     let common = moments.reduce(|one, other| (one.0.max(other.0), one.1.min(other.1)));
-    common.map_or(Hlc(u64::MAX), |(earliest, latest)| earliest.max(latest))
+    common.map_or(LATEST, |(earliest, latest)| earliest.max(latest))
 }
 
-async fn has_cluster(store: &BackupStore) -> Result<bool, Obstacle> {
+async fn cluster_id(store: &BackupStore) -> Result<Option<String>, Obstacle> {
     match load::<ClusterManifest>(store, "cluster.json").await {
-        Ok(_) => Ok(true),
-        Err(FileError::Store(StoreError::Missing { .. })) => Ok(false),
+        Ok(manifest) => Ok(Some(manifest.cluster_id)),
+        Err(FileError::Store(StoreError::Missing { .. })) => Ok(None),
         Err(problem) => Err(problem.into()),
     }
 }
 
-/// All tables that a cluster had in the end, by their ids.
-async fn find_tables(store: &BackupStore) -> Result<BTreeMap<String, Found>, Obstacle> {
-    let living: Option<TablesManifest> = match load(store, TABLES).await {
+/// All tables that a cluster had in the end, by their ids. Each has the backup that is best for a restore to `limit`.
+async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<BTreeMap<String, Found>, Obstacle> {
+    let living: Option<TablesManifest> = match load(store, &table_list_path(store).await?).await {
         Ok(tables) => Some(tables),
         Err(FileError::Store(StoreError::Missing { .. })) => None,
         Err(problem) => return Err(problem.into()),
@@ -278,12 +334,14 @@ async fn find_tables(store: &BackupStore) -> Result<BTreeMap<String, Found>, Obs
         found.insert(table.table_id.clone(), named);
     }
     let is_wanted = |id: &String| living.is_none() || found.contains_key(id);
-    let ids = folders(store, "tables").await?.into_iter().filter(is_wanted);
-    let archives = ids.map(|id| async { spans(store, &id).await.map(|spans| (id, spans)) });
+    let ids = store.folders("tables").await?.into_iter().filter(is_wanted);
+    let closed = &ClosedStamps::default();
+    let archives =
+        ids.map(|id| async move { spans(store, &id, closed).await.map(|spans| (id, spans)) });
     let archives: Vec<_> = archives.collect();
     let archives = futures::stream::iter(archives).buffered(READ_AT_ONCE);
     let archives: Vec<(String, Vec<Span>)> = archives.try_collect().await?;
-    let backups = folders(store, "backups").await?.into_iter().map(|id| async move {
+    let backups = store.folders("backups").await?.into_iter().map(|id| async move {
         let folder = names::backup(&id);
         match load::<BackupManifest>(store, &names::within(&folder, "backup.json")).await {
             Ok(manifest) => Ok(Some((folder, manifest))),
@@ -293,24 +351,22 @@ async fn find_tables(store: &BackupStore) -> Result<BTreeMap<String, Found>, Obs
         }
     });
     let backups: Vec<_> = backups.collect();
-    let backups = futures::stream::iter(backups).buffered(READ_AT_ONCE);
-    let backups: Vec<Option<(String, BackupManifest)>> = backups.try_collect().await?;
+    let mut backups = futures::stream::iter(backups).buffered(READ_AT_ONCE);
     for (id, spans) in archives {
         let name = spans.last().map(|span| name_of(&span.manifest.table));
         let table = found.entry(id).or_default();
         table.name = name.unwrap_or_else(|| table.name.clone());
         table.spans = spans;
     }
-    for (folder, backup) in backups.into_iter().flatten() {
+    while let Some(backup) = backups.try_next().await? {
+        let Some((folder, backup)) = backup else { continue };
         let id = backup.table.table_id.clone();
         if living.is_some() && !found.contains_key(&id) {
             continue;
         }
         let table = found.entry(id).or_default();
         table.name = name_of(&backup.table);
-        if table.backup.as_ref().is_none_or(|(_, held)| held.cut < backup.cut) {
-            table.backup = Some((folder, backup));
-        }
+        table.consider(folder, backup, limit);
     }
     found.retain(|_, table| !table.name.is_empty());
     Ok(found)
@@ -319,3 +375,6 @@ async fn find_tables(store: &BackupStore) -> Result<BTreeMap<String, Found>, Obs
 fn name_of(record: &TableRecord) -> String {
     stator_model::table::table_name_of(&record.table_arn).to_owned()
 }
+
+#[cfg(test)]
+mod tests;

@@ -18,6 +18,7 @@ use crate::backup_files::claim::claim;
 use crate::backup_files::second::{
     CopyError, DeletionManifest, copy_backup, note_deletion, remove_deleted,
 };
+use crate::backup_files::store::Rights;
 use crate::backup_files::{BackupStore, StoreError, names};
 use crate::cluster::catalog::rows::{
     BackupCopyRow, BackupIdRow, BackupRow, BackupStateRow, Row as _, backup_key,
@@ -28,7 +29,7 @@ use crate::formats::FormatLevel;
 
 /// How often a node looks at the second store. After a failed write no other is tried before the next look.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
-/// Pause after a failed look.
+/// Pause after a look that has not reached the store.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// Pause while this node has not seen the first store yet.
 const SOON: Duration = Duration::from_secs(1);
@@ -55,8 +56,15 @@ impl Cluster {
         let Some(first) = first.filter(|_| self.format_level() >= FormatLevel::BACKUPS) else {
             return SOON;
         };
-        let found = self.claim_second_store(&first).await;
+        let mut found = self.claim_second_store(&first).await;
         let pause = if found.is_ok() { LOOK_EVERY } else { RETRY_AFTER };
+        // At the start, after a failure, and when the store is another one.
+        if let (Ok(mark), Ok(store)) = (&found, self.second.store())
+            && self.second.mark() != Some(*mark)
+            && let Err(failure) = store.probe(Rights::AppendOnly, &self.identity.name).await
+        {
+            found = Err(failure.to_string());
+        }
         self.second.note(found);
         pause
     }
@@ -133,14 +141,16 @@ impl Cluster {
         let store = self.second.store().map_err(Obstacle::from)?;
         let keep = u64::try_from(self.second.keep_deleted().as_millis()).unwrap_or(u64::MAX);
         let until = self.now_millis().saturating_sub(keep);
-        let tended = async {
-            self.list_tables_in(store).await?;
-            remove_deleted(store, until).await
-        };
-        match tended.await {
+        if let Err(problem) = self.list_tables_in(store).await {
+            tracing::warn!(%problem, "the list of tables in the second store is out of date");
+        }
+        match remove_deleted(store, until).await {
             Ok(0) => {}
             Ok(copies) => tracing::info!(copies, "removed copies of deleted backups"),
             // A key without the right to delete is a good one for such a store.
+            Err(problem @ StoreError::Refused { .. }) => {
+                tracing::info!(%problem, "the second store keeps the copies of deleted backups");
+            }
             Err(problem) => tracing::warn!(%problem, "copies of deleted backups stay for now"),
         }
         Ok(Done::for_now(TEND_EVERY))

@@ -2,6 +2,9 @@
 //!
 //! Restores read them, and exports will. They may be those of another cluster that is gone, so nothing here asks the catalog.
 
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
 use stator_model::operations::stream_label;
 
 use super::lineage::Lineage;
@@ -62,7 +65,7 @@ impl Source {
         table_id: &str,
         cut: Option<Hlc>,
     ) -> Result<Self, Obstacle> {
-        let spans = spans(cluster, table_id).await?;
+        let spans = spans(cluster, table_id, &ClosedStamps::default()).await?;
         let latest = spans.iter().filter(|span| span.earliest().is_some());
         let latest = latest.map(|span| span.through).max();
         let cut = cut.or(latest).unwrap_or_default();
@@ -86,7 +89,7 @@ impl Source {
         since: Hlc,
         cut: Hlc,
     ) -> Result<Self, Obstacle> {
-        let spans = spans(cluster, table_id).await?;
+        let spans = spans(cluster, table_id, &ClosedStamps::default()).await?;
         let has_period = |span: &&Span| {
             span.earliest().is_some_and(|earliest| earliest <= since) && cut <= span.through
         };
@@ -160,14 +163,23 @@ pub(super) async fn groups(
     Ok(found)
 }
 
+/// The stamp that each group has closed, as first read. The file of a group names all its partitions, so a search through many tables
+/// reads it only once.
+#[derive(Debug, Default)]
+pub(super) struct ClosedStamps(Mutex<BTreeMap<u32, Hlc>>);
+
 /// All spans of a table in the folder of a cluster, oldest first.
-pub(super) async fn spans(cluster: &BackupStore, table_id: &str) -> Result<Vec<Span>, Obstacle> {
+pub(super) async fn spans(
+    cluster: &BackupStore,
+    table_id: &str,
+    closed: &ClosedStamps,
+) -> Result<Vec<Span>, Obstacle> {
     let root = names::table(table_id);
     let mut spans = Vec::new();
-    for name in folders(cluster, &root).await? {
+    for name in cluster.folders(&root).await? {
         let folder = format!("{root}/{name}");
         // Without a manifest it has just begun, or is just being removed.
-        let Some((manifest, through)) = reach(cluster, &folder).await? else { continue };
+        let Some((manifest, through)) = reach(cluster, &folder, closed).await? else { continue };
         let copies = copies(cluster, &folder).await?;
         spans.push(Span { folder, manifest, through, copies });
     }
@@ -178,9 +190,11 @@ pub(super) async fn spans(cluster: &BackupStore, table_id: &str) -> Result<Vec<S
 async fn reach(
     cluster: &BackupStore,
     span: &str,
+    closed: &ClosedStamps,
 ) -> Result<Option<(TableManifest, Hlc)>, Obstacle> {
-    let mut asked: Option<(Vec<u32>, Hlc)> = None;
     loop {
+        // Only stamps that were read before the manifest count: a partition may have moved to another group since.
+        let known = closed.0.lock().clone();
         let manifest: TableManifest = match load(cluster, &names::within(span, "table.json")).await
         {
             Ok(manifest) => manifest,
@@ -190,20 +204,21 @@ async fn reach(
         if let Some(millis) = manifest.ended_millis {
             return Ok(Some((manifest, last_of(millis))));
         }
-        // The answer holds only if no partition has gone to another group meanwhile.
-        if let Some((_, through)) = asked.filter(|(ids, _)| *ids == manifest.groups) {
-            return Ok(Some((manifest, through)));
+        let (ids, unknown): (Vec<u32>, Vec<u32>) =
+            manifest.groups.iter().partition(|id| known.contains_key(id));
+        if unknown.is_empty() {
+            let through = ids.iter().filter_map(|id| known.get(id)).min().copied();
+            return Ok(Some((manifest, through.unwrap_or_default())));
         }
-        let through =
-            groups(cluster, &manifest.groups).await?.iter().map(|group| group.closed).min();
-        asked = Some((manifest.groups, through.unwrap_or_default()));
+        let read = groups(cluster, &unknown).await?;
+        closed.0.lock().extend(unknown.into_iter().zip(read.iter().map(|group| group.closed)));
     }
 }
 
 async fn copies(cluster: &BackupStore, span: &str) -> Result<Vec<ArchivedCopy>, Obstacle> {
     let items = names::within(span, "items");
     let mut copies = Vec::new();
-    for name in folders(cluster, &items).await? {
+    for name in cluster.folders(&items).await? {
         let folder = format!("{items}/{name}");
         match load::<CopyManifest>(cluster, &names::within(&folder, "copy.json")).await {
             Ok(manifest) => copies.push(ArchivedCopy { folder, manifest }),
@@ -215,44 +230,7 @@ async fn copies(cluster: &BackupStore, span: &str) -> Result<Vec<ArchivedCopy>, 
     Ok(copies)
 }
 
-/// The names of the folders directly in `folder`, in order.
-pub(super) async fn folders(store: &BackupStore, folder: &str) -> Result<Vec<String>, StoreError> {
-    let mut found = Vec::new();
-    let mut after = folder.to_owned();
-    loop {
-        let next = store.list_after(folder, &after, 1).await?.into_iter().next();
-        let path = next.and_then(|file| file.path.strip_prefix(folder).map(str::to_owned));
-        let Some(path) = path else { return Ok(found) };
-        let path = path.trim_start_matches('/');
-        match path.split_once('/') {
-            Some((name, _)) => {
-                found.push(name.to_owned());
-                // `0` follows `/`, so this is behind everything in the folder.
-                after = format!("{folder}/{name}0");
-            }
-            None => after = format!("{folder}/{path}"),
-        }
-    }
-}
-
 /// The last stamp of a millisecond.
 pub(super) const fn last_of(millis: u64) -> Hlc {
     Hlc(millis << 16 | 0xffff)
-}
-
-#[cfg(test)]
-mod tests {
-    use bytes::Bytes;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn folders_are_found_without_listing_what_is_in_them() {
-        let store = BackupStore::in_memory();
-        for path in ["t/a/1", "t/a/2/3", "t/a-b/1", "t/a0/1", "t/b", "t/c/1", "u/x/1"] {
-            store.put(path, Bytes::from_static(b"x")).await.unwrap();
-        }
-        assert_eq!(folders(&store, "t").await.unwrap(), ["a-b", "a", "a0", "c"]);
-        assert!(folders(&store, "v").await.unwrap().is_empty());
-    }
 }

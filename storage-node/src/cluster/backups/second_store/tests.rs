@@ -85,3 +85,23 @@ fn the_first_store_under_another_name_is_no_second_one() {
         nodes.stop().await;
     });
 }
+
+#[test]
+fn a_second_store_that_fails_the_check_gets_no_copies_until_it_passes() {
+    simulate(async {
+        let nodes = TestNodes::start_at(FormatLevel::BACKUPS, 1, Upkeep::default()).await;
+        let node = &nodes.nodes[0];
+        nodes.eventually("seen", || node.second.mark().is_some()).await;
+        let wrong = format!("probe/{}/1", node.identity.name);
+        nodes.second_store.put(&wrong, Bytes::from_static(b"other bytes")).await.unwrap();
+        node.second.note(Err("a write has failed".to_owned()));
+        node.look_at_second_store().await;
+        assert_eq!(node.second.mark(), None);
+        let problem = node.second.problem().unwrap();
+        assert!(problem.contains("failed at reading a file"), "{problem}");
+        nodes.second_store.delete(&[wrong]).await.unwrap();
+        node.look_at_second_store().await;
+        assert!(node.second.mark().is_some());
+        nodes.stop().await;
+    });
+}

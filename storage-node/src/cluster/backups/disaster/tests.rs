@@ -1,0 +1,145 @@
+use bytes::Bytes;
+use stator_model::operations::CreateTableRequest;
+
+use super::*;
+use crate::backup_files::manifest::{
+    CopyManifest, GroupManifest, PartitionFiles, PartitionMark, TableManifest,
+};
+use crate::backup_files::store::mock::{MockS3, Quirk, Work};
+use crate::table::change_log::ChangePosition;
+
+/// The folder of a lost cluster on a mock of S3. Times are in seconds.
+struct Lost(MockS3);
+
+fn at(seconds: u64) -> Hlc {
+    last_of(seconds * 1_000 + 999)
+}
+
+fn record(table: u64) -> TableRecord {
+    let request = br#"{
+        "TableName": "music", "BillingMode": "PAY_PER_REQUEST",
+        "AttributeDefinitions": [{"AttributeName": "pk", "AttributeType": "S"}],
+        "KeySchema": [{"AttributeName": "pk", "KeyType": "HASH"}]
+    }"#;
+    let arn = format!("arn:aws:dynamodb:us-east-1:000000000000:table/t{table:04}");
+    TableRecord::new(format!("{table:04}"), arn, 1, &CreateTableRequest::parse(request).unwrap())
+}
+
+impl Lost {
+    async fn new() -> Self {
+        let lost = Self(MockS3::start(&[Quirk::NothingAfterEarlyMarker]).await);
+        lost.add_cluster("lost");
+        lost
+    }
+
+    fn put(&self, path: &str, file: Bytes) {
+        self.0.insert(&format!("prefix/lost/{path}"), file);
+    }
+
+    fn add_cluster(&self, id: &str) {
+        let [cluster_id, region, account_id, token] = [id; 4].map(str::to_owned);
+        let manifest = ClusterManifest { cluster_id, region, account_id, token };
+        self.0.insert(&format!("prefix/{id}/cluster.json"), write(&manifest));
+    }
+
+    /// Archives of `count` tables in one group, each restorable from second 10 to second `through`.
+    fn add_archives(&self, count: u64, through: u64) {
+        let from = ChangePosition::FIRST;
+        for partition in 0..count {
+            let table = record(partition);
+            let span = names::span(&table.table_id, 1);
+            let manifest = TableManifest { table, ended_millis: None, groups: vec![1] };
+            self.put(&format!("{span}/table.json"), write(&manifest));
+            let (began, ended, items, changes) = (at(9), at(10), Vec::new(), Vec::new());
+            let partitions = vec![PartitionFiles { partition, from, began, ended, items, changes }];
+            self.put(&format!("{span}/items/1/copy.json"), write(&CopyManifest { partitions }));
+            self.put(&format!("{span}/changes/{partition}/1"), Bytes::new());
+        }
+        let marks = (0..count).map(|partition| PartitionMark { partition, through: from });
+        let group = GroupManifest { closed: at(through + 1), partitions: marks.collect() };
+        self.put(&names::group(1), write(&group));
+    }
+
+    fn add_backup(&self, table: u64, cut: u64) {
+        let backup = BackupManifest {
+            backup_arn: "arn".to_owned(),
+            backup_name: "b".to_owned(),
+            backup_type: "USER".to_owned(),
+            created_millis: 1,
+            table: record(table),
+            cut: at(cut),
+            size_bytes: 0,
+            item_count: 0,
+            partitions: Vec::new(),
+        };
+        self.put(&format!("backups/{table}-{cut}/backup.json"), write(&backup));
+    }
+
+    /// The source and the moment of each table in a restore to `wanted`.
+    async fn choices(&self, wanted: Option<u64>) -> Vec<(RestoreSource, Hlc)> {
+        let store = find_cluster(self.0.store(), "own").await.unwrap();
+        let limit = wanted.map_or(LATEST, at);
+        let found = find_tables(&store, limit).await.unwrap();
+        let common = wanted.map_or_else(|| common_moment(found.values()), at);
+        let choices = found.values().map(|table| match table.choose(common, limit).unwrap() {
+            Choice::Archive { cut, .. } => (RestoreSource::Archive, cut),
+            Choice::Backup { manifest, .. } => (RestoreSource::Backup, manifest.cut),
+        });
+        choices.collect()
+    }
+}
+
+#[tokio::test]
+async fn a_table_returns_to_its_newest_state_up_to_the_requested_time() {
+    let lost = Lost::new().await;
+    lost.add_archives(2, 50);
+    // The first table has a backup that is newer than the archives, and the third has no archive.
+    for (table, cut) in [(0, 5), (0, 60), (1, 40), (2, 20), (2, 40)] {
+        lost.add_backup(table, cut);
+    }
+    let archive = |cut| (RestoreSource::Archive, at(cut));
+    let backup = |cut| (RestoreSource::Backup, at(cut));
+    assert_eq!(lost.choices(None).await, [backup(60), archive(50), backup(40)]);
+    assert_eq!(lost.choices(Some(30)).await, [archive(30), archive(30), backup(20)]);
+    assert_eq!(lost.choices(Some(7)).await, [backup(5), backup(40), backup(20)]);
+}
+
+#[tokio::test]
+async fn the_folder_around_a_lost_cluster_may_also_have_the_new_one() {
+    let lost = Lost::new().await;
+    lost.add_cluster("own");
+    let found = find_cluster(lost.0.store(), "own").await.unwrap();
+    assert_eq!(found.to_string(), "s3://bucket/prefix/lost");
+    lost.add_cluster("other");
+    let refusal = format!("{:?}", find_cluster(lost.0.store(), "own").await.unwrap_err());
+    assert!(refusal.contains("s3://bucket/prefix/lost, s3://bucket/prefix/other"), "{refusal}");
+}
+
+#[tokio::test]
+async fn the_newest_list_of_a_store_that_cannot_replace_files_counts() {
+    let server = MockS3::start(&[Quirk::NoReplace, Quirk::NoDelete]).await;
+    for name in ["old", "new"] {
+        let table = TableName { table_name: name.to_owned(), table_id: name.to_owned() };
+        let list = write(&TablesManifest { tables: vec![table] });
+        put_table_list(&server.store(), list).await.unwrap();
+    }
+    let found = find_tables(&server.store(), LATEST).await.unwrap();
+    assert_eq!(found.keys().collect::<Vec<_>>(), ["new"]);
+}
+
+/// `STATOR_RECOVERED_TABLES` is the number of tables.
+#[tokio::test]
+async fn the_work_of_the_store_grows_in_step_with_the_number_of_tables() {
+    let count = std::env::var("STATOR_RECOVERED_TABLES").map_or(200, |text| text.parse().unwrap());
+    let lost = Lost::new().await;
+    lost.add_archives(count, 50);
+    (0..count).for_each(|table| lost.add_backup(table, 20));
+    let count = usize::try_from(count).unwrap();
+    assert_eq!(lost.choices(None).await, vec![(RestoreSource::Archive, at(50)); count]);
+    let work = lost.0.work();
+    let Work { requests, listed_entries, read_bytes } = work;
+    // The tables that are read first each read the file of the group, and their own manifest again.
+    assert!(requests <= 5 * count + 2 * READ_AT_ONCE + 10, "{work:?}");
+    assert!(listed_entries <= 4 * count + 10, "{work:?}");
+    assert!(read_bytes <= 4_000 * count, "{work:?}");
+}
