@@ -1,10 +1,13 @@
 //! The flags for copies of backups in a second store.
 
+use std::ffi::OsStr;
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Args;
+use clap::builder::TypedValueParser;
+use clap::error::ErrorKind;
+use clap::{Arg, Args, Command};
 
 use super::ConfigError;
 use crate::backup_files::store::{StoreSettings, overlap, parse_option};
@@ -25,7 +28,8 @@ pub struct BackupCopyArgs {
         env = "STATOR_BACKUP_COPY_OPTIONS",
         value_name = "KEY=VALUE",
         value_delimiter = ',',
-        value_parser = parse_option
+        value_parser = OptionParser,
+        hide_env_values = true
     )]
     pub backup_copy_options: Vec<(String, String)>,
     /// As `--backup-secret`, for the second store.
@@ -43,6 +47,27 @@ pub struct BackupCopyArgs {
         value_parser = clap::value_parser!(u32).range(0..=3_650)
     )]
     pub backup_copy_keep_deleted_days: u32,
+}
+
+/// Parses an option of a store. Unlike a plain function, it keeps clap from quoting an invalid value, which may be a key.
+#[derive(Clone)]
+pub(super) struct OptionParser;
+
+impl TypedValueParser for OptionParser {
+    type Value = (String, String);
+
+    fn parse_ref(
+        &self,
+        command: &Command,
+        flag: Option<&Arg>,
+        value: &OsStr,
+    ) -> Result<Self::Value, clap::Error> {
+        parse_option(&value.to_string_lossy()).map_err(|reason| {
+            let flag = flag.and_then(Arg::get_long).unwrap_or_default();
+            let message = format!("invalid value for --{flag}: {reason}\n");
+            clap::Error::raw(ErrorKind::ValueValidation, message).with_cmd(command)
+        })
+    }
 }
 
 impl BackupCopyArgs {
@@ -108,6 +133,15 @@ mod tests {
         assert!(!format!("{args:?}").contains("hidden"));
         let copies = dev("--backup-copy-store s3://b").backups.copies.copies().unwrap();
         assert_eq!(copies.keep_deleted, DAY * 7);
+    }
+
+    #[test]
+    fn an_invalid_option_is_not_quoted() {
+        for flag in ["--backup-option", "--backup-copy-option"] {
+            let line = ["storage-node", "dev", flag, "aws_secret_access_key:hidden"];
+            let error = Cli::try_parse_from(line).unwrap_err().to_string();
+            assert!(error.contains(flag) && !error.contains("hidden"), "{error}");
+        }
     }
 
     #[test]
