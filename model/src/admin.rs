@@ -65,6 +65,26 @@ pub struct BackupStoreStatus {
     /// Why there can be no backups now, in words.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
+    /// The catalog has no leader that answers, so nothing else is known.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_unknown: bool,
+    /// URL of the folder that the cluster writes. A restore after the loss of the cluster needs it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub location: Option<String>,
+    /// When the last complete check of all backups and recovery windows began, in milliseconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub checked_at_millis: Option<u64>,
+    /// What cannot be restored any more, and what else needs attention, in words.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+/// The answer to `POST /v1/backup-store/check`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct BackupCheckResponse {
+    /// The check is complete when [`BackupStoreStatus::checked_at_millis`] has reached this time.
+    pub requested_at_millis: u64,
 }
 
 /// One storage node.

@@ -11,11 +11,14 @@ pub mod names;
 pub mod read;
 pub mod write;
 
+pub mod check;
 pub mod claim;
 pub mod merge;
+pub mod notes;
 pub mod retention;
 pub mod second;
 pub mod select;
+pub mod writers;
 
 #[cfg(test)]
 mod document_test;

@@ -4,6 +4,7 @@
 //! port.
 
 mod backup_copies;
+mod backup_store;
 mod backups;
 
 use std::net::{IpAddr, SocketAddr};
@@ -16,6 +17,7 @@ use stator_kit::telemetry::TelemetryArgs;
 use stator_model::wording::Wording;
 
 pub use self::backup_copies::BackupCopyArgs;
+pub use self::backup_store::{AdoptCopyArgs, BackupStoreArgs, BackupStoreCommand};
 pub use self::backups::BackupArgs;
 use crate::cluster::{PartitionLimits, ScrubOptions, Upkeep};
 use crate::throttle::Throttling;
@@ -53,6 +55,10 @@ pub enum Command {
     RemoveNode(RemoveNodeArgs),
     /// Let a node stay that is being removed.
     KeepNode(KeepNodeArgs),
+    /// Check the backup store of a running cluster, or go on after its loss.
+    BackupStore(BackupStoreArgs),
+    /// Make a copy of a cluster's volumes a cluster of its own, such as staging from production. Run it before the copy first starts.
+    AdoptCopy(AdoptCopyArgs),
     /// Have all nodes verify their files and compare their replicas now. Waits, and ends with an error unless all data is whole.
     Scrub(ScrubArgs),
 }
@@ -187,6 +193,10 @@ pub struct UpkeepArgs {
     /// Seconds for which a node may be away before other nodes get its replicas, if they have room. Use the same on all nodes.
     #[arg(long, env = "STATOR_REBUILD_AFTER_SECONDS", default_value_t = 900, value_parser = clap::value_parser!(u64).range(10..=31_536_000))]
     pub rebuild_after_seconds: u64,
+    /// Seconds between two uploads of a table's changes, for point-in-time recovery. A lost cluster loses about this much, and each
+    /// upload costs requests.
+    #[arg(long, env = "STATOR_ARCHIVE_SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=3_600))]
+    pub archive_seconds: u64,
     /// Bytes of items above which a partition is split. Use the same on all nodes.
     #[arg(long, env = "STATOR_PARTITION_SIZE_BYTES", default_value_t = PartitionLimits::default().size_bytes, value_parser = clap::value_parser!(u64).range(65_536..=1 << 50))]
     pub partition_size_bytes: u64,
@@ -213,6 +223,7 @@ impl UpkeepArgs {
             expiry_scan: Duration::from_secs(self.ttl_scan_seconds),
             table_sizes: Duration::from_secs(self.table_size_seconds),
             rebuild_after: Duration::from_secs(self.rebuild_after_seconds),
+            archive_every: Duration::from_secs(self.archive_seconds),
             scrub: ScrubOptions {
                 period: Duration::from_secs(self.scrub_seconds),
                 repairs: self.scrub_repair,

@@ -44,7 +44,8 @@ impl FormatLevel {
     /// From this level on a volume records what it must contain, and peers remember how far it had come.
     pub const VOLUME_CHECKS: Self = Self(3);
 
-    /// From this level on the catalog records which history in the backup store belongs to the cluster.
+    /// From this level on a cluster can leave its folder in the backup store for a new one, and a deleted table gives up its name
+    /// before its last backup is complete.
     pub const HISTORIES: Self = Self(3);
 
     /// The newest level that this program reads and writes. Whoever raises it describes in `docs/internals/formats.md` what the

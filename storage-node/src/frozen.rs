@@ -66,6 +66,16 @@ pub(crate) fn hold_row_of_level_2<R: Row>() {
     hold_of_level_2::<R>(&kind, |row| row.encode().to_vec(), |bytes| R::decode(bytes).ok());
 }
 
+/// Compares a row that begins with level 3.
+pub(crate) fn hold_row_of_level_3<R: Row>() {
+    let kind = format!("{} row, version {}", R::KIND, R::VERSION);
+    let held =
+        level(3).hold::<R>(&kind, |row| row.encode().to_vec(), |bytes| R::decode(bytes).ok());
+    if let Err(problems) = held {
+        panic!("the formats of level 3 are not what they were:\n{problems}");
+    }
+}
+
 /// Compares one value of a format that is not in postcard.
 pub(crate) fn hold_bytes(kind: &str, name: &str, bytes: &[u8]) {
     if let Err(problem) = level_1().hold_bytes(kind, name, bytes) {

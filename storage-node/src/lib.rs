@@ -33,6 +33,8 @@ pub mod api;
 pub mod node;
 
 pub mod admin_client;
+pub mod adopt_copy;
+pub mod backup_store;
 pub mod raise_formats;
 pub mod remove_node;
 pub mod replace_node;

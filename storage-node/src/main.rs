@@ -59,6 +59,13 @@ fn run(cli: Cli) -> anyhow::Result<()> {
             return say(remove_node::remove(args, &SystemWallClock, tell));
         }
         Command::KeepNode(args) => return say(remove_node::keep(args, &SystemWallClock)),
+        Command::BackupStore(args) => {
+            return say(stator_storage_node::backup_store::run(args, &SystemWallClock, tell));
+        }
+        Command::AdoptCopy(args) => {
+            tell(&stator_storage_node::adopt_copy::run(&args)?);
+            return Ok(());
+        }
         Command::Scrub(args) => {
             return say(stator_storage_node::scrub::run(args, &SystemWallClock, tell));
         }

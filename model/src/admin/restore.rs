@@ -53,6 +53,9 @@ impl RestoreTableRequest {
 pub struct RecoverableResponse {
     /// The tables, by their names. Several can have had the same.
     pub tables: Vec<RecoverableTable>,
+    /// If the folder is a closed history: the URLs of the folders with the later states of its writers.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub continued_in: Vec<String>,
 }
 
 /// A table that can be restored.
@@ -105,6 +108,9 @@ pub struct RestoreClusterRequest {
 pub struct RestoreClusterResponse {
     /// The tables, by their names.
     pub tables: Vec<RestoredTable>,
+    /// If the folder is a closed history: the URLs of the folders with the later states of its writers.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub continued_in: Vec<String>,
 }
 
 /// What becomes of one table when all are restored.
@@ -172,7 +178,11 @@ mod tests {
             ..RestoredTable::default()
         };
         assert_eq!(
-            serde_json::to_string(&RestoreClusterResponse { tables: vec![table] }).unwrap(),
+            serde_json::to_string(&RestoreClusterResponse {
+                tables: vec![table],
+                continued_in: Vec::new()
+            })
+            .unwrap(),
             r#"{"tables":[{"tableName":"orders","source":"Nothing","reason":"there is no complete backup"}]}"#
         );
     }

@@ -2,11 +2,12 @@
 //!
 //! The routes are `GET /v1/cluster`, `GET /v1/node`, `GET /v1/metrics`, `POST /v1/nodes/{name}/drain-leaders`, `POST
 //! /v1/nodes/{name}/replace`, `POST /v1/nodes/{name}/remove`, `POST /v1/nodes/{name}/keep`, `POST /v1/format-level/{level}`,
-//! `POST /v1/scrub` and those of [`restore`]; the types of the answers are in `stator_model::admin`.
+//! `POST /v1/scrub` and those of [`restore`] and [`backup_store`]; the types of the answers are in `stator_model::admin`.
 //! The API answers even before the node is part of a cluster, so that a node which does not vote can say why.
 //!
 //! `serve` has a port for it. `dev` answers it at the port of the DynamoDB API, and without a credentials file unsigned, too.
 
+mod backup_store;
 mod metrics;
 mod restore;
 
@@ -54,6 +55,7 @@ pub struct Admin {
     others: Option<Arc<dyn RegionalDatabases>>,
     caches: Caches,
     clock: Arc<dyn WallClock>,
+    restoring: restore::ClusterRestore,
 }
 
 impl Admin {
@@ -66,7 +68,8 @@ impl Admin {
         caches: Caches,
         clock: Arc<dyn WallClock>,
     ) -> Arc<Self> {
-        Arc::new(Self { cluster, bootstrap, access, others, caches, clock })
+        let restoring = restore::ClusterRestore::default();
+        Arc::new(Self { cluster, bootstrap, access, others, caches, clock, restoring })
     }
 
     pub fn router(self: Arc<Self>) -> Router {
@@ -86,6 +89,12 @@ impl Admin {
             .route("/v1/restored", get(restore::restored))
             .route("/v1/restore-cluster", post(restore::restore_cluster))
             .route("/v1/backups/{id}/copy", get(restore::backup_copy))
+            .route("/v1/backup-store/check", post(backup_store::check))
+            .route("/v1/backup-store/begin-history", post(backup_store::begin_history))
+            .route(
+                "/v1/backup-store/abandon-last-backup/{table}",
+                post(backup_store::abandon_last_backup),
+            )
             .layer(middleware::from_fn_with_state(Arc::clone(&self), verify))
             .with_state(self)
     }
@@ -141,6 +150,7 @@ async fn verify(State(admin): State<Arc<Admin>>, request: Request, next: Next) -
     let action = match parts.method {
         http::Method::GET => "stator-admin:Read",
         _ if parts.uri.path().starts_with("/v1/format-level/") => "stator-admin:RaiseFormats",
+        _ if parts.uri.path().starts_with("/v1/backup-store/") => "stator-admin:ManageBackupStore",
         _ if parts.uri.path().starts_with("/v1/restore-") => "stator-admin:Restore",
         _ if parts.uri.path().ends_with("/replace") => "stator-admin:ReplaceNode",
         _ if parts.uri.path().ends_with("/remove") => "stator-admin:RemoveNode",

@@ -24,6 +24,7 @@ pub(super) async fn create(call: Call<'_>) -> Result<Bytes, ApiError> {
 pub(super) async fn describe(call: Call<'_>) -> Result<Bytes, ApiError> {
     let arn = DescribeBackupRequest::parse(&call.body)?.backup_arn;
     authorize(&call, Operation::DescribeBackup.action(), &arn)?;
+    call.cluster.refresh_store_view().await;
     newest_catalog(&call).await?;
     let backup_description = call.cluster.describe_backup(&arn)?;
     Ok(DescribeBackupResponse { backup_description }.to_json().into())
@@ -32,6 +33,7 @@ pub(super) async fn describe(call: Call<'_>) -> Result<Bytes, ApiError> {
 pub(super) async fn list(call: Call<'_>) -> Result<Bytes, ApiError> {
     let request = ListBackupsRequest::parse(&call.body)?;
     authorize(&call, Operation::ListBackups.action(), "*")?;
+    call.cluster.refresh_store_view().await;
     newest_catalog(&call).await?;
     Ok(call.cluster.list_backups(&request).to_json().into())
 }

@@ -32,7 +32,7 @@ pub(super) async fn list(call: Call<'_>) -> Result<Bytes, ApiError> {
     newest_catalog(&call).await?;
     let state = call.cluster.catalog().current();
     let tables = match &request.table_name {
-        None => state.tables.values().cloned().collect(),
+        None => state.tables.values().filter(|table| !table.row.is_hidden()).cloned().collect(),
         Some(given) => {
             let name = table_name(&call, given)?;
             let table = state.tables.get(name);

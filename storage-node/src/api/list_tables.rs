@@ -18,7 +18,8 @@ pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
         Some(name) => Bound::Excluded(name.as_str()),
         None => Bound::Unbounded,
     };
-    let mut rest = state.tables.range::<str, _>((after, Bound::Unbounded));
+    let rest = state.tables.range::<str, _>((after, Bound::Unbounded));
+    let mut rest = rest.filter(|(_, table)| !table.row.is_hidden());
     let names: Vec<String> =
         rest.by_ref().take(request.page_length()).map(|(name, _)| name.to_string()).collect();
     let last_evaluated_table_name = rest.next().and_then(|_| names.last().cloned());

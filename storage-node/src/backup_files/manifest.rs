@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use stator_model::operations::CreateTableRequest;
 
 use super::entry::{FileEntry, stamp};
-use super::names::{self, place};
+use super::names::place;
 use super::read::{FileError, check_head};
 use super::store::BackupStore;
 use crate::hlc::Hlc;
@@ -150,6 +150,9 @@ pub struct TableManifest {
     pub ended_millis: Option<u64>,
     /// The groups that have the table's partitions.
     pub groups: Vec<u32>,
+    /// Once the span has ended, where the files of its partitions end. Release 0.2 did not write this.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub partitions: Vec<PartitionMark>,
 }
 
 /// `groups/<id>.json`: until when the changes of a group's partitions are in the store.
@@ -231,29 +234,6 @@ pub async fn load<M: Manifest>(store: &BackupStore, path: &str) -> Result<M, Fil
     read(path, &store.get(path).await?)
 }
 
-/// Checks that every file of a backup is in the store as it was written.
-///
-/// # Errors
-/// [`FileError`] for the first that is not.
-pub async fn verify(
-    store: &BackupStore,
-    backup: &BackupManifest,
-    folder: &str,
-) -> Result<(), FileError> {
-    let files = backup
-        .partitions
-        .iter()
-        .flat_map(|partition| partition.items.iter().chain(&partition.changes));
-    for entry in files {
-        let path = names::within(folder, &entry.path);
-        super::read::check(
-            &FileEntry { path: path.clone(), ..entry.clone() },
-            &store.get(&path).await?,
-        )?;
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -308,42 +288,5 @@ mod tests {
             "groups/1.json has version 2 of the format stator-group, and this release reads versions up to 1"
         );
         assert!(read::<CopyManifest>("a", &file).is_err(), "another kind of manifest");
-    }
-
-    #[tokio::test]
-    async fn a_check_of_a_backup_names_the_damaged_or_missing_file() {
-        let store = BackupStore::in_memory();
-        let file = super::super::ItemFileWriter::new("music").finish().named("items/1".to_owned());
-        store.put("backups/b/items/1", file.body).await.unwrap();
-        let files = |entry: &FileEntry| PartitionFiles {
-            partition: 1,
-            from: ChangePosition::FIRST,
-            began: Hlc(1),
-            ended: Hlc(2),
-            items: vec![entry.clone()],
-            changes: Vec::new(),
-        };
-        let mut backup = BackupManifest {
-            backup_arn: "arn".to_owned(),
-            backup_name: "b".to_owned(),
-            backup_type: "USER".to_owned(),
-            created_millis: 1,
-            table: record(),
-            cut: Hlc(2),
-            size_bytes: 0,
-            item_count: 0,
-            partitions: vec![files(&file.entry)],
-        };
-        let path = "backups/b/backup.json";
-        store.put(path, write(&backup)).await.unwrap();
-        assert_eq!(load::<BackupManifest>(&store, path).await.unwrap(), backup);
-        verify(&store, &backup, "backups/b").await.unwrap();
-        store.put("backups/b/items/1", Bytes::from_static(b"x")).await.unwrap();
-        let error = verify(&store, &backup, "backups/b").await.unwrap_err().to_string();
-        assert!(error.starts_with("backups/b/items/1 is damaged"), "{error}");
-        backup.partitions.push(files(&FileEntry { path: "items/2".to_owned(), ..file.entry }));
-        backup.partitions.remove(0);
-        let error = verify(&store, &backup, "backups/b").await.unwrap_err().to_string();
-        assert_eq!(error, "backups/b/items/2 is missing in the backup store");
     }
 }

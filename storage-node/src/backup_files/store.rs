@@ -114,6 +114,17 @@ impl BackupStore {
         Ok(Self { bucket: Arc::clone(&self.bucket), folder })
     }
 
+    /// The folder beside this one whose name goes on with `suffix`.
+    #[must_use]
+    pub fn with_suffix(&self, suffix: &str) -> Self {
+        Self { bucket: Arc::clone(&self.bucket), folder: format!("{}{suffix}", self.folder) }
+    }
+
+    #[must_use]
+    pub fn is_directory(&self) -> bool {
+        self.bucket.place.service == Service::Directory
+    }
+
     /// Another bucket or container of the same service, with the same options, and a folder in it: where an export goes. A store in
     /// a directory has no buckets; there it is a folder beside those of the clusters.
     ///

@@ -5,8 +5,11 @@
 //! | file | job |
 //! |---|---|
 //! | [`due`], `driver` | what there is to do by the catalog, and one task for each piece of it |
-//! | `backup`, `held`, `copying`, [`assemble`] | make and remove a backup |
-//! | `archives`, `recovery` | keep the archives of tables: spans, copies, what is too old |
+//! | `backup`, `held`, `copying`, [`assemble`] | make a backup |
+//! | `archives`, `recovery` | keep the archives of tables: spans and copies |
+//! | `history` | keep the cluster the only writer of its folder in the store |
+//! | `check`, `warnings` | find the files that a restore would miss, and tell people |
+//! | `removal` | delete files, a day after a note |
 //! | `lineage` | how an archive goes on when partitions split and move |
 //! | [`window`] | between which times a table can be restored |
 //! | [`source`], `changes`, [`reading`] | find and merge the files that make a table at a moment |
@@ -28,19 +31,23 @@ mod archives;
 mod assemble;
 mod backup;
 mod changes;
+mod check;
 mod comparison;
 mod copying;
 mod disaster;
 mod driver;
 mod due;
 mod held;
+mod history;
 mod lineage;
 mod recovery;
+mod removal;
 mod request;
 mod restore;
 mod second_store;
 mod stores;
 mod transfers;
+mod warnings;
 mod window;
 
 #[cfg(test)]

@@ -6,9 +6,11 @@
 //! of a data group checks each route by the group's own state.
 
 pub mod bounds;
+pub mod deleted;
 pub mod groups;
 pub mod rows;
 pub mod sizes;
+pub mod store;
 pub mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,11 +23,12 @@ use tokio::sync::watch;
 
 use self::rows::{
     ARCHIVE_PREFIX, ArchiveRow, BACKUP_PREFIX, BackupIdRow, BackupRow, CLUSTER_KEY, COUNTERS_KEY,
-    ClusterRow, CountersRow, DROPPED_PREFIX, DroppedRow, ENDING_PREFIX, EndingRow, FORMATS_KEY,
-    FORMING_KEY, FormatsRow, FormingRow, GROUP_PREFIX, GlobalIndexRow, GroupRow, IndexStatusRow,
-    JOB_PREFIX, JobRow, LastChange, NODE_PREFIX, NodeRow, REPLACEMENT_PREFIX, ReplacementRow, Row,
-    RowError, TABLE_PREFIX, TRANSFER_PREFIX, TableRow, TableStatusRow, TransferRow, archive_key,
-    backup_key, job_key, table_key, transfer_key,
+    ClusterRow, CountersRow, DROPPED_PREFIX, DroppedRow, ENDING_PREFIX, EndingRow, FILES_PREFIX,
+    FORMATS_KEY, FORMING_KEY, FilesRow, FormatsRow, FormingRow, GROUP_PREFIX, GlobalIndexRow,
+    GroupRow, IndexStatusRow, JOB_PREFIX, JobRow, LastChange, NODE_PREFIX, NodeRow,
+    REPLACEMENT_PREFIX, ReplacementRow, Row, RowError, STORE_KEY, StoreRow, SubjectRow,
+    TABLE_PREFIX, TRANSFER_PREFIX, TableRow, TableStatusRow, TransferRow, archive_key, backup_key,
+    files_key, job_key, table_key, transfer_key,
 };
 pub use self::table::Table;
 use crate::engine::{Direction, Engine, EngineError, EngineSnapshot, Keyspace};
@@ -70,6 +73,9 @@ pub struct CatalogState {
     pub jobs: Arc<BTreeMap<u128, Arc<JobRow>>>,
     /// Exports, imports and bulk puts, by id, and so by time.
     pub transfers: Arc<BTreeMap<BackupIdRow, Arc<TransferRow>>>,
+    /// `None` before the first write to the backup store.
+    pub store: Option<Arc<StoreRow>>,
+    pub files: Arc<BTreeMap<SubjectRow, Arc<FilesRow>>>,
 }
 
 /// The node's copy of the catalog.
@@ -227,6 +233,8 @@ fn with_rows(
             TRANSFER_PREFIX => {
                 take_row(&mut next.transfers, state, key, |row| row.id, transfer_key)?;
             }
+            STORE_KEY => next.store = read(state, key)?.map(Arc::new),
+            FILES_PREFIX => take_row(&mut next.files, state, key, |row| row.subject, files_key)?,
             _ => return whole(state, version),
         }
     }
@@ -291,5 +299,7 @@ fn whole(state: &dyn EngineSnapshot, version: u64) -> Result<CatalogState, Catal
         archives: by_id(state, ARCHIVE_PREFIX, |row: &ArchiveRow| row.table_id)?,
         jobs: by_id(state, JOB_PREFIX, |row: &JobRow| row.id)?,
         transfers: by_id(state, TRANSFER_PREFIX, |row: &TransferRow| row.id)?,
+        store: read(state, STORE_KEY)?.map(Arc::new),
+        files: by_id(state, FILES_PREFIX, |row: &FilesRow| row.subject)?,
     })
 }

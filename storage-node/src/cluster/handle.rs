@@ -11,6 +11,7 @@ pub mod nodes;
 pub mod obstacle;
 pub mod scrub;
 pub mod second_store;
+pub mod store_work;
 pub mod unbacked;
 
 pub(in crate::cluster) mod archive;
@@ -45,6 +46,7 @@ use self::reach::Reach;
 use self::running::Running;
 use self::scrub::{Scrub, ScrubOptions};
 use self::second_store::{SecondStore, SecondStoreOptions};
+use self::store_work::{StoreTiming, StoreWork};
 use self::unbacked::UnbackedSettings;
 use crate::backup_files::BackupStore;
 use crate::checked_clock::CheckedClock;
@@ -76,6 +78,7 @@ pub struct Upkeep {
     /// Bytes of changes that wait at most for the backup store in the groups that a node leads. Beyond it the largest are
     /// dropped.
     pub archive_waiting_bytes_max: u64,
+    pub store: StoreTiming,
     pub scrub: ScrubOptions,
     pub partitions: PartitionLimits,
 }
@@ -91,6 +94,7 @@ impl Default for Upkeep {
             archive_every: Duration::from_secs(10),
             // An hour of one megabyte a second.
             archive_waiting_bytes_max: 4 << 30,
+            store: StoreTiming::default(),
             scrub: ScrubOptions::default(),
             partitions: PartitionLimits::default(),
         }
@@ -172,6 +176,7 @@ pub struct Cluster {
     /// Copies and changes of tables on their way to the backup store.
     pub(super) archive: Archive,
     pub(super) store_seen: StoreKnowledge,
+    pub(super) store_work: StoreWork,
     pub(super) second: SecondStore,
     /// Empty until [`Cluster::start_scrub`].
     pub(super) scrub: OnceLock<Arc<Scrub>>,
@@ -253,6 +258,7 @@ impl Cluster {
             running: Arc::default(),
             archive,
             store_seen,
+            store_work: StoreWork::default(),
             second: SecondStore::new(second_store),
             scrub: OnceLock::new(),
             recovery_days,

@@ -19,6 +19,7 @@ pub mod load;
 mod readers;
 pub mod reshape;
 pub mod scrub;
+pub mod store;
 mod streams;
 pub mod transactions;
 
@@ -127,6 +128,8 @@ pub enum DataRequest {
     Scrub(ScrubRequest),
     /// Something about partitions that split, move or merge. Since format level 2.
     Reshape(ReshapeMessage),
+    /// Something about the backup store, as the leader of the meta group. Release 0.2 refuses it.
+    Store(store::StoreMessage),
 }
 
 /// The answer of another node.

@@ -63,9 +63,7 @@ impl Cluster {
             DataRequest::Transaction(request) => {
                 Box::pin(self.transaction_for_router(request)).await.map(DataAnswer::Transaction)
             }
-            DataRequest::Stream(message) => {
-                self.stream_for_router(message).await.map(DataAnswer::Stream)
-            }
+            DataRequest::Stream(ask) => self.stream_for_router(ask).await.map(DataAnswer::Stream),
             DataRequest::Deliver(parcel) => self.take_parcel(parcel).await.map(done),
             DataRequest::Backfill(message) => {
                 self.backfill_as_leader(&message).await.map(DataAnswer::Backfilled)
@@ -97,6 +95,7 @@ impl Cluster {
                 self.reshape_as_leader(&message, deadline).await.map(DataAnswer::Reshape)
             }
             DataRequest::Scrub(ask) => self.scrub_for_peer(ask).await.map(DataAnswer::Scrub),
+            DataRequest::Store(message) => Box::pin(self.store_for_router(message)).await.map(done),
             DataRequest::Archive(request) => {
                 Box::pin(self.archive_for_router(request)).await.map(DataAnswer::Archive)
             }

@@ -101,7 +101,7 @@ impl Cluster {
             clock_millis: Some(self.clock.wall_millis()),
             vitals: Some(self.fitness.lock().vitals()),
             backup_store: self.store_seen.report(),
-            backups: self.store_seen.status(self.format_level()),
+            backups: self.backups_as_leader(),
         }
     }
 

@@ -5,6 +5,7 @@
 //! [`machines`] lets nodes crash, join and lose their volumes, and [`churn`] does all that at random.
 
 pub(in crate::cluster) mod churn;
+mod copies;
 mod machines;
 mod simulation;
 mod wires;

@@ -71,6 +71,16 @@ enum Chore {
     Endings,
 }
 
+/// The next step for a table that is being created, changed or deleted.
+#[derive(Debug, Clone, Copy)]
+enum TableStep {
+    Close,
+    /// It is deleted, and its data stays until its backups are complete.
+    Hide,
+    /// Tell its partitions who reads their changes.
+    Tell,
+}
+
 impl Cluster {
     /// Starts the node's background work.
     pub fn start(self: &Arc<Self>) {
@@ -200,23 +210,30 @@ impl Cluster {
             }
             return;
         }
-        let is_deleting = |table: &Table| table.row.status == TableStatusRow::Deleting;
-        // A deleted table stays until its last backup is complete.
-        let must_go = |table: &Table| {
-            let waits = self.archive.has_store() && state.is_backed_up(table.row.table_id);
-            is_deleting(table) && !waits && table.row.extras.layout.reshape.is_none()
-        };
-        // Successors begin with the readers that their sources had when the hand-over began. They are told afterwards.
-        let must_tell = |table: &Table| !table.row.readers_settled && !table.row.is_handing_over();
-        let tables = state.tables.values();
-        let unsettled = tables.filter(|table| must_go(table) || must_tell(table));
-        let unsettled: Vec<(bool, Arc<Table>)> =
-            unsettled.map(|table| (must_go(table), Arc::clone(table))).collect();
-        let steps = unsettled.into_iter().map(|(must_go, table)| async move {
-            let ended = if must_go {
-                self.close_table(&table.row).await
+        let step_of = |table: &Table| {
+            let row = &table.row;
+            let is_deleted =
+                row.status == TableStatusRow::Deleting && row.extras.layout.reshape.is_none();
+            if is_deleted && !state.is_backed_up(row.table_id) {
+                Some(TableStep::Close)
+            } else if is_deleted
+                && !row.is_hidden()
+                && state.formats.level >= FormatLevel::HISTORIES
+            {
+                Some(TableStep::Hide)
             } else {
-                self.settle_readers(&table).await
+                // Successors begin with the readers that their sources had when the hand-over began. They are told afterwards.
+                (!row.readers_settled && !row.is_handing_over()).then_some(TableStep::Tell)
+            }
+        };
+        let tables = state.tables.values();
+        let unsettled: Vec<(TableStep, Arc<Table>)> =
+            tables.filter_map(|table| Some((step_of(table)?, Arc::clone(table)))).collect();
+        let steps = unsettled.into_iter().map(|(step, table)| async move {
+            let ended = match step {
+                TableStep::Close => self.close_table(&table.row).await,
+                TableStep::Hide => self.hide_table(&table.row).await,
+                TableStep::Tell => self.settle_readers(&table).await,
             };
             if let Err(refusal) = ended {
                 tracing::debug!(?refusal, table = table.row.name, "its change goes on later");

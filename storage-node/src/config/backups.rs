@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::backup_copies::BackupCopyArgs;
-use crate::backup_files::store::{StoreSettings, parse_option};
+use super::backup_copies::{BackupCopyArgs, OptionParser};
+use crate::backup_files::store::StoreSettings;
 
 /// Flags for backups and recovery.
 #[derive(Clone, Args)]
@@ -23,7 +23,8 @@ pub struct BackupArgs {
         env = "STATOR_BACKUP_OPTIONS",
         value_name = "KEY=VALUE",
         value_delimiter = ',',
-        value_parser = parse_option
+        value_parser = OptionParser,
+        hide_env_values = true
     )]
     pub backup_options: Vec<(String, String)>,
     /// Folder with a file for each further option, such as a mounted Secret with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. Read

@@ -31,6 +31,11 @@ impl RecordingEngine {
         Self { inner, written: Arc::clone(written), is_damaged, suspicions }
     }
 
+    /// A copy of what was persisted, which keeps its notes in `written`.
+    pub(crate) fn copy(&self, written: &Written) -> Self {
+        Self::of(self.after_crash(|_| 0).inner, written)
+    }
+
     /// A copy as a crash would leave it. `surviving` chooses how many of the batches since the last persist it has.
     pub(crate) fn after_crash(&self, surviving: impl FnOnce(u64) -> u64) -> Self {
         let inner = self.inner.copy();

@@ -66,7 +66,7 @@ fn keep_writing(client: &Arc<Client>, port: u16, tasks: &TaskOwner) -> Arc<Atomi
 }
 
 /// Waits until a backup is there. It may begin anew, but not fail.
-async fn wait_for_backup(client: &Client, port: u16, arn: &Value) {
+pub(crate) async fn wait_for_backup(client: &Client, port: u16, arn: &Value) {
     eventually("backed up", || async {
         let described = client.call(port, "DescribeBackup", json!({"BackupArn": arn})).await;
         described["BackupDescription"]["BackupDetails"]["BackupStatus"] == "AVAILABLE"
@@ -74,7 +74,7 @@ async fn wait_for_backup(client: &Client, port: u16, arn: &Value) {
     .await;
 }
 
-async fn back_up(client: &Client, port: u16, table: &str) -> Value {
+pub(crate) async fn back_up(client: &Client, port: u16, table: &str) -> Value {
     let create = json!({"TableName": table, "BackupName": "nightly"});
     let mut answer = Value::Null;
     // Right after its start a node does not know its store yet.
@@ -86,7 +86,7 @@ async fn back_up(client: &Client, port: u16, table: &str) -> Value {
     answer["BackupDetails"]["BackupArn"].take()
 }
 
-async fn wait_active(client: &Client, port: u16, table: &str) -> Value {
+pub(crate) async fn wait_active(client: &Client, port: u16, table: &str) -> Value {
     let describe = json!({"TableName": table});
     eventually("restored", || async {
         let described = client.call(port, "DescribeTable", describe.clone()).await;
@@ -96,7 +96,7 @@ async fn wait_active(client: &Client, port: u16, table: &str) -> Value {
     client.call(port, "DescribeTable", describe.clone()).await["Table"].take()
 }
 
-async fn restore(client: &Client, port: u16, arn: &Value, table: &str) -> Value {
+pub(crate) async fn restore(client: &Client, port: u16, arn: &Value, table: &str) -> Value {
     let restore = json!({"BackupArn": arn, "TargetTableName": table});
     let restored = client.call(port, "RestoreTableFromBackup", restore).await;
     assert_eq!(restored["TableDescription"]["TableStatus"], "CREATING");
@@ -180,7 +180,11 @@ async fn a_difference_between_a_restored_table_and_its_files_is_found() {
     let arn = back_up(&client, port, "orders").await;
     wait_for_backup(&client, port, &arn).await;
     let status = client.admin(port, "GET", "/v1/cluster").await.unwrap();
-    assert_eq!(status["backupStore"], json!({}), "backups are possible");
+    let store = &status["backupStore"];
+    assert!(
+        store["location"].is_string() && store["problem"].is_null() && store["warnings"].is_null(),
+        "{store}"
+    );
 
     let ask = |table: &str, more: &str| {
         let (client, path) = (Arc::clone(&client), format!("/v1/restored?table={table}{more}"));
@@ -232,7 +236,7 @@ async fn next_second() -> u64 {
     now_millis() / 1_000
 }
 
-async fn switch_recovery(client: &Client, port: u16, on: bool) -> Value {
+pub(crate) async fn switch_recovery(client: &Client, port: u16, on: bool) -> Value {
     let update = json!({
         "TableName": "orders",
         "PointInTimeRecoverySpecification": {"PointInTimeRecoveryEnabled": on},
@@ -307,34 +311,22 @@ async fn a_table_returns_to_the_second_between_two_writes() {
 }
 
 #[tokio::test]
-async fn recovery_that_is_switched_off_leaves_nothing() {
+async fn recovery_that_is_switched_off_is_noted_for_deletion() {
     let (dir, node, client) = dev().await;
     client.create_table(node.api, "orders").await;
     switch_recovery(&client, node.api, true).await;
-    let tables = || files_below(&dir.path().join("backups"), "tables");
-    assert!(tables() > 0);
     let off = switch_recovery(&client, node.api, false).await;
     assert_eq!(off, json!({"PointInTimeRecoveryStatus": "DISABLED"}));
-    eventually("removed", || async { tables() == 0 }).await;
+    let store = dir.path().join("backups");
+    eventually("noted", || async { find_file(&store, "deleted.json").is_some() }).await;
+    let found = format!("/v1/recoverable?location=file://{}", store.display());
+    let found = client.admin(node.api, "GET", &found).await.unwrap();
+    assert_eq!(found["tables"][0]["latestRestorableDateTime"], Value::Null, "{found}");
     let restore = json!({
         "SourceTableName": "orders", "TargetTableName": "then", "UseLatestRestorableTime": true,
     });
     let refused = client.refused(node.api, "RestoreTableToPointInTime", restore).await;
     assert_eq!(refused, "PointInTimeRecoveryUnavailableException");
-}
-
-/// The number of files whose path has a folder of this name.
-fn files_below(path: &Path, folder: &str) -> usize {
-    let Ok(entries) = std::fs::read_dir(path) else { return 0 };
-    entries
-        .map(|entry| {
-            let entry = entry.unwrap();
-            match entry.file_type().unwrap().is_dir() {
-                true => files_below(&entry.path(), folder),
-                false => usize::from(path.iter().any(|part| part == folder)),
-            }
-        })
-        .sum()
 }
 
 /// Fills the table `orders` with items of some size.

@@ -19,6 +19,7 @@ mod formats;
 mod formats_of_dev;
 mod growing;
 mod harness;
+mod histories;
 mod indexes;
 mod lost_volume;
 mod noise;

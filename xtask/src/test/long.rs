@@ -10,18 +10,19 @@ use crate::process::{cache_directory, cargo, on_path, path_with, run, workspace_
 use crate::{conda, nextest, sdks, setup, upgrade};
 
 /// The variables that make seeded tests longer.
-const SEEDS: [(&str, &str); 8] = [
+const SEEDS: &[(&str, &str)] = &[
     ("STATOR_STRICT_SEEDS", "1"),
     ("STATOR_SIM_SEEDS", "40"),
     ("STATOR_CHURN_SEEDS", "24"),
     ("STATOR_RESHAPE_SEEDS", "32"),
     ("STATOR_RESTORE_SEEDS", "24"),
+    ("STATOR_STORE_SEEDS", "80"),
     ("STATOR_CACHE_MODEL_SEEDS", "100"),
     ("STATOR_SIM_NODES", "15"),
     ("STATOR_PLACEMENT_NODES", "30"),
 ];
 const SEEDED_TESTS: &str = "test(/_caught$/) | test(three_nodes_keep_their_promises) | test(the_invariants_hold) \
-    | test(no_write_is_lost_or_made_twice) | test(restored_as_of::) | test(model_test::) | test(placement::tests::)";
+    | test(no_write_is_lost_or_made_twice) | test(restored_as_of::) | test(store_faults::) | test(model_test::) | test(placement::tests::)";
 
 const ENDURANCE: [(&str, &str); 5] = [
     ("STATOR_SEQUENCE_STEPS", "5000"),
@@ -60,7 +61,7 @@ pub(super) fn doc() -> Result<()> {
 
 pub(super) fn seeds() -> Result<()> {
     let mut tests = nextest::command(&junit::file("seeds"))?;
-    run(tests.args(["--profile=long", "--filterset", SEEDED_TESTS]).envs(SEEDS))
+    run(tests.args(["--profile=long", "--filterset", SEEDED_TESTS]).envs(SEEDS.iter().copied()))
 }
 
 pub(super) fn endurance() -> Result<()> {

@@ -6,11 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures::future::try_join_all;
 use stator_model::error::ApiError;
 use tokio::time::Instant;
 
 use super::driver::Done;
 use super::due::{archive_is_as_needed, lacks_default, settings_hash};
+use super::lineage::last_marks;
 use super::patience::{Later, Obstacle};
 use crate::backup_files::manifest::{TableManifest, write};
 use crate::backup_files::names;
@@ -21,7 +23,7 @@ use crate::cluster::catalog::rows::{
 use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::control::{Change, table_uuid};
 use crate::cluster::handle::Cluster;
-use crate::cluster::message::archive::Gap;
+use crate::cluster::message::archive::{Gap, GroupProgress};
 use crate::cluster::routing::REQUEST_TIMEOUT;
 use crate::hlc::Hlc;
 use crate::replication::{GroupId, RequestId};
@@ -30,6 +32,9 @@ use crate::replication::{GroupId, RequestId};
 const GAPS_EVERY: Duration = Duration::from_secs(15);
 /// Tables that one change of the catalog gives recovery.
 const DEFAULTS_AT_ONCE: usize = 100;
+
+/// The last timestamp of spans, by their table and beginning.
+pub(super) type SpanEnds = BTreeMap<(u128, u64), u64>;
 
 impl Cluster {
     /// Changes the catalog, as the leader of the meta group.
@@ -103,15 +108,25 @@ impl Cluster {
         let groups = table.groups_for_store();
         self.await_new_group(table).await.map_err(Obstacle::from)?;
         for span in &outdated {
+            let folder = names::span(&table_uuid(table_id), span.began_millis);
+            let partitions = match span.ended {
+                Some(_) => {
+                    let store = self.standing_permit().await.map_err(Obstacle::from)?.store;
+                    last_marks(&store, &folder).await.map_err(Obstacle::from)?
+                }
+                None => Vec::new(),
+            };
             let manifest = TableManifest {
                 table: table.record(state.recovery_of(table).map(|(days, _)| days)),
                 // Of the last millisecond, something may be missing.
                 ended_millis: span.ended.map(|ended| Hlc(ended).millis().saturating_sub(1)),
                 groups: groups.iter().copied().collect(),
+                partitions,
             };
-            let folder = names::span(&table_uuid(table_id), span.began_millis);
             let path = names::within(&folder, "table.json");
-            self.archive.put(&path, write(&manifest)).await.map_err(Obstacle::from)?;
+            self.put_in_span(span.began_millis, &path, write(&manifest))
+                .await
+                .map_err(Obstacle::from)?;
         }
         let told: BTreeMap<u64, Option<u64>> =
             outdated.iter().map(|span| (span.began_millis, span.ended)).collect();
@@ -130,19 +145,16 @@ impl Cluster {
     /// Ends the spans that have lost changes.
     pub(super) async fn find_gaps(&self) -> Result<Done, Later> {
         let state = self.catalog.current();
-        let archived = state.tables.values().filter(|table| table.row.extras.archive.is_some());
-        let groups =
-            archived.flat_map(|table| table.row.archived_partitions(FormerStateRow::Archived));
-        let groups: BTreeSet<u32> = groups.map(|partition| partition.group_id).collect();
         let mut gaps = Vec::new();
-        for group in groups {
+        for group in state.archived_groups() {
             let deadline = Instant::now() + REQUEST_TIMEOUT;
             // A group without a leader loses nothing, because nobody writes there.
             if let Ok(progress) = self.archive_progress(GroupId(group), Hlc::ZERO, deadline).await {
                 gaps.extend(progress.gaps);
             }
         }
-        for (table_id, span_millis, after) in ended_spans(&state, &gaps) {
+        let has_gap = |table: &Table, span: &SpanRow| first_gap(table, span, &gaps).is_some();
+        for ((table_id, span_millis), after) in self.span_ends(&state, has_gap).await? {
             self.change_archive(table_id, |row| {
                 if let Some(span) = row.open_span_mut()
                     && span.began_millis == span_millis
@@ -159,6 +171,36 @@ impl Cluster {
             );
         }
         Ok(Done::for_now(GAPS_EVERY))
+    }
+
+    /// Asks the groups to which timestamp the chosen open spans could be restored if they ended now.
+    pub(super) async fn span_ends(
+        &self,
+        state: &CatalogState,
+        is_chosen: impl Fn(&Table, &SpanRow) -> bool,
+    ) -> Result<SpanEnds, Obstacle> {
+        let spans = state.tables.values().filter_map(|table| {
+            let span = state.archives.get(&table.row.table_id)?.open_span()?;
+            is_chosen(table, span).then_some((table, span))
+        });
+        let spans: Vec<_> = spans.collect();
+        let groups: BTreeSet<u32> =
+            spans.iter().flat_map(|(table, _)| table.groups_for_store()).collect();
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        // Only what the files of the groups say counts, not the time in which they were idle since.
+        let asked =
+            groups.iter().map(|group| self.archive_progress(GroupId(*group), Hlc(1), deadline));
+        let answers = try_join_all(Vec::from_iter(asked)).await?;
+        let progress: BTreeMap<u32, GroupProgress> = groups.into_iter().zip(answers).collect();
+        let ends = spans.into_iter().map(|(table, span)| {
+            let own = table.groups_for_store();
+            let own = own.iter().filter_map(|group| progress.get(group));
+            let ends = own.map(|group| {
+                group.through.min(first_gap(table, span, &group.gaps).unwrap_or(u64::MAX))
+            });
+            ((table.row.table_id, span.began_millis), ends.min().unwrap_or(0))
+        });
+        Ok(ends.collect())
     }
 
     /// Switches recovery on for tables that never set it.
@@ -189,6 +231,12 @@ impl Cluster {
 }
 
 impl CatalogState {
+    /// The groups that have partitions of archived tables.
+    pub(super) fn archived_groups(&self) -> BTreeSet<u32> {
+        let archived = self.tables.values().filter(|table| table.row.extras.archive.is_some());
+        archived.flat_map(|table| table.groups_for_store()).collect()
+    }
+
     pub(in crate::cluster) fn table_by_id(&self, table_id: u128) -> Option<&std::sync::Arc<Table>> {
         self.tables.values().find(|table| table.row.table_id == table_id)
     }
@@ -209,7 +257,8 @@ fn switched(state: &CatalogState, table_id: u128, now_millis: u64, version: u64)
     }
     let reader = is_needed.then(|| {
         let last = archive.spans.last().map_or(0, |span| span.began_millis + 1);
-        ArchiveReaderRow { span_millis: now_millis.max(last) }
+        let history = state.store.as_ref().map_or(0, |store| store.history.began_millis);
+        ArchiveReaderRow { span_millis: now_millis.max(last).max(history) }
     });
     archive.spans.extend(reader.map(|reader| SpanRow::new(reader.span_millis)));
     let mut row = table.row.clone();
@@ -221,19 +270,12 @@ fn switched(state: &CatalogState, table_id: u128, now_millis: u64, version: u64)
     Some(Change::of_rows(writes, Vec::new()))
 }
 
-/// The open spans with gaps: table, beginning of the span, and the last stamp to which it can be restored.
-fn ended_spans(state: &CatalogState, gaps: &[Gap]) -> Vec<(u128, u64, u64)> {
-    let ended = |table: &std::sync::Arc<Table>| {
-        let span = table.row.extras.archive?.span_millis;
-        let ids: BTreeSet<u64> = table
-            .row
-            .archived_partitions(FormerStateRow::Archived)
-            .map(|part| part.partition_id)
-            .collect();
-        let of_table =
-            gaps.iter().filter(|gap| gap.span_millis == span && ids.contains(&gap.partition_id));
-        let after = of_table.map(|gap| gap.after).min()?;
-        Some((table.row.table_id, span, after))
-    };
-    state.tables.values().filter_map(ended).collect()
+/// The timestamp after which an open span has lost changes.
+fn first_gap(table: &Table, span: &SpanRow, gaps: &[Gap]) -> Option<u64> {
+    let of_span = gaps.iter().filter(|gap| gap.span_millis == span.began_millis);
+    let of_table = of_span.filter(|gap| {
+        let mut partitions = table.row.archived_partitions(FormerStateRow::Archived);
+        partitions.any(|partition| partition.partition_id == gap.partition_id)
+    });
+    of_table.map(|gap| gap.after).min()
 }

@@ -13,6 +13,7 @@ use super::source::groups;
 use crate::backup_files::manifest::{BackupManifest, CopyManifest, PartitionFiles, load, write};
 use crate::backup_files::{BackupStore, FileEntry, FileError, StoreError, names};
 use crate::cluster::catalog::Table;
+use crate::cluster::catalog::rows::SubjectRow;
 use crate::cluster::control::table_uuid;
 use crate::cluster::handle::Cluster;
 use crate::cluster::routing::REQUEST_TIMEOUT;
@@ -41,7 +42,12 @@ impl Folder<'_> {
         let archive = state.archives.get(&self.table.row.table_id);
         let span = archive.and_then(|row| row.open_span());
         let span = span.filter(|span| span.began_millis == self.span_millis);
-        let Some(copy) = span.and_then(|span| span.copies.last()) else { return Ok(None) };
+        let subject =
+            SubjectRow::Span { table_id: self.table.row.table_id, began_millis: self.span_millis };
+        let copy = span.and_then(|span| span.copies.last());
+        let Some(copy) = copy.filter(|copy| !state.files_of(subject).breaks(copy)) else {
+            return Ok(None);
+        };
         let from = copy_folder(&self.span(), copy);
         let path = names::within(&from, "copy.json");
         let manifest: CopyManifest = persist(|| load(self.store, &path)).await?;
@@ -103,9 +109,18 @@ impl Folder<'_> {
             return Ok(false);
         }
         let ids = Vec::from_iter(self.table.groups_for_store());
-        let groups = persist(|| groups(self.store, &ids)).await?;
+        let groups = persist(|| async {
+            let groups = groups(self.store, &ids).await?;
+            // Only these files show that no file of changes is missing.
+            match groups.iter().all(|group| group.closed >= cut) {
+                true => Ok(groups),
+                false => Err(cluster.publish_again(&ids).await),
+            }
+        })
+        .await?;
         let span = self.span();
         let lineage = persist(|| Lineage::of(self.store, &span)).await?;
+        persist(|| std::future::ready(lineage.check(partitions))).await?;
         for files in partitions {
             let found = persist(|| lineage.changes(self.store, files, cut, &groups)).await?;
             files.changes.clear();
@@ -150,11 +165,16 @@ pub(super) async fn find_manifest(
 /// Writes the manifest unless there is one, checks that the store has all that it names, and removes the rest. Returns the manifest that
 /// counts.
 pub(super) async fn finish(
-    store: &BackupStore,
+    cluster: &Cluster,
+    history: u32,
     folder: &str,
     own: &BackupManifest,
 ) -> Result<BackupManifest, Failure> {
-    let (written, stored) = persist(|| write_once(store, folder, own)).await?;
+    let write = || async {
+        let store = cluster.permit_in(history).await?.store;
+        write_once(&store, folder, own).await.map(|(written, stored)| (store, written, stored))
+    };
+    let (store, written, stored) = persist(write).await?;
     let mut superfluous = stored;
     superfluous.remove(&names::within(folder, "backup.json"));
     let files = written.partitions.iter().flat_map(|part| part.items.iter().chain(&part.changes));

@@ -1,4 +1,4 @@
-//! Making one backup, and removing it.
+//! Making one backup.
 //!
 //! 1. The table's changes go to the archive from now on, if they did not already.
 //! 2. All partitions are copied into the backup's folder while clients write, and the changes up to the backup's moment beside them. There
@@ -6,12 +6,13 @@
 //!    that breaks off, the backup begins anew in the second way: the moment is the stamp at which the copies were complete, or a later one.
 //!    The last backup of a deleted table also goes the second way, and takes the newest copy of its archive if there is one.
 //! 3. `backup.json` names all files. It is written once and last, and read back.
+//! 4. The last backup of a deleted table is downloaded and compared with its checksums, because the table's data goes next. It never fails.
 //!
 //! Whoever begins anew finds the copies of partitions that are complete. If `backup.json` is there, only the row is left to do. If two
 //! leaders work on the same backup for a moment, the first `backup.json` counts, and all files that it does not name are removed.
 
-use std::future::ready;
 use std::sync::Arc;
+use std::time::Duration;
 
 use stator_model::operations::JobId;
 use tokio::time::timeout;
@@ -20,21 +21,26 @@ use super::assemble::{Folder, find_manifest, finish};
 use super::copying::TableCopy;
 use super::driver::Done;
 use super::patience::{Failure, Later, Obstacle, Patience, persist};
-use super::recovery::{LATE_WRITES, copy_job};
+use super::recovery::copy_job;
+use crate::backup_files::check::{self, Depth};
 use crate::backup_files::manifest::BackupManifest;
 use crate::backup_files::{BackupStore, names};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{
-    BackupIdRow, BackupMakerRow, BackupRow, BackupStateRow, RecordingRow, Row as _, backup_key,
+    BackupIdRow, BackupMakerRow, BackupRow, BackupStateRow, FilesRow, RecordingRow, Row as _,
+    SubjectRow, backup_key, files_key,
 };
 use crate::cluster::control::Change;
 use crate::cluster::handle::Cluster;
 use crate::cluster::routing::REQUEST_TIMEOUT;
 use crate::hlc::Hlc;
 
+/// By then the leaders of the partitions have forgotten the copies of a failed attempt.
+const LAST_BACKUP_AGAIN: Duration = Duration::from_secs(90);
+
 /// What the copy of a table has. Until then, the row tells the last count, which may be hours old.
 #[derive(Debug, Clone, Copy)]
-struct Counted {
+pub(super) struct Counted {
     item_count: u64,
     size_bytes: u64,
 }
@@ -55,7 +61,23 @@ impl Cluster {
     pub(super) async fn make_backup(&self, id: BackupIdRow) -> Result<Done, Later> {
         let state = self.catalog.current();
         let Some(row) = state.backups.get(&id) else { return Ok(Done::default()) };
-        let made = self.try_backup(row).await;
+        let history = state.history_number();
+        self.move_to_history(id, history).await?;
+        let made = match row.made_by {
+            BackupMakerRow::User => self.try_backup(row, history, false).await,
+            BackupMakerRow::System => match self.try_last_backup(row, history).await {
+                Err(Failure(reason)) => {
+                    self.metrics.backed_up("failed");
+                    tracing::error!(
+                        table = row.table_name,
+                        reason,
+                        "the last backup of a deleted table is made again"
+                    );
+                    return Ok(Done::for_now(LAST_BACKUP_AGAIN));
+                }
+                made => made,
+            },
+        };
         let next = match &made {
             Ok(_) => BackupStateRow::Available,
             Err(Failure(reason)) => BackupStateRow::Removed {
@@ -75,22 +97,69 @@ impl Cluster {
                 tracing::error!(table, backup, reason, "a backup has failed");
             }
         }
-        self.change_backup(id, BackupStateRow::Creating, next, counted).await?;
+        self.change_backup(id, &BackupStateRow::Creating, next, counted).await?;
         Ok(Done::default())
     }
 
-    async fn try_backup(&self, row: &BackupRow) -> Result<Counted, Failure> {
+    /// Notes where the files will be, if the backup was requested in an earlier history.
+    async fn move_to_history(&self, id: BackupIdRow, history: u32) -> Result<(), Obstacle> {
+        let subject = SubjectRow::Backup(id);
+        if self.catalog.current().is_in_present_history(subject) {
+            return Ok(());
+        }
+        let row = FilesRow { subject, history, checked_in: history, defect: None };
+        let rows = vec![(files_key(subject), Some(row.encode()))];
+        self.change_for_backups(|_, _| Change::of_rows(rows, Vec::new())).await
+    }
+
+    /// Tries the newest copy of the archive first, and then the table itself.
+    async fn try_last_backup(&self, row: &BackupRow, history: u32) -> Result<Counted, Failure> {
+        let path = &names::backup(&JobId::from(row.id).to_string());
+        let attempt = |takes_copy| async move {
+            let made = async {
+                let counted = Box::pin(self.try_backup(row, history, takes_copy)).await?;
+                let store = persist(|| self.permit_in(history)).await?.store;
+                persist(|| check::backup(&store, path, Depth::Contents)).await.map(|()| counted)
+            };
+            let made = made.await;
+            if made.is_err() {
+                persist(|| async {
+                    self.permit_in(history).await?.store.delete_folder(path).await
+                })
+                .await?;
+            }
+            made
+        };
+        match attempt(true).await {
+            Err(Failure(reason)) => {
+                tracing::warn!(
+                    table = row.table_name,
+                    reason,
+                    "the last backup of a deleted table reads the table instead of its archive"
+                );
+                attempt(false).await
+            }
+            made => made,
+        }
+    }
+
+    async fn try_backup(
+        &self,
+        row: &BackupRow,
+        history: u32,
+        takes_copy: bool,
+    ) -> Result<Counted, Failure> {
         let record = row.record().map_err(|error| Failure(error.to_string()))?;
-        let store = persist(|| ready(self.archive.store())).await?;
+        let store = &persist(|| self.permit_in(history)).await?.store;
         let path = names::backup(&JobId::from(row.id).to_string());
         if let Some(manifest) = persist(|| find_manifest(store, &path)).await? {
-            return Ok(finish(store, &path, &manifest).await?.into());
+            return Ok(finish(self, history, &path, &manifest).await?.into());
         }
         let (mut copy, cut) = match self.copy_held(row, store, &path).await? {
             Some(copied) => copied,
             None => {
                 persist(|| self.change_recording(row.id, RecordingRow::Throughout)).await?;
-                self.copy_live(row, store, &path).await?
+                self.copy_live(row, store, &path, takes_copy).await?
             }
         };
         for file in copy.partitions.iter_mut().flat_map(|files| &mut files.items) {
@@ -110,7 +179,7 @@ impl Cluster {
             item_count: copy.items,
             partitions: copy.partitions,
         };
-        Ok(finish(store, &path, &manifest).await?.into())
+        Ok(finish(self, history, &path, &manifest).await?.into())
     }
 
     /// Copies the table while its changes are recorded. Returns the moment of the backup, too.
@@ -119,15 +188,13 @@ impl Cluster {
         row: &BackupRow,
         store: &BackupStore,
         path: &str,
+        takes_copy: bool,
     ) -> Result<(TableCopy, Hlc), Failure> {
         let mut lost = None;
         loop {
             let (table, span_millis) = self.archived_table(row, lost).await?;
             let folder = Folder { store, path: path.to_owned(), table: &table, span_millis };
-            let taken = match row.made_by {
-                BackupMakerRow::System => folder.take_copy(self).await?,
-                BackupMakerRow::User => None,
-            };
+            let taken = if takes_copy { folder.take_copy(self).await? } else { None };
             let (copy, least_cut) = match taken {
                 // Such a copy may be old. The changes behind it have to reach the table's last write.
                 Some(copy) => {
@@ -206,15 +273,15 @@ impl Cluster {
     }
 
     /// Changes the state of a backup, if it still has the state `from`.
-    async fn change_backup(
+    pub(super) async fn change_backup(
         &self,
         id: BackupIdRow,
-        from: BackupStateRow,
+        from: &BackupStateRow,
         to: BackupStateRow,
         counted: Option<Counted>,
     ) -> Result<(), Obstacle> {
         self.change_for_backups(|state, _| {
-            let held = state.backups.get(&id).filter(|row| row.state == from);
+            let held = state.backups.get(&id).filter(|row| row.state == *from);
             let Some(held) = held else { return Change::default() };
             let mut row = BackupRow { state: to, ..(**held).clone() };
             if let Some(Counted { item_count, size_bytes }) = counted {
@@ -223,31 +290,5 @@ impl Cluster {
             Change::of_rows(vec![(backup_key(id), Some(row.encode()))], Vec::new())
         })
         .await
-    }
-
-    /// Removes the files of a backup, and again after a while, because somebody may still have been writing. Then the row goes.
-    pub(super) async fn remove_backup(&self, id: BackupIdRow) -> Result<Done, Later> {
-        let state = self.catalog.current();
-        let Some(row) = state.backups.get(&id) else { return Ok(Done::default()) };
-        let now = self.now_millis();
-        let BackupStateRow::Removed { since_millis, .. } = row.state else {
-            // It has expired.
-            let removed = BackupStateRow::Removed { since_millis: now, failure: None };
-            self.change_backup(id, row.state.clone(), removed, None).await?;
-            return Ok(Done::default());
-        };
-        let folder = names::backup(&JobId::from(id).to_string());
-        let store = self.archive.store().map_err(Obstacle::from)?;
-        store.delete_folder(&folder).await.map_err(Obstacle::from)?;
-        let late = u64::try_from(LATE_WRITES.as_millis()).unwrap_or(u64::MAX);
-        if now >= since_millis.saturating_add(late)
-            && self.copy_is_left_to_itself(row, since_millis).await
-        {
-            self.change_for_backups(|_, _| {
-                Change::of_rows(vec![(backup_key(id), None)], Vec::new())
-            })
-            .await?;
-        }
-        Ok(Done::for_now(LATE_WRITES))
     }
 }

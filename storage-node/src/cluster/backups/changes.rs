@@ -42,15 +42,21 @@ pub(super) async fn for_each_file(
     }
 }
 
-/// Finds the wanted changes in `folder`.
+/// Finds the wanted changes in `folder`. The listing begins after the path `skipped`, which moves past the files before `wanted.from`.
 pub(super) async fn find(
     store: &BackupStore,
     folder: &str,
     wanted: Wanted,
+    skipped: &mut String,
 ) -> Result<Result<Vec<FileEntry>, MissingChanges>, StoreError> {
-    let mut found = Vec::new();
+    let mut found = Vec::<ChangeFile>::new();
     let later = wanted.cut.millis().saturating_add(OUT_OF_ORDER_MILLIS);
-    for_each_file(store, folder, String::new(), |files| {
+    for_each_file(store, folder, skipped.clone(), |files| {
+        let before =
+            files.iter().take_while(|file| found.is_empty() && file.through <= wanted.from);
+        if let Some(file) = before.last() {
+            skipped.clone_from(&file.entry.path);
+        }
         found.extend(files.iter().filter(|file| file.through > wanted.from).cloned());
         files.last().is_none_or(|file| file.entry.first.millis() <= later)
     })
@@ -59,7 +65,10 @@ pub(super) async fn find(
 }
 
 /// Chooses from files in the order of the log.
-fn choose(files: &[ChangeFile], wanted: Wanted) -> Result<Vec<FileEntry>, MissingChanges> {
+pub(super) fn choose(
+    files: &[ChangeFile],
+    wanted: Wanted,
+) -> Result<Vec<FileEntry>, MissingChanges> {
     let Wanted { from, began, cut, last } = wanted;
     let is_needed = |file: &&ChangeFile| file.entry.last > began && file.entry.first <= cut;
     let reached = files.iter().filter(is_needed).map(|file| file.through).max().unwrap_or(from);

@@ -23,8 +23,10 @@ use super::window::second_at;
 use crate::backup_files::manifest::{
     BackupManifest, ClusterManifest, Manifest, TableRecord, load, write,
 };
+use crate::backup_files::notes::DELETED;
 use crate::backup_files::read::FileError;
 use crate::backup_files::second::{TABLE_LIST, put_table_list, table_list_path};
+use crate::backup_files::writers::{exists, successors};
 use crate::backup_files::{BackupStore, StoreError, names};
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{LaterSettingsRow, RestoreRow, SourceRow, TableStatusRow};
@@ -124,7 +126,11 @@ impl Cluster {
     /// Writes the names of all tables into the store.
     pub(super) async fn list_tables_in_store(&self) -> Result<Done, Later> {
         let tables = TablesManifest::of(&self.catalog.current());
-        self.archive.put(TABLE_LIST, write(&tables)).await.map_err(Obstacle::from)?;
+        let permit = self.permit(Hlc::ZERO).await.map_err(Obstacle::from)?;
+        self.archive
+            .put_in(&permit.store, TABLE_LIST, write(&tables))
+            .await
+            .map_err(Obstacle::from)?;
         Ok(Done { listed: Some(tables), ..Done::default() })
     }
 
@@ -159,7 +165,7 @@ impl Cluster {
         });
         let mut tables: Vec<RecoverableTable> = tables.collect();
         tables.sort_by(|one, other| one.table_name.cmp(&other.table_name));
-        Ok(RecoverableResponse { tables })
+        Ok(RecoverableResponse { tables, continued_in: continued_in(&store).await.map_err(told)? })
     }
 
     /// Makes all tables of a cluster again, under their names and with all their settings. The work goes on if the future is dropped.
@@ -186,6 +192,7 @@ impl Cluster {
         request: &RestoreClusterRequest,
     ) -> Result<RestoreClusterResponse, ApiError> {
         let store = self.cluster_at(&request.location).await.map_err(told)?;
+        let continued_in = continued_in(&store).await.map_err(told)?;
         let wanted = request.restore_date_time.map(second_at);
         let limit = wanted.unwrap_or(LATEST);
         let found = find_tables(&store, limit).await.map_err(told)?;
@@ -197,7 +204,7 @@ impl Cluster {
             tables.push(restored.await);
         }
         tables.sort_by(|one, other| one.table_name.cmp(&other.table_name));
-        Ok(RestoreClusterResponse { tables })
+        Ok(RestoreClusterResponse { tables, continued_in })
     }
 
     async fn restore_one_of_all(
@@ -292,9 +299,18 @@ async fn find_cluster(store: BackupStore, own_id: &str) -> Result<BackupStore, O
         several => {
             let names: Vec<String> = several.iter().map(ToString::to_string).collect();
             let names = names.join(", ");
-            Err(Obstacle::Final(format!("{store} has several clusters; name one of them: {names}")))
+            Err(Obstacle::Final(format!(
+                "{store} has several clusters or histories; name one of them: {names}"
+            )))
         }
     }
+}
+
+/// The URLs of the folders in which the writers of a closed history have gone on.
+async fn continued_in(store: &BackupStore) -> Result<Vec<String>, Obstacle> {
+    let url = store.to_string();
+    let around = url.rsplit_once('/').map_or("", |(around, _)| around);
+    Ok(successors(store).await?.iter().map(|name| format!("{around}/{name}")).collect())
 }
 
 /// The last second that was over at a stamp, in milliseconds. A restore to it needs nothing later.
@@ -341,8 +357,13 @@ async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<BTreeMap<String,
     let archives: Vec<_> = archives.collect();
     let archives = futures::stream::iter(archives).buffered(READ_AT_ONCE);
     let archives: Vec<(String, Vec<Span>)> = archives.try_collect().await?;
+    // One writer of a closed history may have deleted a backup that the other still had.
+    let is_closed = !successors(store).await?.is_empty();
     let backups = store.folders("backups").await?.into_iter().map(|id| async move {
         let folder = names::backup(&id);
+        if !is_closed && exists(store, &names::within(&folder, DELETED)).await? {
+            return Ok(None);
+        }
         match load::<BackupManifest>(store, &names::within(&folder, "backup.json")).await {
             Ok(manifest) => Ok(Some((folder, manifest))),
             // It is not complete.

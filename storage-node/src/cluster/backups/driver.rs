@@ -20,6 +20,7 @@ use super::due::{Memory, Terms, Work, due};
 use super::patience::Later;
 use super::transfers::due::TRANSFERS;
 use crate::cluster::handle::Cluster;
+use crate::cluster::handle::store_work::CheckTimes;
 use crate::cluster::routing::REQUEST_TIMEOUT;
 use crate::formats::FormatLevel;
 
@@ -35,8 +36,6 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 pub(super) struct Done {
     /// When to do the work again, if it is still due then.
     pub(super) rest: Duration,
-    /// Bytes of the changes since a table's newest copy.
-    pub(super) grown: Option<(u128, u64)>,
     /// The names of tables that are in the store now.
     pub(super) listed: Option<TablesManifest>,
 }
@@ -52,6 +51,8 @@ struct Driver {
     works: BTreeMap<Work, Doing>,
     ends: FuturesUnordered<BoxFuture<'static, (Work, Option<Done>)>>,
     memory: Memory,
+    /// Number of the history for which the work runs.
+    history: u32,
 }
 
 enum Doing {
@@ -69,14 +70,21 @@ impl Cluster {
             let leads = self.leads_meta()
                 && self.archive.has_store()
                 && self.format_level() >= FormatLevel::BACKUPS;
+            let (state, now) = (self.catalog.current(), self.now_millis());
             let mut wanted = BTreeSet::new();
-            if leads {
+            // Work that began in an earlier history has to end before any begins in this one.
+            if driver.works.is_empty() {
+                driver.history = state.history_number();
+            }
+            self.note_warnings(&state);
+            if leads && driver.history == state.history_number() {
                 let terms = Terms {
-                    may_begin: self.store_seen.unavailable().is_none(),
+                    may_begin: self.store_seen.unavailable().is_none()
+                        && state.store_fault().is_none(),
                     recovery_days: self.recovery_days,
                     second_store: self.second.mark(),
                 };
-                let (state, now) = (self.catalog.current(), self.now_millis());
+                driver.memory.grown.append(&mut self.store_work.grown.lock());
                 wanted = due(&state, now, terms, &mut driver.memory);
                 let waits =
                     uncopied_since(&state, terms.second_store).filter(|_| self.second.is_set());
@@ -84,12 +92,15 @@ impl Cluster {
             } else {
                 self.metrics.uncopied(0);
                 driver.memory = Memory::default();
+                *self.store_work.checked.lock() = CheckTimes::default();
             }
             driver.go_on(self, wanted);
             for (kind, like) in TRANSFERS {
                 self.metrics.transfers.running(kind, driver.running_like(like));
             }
-            let look_at = driver.next_at().min(Instant::now() + LOOK_EVERY);
+            let is_between_histories = driver.history != state.history_number();
+            let pause = if is_between_histories { SHORTEST } else { LOOK_EVERY };
+            let look_at = driver.next_at().min(Instant::now() + pause);
             tokio::select! {
                 biased;
                 () = token.cancelled() => return,
@@ -114,13 +125,19 @@ impl Driver {
             }
             Doing::Resting { .. } => false,
         });
+        // `due` is sorted by kind.
+        let mut running: Option<(Work, usize)> = None;
         for work in due {
             let may_start = match self.works.get(&work) {
                 None => true,
                 Some(Doing::Running(_)) => false,
                 Some(Doing::Resting { until }) => Instant::now() >= *until,
             };
-            if may_start && self.running_like(work) < work.side_by_side_max() {
+            let known = running.filter(|(kind, _)| kind.is_like(work));
+            let (_, count) =
+                running.insert(known.unwrap_or_else(|| (work, self.running_like(work))));
+            if may_start && *count < work.side_by_side_max() {
+                *count += 1;
                 self.start(cluster, work);
             }
         }
@@ -164,15 +181,12 @@ impl Driver {
     }
 
     fn ended(&mut self, work: Work, done: Option<Done>) {
-        let Some(Done { rest, grown, listed }) = done else {
+        let Some(Done { rest, listed }) = done else {
             self.works.remove(&work);
             return;
         };
         if listed.is_some() {
             self.memory.listed = listed;
-        }
-        if let Some((table_id, bytes)) = grown {
-            self.memory.grown.insert(table_id, bytes);
         }
         if let Work::CopyTable(table_id) = work {
             self.memory.grown.remove(&table_id);
@@ -192,7 +206,7 @@ impl Cluster {
             Work::SwitchArchive(table_id) => Box::pin(self.switch_archive(table_id)),
             Work::TellSettings(table_id) => Box::pin(self.tell_settings(table_id)),
             Work::CopyTable(table_id) => Box::pin(self.copy_for_recovery(table_id)),
-            Work::CleanArchive(table_id) => Box::pin(self.clean_archive(table_id)),
+            Work::RemoveSpan(table_id, began) => Box::pin(self.remove_span(table_id, began)),
             Work::ForgetArchive(table_id) => Box::pin(self.forget_archive(table_id)),
             Work::MakeBackup(id) => Box::pin(self.make_backup(id)),
             Work::RemoveBackup(id) => Box::pin(self.remove_backup(id)),
@@ -208,6 +222,8 @@ impl Cluster {
             Work::FindGaps => Box::pin(self.find_gaps()),
             Work::ApplyDefault => Box::pin(self.apply_default_recovery()),
             Work::ListTables => Box::pin(self.list_tables_in_store()),
+            Work::KeepHistory => Box::pin(self.keep_history()),
+            Work::CheckStore => Box::pin(self.check_store()),
             Work::CompareStores => Box::pin(async { Ok(self.compare_backup_stores().await) }),
         };
         done.await.unwrap_or_else(|Later(reason)| {

@@ -10,8 +10,9 @@ use super::disaster::TablesManifest;
 use super::transfers::due::due_transfers;
 use crate::cluster::catalog::rows::{
     ArchiveRow, BackupIdRow, BackupStateRow, CopyRow, JobStateRow, RecordingRow, SourceRow,
-    SpanRow, TableStatusRow, UnaskedRecoveryRow,
+    SpanRow, StoreFaultRow, SubjectRow, TableStatusRow, UnaskedRecoveryRow,
 };
+use crate::cluster::catalog::store::Files;
 use crate::cluster::catalog::{CatalogState, Table};
 use crate::hlc::Hlc;
 
@@ -30,10 +31,10 @@ pub(super) enum Work {
     TellSettings(u128),
     /// Make a copy for recovery.
     CopyTable(u128),
-    /// Remove files that recovery does not need any more.
-    CleanArchive(u128),
-    /// Remove all that the store has of a table.
+    /// Mark all spans of a table as removed.
     ForgetArchive(u128),
+    /// Delete the files of a span, by its table and beginning.
+    RemoveSpan(u128, u64),
     MakeBackup(BackupIdRow),
     RemoveBackup(BackupIdRow),
     /// Copy a complete backup into the second store. The newest comes first.
@@ -55,6 +56,10 @@ pub(super) enum Work {
     ListTables,
     /// Find out whether all nodes see the same store.
     CompareStores,
+    /// Put markers, and look for other writers. It never ends.
+    KeepHistory,
+    /// Check all files, and expire old ones. It never ends.
+    CheckStore,
     /// Remove copies of deleted backups from the second store.
     TendSecondStore,
 }
@@ -144,7 +149,10 @@ pub(super) fn due(
     memory: &mut Memory,
 ) -> BTreeSet<Work> {
     let may_begin = terms.may_begin;
-    let mut works = BTreeSet::from([Work::CompareStores]);
+    let mut works = BTreeSet::from([Work::CompareStores, Work::KeepHistory]);
+    if !matches!(state.store_fault(), Some(StoreFaultRow::Missing { .. })) {
+        works.insert(Work::CheckStore);
+    }
     works.extend(terms.second_store.map(|_| Work::TendSecondStore));
     for table in state.tables.values() {
         works.extend(of_table(table, state, now_millis, may_begin, memory));
@@ -155,11 +163,12 @@ pub(super) fn due(
     let ids: BTreeSet<u128> = state.tables.values().map(|table| table.row.table_id).collect();
     memory.settings.retain(|id, _| ids.contains(id));
     for (id, archive) in state.archives.iter() {
-        if !needs_archive_files(state, archive) && (!archive.spans.is_empty() || !ids.contains(id))
-        {
+        let (removed, kept): (Vec<_>, Vec<_>) =
+            archive.spans.iter().partition(|span| span.removed_millis.is_some());
+        works.extend(removed.iter().map(|span| Work::RemoveSpan(*id, span.began_millis)));
+        let is_left_over = removed.is_empty() && !ids.contains(id);
+        if (!kept.is_empty() || is_left_over) && !needs_archive_files(state, archive) {
             works.insert(Work::ForgetArchive(*id));
-        } else if !archive.spans.is_empty() {
-            works.insert(Work::CleanArchive(*id));
         }
     }
     if state.archives.values().any(|archive| archive.open_span().is_some()) {
@@ -171,14 +180,16 @@ pub(super) fn due(
         works.insert(Work::ListTables);
     }
     for (id, backup) in state.backups.iter() {
-        let is_over = backup.expires_millis.is_some_and(|expires| expires <= now_millis);
+        let is_over = backup.expires_millis.is_some_and(|expires| expires <= now_millis)
+            || state.is_inherited(SubjectRow::Backup(*id));
         match backup.state {
             // Without a store it waits, and fails in the end.
             BackupStateRow::Creating => works.insert(Work::MakeBackup(*id)),
             BackupStateRow::Removed { .. } => works.insert(Work::RemoveBackup(*id)),
             BackupStateRow::Available if is_over => works.insert(Work::RemoveBackup(*id)),
             BackupStateRow::Available
-                if copies::is_due(&backup.copy, terms.second_store, now_millis) =>
+                if copies::is_due(&backup.copy, terms.second_store, now_millis)
+                    && state.files_of(SubjectRow::Backup(*id)) == Files::Complete =>
             {
                 works.insert(Work::CopyBackup(Reverse(*id)))
             }
@@ -206,14 +217,17 @@ fn of_table(
         let mut works = Vec::new();
         let is_told = span.told == memory.settings_of(table, state);
         let untold = archive.into_iter().flat_map(|row| &row.spans);
-        if !is_told || untold.into_iter().any(|span| span.told == 0) {
+        if !is_told
+            || untold.into_iter().any(|span| span.told == 0 && span.removed_millis.is_none())
+        {
             works.push(Work::TellSettings(id));
         }
         let recovery = state.recovery_of(table).filter(|_| table.is_active());
         if let Some((_, since_millis)) = recovery
             && table.row.readers_settled
             && !table.row.is_handing_over()
-            && needs_copy(span, since_millis, now_millis, memory.grown.get(&id).copied())
+            && (needs_copy(span, since_millis, now_millis, memory.grown.get(&id).copied())
+                || has_broken_newest_copy(state, id, span))
         {
             works.push(Work::CopyTable(id));
         }
@@ -324,6 +338,11 @@ pub(super) fn needs_archive_files(state: &CatalogState, archive: &ArchiveRow) ->
 /// The copies to which a table can be restored that has had recovery since `since_millis`.
 pub(super) fn copies_since(span: &SpanRow, since_millis: u64) -> impl Iterator<Item = &CopyRow> {
     span.copies.iter().filter(move |copy| Hlc(copy.ended).millis() >= since_millis)
+}
+
+fn has_broken_newest_copy(state: &CatalogState, table_id: u128, span: &SpanRow) -> bool {
+    let files = state.files_of(SubjectRow::Span { table_id, began_millis: span.began_millis });
+    files != Files::Unverified && span.copies.last().is_some_and(|copy| files.breaks(copy))
 }
 
 /// A copy is due when there is none, after a day with changes, and when the changes have more bytes than the last one. `grown` is

@@ -135,7 +135,7 @@ impl Cluster {
         }
         let path = names::within(&folder.path, NOTE);
         let note = Note { span_millis: folder.span_millis, partitions: recorded.partitions };
-        persist(|| self.archive.put(&path, write(&note))).await?;
+        persist(|| self.put_in_span(folder.span_millis, &path, write(&note))).await?;
         persist(|| self.change_recording(row.id, RecordingRow::Over)).await?;
         Ok(Some(CopyManifest { partitions: note.partitions }))
     }

@@ -6,9 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::changes::{Wanted, find};
+use super::changes::{Wanted, choose, find, for_each_file};
 use super::due::settings_hash;
 use super::patience::Obstacle;
 use super::source::groups;
@@ -34,12 +35,18 @@ pub(super) struct Lineage {
     successors: BTreeMap<u64, Vec<u64>>,
     /// Partitions of which a file says where their changes end.
     ended: BTreeSet<u64>,
+    /// Partitions that have files of changes.
+    with_changes: BTreeSet<u64>,
+    /// For each partition, a path up to which all files end at or before a place. A search for a later copy goes on from there.
+    skipped: Mutex<BTreeMap<u64, (ChangePosition, String)>>,
 }
 
 impl Lineage {
     /// Read it after the files of the groups: a mark leaves those only when its own file is there.
     pub(super) async fn of(store: &BackupStore, span: &str) -> Result<Self, StoreError> {
-        let mut lineage = Self { span: span.to_owned(), ..Self::default() };
+        // In this order, because a successor is named before it has changes.
+        let with_changes = partitions_with_changes(store, span).await?;
+        let mut lineage = Self { span: span.to_owned(), with_changes, ..Self::default() };
         for file in store.list(&names::lineage(span)).await? {
             match names::parse_lineage(&file.path) {
                 Some((id, Some(successor))) => {
@@ -52,9 +59,22 @@ impl Lineage {
         Ok(lineage)
     }
 
-    /// All partitions that it names.
-    pub(super) fn partitions(&self) -> impl Iterator<Item = u64> {
-        self.successors.keys().chain(self.successors.values().flatten()).copied()
+    pub(super) fn with_changes(&self) -> impl Iterator<Item = u64> {
+        self.with_changes.iter().copied()
+    }
+
+    /// Checks that each partition that began after the copy and has changes descends from one of the copy.
+    pub(super) fn check(&self, copy: &[PartitionFiles]) -> Result<(), Obstacle> {
+        let newest = copy.iter().map(|files| files.partition).max().unwrap_or(u64::MAX);
+        let known: BTreeSet<u64> =
+            copy.iter().flat_map(|files| self.family(files).into_keys()).collect();
+        match self.with_changes().find(|id| *id > newest && !known.contains(id)) {
+            Some(id) => Err(Obstacle::Final(format!(
+                "a file in {} that leads to partition {id} is missing in the backup store",
+                names::lineage(&self.span)
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Each with the place behind which its changes are not in the copy: that of the copied partition, and its descendants.
@@ -91,8 +111,16 @@ impl Lineage {
                 false => mark_of(groups, id).map(|mark| mark.through),
             };
             let folder = names::changes(&self.span, id);
-            let found =
-                find(store, &folder, Wanted { from, began: copied.began, cut, last }).await?;
+            let wanted = Wanted { from, began: copied.began, cut, last };
+            let found = if self.with_changes.contains(&id) {
+                let known = self.skipped.lock().remove(&id).filter(|(place, _)| *place <= from);
+                let mut skipped = known.map(|(_, path)| path).unwrap_or_default();
+                let found = find(store, &folder, wanted, &mut skipped).await?;
+                self.skipped.lock().insert(id, (from, skipped));
+                found
+            } else {
+                choose(&[], wanted)
+            };
             changes.push((
                 id,
                 found.map_err(|missing| Obstacle::Final(format!("{folder}: {missing}")))?,
@@ -100,6 +128,32 @@ impl Lineage {
         }
         Ok(changes)
     }
+}
+
+async fn partitions_with_changes(
+    store: &BackupStore,
+    span: &str,
+) -> Result<BTreeSet<u64>, StoreError> {
+    let names = store.folders(&names::within(span, "changes")).await?;
+    Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
+}
+
+/// Where the files of each partition of a span end now.
+pub(super) async fn last_marks(
+    store: &BackupStore,
+    span: &str,
+) -> Result<Vec<PartitionMark>, StoreError> {
+    let mut marks = Vec::new();
+    for partition in partitions_with_changes(store, span).await? {
+        let mut last = None;
+        for_each_file(store, &names::changes(span, partition), String::new(), |files| {
+            last = last.max(files.iter().map(|file| file.through).max());
+            true
+        })
+        .await?;
+        marks.extend(last.map(|through| PartitionMark { partition, through }));
+    }
+    Ok(marks)
 }
 
 fn mark_of(groups: &[GroupManifest], partition: u64) -> Option<PartitionMark> {
@@ -149,9 +203,10 @@ impl Cluster {
         for partition in reshape.sources.iter().map(|source| source.partition_id) {
             for successor in reshape.successors.iter().map(|successor| successor.partition_id) {
                 let path = names::lineage_successor(&span, partition, successor);
-                let put =
-                    self.archive.put(&path, write(&SuccessorManifest { partition, successor }));
-                put.await.map_err(|_| Refusal::NotExecuted)?;
+                let body = write(&SuccessorManifest { partition, successor });
+                self.put_in_span(archive.span_millis, &path, body)
+                    .await
+                    .map_err(|_| Refusal::NotExecuted)?;
             }
         }
         Ok(())
@@ -173,6 +228,17 @@ impl Cluster {
         if new.through >= wanted.0 { Ok(()) } else { Err(Refusal::NotExecuted) }
     }
 
+    /// Has groups replace their files in the store, which are missing or older than the groups say. Returns the obstacle for the caller.
+    pub(super) async fn publish_again(&self, groups: &[u32]) -> Obstacle {
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        if let Ok(stamp) = self.stamp_after_writes(groups).await {
+            let asked =
+                groups.iter().map(|group| self.archive_progress(GroupId(*group), stamp, deadline));
+            futures::future::join_all(Vec::from_iter(asked)).await;
+        }
+        Obstacle::Passing("the backup store lacks the newest file of a group".to_owned())
+    }
+
     /// Waits until the store has the last changes of a former partition, and notes there where they end.
     pub(in crate::cluster) async fn end_archive_of(
         &self,
@@ -190,10 +256,13 @@ impl Cluster {
             return Err(Refusal::NotExecuted);
         }
         let noted = async {
-            let groups = groups(self.archive.store()?, &[group]).await?;
+            let groups = groups(&self.standing_permit().await?.store, &[group]).await?;
+            if groups.iter().any(|group| group.closed < Hlc(former.ended)) {
+                return Err(self.publish_again(&[group]).await);
+            }
             if let Some(mark) = mark_of(&groups, id) {
                 let span = names::span(&table_uuid(table.row.table_id), span_millis);
-                self.archive.put(&names::lineage_end(&span, id), write(&mark)).await?;
+                self.put_in_span(span_millis, &names::lineage_end(&span, id), write(&mark)).await?;
             }
             Ok::<(), Obstacle>(())
         };

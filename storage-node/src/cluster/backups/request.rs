@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use stator_model::admin::{RestoreTableRequest, RestoreTableResponse};
 use stator_model::error::{ApiError, ErrorCode};
-use stator_model::operations::{BackupDescription, JobId};
+use stator_model::operations::{BackupDescription, BackupStatus, JobId};
 use stator_model::operations::{
     CreateTableRequest, ListBackupsRequest, ListBackupsResponse, RestoreTableFromBackupRequest,
     RestoreTableFromBackupResponse, RestoreTableToPointInTimeRequest, TableOverrides,
-    backup_table_not_found,
+    backup_table_not_found, stream_label,
 };
 use stator_model::table::{TableSettings, table_name_of};
 use tokio::time::Instant;
@@ -17,17 +17,21 @@ use super::source::Source;
 use super::window::second_at;
 use crate::backup_files::read::FileError;
 use crate::backup_files::{StoreError, names};
+use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{
-    BackupStateRow, JobRow, LaterSettingsRow, RestoreRow, SourceRow,
+    BackupIdRow, BackupStateRow, JobRow, LaterSettingsRow, RestoreRow, SourceRow, SpanRow,
+    StoreFaultRow, SubjectRow,
 };
+use crate::cluster::catalog::store::Files;
 use crate::cluster::control::{RestoreOrder, check_target, no_backup, seconds, table_uuid};
 use crate::cluster::handle::Cluster;
+use crate::cluster::handle::backups::STORE_LACKS_FILES;
 use crate::cluster::message::ControlOperation;
 use crate::formats::message::encode;
 use crate::hlc::Hlc;
 
 impl Cluster {
-    /// The answer of DescribeBackup, by this node's catalog.
+    /// The answer of DescribeBackup, by this node's catalog. DynamoDB has no status for a backup without its files, so that is DELETED.
     ///
     /// # Errors
     /// BackupNotFoundException.
@@ -35,7 +39,11 @@ impl Cluster {
         let state = self.catalog.current();
         let found = state.backup(arn).zip(state.cluster.as_deref());
         let (row, cluster) = found.ok_or_else(|| no_backup(&state, arn))?;
-        row.description(cluster)
+        let mut description = row.description(cluster)?;
+        if state.loss_of(row).is_some() {
+            description.backup_details.backup_status = BackupStatus::Deleted;
+        }
+        Ok(description)
     }
 
     /// The answer of ListBackups, by this node's catalog.
@@ -43,7 +51,13 @@ impl Cluster {
         let state = self.catalog.current();
         let cluster = state.cluster.as_deref();
         let visible = state.backups.values().filter(|row| row.is_visible());
-        request.page(visible.filter_map(|row| Some(row.summary(cluster?))))
+        request.page(visible.filter_map(|row| {
+            let mut summary = row.summary(cluster?);
+            if state.loss_of(row).is_some() {
+                summary.backup.backup_status = BackupStatus::Deleted;
+            }
+            Some(summary)
+        }))
     }
 
     /// Makes a table from a backup. Returns the answer of RestoreTableFromBackup.
@@ -55,12 +69,17 @@ impl Cluster {
         request: &RestoreTableFromBackupRequest,
         deadline: Instant,
     ) -> Result<Bytes, ApiError> {
+        self.refresh_store_view().await;
         self.barrier(deadline).await?;
         let (state, arn) = (self.catalog.current(), &request.backup_arn);
         let row = state.backup(arn).ok_or_else(|| no_backup(&state, arn))?;
         if row.state == BackupStateRow::Creating {
             let message = format!("Backup is being created: {arn}");
             return Err(ApiError::new(ErrorCode::BackupInUseException, message));
+        }
+        if let Some(reason) = state.loss_of(row) {
+            let message = format!("Backup not found: {arn}. It cannot be restored: {reason}");
+            return Err(ApiError::new(ErrorCode::BackupNotFoundException, message));
         }
         let record = row.record()?;
         let restore = RestoreRow {
@@ -88,7 +107,7 @@ impl Cluster {
         let name = table_name_of(&request.source_table);
         let table = self.catalog.table(name).filter(|table| table.is_active());
         let table = table.ok_or_else(|| backup_table_not_found(name))?;
-        let window = self.window_at(&table, request.restore_date_time).await;
+        let window = self.window_at(&table, request.restore_date_time).await?;
         let time = request.restore_time(name, window)?;
         let restore = RestoreRow {
             table_name: request.target_table_name.clone(),
@@ -156,25 +175,85 @@ impl Cluster {
 
     /// The files that a job reads.
     pub(super) async fn source_of(&self, job: &JobRow) -> Result<Source, Obstacle> {
-        let store = self.archive.store()?;
         match job.restore().map(|restore| &restore.source) {
-            Some(SourceRow::Backup(id)) => {
-                let folder = names::backup(&JobId::from(*id).to_string());
-                match (Source::of_backup(store.folder(&folder)?).await, self.second.store()) {
-                    // The first store may be lost, with the backup.
-                    (Err(problem), Ok(second)) => {
-                        let copy = Source::of_backup(second.folder(&folder)?).await;
-                        copy.map_err(|_| problem.into())
-                    }
-                    (found, _) => Ok(found?),
-                }
-            }
+            Some(SourceRow::Backup(id)) => self.source_of_backup(*id).await,
             Some(SourceRow::Table { table_id, cut }) => {
-                Source::of_archive(store, &table_uuid(*table_id), Some(Hlc(*cut))).await
+                self.source_of_table(*table_id, Hlc(*cut), Hlc(*cut)).await
             }
             Some(SourceRow::Location { url, cut }) => self.source_at(url, Some(Hlc(*cut))).await,
             None => Err(Obstacle::Final("the job reads nothing".to_owned())),
         }
+    }
+
+    /// A backup of this cluster, from the second store if the first lacks files of it.
+    pub(super) async fn source_of_backup(&self, id: BackupIdRow) -> Result<Source, Obstacle> {
+        let (state, subject) = (self.catalog.current(), SubjectRow::Backup(id));
+        let folder = names::backup(&JobId::from(id).to_string());
+        let mut stores = vec![self.store_of(&state, subject)?];
+        stores.extend(self.second_stores_of(&state, subject));
+        if state.files_of(subject) != Files::Complete {
+            stores.rotate_left(1);
+        }
+        let mut first_problem = None;
+        for store in stores {
+            match Source::of_backup(store.folder(&folder)?).await {
+                Ok(source) => return Ok(source),
+                Err(problem) => drop(first_problem.get_or_insert_with(|| Obstacle::from(problem))),
+            }
+        }
+        match (first_problem, state.files_of(subject)) {
+            (Some(problem), Files::Complete | Files::Defective(_)) => Err(problem),
+            _ => Err(Obstacle::Passing(format!("the backup store lacks {folder}"))),
+        }
+    }
+
+    /// A table of this cluster at `cut`, with the files for every timestamp from `since` on.
+    pub(super) async fn source_of_table(
+        &self,
+        table_id: u128,
+        since: Hlc,
+        cut: Hlc,
+    ) -> Result<Source, Obstacle> {
+        let state = self.catalog.current();
+        if matches!(state.store_fault(), Some(StoreFaultRow::Missing { .. })) {
+            return Err(Obstacle::Passing(format!(
+                "the backup store cannot be used: {STORE_LACKS_FILES}"
+            )));
+        }
+        let not_archived = || {
+            let [from, to] = [since, cut].map(|stamp| stream_label(stamp.millis()));
+            let times =
+                if from == to { format!("at {to}") } else { format!("between {from} and {to}") };
+            Obstacle::Final(format!("the backup store does not have the table as it was {times}"))
+        };
+        let span = span_with(&state, table_id, since, cut).ok_or_else(not_archived)?;
+        if span.told == 0 {
+            return Err(Obstacle::Passing("table.json is being written".to_owned()));
+        }
+        let store =
+            self.store_of(&state, SubjectRow::Span { table_id, began_millis: span.began_millis })?;
+        let folder = names::span(&table_uuid(table_id), span.began_millis);
+        match (Source::of_span_in(&store, folder, since, cut).await?, state.table_by_id(table_id)) {
+            (Some(source), _) => Ok(source),
+            (None, Some(table)) if span.ended.is_none() => {
+                Err(self.publish_again(&Vec::from_iter(table.groups_for_store())).await)
+            }
+            (None, _) => Err(not_archived()),
+        }
+    }
+
+    /// Has the files checked from which a restore has failed.
+    pub(super) fn suspect(&self, source: &SourceRow) {
+        let subject = match *source {
+            SourceRow::Backup(id) => Some(SubjectRow::Backup(id)),
+            SourceRow::Table { table_id, cut } => {
+                let state = self.catalog.current();
+                let span = span_with(&state, table_id, Hlc(cut), Hlc(cut));
+                span.map(|span| SubjectRow::Span { table_id, began_millis: span.began_millis })
+            }
+            SourceRow::Location { .. } => None,
+        };
+        self.store_work.checks.add(|requests| requests.suspects.extend(subject));
     }
 
     /// The backup or the archive of a table in any folder.
@@ -195,6 +274,16 @@ impl Cluster {
         let table = table.split('/').next().unwrap_or_default();
         Source::of_archive(&self.store_at(cluster)?, table, cut).await
     }
+}
+
+/// The newest span of a table that has all changes between two timestamps, by the catalog.
+fn span_with(state: &CatalogState, table_id: u128, since: Hlc, cut: Hlc) -> Option<&SpanRow> {
+    state.archives.get(&table_id)?.spans.iter().rev().find(|span| {
+        let subject = SubjectRow::Span { table_id, began_millis: span.began_millis };
+        span.copies.first().is_some_and(|copy| Hlc(copy.ended) <= since)
+            && span.ended.is_none_or(|ended| cut <= Hlc(ended))
+            && state.is_verifiable(subject)
+    })
 }
 
 /// The error for somebody who has named a folder.

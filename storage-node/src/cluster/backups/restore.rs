@@ -55,6 +55,7 @@ impl Cluster {
                     reason,
                     "a restore has failed, and its table is removed"
                 );
+                self.suspect(&restore.source);
                 self.change_for_backups(|state, _| failed_restore(state, id, now, reason)).await?;
             }
         }

@@ -10,24 +10,27 @@ use std::time::Duration;
 
 use stator_model::admin::BackupCopyResponse;
 use stator_model::operations::JobId;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
+use super::check::damage;
 use super::driver::Done;
 use super::patience::{Later, Obstacle};
+use crate::backup_files::check::{self, Depth};
 use crate::backup_files::claim::claim;
 use crate::backup_files::second::{
     CopyError, DeletionManifest, copy_backup, note_deletion, remove_deleted,
 };
 use crate::backup_files::store::Rights;
 use crate::backup_files::{BackupStore, StoreError, names};
+use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{
-    BackupCopyRow, BackupIdRow, BackupRow, BackupStateRow, Row as _, backup_key,
+    BackupCopyRow, BackupIdRow, BackupRow, BackupStateRow, Row as _, SubjectRow, backup_key,
 };
 use crate::cluster::control::{Change, seconds};
 use crate::cluster::handle::Cluster;
 use crate::formats::FormatLevel;
 
-/// How often a node looks at the second store. After a failed write no other is tried before the next look.
+/// After a failed write to the second store, a node looks at it again within this time. No other write is tried before.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
 /// Pause after a look that has not reached the store.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
@@ -39,15 +42,30 @@ const TEND_EVERY: Duration = Duration::from_secs(600);
 impl Cluster {
     /// Looks at the second store now and then, until the node stops.
     pub(in crate::cluster) async fn watch_second_store(&self) {
-        let token = self.tasks.token();
+        let (token, mut versions) = (self.tasks.token(), self.catalog.versions());
+        let mut seen = None;
         while self.second.is_set() {
-            let pause = self.look_at_second_store().await;
+            let history = self.catalog.current().history_number();
+            let is_known = |(known, at): (u32, Instant)| {
+                known == history && at.elapsed() < self.upkeep.store.look_every
+            };
+            let mut pause = LOOK_EVERY;
+            if self.second.mark().is_none() || !seen.is_some_and(is_known) {
+                pause = self.look_at_second_store().await;
+                seen = (pause != SOON).then(|| (history, Instant::now()));
+            }
             tokio::select! {
                 biased;
                 () = token.cancelled() => return,
+                _ = versions.wait_for(|_| self.catalog.current().history_number() != history) => {}
                 () = sleep(pause) => {}
             }
         }
+    }
+
+    /// The folder in the second store with the same name as that of the present history.
+    fn second_history(&self) -> Result<BackupStore, StoreError> {
+        Ok(self.second.store()?.with_suffix(self.catalog.current().history_suffix()))
     }
 
     async fn look_at_second_store(&self) -> Duration {
@@ -59,7 +77,7 @@ impl Cluster {
         let mut found = self.claim_second_store(&first).await;
         let pause = if found.is_ok() { LOOK_EVERY } else { RETRY_AFTER };
         // At the start, after a failure, and when the store is another one.
-        if let (Ok(mark), Ok(store)) = (&found, self.second.store())
+        if let (Ok(mark), Ok(store)) = (&found, self.second_history())
             && self.second.mark() != Some(*mark)
             && let Err(failure) = store.probe(Rights::AppendOnly, &self.identity.name).await
         {
@@ -70,8 +88,8 @@ impl Cluster {
     }
 
     async fn claim_second_store(&self, first: &str) -> Result<u64, String> {
-        let store = self.second.store().map_err(|problem| problem.to_string())?;
-        let found = claim(store, &self.own_manifest()).await;
+        let store = self.second_history().map_err(|problem| problem.to_string())?;
+        let found = claim(&store, &self.own_manifest()).await;
         let found = found.map_err(|problem| problem.to_string())?;
         if found.token == first {
             return Err(format!(
@@ -87,7 +105,7 @@ impl Cluster {
         let Some((row, mark)) = state.backups.get(&id).zip(self.second.mark()) else {
             return Ok(Done::default());
         };
-        let second = self.second.store().map_err(Obstacle::from)?;
+        let second = &self.second_history().map_err(Obstacle::from)?;
         let copied = self.try_to_copy(id, second).await;
         let (since_millis, mut refused) = (self.now_millis(), None);
         let copy = match copied {
@@ -114,13 +132,7 @@ impl Cluster {
         }
         let is_complete = matches!(copy, BackupCopyRow::Complete { .. });
         self.metrics.backup_copied(if is_complete { "ok" } else { "failed" });
-        let noted = self.change_for_backups(|state, _| {
-            let held = state.backups.get(&id).filter(|row| row.state == BackupStateRow::Available);
-            let Some(held) = held else { return Change::default() };
-            let row = BackupRow { copy, ..(**held).clone() };
-            Change::of_rows(vec![(backup_key(id), Some(row.encode()))], Vec::new())
-        });
-        let noted = noted.await;
+        let noted = self.note_copy(id, copy).await;
         if let Some(reason) = refused {
             // From here on no copy is due, this one included.
             self.second.note(Err(reason));
@@ -129,8 +141,65 @@ impl Cluster {
         Ok(Done::default())
     }
 
+    async fn note_copy(&self, id: BackupIdRow, copy: BackupCopyRow) -> Result<(), Obstacle> {
+        self.change_for_backups(|state, _| {
+            let held = state.backups.get(&id).filter(|row| row.state == BackupStateRow::Available);
+            let Some(held) = held else { return Change::default() };
+            let row = BackupRow { copy, ..(**held).clone() };
+            Change::of_rows(vec![(backup_key(id), Some(row.encode()))], Vec::new())
+        })
+        .await
+    }
+
+    /// Checks the copy of a backup. One that lacks files counts no more, and is made again.
+    pub(super) async fn check_second_copy(
+        &self,
+        id: BackupIdRow,
+        depth: Depth,
+    ) -> Result<(), Obstacle> {
+        let (state, subject) = (self.catalog.current(), SubjectRow::Backup(id));
+        let row = state.backups.get(&id).filter(|row| row.state == BackupStateRow::Available);
+        let Some(row) = row.filter(|row| matches!(row.copy, BackupCopyRow::Complete { .. })) else {
+            return Ok(());
+        };
+        let folder = names::backup(&JobId::from(id).to_string());
+        let mut reason = "the nodes have no second store any more".to_owned();
+        for store in self.second_stores_of(&state, subject) {
+            match damage(check::backup(&store, &folder, depth).await)? {
+                None => return Ok(()),
+                Some(found) => reason = found,
+            }
+        }
+        tracing::warn!(
+            table = row.table_name,
+            backup = row.name,
+            reason,
+            "the second store lacks its copy of a backup"
+        );
+        self.note_copy(id, BackupCopyRow::Missing).await
+    }
+
+    /// The folders of the second store that may have the copy of a backup: that of the present history, and that of its own.
+    pub(super) fn second_stores_of(
+        &self,
+        state: &CatalogState,
+        subject: SubjectRow,
+    ) -> Vec<BackupStore> {
+        let mut suffixes = vec![
+            state.history_suffix(),
+            state.history_of(subject).map_or("", |history| &history.suffix),
+        ];
+        suffixes.dedup();
+        let second = self.second.store().ok();
+        suffixes.into_iter().filter_map(|suffix| Some(second?.with_suffix(suffix))).collect()
+    }
+
     async fn try_to_copy(&self, id: BackupIdRow, second: &BackupStore) -> Result<(), CopyError> {
-        let first = self.archive.store().map_err(|problem| CopyError::Source(problem.into()))?;
+        let first = async {
+            self.standing_permit().await?;
+            self.store_of(&self.catalog.current(), SubjectRow::Backup(id))
+        };
+        let first = &first.await.map_err(|problem| CopyError::Source(problem.into()))?;
         // Without its table in the list, the copy would not be found after the loss of the cluster.
         self.list_tables_in(second).await.map_err(CopyError::Target)?;
         copy_backup(first, second, &names::backup(&JobId::from(id).to_string())).await
@@ -138,7 +207,10 @@ impl Cluster {
 
     /// Brings the names of all tables up to date, and removes copies whose time is over.
     pub(super) async fn tend_second_store(&self) -> Result<Done, Later> {
-        let store = self.second.store().map_err(Obstacle::from)?;
+        if self.catalog.current().store_fault().is_some() {
+            return Ok(Done::for_now(RETRY_AFTER));
+        }
+        let store = &self.second_history().map_err(Obstacle::from)?;
         let keep = u64::try_from(self.second.keep_deleted().as_millis()).unwrap_or(u64::MAX);
         let until = self.now_millis().saturating_sub(keep);
         if let Err(problem) = self.list_tables_in(store).await {
@@ -171,9 +243,9 @@ impl Cluster {
             backup_name: row.name.clone(),
             deleted_millis,
         };
-        let noted = match self.second.store() {
+        let noted = match self.second_history() {
             Ok(store) if self.second.mark().is_some() => {
-                note_deletion(store, row.id.into(), &note).await
+                note_deletion(&store, row.id.into(), &note).await
             }
             Ok(store) => {
                 let reason = self.second.problem().unwrap_or_default();
@@ -201,7 +273,7 @@ impl Cluster {
         let row = state.backups.get(&id.into()).filter(|row| row.is_visible())?;
         let mark = self.second.mark();
         let waiting = |problem| BackupCopyResponse { problem, ..BackupCopyResponse::default() };
-        Some(match (&row.copy, self.second.store()) {
+        Some(match (&row.copy, self.second_history()) {
             (_, Err(problem)) => waiting(Some(problem.to_string())),
             (BackupCopyRow::Complete { since_millis, store }, Ok(second))
                 if mark.is_none_or(|mark| mark == *store) =>

@@ -12,8 +12,10 @@ use super::patience::Obstacle;
 use crate::backup_files::manifest::{
     BackupManifest, CopyManifest, GroupManifest, PartitionFiles, TableManifest, TableRecord, load,
 };
+use crate::backup_files::notes::DELETED;
 use crate::backup_files::read::FileError;
 use crate::backup_files::retention::{ArchivedCopy, copy_for};
+use crate::backup_files::writers::exists;
 use crate::backup_files::{BackupStore, FileEntry, StoreError, names};
 use crate::hlc::Hlc;
 
@@ -82,26 +84,23 @@ impl Source {
         Self::of_span(cluster, span, copy, cut).await
     }
 
-    /// A table of an archive as it was at `cut`, with files from which it can also be read as it was at any stamp from `since` on.
-    pub(super) async fn of_period(
+    /// A table as it was at `cut`, with files from which it can also be read as it was at any stamp from `since` on. `None` if the span
+    /// does not reach that far.
+    pub(super) async fn of_span_in(
         cluster: &BackupStore,
-        table_id: &str,
+        folder: String,
         since: Hlc,
         cut: Hlc,
-    ) -> Result<Self, Obstacle> {
-        let spans = spans(cluster, table_id, &ClosedStamps::default()).await?;
-        let has_period = |span: &&Span| {
-            span.earliest().is_some_and(|earliest| earliest <= since) && cut <= span.through
+    ) -> Result<Option<Self>, Obstacle> {
+        let reached = reach(cluster, &folder, &ClosedStamps::default()).await?;
+        let Some((manifest, through)) = reached.filter(|(_, through)| cut <= *through) else {
+            return Ok(None);
         };
-        let span = spans.iter().find(has_period);
-        let copy = span.and_then(|span| Some((span, copy_for(&span.copies, since)?)));
-        let (span, copy) = copy.ok_or_else(|| {
-            let [from, to] = [since, cut].map(|stamp| stream_label(stamp.millis()));
-            Obstacle::Final(format!(
-                "{cluster} does not have all changes of the table {table_id} between {from} and {to}"
-            ))
-        })?;
-        Self::of_span(cluster, span, copy, cut).await
+        let span = Span { copies: copies(cluster, &folder).await?, folder, manifest, through };
+        let copy = copy_for(&span.copies, since);
+        let missing =
+            || Obstacle::Final(format!("a copy in {} is missing in the backup store", span.folder));
+        Self::of_span(cluster, &span, copy.ok_or_else(missing)?, cut).await.map(Some)
     }
 
     async fn of_span(
@@ -110,11 +109,9 @@ impl Source {
         copy: &ArchivedCopy,
         cut: Hlc,
     ) -> Result<Self, Obstacle> {
-        let marks = match span.manifest.ended_millis {
-            Some(_) => Vec::new(),
-            None => groups(cluster, &span.manifest.groups).await?,
-        };
+        let (_, marks) = GroupFiles::default().reach_of(cluster, &span.manifest).await?;
         let lineage = Lineage::of(cluster, &span.folder).await?;
+        lineage.check(&copy.manifest.partitions)?;
         let within = copy.folder.strip_prefix(&span.folder).unwrap_or_default();
         let within = within.trim_start_matches('/');
         let mut partitions = copy.manifest.partitions.clone();
@@ -163,6 +160,35 @@ pub(super) async fn groups(
     Ok(found)
 }
 
+/// The files of groups as they were first read, by the URL of their history. A check of many tables reads each only once.
+#[derive(Debug, Default)]
+pub(super) struct GroupFiles(tokio::sync::Mutex<BTreeMap<(String, u32), GroupManifest>>);
+
+impl GroupFiles {
+    /// The last stamp that a span reaches, and where the files of its partitions end.
+    pub(super) async fn reach_of(
+        &self,
+        cluster: &BackupStore,
+        span: &TableManifest,
+    ) -> Result<(Hlc, Vec<GroupManifest>), Obstacle> {
+        if let Some(closed) = span.ended_millis.map(last_of) {
+            return Ok((
+                closed,
+                vec![GroupManifest { closed, partitions: span.partitions.clone() }],
+            ));
+        }
+        let (mut known, mut files) = (self.0.lock().await, Vec::new());
+        for id in &span.groups {
+            let key = (cluster.to_string(), *id);
+            if !known.contains_key(&key) {
+                known.extend(groups(cluster, &[*id]).await?.pop().map(|file| (key.clone(), file)));
+            }
+            files.extend(known.get(&key).cloned());
+        }
+        Ok((files.iter().map(|file| file.closed).min().unwrap_or_default(), files))
+    }
+}
+
 /// The stamp that each group has closed, as first read. The file of a group names all its partitions, so a search through many tables
 /// reads it only once.
 #[derive(Debug, Default)]
@@ -176,10 +202,18 @@ pub(super) async fn spans(
 ) -> Result<Vec<Span>, Obstacle> {
     let root = names::table(table_id);
     let mut spans = Vec::new();
-    for name in cluster.folders(&root).await? {
+    let span_names = cluster.folders(&root).await?;
+    for name in &span_names {
         let folder = format!("{root}/{name}");
         // Without a manifest it has just begun, or is just being removed.
         let Some((manifest, through)) = reach(cluster, &folder, closed).await? else { continue };
+        // The files of the groups go on after a span was given up, and say nothing about it then.
+        if manifest.ended_millis.is_none()
+            && (span_names.last() != Some(name)
+                || exists(cluster, &names::within(&folder, DELETED)).await?)
+        {
+            continue;
+        }
         let copies = copies(cluster, &folder).await?;
         spans.push(Span { folder, manifest, through, copies });
     }

@@ -1,58 +1,173 @@
 //! Making sure that all nodes see the same object store.
 //!
-//! Every node reads the token in the cluster's folder; the first one writes it. The leader of the meta group compares what they
-//! read. A folder of the local disk, given to three nodes on three machines, would else have a third of each backup.
+//! Every node looks for the cluster's confirmed marker. Before there is one, it reads the token in `cluster.json`, and the first node
+//! writes that. The leader of the meta group compares what they see. A folder of the local disk, given to three nodes on three
+//! machines, would else have a third of each backup.
 
 use std::time::Duration;
 
 use futures::future::join_all;
 use stator_model::admin::BackupStoreStatus;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::driver::Done;
 use crate::backup_files::claim::claim;
-use crate::backup_files::manifest::ClusterManifest;
+use crate::backup_files::manifest::{ClusterManifest, load};
+use crate::backup_files::store::Rights;
+use crate::backup_files::{FileError, StoreError};
+use crate::cluster::catalog::CatalogState;
+use crate::cluster::catalog::rows::HistoryCauseRow;
 use crate::cluster::control::table_uuid;
 use crate::cluster::handle::Cluster;
-use crate::cluster::handle::backups::{BackupsUnavailable, NO_STORE, Outlook, StoreReport};
+use crate::cluster::handle::backups::{
+    BackupsUnavailable, NO_STORE, Outlook, STORE_LACKS_FILES, Sight, StoreReport,
+};
+use crate::cluster::message::store::StoreRequest;
+use crate::cluster::routing::REQUEST_TIMEOUT;
 use crate::formats::FormatLevel;
 use crate::replication::{GroupId, NodeId};
 
-/// Somebody may mount another folder while the node runs.
-const LOOK_EVERY: Duration = Duration::from_secs(300);
 /// How often the leader compares what the nodes see.
 const COMPARE_EVERY: Duration = Duration::from_secs(30);
 const COMPARE_SOON: Duration = Duration::from_millis(100);
 /// Pause after a failure.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
+const PROBE_AGAIN_AFTER: Duration = Duration::from_secs(60);
+/// An answer about backups rests on a look that is at most this old. Looks into a directory cost nothing.
+const VIEW_AGE_MAX: Duration = Duration::from_secs(60);
+const DIRECTORY_VIEW_AGE_MAX: Duration = Duration::from_secs(1);
+/// How long such an answer waits for the look.
+const LOOK_WITHIN: Duration = Duration::from_secs(1);
 
 impl Cluster {
-    /// Reads the token in the cluster's folder now and then, until the node stops.
+    /// Looks at the store now and then, on request, and when the catalog says something new about it, until the node stops.
     pub(in crate::cluster) async fn watch_backup_store(&self) {
-        let token = self.tasks.token();
-        let mut versions = self.catalog.versions();
-        loop {
-            // Nothing is written to the store before the formats were raised.
-            let may_write = self.format_level() >= FormatLevel::BACKUPS;
-            let pause = if may_write { self.look_at_backup_store().await } else { LOOK_EVERY };
-            tokio::select! {
-                biased;
-                () = token.cancelled() => return,
-                changed = versions.changed(), if !may_write => if changed.is_err() { return },
-                () = sleep(pause) => {}
+        let news = |state: &CatalogState| {
+            let is_marked = state.store.as_ref().map(|row| row.markers.confirmed.is_some());
+            (state.formats.level, state.history_number(), state.store_fault(), is_marked)
+        };
+        let watch = async {
+            let (mut versions, mut probe_at) = (self.catalog.versions(), Some(Instant::now()));
+            loop {
+                let known = news(&self.catalog.current());
+                // Nothing is written to the store before the formats were raised.
+                let is_well = known.0 < FormatLevel::BACKUPS || self.look_at_backup_store().await;
+                self.store_seen.looked.send_replace(());
+                let may_probe = is_well && known.0 >= FormatLevel::BACKUPS && known.2.is_none();
+                if may_probe && probe_at.is_some_and(|at| at <= Instant::now()) {
+                    probe_at = (!self.probe_backup_store().await)
+                        .then(|| Instant::now() + PROBE_AGAIN_AFTER);
+                }
+                let pause = match (is_well, probe_at) {
+                    (false, _) => RETRY_AFTER,
+                    (true, Some(_)) => PROBE_AGAIN_AFTER,
+                    (true, None) => self.upkeep.store.look_every,
+                };
+                tokio::select! {
+                    biased;
+                    _ = versions.wait_for(|_| news(&self.catalog.current()) != known) => {}
+                    () = self.store_seen.look.notified() => {}
+                    () = sleep_until(Instant::now() + pause) => {}
+                }
             }
+        };
+        self.tasks.token().run_until_cancelled(watch).await;
+    }
+
+    /// Looks at the store before an answer about backups, unless this node has just done so.
+    pub async fn refresh_store_view(&self) {
+        let Ok(store) = self.archive.store() else { return };
+        let age = if store.is_directory() { DIRECTORY_VIEW_AGE_MAX } else { VIEW_AGE_MAX };
+        if self.catalog.current().store.is_some() && self.store_seen.is_due(age) {
+            let mut looked = self.store_seen.looked.subscribe();
+            self.store_seen.look_again();
+            let _in_time = timeout(LOOK_WITHIN, looked.changed()).await.is_ok();
         }
     }
 
-    async fn look_at_backup_store(&self) -> Duration {
-        let Ok(store) = self.archive.store() else { return LOOK_EVERY };
-        let found = match claim(store, &self.own_manifest()).await {
-            Ok(found) => Ok(found.token),
-            Err(problem) => Err(problem.to_string()),
-        };
-        let pause = if found.is_ok() { LOOK_EVERY } else { RETRY_AFTER };
-        self.store_seen.note_own(found);
-        pause
+    /// Tries all that the cluster needs of the store. Returns whether it works.
+    async fn probe_backup_store(&self) -> bool {
+        let Ok(store) = self.history_store(&self.catalog.current()) else { return true };
+        let failure = store.probe(Rights::Full, &self.identity.name).await.err();
+        let failure = failure.map(|failure| failure.to_string());
+        if failure.is_some() && failure != self.store_seen.report().probe_failure {
+            tracing::warn!(failure, "the backup store cannot do all that backups need");
+        }
+        self.store_seen.note_own(|own| own.probe_failure.clone_from(&failure));
+        failure.is_none()
+    }
+
+    /// Returns whether all is well.
+    async fn look_at_backup_store(&self) -> bool {
+        let Ok(store) = self.archive.store() else { return !self.archive.has_store() };
+        let mut state = self.catalog.current();
+        let is_marked = state.store.as_ref().is_some_and(|row| row.markers.confirmed.is_some());
+        let mut found =
+            if is_marked { self.see_store(&state).await } else { Ok((Sight::Lacking, None)) };
+        // An old catalog may name a marker that is gone, or not know that the cluster has files.
+        if matches!(found, Ok((Sight::Lacking, _))) {
+            if self.catch_up(Instant::now() + REQUEST_TIMEOUT).await.is_err() {
+                return false;
+            }
+            state = self.catalog.current();
+            let is_beginning = state.store.as_ref().is_some_and(|row| {
+                row.markers.confirmed.is_none() && row.history.cause != HistoryCauseRow::First
+            });
+            if is_beginning {
+                return false;
+            }
+            found = self.see_store(&state).await;
+        }
+        let sight = found.as_ref().ok().map(|(sight, _)| *sight);
+        self.store_seen.note_own(|own| {
+            own.location = Some(store.to_string());
+            match found {
+                Ok((sight, token)) => {
+                    (own.sight, own.token, own.history) = (sight, token, state.history_number());
+                    own.problem = (sight == Sight::Lacking).then(|| STORE_LACKS_FILES.to_owned());
+                }
+                // A store that was seen once is only away.
+                Err(problem) => own.problem = Some(problem.to_string()),
+            }
+        });
+        if sight.is_some_and(|sight| (sight == Sight::Lacking) != state.store_fault().is_some()) {
+            let deadline = Instant::now() + REQUEST_TIMEOUT;
+            if self.ask_about_store(StoreRequest::Look, deadline).await.is_ok() {
+                let _is_newest = self.catch_up(deadline).await.is_ok();
+            }
+        }
+        sight.is_some_and(|sight| sight != Sight::Lacking)
+    }
+
+    /// What the folder of the present history shows, and its token.
+    async fn see_store(&self, state: &CatalogState) -> Result<(Sight, Option<String>), FileError> {
+        let store = self.history_store(state)?;
+        let marker = state.store.as_ref().and_then(|row| row.markers.confirmed);
+        match marker {
+            Some(marker) if !marker.is_in(&store).await? => return Ok((Sight::Lacking, None)),
+            None if !state.expects_files() => {
+                return Ok((
+                    Sight::Unmarked,
+                    Some(claim(&store, &self.own_manifest()).await?.token),
+                ));
+            }
+            _ => {}
+        }
+        let known = self.store_seen.report();
+        if marker.is_some() && known.history == state.history_number() && known.token.is_some() {
+            return Ok((Sight::Marked, known.token));
+        }
+        match (load::<ClusterManifest>(&store, "cluster.json").await, marker) {
+            (Ok(found), Some(_)) => Ok((Sight::Marked, Some(found.token))),
+            (Ok(found), None) => Ok((Sight::Unmarked, Some(found.token))),
+            (Err(FileError::Store(StoreError::Missing { .. })), None) => Ok((Sight::Lacking, None)),
+            // The daily check writes the file again.
+            (
+                Err(FileError::Store(StoreError::Missing { .. }) | FileError::Damaged { .. }),
+                Some(_),
+            ) => Ok((Sight::Marked, Some(String::new()))),
+            (Err(problem), _) => Err(problem),
+        }
     }
 
     /// The `cluster.json` of a store that has none yet.
@@ -66,15 +181,39 @@ impl Cluster {
         }
     }
 
+    /// What the nodes that answer know of the store, by their names.
+    async fn store_reports(&self) -> Vec<(String, StoreReport)> {
+        let reports = self.nodes().into_iter().map(|node| async move {
+            Some((node.name, self.report_of(NodeId(node.node_id)).await?.backup_store))
+        });
+        join_all(Vec::from_iter(reports)).await.into_iter().flatten().collect()
+    }
+
+    /// Checks that no node that answers still has the cluster's files, or another store than this one.
+    pub(super) async fn all_nodes_lack_files(&self) -> Result<(), String> {
+        let own = self.archive.store().ok().map(ToString::to_string);
+        let mut reports = self.store_reports().await;
+        // Release 0.2 does not say.
+        reports.retain(|(_, report)| {
+            report.location.is_some() && (report.location != own || report.sight != Sight::Lacking)
+        });
+        match reports.first() {
+            Some((name, _)) => Err(format!(
+                "storage node {name} sees another backup store than the leader of the catalog"
+            )),
+            None => Ok(()),
+        }
+    }
+
     /// Compares the stores of all nodes, as the leader of the meta group.
     pub(super) async fn compare_backup_stores(&self) -> Done {
-        let nodes = self.nodes();
-        let reports = nodes.iter().map(|node| async move {
-            let report = self.report_of(NodeId(node.node_id)).await?;
-            Some((node.name.as_str(), report.backup_store))
+        let reports = self.store_reports().await;
+        let reports: Vec<_> =
+            reports.iter().map(|(name, report)| (name.as_str(), report.clone())).collect();
+        *self.store_seen.probe_failure.lock() = reports.iter().find_map(|(name, report)| {
+            Some(format!("On storage node {name}, {}", report.probe_failure.as_ref()?))
         });
-        let reports: Vec<_> = join_all(reports).await.into_iter().flatten().collect();
-        let found = unavailable(&reports);
+        let found = unavailable(&reports, self.catalog.current().history_number());
         let rest = match &found {
             None => COMPARE_EVERY,
             Some(found) if found.outlook == Outlook::Settling => COMPARE_SOON,
@@ -90,15 +229,23 @@ impl Cluster {
         Done::for_now(rest)
     }
 
-    /// Whether the cluster can back up now, as the leader of the meta group knows it. `None` if nobody wants backups, or no leader answers.
+    /// The state of the backup store, as the leader of the meta group knows it. `None` if nobody wants backups.
     pub async fn backup_store_status(&self) -> Option<BackupStoreStatus> {
-        let leader = self.groups.get(GroupId::META)?.replica.leader()?;
-        self.report_of(leader).await?.backups
+        self.refresh_store_view().await;
+        let report = match self.groups.get(GroupId::META).and_then(|meta| meta.replica.leader()) {
+            Some(leader) => self.report_of(leader).await,
+            None => None,
+        };
+        let unknown = BackupStoreStatus { is_unknown: true, ..BackupStoreStatus::default() };
+        match report {
+            Some(report) => report.backups,
+            None => self.store_seen.report().is_set.then_some(unknown),
+        }
     }
 }
 
 /// Why nodes with these reports cannot back up together. Nodes that do not answer are left out.
-fn unavailable(nodes: &[(&str, StoreReport)]) -> Option<BackupsUnavailable> {
+fn unavailable(nodes: &[(&str, StoreReport)], history: u32) -> Option<BackupsUnavailable> {
     let names = |wanted: &dyn Fn(&StoreReport) -> bool| {
         let names = nodes.iter().filter(|(_, report)| wanted(report)).map(|(name, _)| *name);
         names.collect::<Vec<_>>().join(", ")
@@ -112,6 +259,12 @@ fn unavailable(nodes: &[(&str, StoreReport)]) -> Option<BackupsUnavailable> {
         return lasting(format!(
             "These storage nodes were started without --backup-store: {unset}"
         ));
+    }
+    let is_late = |report: &StoreReport| report.location.is_some() && report.history < history;
+    if let Some((name, _)) = nodes.iter().find(|(_, report)| is_late(report)) {
+        let reason =
+            format!("Storage node {name} has not seen the new history in the backup store yet");
+        return Some(BackupsUnavailable { reason, outlook: Outlook::Settling });
     }
     if let Some((name, report)) = nodes.iter().find(|(_, report)| report.token.is_none()) {
         let (reason, outlook) = match &report.problem {
@@ -128,7 +281,7 @@ fn unavailable(nodes: &[(&str, StoreReport)]) -> Option<BackupsUnavailable> {
     }
     let first = nodes.first().and_then(|(_, report)| report.token.clone());
     let others = names(&|report| report.token != first);
-    if others.is_empty() {
+    if others.is_empty() || nodes.iter().all(|(_, report)| report.sight == Sight::Marked) {
         return None;
     }
     let same = names(&|report| report.token == first);
@@ -143,11 +296,11 @@ mod tests {
     use super::*;
 
     fn report(token: &str) -> StoreReport {
-        StoreReport { is_set: true, token: Some(token.to_owned()), problem: None }
+        StoreReport { is_set: true, token: Some(token.to_owned()), ..StoreReport::default() }
     }
 
     fn check(nodes: &[(&str, StoreReport)], expected: Option<(&str, Outlook)>) {
-        let found = unavailable(nodes);
+        let found = unavailable(nodes, 0);
         let told = found.as_ref().map(|found| (found.reason.as_str(), found.outlook));
         match (told, expected) {
             (None, None) => {}
@@ -161,7 +314,11 @@ mod tests {
 
     #[test]
     fn backups_need_one_store_that_every_node_sees() {
-        let away = StoreReport { is_set: true, token: None, problem: Some("no route".to_owned()) };
+        let away = StoreReport {
+            is_set: true,
+            problem: Some("no route".to_owned()),
+            ..StoreReport::default()
+        };
         let was_seen = StoreReport { problem: Some("no route".to_owned()), ..report("1") };
         check(&[("a", report("1")), ("b", report("1"))], None);
         check(&[("a", report("1")), ("b", was_seen)], None);

@@ -8,10 +8,12 @@ use tokio::time::{Instant, timeout_at};
 
 use super::due::copies_since;
 use super::source::last_of;
-use crate::cluster::catalog::rows::ArchiveRow;
+use crate::cluster::catalog::rows::{ArchiveRow, SpanRow, StoreFaultRow, SubjectRow};
+use crate::cluster::catalog::store::Files;
 use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::control::seconds;
 use crate::cluster::handle::Cluster;
+use crate::cluster::handle::backups::BackupsUnavailable;
 use crate::hlc::Hlc;
 
 const DAY_MILLIS: u64 = 24 * 60 * 60 * 1_000;
@@ -69,23 +71,33 @@ struct Known {
     ended: Option<Hlc>,
 }
 
-/// The windows of a table with recovery, newest first: one for each span with a copy.
-fn known_windows(
+/// The windows of a table with recovery, newest first. Gaps and missing files part them.
+fn known_windows<'a>(
     archive: &ArchiveRow,
-    days: u32,
-    since_millis: u64,
+    files_of: impl Fn(&SpanRow) -> Files<'a>,
+    (days, since_millis): (u32, u64),
     now_millis: u64,
 ) -> Vec<Known> {
     let oldest = Hlc(now_millis.saturating_sub(u64::from(days) * DAY_MILLIS) << 16);
-    let spans = archive.spans.iter().rev().filter(|span| span.removed_millis.is_none());
-    spans
-        .filter_map(|span| {
-            let first = copies_since(span, since_millis).next()?;
-            let ended = span.ended.map(Hlc);
-            let earliest = Hlc(first.ended).max(oldest);
-            ended.is_none_or(|ended| ended > earliest).then_some(Known { earliest, ended })
-        })
-        .collect()
+    let mut windows = Vec::new();
+    for span in archive.spans.iter().filter(|span| span.removed_millis.is_none()) {
+        let files = files_of(span);
+        let until = if let Files::Defective(defect) = files { defect.until } else { None };
+        let end =
+            |next: Option<u64>| [next, span.ended, until].into_iter().flatten().min().map(Hlc);
+        let mut earliest = None;
+        for copy in copies_since(span, since_millis) {
+            if !files.breaks(copy) {
+                earliest.get_or_insert_with(|| Hlc(copy.ended).max(oldest));
+            } else if let Some(earliest) = earliest.take() {
+                windows.push(Known { earliest, ended: end(Some(copy.ended)) });
+            }
+        }
+        windows.extend(earliest.map(|earliest| Known { earliest, ended: end(None) }));
+    }
+    windows.retain(|known| known.ended.is_none_or(|ended| ended > known.earliest));
+    windows.reverse();
+    windows
 }
 
 impl Known {
@@ -98,6 +110,9 @@ impl Known {
 impl Cluster {
     /// The answer of DescribeContinuousBackups.
     pub async fn continuous_backups(&self, table: &Table) -> ContinuousBackupsResponse {
+        if self.catalog.current().recovery_of(table).is_some() {
+            self.refresh_store_view().await;
+        }
         let state = self.catalog.current();
         let Some((days, since)) = state.recovery_of(table) else {
             return ContinuousBackupsResponse::default();
@@ -107,8 +122,16 @@ impl Cluster {
             PointInTimeRecovery { period_in_days: i64::from(days), earliest: None, latest: None };
         let recovery = match known {
             Some(known) => {
-                let window = known.until(self.archived(table, Hlc::ZERO).await);
-                window.recovery(days, true)
+                // The time in which groups were idle counts only while they could tell the store of it.
+                let is_usable =
+                    self.store_seen.report().problem.is_none() && state.store_fault().is_none();
+                let through = match known.ended {
+                    Some(ended) => ended,
+                    None => {
+                        self.archived(table, Hlc(u64::from(!is_usable))).await.unwrap_or_default()
+                    }
+                };
+                known.until(through).recovery(days, true)
             }
             None => unknown,
         };
@@ -144,14 +167,25 @@ impl Cluster {
 
     fn windows_of(&self, state: &CatalogState, table: &Table, days: u32, since: u64) -> Vec<Known> {
         let archive = state.archives.get(&table.row.table_id);
-        archive.map_or_else(Vec::new, |row| known_windows(row, days, since, self.now_millis()))
+        let files_of = |span: &SpanRow| {
+            state.files_of(SubjectRow::Span {
+                table_id: table.row.table_id,
+                began_millis: span.began_millis,
+            })
+        };
+        archive.map_or_else(Vec::new, |row| {
+            known_windows(row, files_of, (days, since), self.now_millis())
+        })
     }
 
     /// Until when all changes of a table are archived, once that is `wanted` or some time has passed.
-    async fn archived(&self, table: &Table, wanted: Hlc) -> Hlc {
+    async fn archived(&self, table: &Table, wanted: Hlc) -> Result<Hlc, ApiError> {
         let deadline = Instant::now() + ASK_WITHIN;
         let archived = self.table_archived_through(table, wanted, deadline).await;
-        archived.map_or(Hlc::ZERO, |archived| archived.through)
+        archived.map(|archived| archived.through).map_err(|_| {
+            let name = &table.row.name;
+            ApiError::unavailable(format!("The recovery window of table {name} is unknown, because one of its replica groups does not answer"))
+        })
     }
 
     /// The window of a table that has `wanted`, a time in seconds since 1970; without it, the present one. `None` if recovery is off.
@@ -161,9 +195,13 @@ impl Cluster {
         &self,
         table: &Table,
         wanted: Option<f64>,
-    ) -> Option<PointInTimeRecovery> {
+    ) -> Result<Option<PointInTimeRecovery>, ApiError> {
+        self.refresh_store_view().await;
         let state = self.catalog.current();
-        let (days, since) = state.recovery_of(table)?;
+        let Some((days, since)) = state.recovery_of(table) else { return Ok(None) };
+        if let Some(fault @ StoreFaultRow::Missing { .. }) = state.store_fault() {
+            return Err(BackupsUnavailable::of_fault(fault).to_error());
+        }
         let known = self.windows_of(&state, table, days, since);
         // The present second is over in a moment. Later ones are not waited for.
         let now = second_at(seconds(self.now_millis()));
@@ -174,13 +212,27 @@ impl Cluster {
             .find(|known| known.ended.is_some_and(|ended| known.earliest <= cut && cut < ended));
         let window = match older.or_else(|| known.first()) {
             Some(known) if known.ended.is_some() => known.until(Hlc::ZERO),
-            Some(known) => known.until(self.archived(table, cut.next()).await),
+            Some(known) => {
+                let through = self.archived(table, cut.next()).await?;
+                // An idle table offers a time that the store has yet to learn of.
+                if wanted.is_some()
+                    && through <= cut
+                    && self.archived(table, Hlc::ZERO).await? > cut
+                {
+                    return Err(ApiError::unavailable("The backup store does not answer"));
+                }
+                known.until(through)
+            }
             None => {
                 let period_in_days = i64::from(days);
-                return Some(PointInTimeRecovery { period_in_days, earliest: None, latest: None });
+                return Ok(Some(PointInTimeRecovery {
+                    period_in_days,
+                    earliest: None,
+                    latest: None,
+                }));
             }
         };
-        Some(window.recovery(days, wanted.is_none()))
+        Ok(Some(window.recovery(days, wanted.is_none())))
     }
 }
 
@@ -204,14 +256,14 @@ pub(super) fn cut_at(seconds: f64) -> Hlc {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::catalog::rows::{CopyRow, SpanRow};
+    use crate::cluster::catalog::rows::{CopyRow, DefectRow};
 
     const DAYS: u32 = 35;
     const NOW: u64 = 1_700_000_000_500;
 
     fn span(began: u64, copies: &[u64], ended: Option<u64>) -> SpanRow {
         let copy =
-            |millis: &u64| CopyRow { began_millis: began, ended: millis << 16, size_bytes: 1 };
+            |millis: &u64| CopyRow { began_millis: *millis, ended: millis << 16, size_bytes: 1 };
         SpanRow {
             copies: copies.iter().map(copy).collect(),
             ended: ended.map(|millis| millis << 16),
@@ -220,8 +272,12 @@ mod tests {
     }
 
     fn check(spans: &[SpanRow], since: u64, expected: &[(u64, u64)]) {
+        check_files(spans, Files::Complete, since, expected);
+    }
+
+    fn check_files(spans: &[SpanRow], files: Files<'_>, since: u64, expected: &[(u64, u64)]) {
         let archive = ArchiveRow { spans: spans.to_vec(), ..ArchiveRow::new(1, "t") };
-        let windows = known_windows(&archive, DAYS, since, NOW);
+        let windows = known_windows(&archive, |_| files, (DAYS, since), NOW);
         let through = Hlc((NOW - 10) << 16);
         let found: Vec<_> =
             windows.into_iter().map(|known| known.until(through).seconds()).collect();
@@ -247,6 +303,27 @@ mod tests {
         check(&spans, 0, &[(now - 68, now - 1), (now - 99, now - 81)]);
         // Until the new span has a copy, only the old one counts.
         check(&[spans[0].clone(), span(t + 30_000, &[], None)], 0, &[(now - 99, now - 81)]);
+    }
+
+    #[test]
+    fn a_missing_file_takes_the_time_of_its_copy_out_of_the_window() {
+        let (now, t) = (NOW / 1_000, NOW - 100_000);
+        let copies = [t + 1, t + 30_000, t + 60_000];
+        let check = |broken: &[usize], until: Option<u64>, expected: &[(u64, u64)]| {
+            let broken_copies = broken.iter().map(|at| copies[*at]).collect();
+            let defect = DefectRow {
+                broken_copies,
+                until: until.map(|at| at << 16),
+                ..DefectRow::default()
+            };
+            check_files(&[span(t, &copies, None)], Files::Defective(&defect), 0, expected);
+        };
+        check(&[0], None, &[(now - 69, now - 1)]);
+        check(&[1], None, &[(now - 39, now - 1), (now - 99, now - 71)]);
+        check(&[2], None, &[(now - 99, now - 41)]);
+        check(&[0, 1, 2], None, &[]);
+        check(&[2], Some(t + 10_000), &[(now - 99, now - 91)]);
+        check_files(&[span(t, &copies, None)], Files::Unverified, 0, &[]);
     }
 
     #[test]

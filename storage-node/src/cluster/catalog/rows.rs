@@ -14,6 +14,7 @@
 //! 0x10 | node name              nodes that joined, left or were replaced, see `replacements.rs`
 //! 0x11                          FormingRow     a new group, see `layout.rs`
 //! 0x12 | group id 4             EndingRow      a group that is being emptied, or has ended
+//! 0x18, 0x19                    the backup store, see `store.rs`
 //! ```
 //! Numbers in keys are big endian. A row is a format version byte and postcard. A newer version is refused. An older version is
 //! read, with the values that the older release assumed for missing fields (`older.rs`). What format level 2 has added stands
@@ -26,6 +27,7 @@ mod extras;
 mod layout;
 mod older;
 mod replacements;
+mod store;
 mod table_parts;
 mod transfers;
 
@@ -52,6 +54,10 @@ pub use self::layout::{
     HeritageRow, LayoutRow, ReshapeRow, StepRow, ending_key,
 };
 pub use self::replacements::{REPLACEMENT_PREFIX, ReplacementRow, replacement_key};
+pub use self::store::{
+    DefectRow, FILES_PREFIX, FilesRow, HistoryCauseRow, HistoryRow, STORE_KEY, StoreFaultRow,
+    StoreRow, SubjectRow, files_key,
+};
 pub use self::table_parts::{
     GlobalIndexRow, IndexBillingRow, IndexStatusRow, InsightsRow, LocalIndexRow, ProjectionRow,
     ReadersRow, SettingsRow, SseRow, StreamReaderRow, StreamRow, StreamViewRow, TtlRow, WarmRow,

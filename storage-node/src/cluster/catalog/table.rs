@@ -50,7 +50,7 @@ pub struct Table {
 impl Table {
     pub fn new(row: TableRow, cluster: &ClusterRow) -> Self {
         let key_schema = key_schema(&row.partition_key, row.sort_key.as_ref());
-        let arn = table_arn(&cluster.region, &cluster.account_id, &row.name);
+        let arn = table_arn(&cluster.region, &cluster.account_id, row.own_name());
         let local_indexes =
             row.local_indexes.iter().map(|index| local_index(index, &key_schema)).collect();
         let global_indexes =

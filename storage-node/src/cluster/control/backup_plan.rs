@@ -36,6 +36,9 @@ impl Planner<'_> {
         if level < FormatLevel::BACKUPS {
             return Err(needs_level(what, FormatLevel::BACKUPS, level));
         }
+        if let Some(fault) = state.store_fault() {
+            return Err(BackupsUnavailable::of_fault(fault).to_error());
+        }
         self.backups.map_err(BackupsUnavailable::to_error)
     }
 
@@ -70,7 +73,11 @@ impl Planner<'_> {
     /// The last backup of a table that is being deleted, if it can be restored to past seconds.
     pub(super) fn last_backup(self, table: &Table, state: &CatalogState) -> Option<BackupRow> {
         state.recovery_of(table)?;
-        self.check_backups("backups", state).ok()?;
+        // The store may be away now. The table's data then waits for it.
+        let archive = state.archives.get(&table.row.table_id);
+        if archive.is_none_or(|archive| archive.spans.is_empty()) {
+            self.check_backups("backups", state).ok()?;
+        }
         let mut id = BackupIdRow { millis: self.now_millis, random: 0 };
         while state.backups.contains_key(&id) {
             id.millis += 1;
@@ -119,7 +126,7 @@ impl Planner<'_> {
     ) -> Result<Change, ApiError> {
         let arn = DeleteBackupRequest::parse(body)?.backup_arn;
         let held = state.backup(&arn).ok_or_else(|| no_backup(state, &arn))?;
-        if let Some(expires) = held.expires_millis {
+        if let Some(expires) = held.expires_millis.filter(|_| state.loss_of(held).is_none()) {
             return Err(job_errors::system_backup_stays(&arn, seconds(expires)));
         }
         if state.restores_from(held.id) {

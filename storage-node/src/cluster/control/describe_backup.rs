@@ -5,7 +5,7 @@ use stator_model::operations::{
     BackupDescription, BackupDetails, BackupStatus, BackupSummary, BackupType, CreateTableRequest,
     SourceTableDetails, SourceTableFeatureDetails, TableJob, job_errors,
 };
-use stator_model::table::{TableFacts, TableStatus};
+use stator_model::table::{TableFacts, TableSettings, TableStatus};
 
 use super::describe::seconds;
 use crate::backup_files::manifest::TableRecord;
@@ -20,7 +20,7 @@ impl Table {
     pub(in crate::cluster) fn record(&self, recovery_days: Option<u32>) -> TableRecord {
         let row = &self.row;
         let request = CreateTableRequest {
-            settings: self.settings(),
+            settings: TableSettings { table_name: row.own_name().to_owned(), ..self.settings() },
             names_class: row.infrequent_access.is_some(),
             tags: self.tags(""),
             resource_policy: row.settings.resource_policies.get("").map(|(text, _)| text.clone()),

@@ -52,6 +52,12 @@ pub(in crate::cluster) struct Closing {
     term: u64,
 }
 
+impl Closing {
+    pub(in crate::cluster) fn stamp(self) -> Hlc {
+        self.stamp
+    }
+}
+
 impl Leader {
     /// Takes the first three steps.
     ///
@@ -131,6 +137,10 @@ pub(in crate::cluster) mod faults {
         SuccessorsIgnored,
         /// A node removes a replica as soon as the catalog wants it elsewhere.
         MembersNotAsked,
+        /// The cluster writes into the backup store whatever its markers show.
+        MarkersIgnored,
+        /// The daily check looks at no file.
+        NothingChecked,
     }
 
     #[cfg(test)]

@@ -63,7 +63,7 @@ impl Archive {
         self.store.is_some()
     }
 
-    /// The store, for reading.
+    /// The folder in the store that is named after the cluster's id. Histories are in it and beside it.
     ///
     /// # Errors
     /// This node has none.
@@ -79,13 +79,26 @@ impl Archive {
         self.store.as_ref().ok_or_else(|| away("this storage node was given none"))
     }
 
-    /// Writes a file.
+    /// Writes a file that belongs to no history.
     ///
     /// # Errors
     /// Those of the store, which are counted.
     pub(in crate::cluster) async fn put(&self, path: &str, body: Bytes) -> Result<(), StoreError> {
+        self.put_in(self.store()?, path, body).await
+    }
+
+    /// Writes a file into a folder of the store.
+    ///
+    /// # Errors
+    /// Those of the store, which are counted.
+    pub(in crate::cluster) async fn put_in(
+        &self,
+        folder: &BackupStore,
+        path: &str,
+        body: Bytes,
+    ) -> Result<(), StoreError> {
         let put = match self.store() {
-            Ok(store) => store.put(path, body).await,
+            Ok(_) => folder.put(path, body).await,
             Err(problem) => Err(problem),
         };
         put.inspect_err(|problem| self.metrics.store_failed(problem))

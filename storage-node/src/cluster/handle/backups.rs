@@ -6,13 +6,19 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use stator_model::admin::BackupStoreStatus;
 use stator_model::error::ApiError;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
+use crate::cluster::catalog::rows::StoreFaultRow;
+use crate::cluster::handle::Cluster;
 use crate::formats::{FormatLevel, needs_level};
 
 pub(in crate::cluster) const NO_STORE: &str =
     "The cluster has no backup store: start its storage nodes with --backup-store";
+
+pub(in crate::cluster) const STORE_LACKS_FILES: &str =
+    "it lacks the files that this cluster has written: it is empty, another one, or an older state";
+pub(in crate::cluster) const OTHER_WRITER: &str = "another cluster with the same id has written into it: a copy of these volumes, or this cluster before a rollback";
 
 /// How long a request waits for nodes that have just started.
 const SETTLING_MAX: Duration = Duration::from_secs(5);
@@ -27,6 +33,25 @@ pub(in crate::cluster) struct StoreReport {
     pub(in crate::cluster) token: Option<String>,
     /// Why the node cannot read it.
     pub(in crate::cluster) problem: Option<String>,
+    /// URL of the cluster's folder. Release 0.2 reports neither this nor what follows.
+    pub(in crate::cluster) location: Option<String>,
+    /// Number of the history that the node has looked at.
+    pub(in crate::cluster) history: u32,
+    pub(in crate::cluster) sight: Sight,
+    /// What the check of the store at the node's start has found.
+    pub(in crate::cluster) probe_failure: Option<String>,
+}
+
+/// What a node has last seen in the folder of a history.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::cluster) enum Sight {
+    /// Only the token, or nothing yet.
+    #[default]
+    Unmarked,
+    /// The confirmed marker.
+    Marked,
+    /// The store lacks the cluster's files.
+    Lacking,
 }
 
 /// Why there are no backups now.
@@ -49,6 +74,26 @@ pub(in crate::cluster) enum Outlook {
 }
 
 impl BackupsUnavailable {
+    pub(in crate::cluster) fn of_fault(fault: StoreFaultRow) -> Self {
+        let (cause, remedy, outlook) = match fault {
+            StoreFaultRow::Missing { .. } => (
+                STORE_LACKS_FILES,
+                "Changes wait on the nodes. Mount or repair the store. If its files are gone for good, run `storage-node backup-store \
+                 begin-history`; the cluster does that by itself after an hour at the latest",
+                Outlook::Passing,
+            ),
+            StoreFaultRow::OtherWriter => (
+                OTHER_WRITER,
+                "This cluster goes on in a history of its own once it has format level 3: run `storage-node raise-formats`",
+                Outlook::Passing,
+            ),
+        };
+        Self {
+            reason: format!("Nothing is written to the backup store, because {cause}. {remedy}"),
+            outlook,
+        }
+    }
+
     pub(in crate::cluster) fn to_error(&self) -> ApiError {
         match self.outlook {
             Outlook::Settling | Outlook::Passing => ApiError::unavailable(self.reason.as_str()),
@@ -63,6 +108,14 @@ pub(in crate::cluster) struct StoreKnowledge {
     own: Mutex<StoreReport>,
     /// Of all nodes together, while this node leads the meta group.
     of_all: watch::Sender<Option<BackupsUnavailable>>,
+    /// The first node on which the check at the start has failed, and why. Known like `of_all`.
+    pub(in crate::cluster) probe_failure: Mutex<Option<String>>,
+    /// Makes this node look at the store.
+    pub(in crate::cluster) look: Notify,
+    /// Changes after each look.
+    pub(in crate::cluster) looked: watch::Sender<()>,
+    /// When a client last made this node look.
+    asked_at: Mutex<Option<Instant>>,
 }
 
 impl StoreKnowledge {
@@ -80,8 +133,12 @@ impl StoreKnowledge {
         let unavailable = BackupsUnavailable { reason, outlook };
         let is_set = is_set || problem.is_some();
         Self {
-            own: Mutex::new(StoreReport { is_set, token: None, problem }),
+            own: Mutex::new(StoreReport { is_set, problem, ..StoreReport::default() }),
             of_all: watch::Sender::new(Some(unavailable)),
+            probe_failure: Mutex::default(),
+            look: Notify::new(),
+            looked: watch::Sender::new(()),
+            asked_at: Mutex::default(),
         }
     }
 
@@ -89,13 +146,22 @@ impl StoreKnowledge {
         self.own.lock().clone()
     }
 
-    pub(in crate::cluster) fn note_own(&self, found: Result<String, String>) {
-        let mut own = self.own.lock();
-        match found {
-            Ok(token) => (own.token, own.problem) = (Some(token), None),
-            // A store that was seen once is only away.
-            Err(problem) => own.problem = Some(problem),
+    pub(in crate::cluster) fn note_own(&self, change: impl FnOnce(&mut StoreReport)) {
+        change(&mut self.own.lock());
+    }
+
+    pub(in crate::cluster) fn look_again(&self) {
+        self.look.notify_one();
+    }
+
+    /// Whether no client has made this node look within `age`. The caller then does.
+    pub(in crate::cluster) fn is_due(&self, age: Duration) -> bool {
+        let mut asked_at = self.asked_at.lock();
+        let is_due = asked_at.is_none_or(|at| at.elapsed() >= age);
+        if is_due {
+            *asked_at = Some(Instant::now());
         }
+        is_due
     }
 
     /// Why the cluster cannot back up now, as the leader of the meta group knows it.
@@ -104,7 +170,7 @@ impl StoreKnowledge {
     }
 
     /// The same for people, with what will not pass in a moment. `None` if the nodes were given no store.
-    pub(in crate::cluster) fn status(&self, level: FormatLevel) -> Option<BackupStoreStatus> {
+    fn status(&self, level: FormatLevel) -> Option<BackupStoreStatus> {
         let found = self.unavailable();
         if found.as_ref().is_some_and(|found| found.reason == NO_STORE) {
             return None;
@@ -115,7 +181,7 @@ impl StoreKnowledge {
             let lasting = found.filter(|found| found.outlook != Outlook::Settling);
             lasting.map(|found| found.reason).or_else(|| self.report().problem)
         };
-        Some(BackupStoreStatus { problem })
+        Some(BackupStoreStatus { problem, ..BackupStoreStatus::default() })
     }
 
     /// As [`Self::unavailable`], but gives nodes that have just started a moment.
@@ -143,6 +209,30 @@ impl StoreKnowledge {
     }
 }
 
+impl Cluster {
+    /// The status of the backup store, which only the leader of the meta group knows. `None` if the nodes were given no store.
+    pub(in crate::cluster) fn backups_as_leader(&self) -> Option<BackupStoreStatus> {
+        let (state, work) = (self.catalog.current(), &self.store_work);
+        let warnings = work.warnings.lock().clone();
+        let seen = self.store_seen.status(state.formats.level);
+        // A deleted table may wait for a store that the nodes no longer have.
+        let seen = seen.or_else(|| {
+            let problem = Some(NO_STORE.to_owned());
+            (!warnings.is_empty())
+                .then(|| BackupStoreStatus { problem, ..BackupStoreStatus::default() })
+        })?;
+        let fault = state.store_fault().map(|fault| BackupsUnavailable::of_fault(fault).reason);
+        let store = self.archive.store().ok();
+        Some(BackupStoreStatus {
+            problem: fault.or(seen.problem).or_else(|| work.outcomes.borrow().clone().err()),
+            is_unknown: false,
+            location: store.map(|store| store.with_suffix(state.history_suffix()).to_string()),
+            checked_at_millis: work.checked.lock().complete,
+            warnings,
+        })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -165,10 +255,10 @@ mod tests {
         check(&known, FormatLevel::FIRST, Some(Some("raise-formats")));
         // The nodes have just started.
         assert_eq!(known.status(FormatLevel::BACKUPS), Some(BackupStoreStatus::default()));
-        known.note_own(Ok("1".to_owned()));
+        known.note_own(|own| own.token = Some("1".to_owned()));
         known.note_of_all(None);
         assert_eq!(known.status(FormatLevel::BACKUPS), Some(BackupStoreStatus::default()));
-        known.note_own(Err("no route".to_owned()));
+        known.note_own(|own| own.problem = Some("no route".to_owned()));
         check(&known, FormatLevel::BACKUPS, Some(Some("no route")));
     }
 

@@ -5,11 +5,14 @@
 //! [`recorder`], works while this node leads the group. It goes in rounds ([`round`]):
 //!
 //! 1. It begins to close a stamp (`group/close.rs`). Every change at or below it is now in the change logs, or never comes.
-//! 2. It writes the records of each partition into files and puts them into the store.
+//! 2. It gets a [`permit`], writes the records of each partition into files and puts them into the store.
 //! 3. It removes them from the change logs, by commands of the group. The last one closes the stamp, and says that all changes up to
 //!    there are in the store.
 //! 4. It writes the same to the group's file in the store, for whoever finds the store without the cluster. A leader that was deposed
 //!    may write an older file over a newer one. What that says is true as well: nothing that was in the store is missing later.
+//!
+//! Since format level 3 a group without changes takes only the first step, unless another group has written or somebody asks. So an
+//! idle cluster sends no requests to the store.
 //!
 //! After a crash, or on another leader, a round begins anew with what is left in the change logs. A change may then be in two files,
 //! which does not matter. A leader that was deposed can still put files, with committed changes, but remove nothing.
@@ -24,6 +27,7 @@ mod clock;
 mod copier;
 mod copy;
 mod overflow;
+mod permit;
 mod progress;
 mod quiet;
 mod read;

@@ -74,7 +74,7 @@ impl StreamSource {
             (false, true) => StreamStatus::Disabled,
         };
         Self {
-            table_name: row.name.clone(),
+            table_name: row.own_name().to_owned(),
             key_schema: key_schema(&row.partition_key, row.sort_key.as_ref()),
             storage_id: row.storage_id,
             partitions: row.partitions.clone(),
@@ -109,7 +109,7 @@ impl Cluster {
         let is_kept = |stream: &&StreamRow| stream.is_readable(horizon);
         let mut found = Vec::new();
         let tables: Vec<&Arc<Table>> = match table_name {
-            Some(name) => state.tables.get(name).into_iter().collect(),
+            Some(name) => state.tables_named(name).collect(),
             None => state.tables.values().collect(),
         };
         for table in tables {

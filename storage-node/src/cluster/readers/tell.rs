@@ -125,9 +125,15 @@ impl Cluster {
         deadline: Instant,
     ) -> Result<Arc<Table>, Refusal> {
         let find = || {
-            self.catalog
-                .table(&message.table)
-                .filter(|table| table.row.readers_version >= message.readers.catalog_version)
+            // A deleted table that waits for its last backup may have given its name to a new one.
+            let has_partition = |table: &Table| {
+                let mut ids = table.row.partitions.iter().map(|partition| partition.partition_id);
+                ids.any(|id| message.partitions.iter().any(|told| told.partition_id == id))
+            };
+            let state = self.catalog.current();
+            let owner = state.tables_named(&message.table).find(|table| has_partition(table));
+            let table = owner.cloned().or_else(|| self.catalog.table(&message.table));
+            table.filter(|table| table.row.readers_version >= message.readers.catalog_version)
         };
         if let Some(table) = find() {
             return Ok(table);

@@ -100,8 +100,8 @@ impl Cluster {
     }
 
     fn find_route(&self, name: &str, route: Route) -> Option<(Arc<Table>, PartitionRow)> {
-        let table = self.catalog.table(name)?;
-        let partition = table.partition_at(route)?.clone();
-        Some((table, partition))
+        let state = self.catalog.current();
+        let mut tables = state.tables_named(name);
+        tables.find_map(|table| Some((Arc::clone(table), table.partition_at(route)?.clone())))
     }
 }

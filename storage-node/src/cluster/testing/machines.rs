@@ -25,7 +25,7 @@ use crate::cluster::{
     Cluster, ClusterMetrics, ClusterOptions, SecondStoreOptions, UnbackedSettings, Upkeep,
 };
 use crate::disk::{Disk, DiskMetrics};
-use crate::engine::recording::RecordingEngine;
+use crate::engine::recording::{RecordingEngine, Written};
 use crate::formats::FormatLevel;
 use crate::identity::bootstrap::{Admission, Applicant};
 use crate::identity::{Founding, VolumeIdentity};
@@ -80,6 +80,21 @@ impl Site {
     ) -> Self {
         let (machines, metrics) = Default::default();
         Self { surroundings, level, upkeep, founding, began: Instant::now(), machines, metrics }
+    }
+
+    /// The same machines, with copies of what their volumes have synced.
+    pub(super) fn copy(&self, written: &Written) -> Self {
+        let copy = Self::new(self.surroundings, self.level, self.upkeep, self.founding.clone());
+        for (node, machine) in self.machines.lock().iter() {
+            let (engine, log) =
+                (Arc::new(machine.engine.copy(written)), machine.log.durable_copy());
+            copy.machines.lock().insert(*node, Machine { engine, log, ..machine.clone() });
+        }
+        Self { began: self.began, ..copy }
+    }
+
+    pub(super) fn node_ids(&self) -> Vec<NodeId> {
+        self.machines.lock().keys().copied().collect()
     }
 
     fn clock(&self, node: NodeId) -> Arc<CheckedClock> {

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::cluster::catalog::rows::{
-    DroppedRow, GlobalIndexRow, LastChange, PartitionRow, ReadersRow, StreamRow, TableRow,
-    TableStatusRow, dropped_key, table_key,
+    DroppedRow, GlobalIndexRow, LastChange, PartitionRow, ReadersRow, Row as _, StreamRow,
+    TableRow, TableStatusRow, dropped_key, table_key,
 };
 use crate::cluster::control::{Change, catalog_write};
 use crate::cluster::group::changes::Changes;
@@ -59,6 +59,25 @@ impl Cluster {
         .await?;
         tracing::info!(table = freed, storage_id, "table deleted, its data is being removed");
         Ok(())
+    }
+
+    /// Frees the name of a deleted table whose data stays for a backup.
+    pub(in crate::cluster) async fn hide_table(&self, row: &TableRow) -> Result<(), Refusal> {
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        self.change_catalog(RequestId(self.request_id()), deadline, |state, _| {
+            let table = state.tables.get(row.name.as_str());
+            let Some(table) = table.filter(|table| table.row.storage_id == row.storage_id) else {
+                return Ok(Change::default());
+            };
+            let hidden = table.row.hidden();
+            let rows = vec![
+                (table_key(&row.name), None),
+                (table_key(&hidden.name), Some(hidden.encode())),
+            ];
+            Ok(Change::of_rows(rows, Vec::new()))
+        })
+        .await
+        .map(drop)
     }
 
     /// Closes partitions for ever, each in its own group.
@@ -192,7 +211,7 @@ fn dropped_row(row: &TableRow, now_millis: u64, horizon_millis: u64) -> DroppedR
         })
         .collect();
     DroppedRow {
-        name: row.name.clone(),
+        name: row.own_name().to_owned(),
         storage_id: row.storage_id,
         partitions: row.partitions.clone(),
         local_indexes: local_index_ids(row),

@@ -48,7 +48,12 @@ impl Lost {
         for partition in 0..count {
             let table = record(partition);
             let span = names::span(&table.table_id, 1);
-            let manifest = TableManifest { table, ended_millis: None, groups: vec![1] };
+            let manifest = TableManifest {
+                table,
+                ended_millis: None,
+                groups: vec![1],
+                partitions: Vec::new(),
+            };
             self.put(&format!("{span}/table.json"), write(&manifest));
             let (began, ended, items, changes) = (at(9), at(10), Vec::new(), Vec::new());
             let partitions = vec![PartitionFiles { partition, from, began, ended, items, changes }];
@@ -139,7 +144,7 @@ async fn the_work_of_the_store_grows_in_step_with_the_number_of_tables() {
     let work = lost.0.work();
     let Work { requests, listed_entries, read_bytes } = work;
     // The tables that are read first each read the file of the group, and their own manifest again.
-    assert!(requests <= 5 * count + 2 * READ_AT_ONCE + 10, "{work:?}");
+    assert!(requests <= 7 * count + 2 * READ_AT_ONCE + 10, "{work:?}");
     assert!(listed_entries <= 4 * count + 10, "{work:?}");
     assert!(read_bytes <= 4_000 * count, "{work:?}");
 }

@@ -67,7 +67,7 @@ fn with_recording(
 /// What is due, without what always is.
 fn works(state: &CatalogState, terms: Terms, memory: &mut Memory) -> Vec<Work> {
     let works = due(state, NOW, terms, memory);
-    let always = [Work::ListTables, Work::CompareStores];
+    let always = [Work::ListTables, Work::CompareStores, Work::KeepHistory, Work::CheckStore];
     works.into_iter().filter(|work| !always.contains(work)).collect()
 }
 
@@ -93,8 +93,8 @@ fn a_table_with_recovery_gets_an_archive_and_then_a_copy() {
     };
     let begun = with_archive(state(archived), |row| row.spans.push(SpanRow::new(9)));
     let (tell, copy) = (Work::TellSettings(id()), Work::CopyTable(id()));
-    let upkeep = [Work::CleanArchive(id()), Work::FindGaps];
-    check(&begun, &[tell, copy, upkeep[0], upkeep[1]]);
+    let upkeep = [Work::FindGaps];
+    check(&begun, &[tell, copy, upkeep[0]]);
     let told = settings_hash(&begun.tables["orders"], &begun);
     let copied = |age: u64| {
         with_archive(state(archived), |row| {
@@ -127,7 +127,7 @@ fn recovery_that_was_switched_off_is_forgotten() {
     // But a backup that is being made needs it.
     let backup = Work::MakeBackup(BackupIdRow { millis: 5, random: 7 });
     let held = with_backup(off.clone(), BackupStateRow::Creating);
-    check(&held, &[Work::TellSettings(id()), Work::CleanArchive(id()), backup, Work::FindGaps]);
+    check(&held, &[Work::TellSettings(id()), backup, Work::FindGaps]);
     // Once it has all changes, it does not.
     let has_all = with_recording(off, BackupStateRow::Creating, RecordingRow::Over);
     let ends = [Work::SwitchArchive(id()), Work::ForgetArchive(id()), backup, Work::FindGaps];
@@ -206,6 +206,11 @@ fn a_restore_holds_the_files_that_it_reads() {
     let span = SpanRow { ended: Some(9), told: 1, ..SpanRow::new(9) };
     let archived = with_archive(state(|_| ()), |row| row.spans.push(span));
     check(&archived, &[Work::ForgetArchive(id())]);
+    let removed = SpanRow { ended: Some(9), removed_millis: Some(NOW), ..SpanRow::new(9) };
+    check(
+        &with_archive(state(|_| ()), |row| row.spans.push(removed)),
+        &[Work::RemoveSpan(id(), 9)],
+    );
     let jobs = Arc::new(BTreeMap::from([(3, Arc::new(job))]));
-    check(&CatalogState { jobs, ..archived }, &[Work::CleanArchive(id()), Work::RunJob(3)]);
+    check(&CatalogState { jobs, ..archived }, &[Work::RunJob(3)]);
 }

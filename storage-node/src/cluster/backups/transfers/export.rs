@@ -304,16 +304,9 @@ impl Cluster {
             }
         }
         patience.renew();
-        let table_id = table_uuid(row.table_id);
+        let since = period.since.unwrap_or(period.cut);
         loop {
-            let found = match (self.archive.store(), period.since) {
-                (Err(problem), _) => Err(problem.into()),
-                (Ok(store), Some(since)) => {
-                    Source::of_period(store, &table_id, since, period.cut).await
-                }
-                (Ok(store), None) => Source::of_archive(store, &table_id, Some(period.cut)).await,
-            };
-            match found {
+            match self.source_of_table(row.table_id, since, period.cut).await {
                 Ok(source) => return Ok(source),
                 Err(obstacle) => patience.wait(obstacle).await?,
             }

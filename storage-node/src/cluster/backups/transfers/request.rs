@@ -43,7 +43,7 @@ impl Cluster {
         let table = table.ok_or_else(|| backup_table_not_found(&request.table_arn))?;
         let incremental = request.incremental_export_specification.unwrap_or_default();
         let recovery = match incremental.export_from_time.or(request.export_time) {
-            Some(time) => self.window_at(&table, Some(time)).await,
+            Some(time) => self.window_at(&table, Some(time)).await?,
             None => self.continuous_backups(&table).await.recovery,
         };
         let now = seconds(now);

@@ -22,6 +22,30 @@ const WAITING: &str = "archive_waiting";
 const AGE: &str = "archive_age";
 /// `stator_backup_store_failures_total{kind}`.
 const STORE_FAILURES: &str = "backup_store_failures";
+/// `stator_backup_warnings{kind}`.
+const WARNINGS: &str = "backup_warnings";
+
+/// What a warning about the backup store is about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::cluster) enum WarningKind {
+    /// Nothing is written, because the store lacks the cluster's files or has another writer.
+    Stopped,
+    NewHistory,
+    Backup,
+    Window,
+    LastBackup,
+    /// A check of the store or of its files does not succeed.
+    Check,
+}
+
+const WARNING_KINDS: [(WarningKind, &str); 6] = [
+    (WarningKind::Stopped, "stopped"),
+    (WarningKind::NewHistory, "new_history"),
+    (WarningKind::Backup, "backup"),
+    (WarningKind::Window, "window"),
+    (WarningKind::LastBackup, "last_backup"),
+    (WarningKind::Check, "check"),
+];
 
 #[derive(Clone, Default)]
 pub(in crate::cluster) struct ArchiveMetrics {
@@ -29,6 +53,7 @@ pub(in crate::cluster) struct ArchiveMetrics {
     waiting_bytes: Gauge,
     age: Gauge<f64, AtomicU64>,
     store_failures: Family<OfKind, Counter>,
+    warnings: Family<OfKind, Gauge>,
     /// For each led group with an archived table, until when its changes are in the store: milliseconds since 1970.
     through_millis: Arc<Mutex<BTreeMap<GroupId, u64>>>,
 }
@@ -64,7 +89,21 @@ impl ArchiveMetrics {
             "Writes to the backup store that failed",
             metrics.store_failures.clone(),
         );
+        registry.register(
+            WARNINGS,
+            "Warnings about backups, recovery windows and the backup store; 0 on nodes that do not lead the catalog",
+            metrics.warnings.clone(),
+        );
         metrics
+    }
+
+    pub(in crate::cluster) fn warned(&self, warnings: &[WarningKind]) {
+        for (of_kind, kind) in WARNING_KINDS {
+            let count = warnings.iter().filter(|warning| **warning == of_kind).count();
+            self.warnings
+                .get_or_create(&OfKind { kind })
+                .set(i64::try_from(count).unwrap_or(i64::MAX));
+        }
     }
 
     pub(in crate::cluster) fn waiting(&self, records: u64, bytes: u64) {
@@ -91,7 +130,7 @@ impl ArchiveMetrics {
         self.age.set(f64::from(bounded) / 1_000.0);
     }
 
-    pub(super) fn store_failed(&self, problem: &StoreError) {
+    pub(in crate::cluster) fn store_failed(&self, problem: &StoreError) {
         let kind = match problem {
             StoreError::Missing { .. } => "missing",
             StoreError::Refused { .. } => "refused",

@@ -145,7 +145,7 @@ impl<'a> Copier<'a> {
 
     /// Removes files that nobody will name.
     async fn clear(&self) {
-        if let Ok(store) = self.cluster.archive.store()
+        if let Ok(store) = self.cluster.history_store(&self.cluster.catalog.current())
             && let Err(problem) = store.delete(&self.paths).await
         {
             tracing::debug!(%problem, "files of a broken copy stay in the backup store");
@@ -317,7 +317,11 @@ impl<'a> Copier<'a> {
         let started = Instant::now();
         loop {
             self.leader()?;
-            let problem = match self.cluster.archive.put(path, body.clone()).await {
+            let put = async {
+                let permit = self.cluster.standing_permit().await?;
+                self.cluster.archive.put_in(&permit.store, path, body.clone()).await
+            };
+            let problem = match put.await {
                 Ok(()) => return Ok(()),
                 Err(problem) => problem,
             };

@@ -105,7 +105,8 @@ impl Cluster {
         Ok(archived)
     }
 
-    /// How far the archive of a group is, once it has reached `through` or the deadline is over.
+    /// How far the archive of a group is, once it has reached `through` or the deadline is over. With [`Hlc::ZERO`], the answer includes
+    /// the time in which an idle group has written nothing to the store.
     ///
     /// # Errors
     /// No leader has answered.
@@ -166,7 +167,14 @@ impl Cluster {
         let answer_at = deadline.checked_sub(ANSWER_BEFORE).unwrap_or(deadline);
         let _in_time = timeout_at(answer_at, is_there).await.is_ok();
         let reached = archive.reached.borrow().clone();
-        if reached.term == term { Ok(reached.progress) } else { Err(Refusal::NotExecuted) }
+        if reached.term != term {
+            return Err(Refusal::NotExecuted);
+        }
+        let idle_through = if through == Hlc::ZERO { reached.idle_through.0 } else { 0 };
+        Ok(GroupProgress {
+            through: reached.progress.through.max(idle_through),
+            ..reached.progress
+        })
     }
 }
 

@@ -93,6 +93,8 @@ impl Place {
 pub(super) struct Survey {
     pub(super) archived: ArchivedRow,
     pub(super) places: Vec<Place>,
+    /// Whether some records up to the survey's log index belong into the store.
+    pub(super) has_records: bool,
 }
 
 /// Finds the archived partitions of a group, and those of `left` that are archived no more.
@@ -100,11 +102,12 @@ pub(super) fn survey(
     engine: &dyn Engine,
     group: GroupId,
     left: &BTreeSet<u64>,
+    upto: u64,
 ) -> Result<Survey, EngineError> {
     let state = engine.snapshot();
     let archived = state.get(Keyspace::System, &archived_key(group))?;
     let mut survey =
-        Survey { archived: decoded(archived)?.unwrap_or_default(), places: Vec::new() };
+        Survey { archived: decoded(archived)?.unwrap_or_default(), ..Survey::default() };
     let retired = retired_of(&*state, group)?;
     for (partition_id, row) in partitions_of(&*state, group)? {
         let reader = row.readers.archive;
@@ -114,12 +117,16 @@ pub(super) fn survey(
             continue;
         }
         let position = state.get(Keyspace::Changes, &reader_key(partition_id, READER))?;
-        survey.places.push(Place {
+        let place = Place {
             partition: row.partition(group.0, partition_id),
             storage_id: row.storage_id,
             reader,
             row: decoded(position)?,
-        });
+        };
+        if !survey.has_records && reader.is_some() && place.gap_after().is_none() {
+            survey.has_records = Part::of(&place, upto).count(engine, 1)?.0.records > 0;
+        }
+        survey.places.push(place);
     }
     Ok(survey)
 }

@@ -6,17 +6,22 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::overflow::{dropped, limit_bytes};
+use super::permit::Permit;
 use super::read::{Count, left_in_group};
 use super::round::{Progress, Work, read};
-use crate::backup_files::{StoreError, manifest, names};
+use crate::backup_files::manifest::{self, GroupManifest};
+use crate::backup_files::{FileError, StoreError, names};
 use crate::cluster::catalog::rows::FormerStateRow;
 use crate::cluster::group::archive::{GroupArchive, Reached};
 use crate::cluster::group::close::Closing;
-use crate::cluster::group::leader::Leader;
+use crate::cluster::group::close::faults::{self, Fault};
+use crate::cluster::group::leader::{Leader, Unconfirmed};
 use crate::cluster::handle::Cluster;
 use crate::cluster::handle::archive::Waiting;
 use crate::cluster::message::Refusal;
+use crate::cluster::message::store::StoreRequest;
 use crate::cluster::routing::REQUEST_TIMEOUT;
+use crate::formats::FormatLevel;
 use crate::hlc::Hlc;
 use crate::replication::GroupId;
 
@@ -24,6 +29,12 @@ use crate::replication::GroupId;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// A group without changes rests for this many rounds.
 const IDLE_ROUNDS: u32 = 3;
+/// But no longer than this, unless one round is longer.
+const IDLE_MAX: Duration = Duration::from_secs(30);
+/// A restore ends with a whole second, so idle groups publish their progress until it is this far past the newest change.
+const PAST_CHANGES_MILLIS: u64 = 2_000;
+/// By then a deposed leader has stopped writing, and a new one replaces the group's file once more.
+const PUBLISH_AGAIN_AFTER: Duration = Duration::from_secs(300);
 /// After this time the recorder looks how much waits, and then goes on.
 const SLICE: Duration = Duration::from_secs(20);
 /// Somebody who waits for a stamp waits this long for the transactions that keep it open.
@@ -44,6 +55,11 @@ struct Recorder<'a> {
     counts: BTreeMap<u64, Count>,
     /// Until when all changes are in the store.
     through: Hlc,
+    /// See [`Reached::idle_through`].
+    idle_through: Hlc,
+    /// Whether this leader has written the group's file.
+    has_published: bool,
+    publish_again_at: Option<Instant>,
     /// How often the store has failed in a row.
     failures: u32,
     /// Stands for `through` in the metrics until there is one.
@@ -94,6 +110,9 @@ impl Cluster {
             left: read(self, move |engine| left_in_group(engine, id)).await?,
             counts: BTreeMap::new(),
             through: Hlc::ZERO,
+            idle_through: Hlc::ZERO,
+            has_published: false,
+            publish_again_at: Some(Instant::now() + PUBLISH_AGAIN_AFTER),
             failures: 0,
             began_millis: self.now_millis(),
         };
@@ -118,8 +137,10 @@ impl<'a> Recorder<'a> {
 
     async fn go_on_and_rest(&mut self) -> Result<(), Refusal> {
         let pause = self.go_on().await?;
-        // Not all groups at the same moment.
-        let pause = pause.saturating_sub(self.cluster.random.jitter(pause / 8));
+        // All groups begin at multiples of the pause, so that they share a marker.
+        let past =
+            u128::from(self.cluster.now_millis()).checked_rem(pause.as_millis()).unwrap_or(0);
+        let pause = pause.saturating_sub(Duration::from_millis(u64::try_from(past).unwrap_or(0)));
         let mut wanted = self.archive().wanted.subscribe();
         let asked = async {
             // A store that is away does not come back because somebody asks.
@@ -145,14 +166,11 @@ impl<'a> Recorder<'a> {
             return Ok(every);
         };
         let pause = match work.go_on(Instant::now() + SLICE).await? {
-            Progress::Done => {
-                work.close(closing).await?;
-                match self.publish_in_store(&work).await {
-                    Ok(()) if work.was_idle() => every * IDLE_ROUNDS,
-                    Ok(()) => every,
-                    Err(problem) => self.failed(&problem),
-                }
-            }
+            Progress::Done => match self.end_round(closing, &mut work).await? {
+                Ok(()) if work.was_idle() => (every * IDLE_ROUNDS).min(IDLE_MAX).max(every),
+                Ok(()) => every,
+                Err(problem) => self.failed(&problem),
+            },
             Progress::Unfinished => {
                 let is_relieved = self.relieve(&mut work).await?;
                 self.round = (!is_relieved).then_some((closing, work));
@@ -164,7 +182,7 @@ impl<'a> Recorder<'a> {
                 self.failed(&problem)
             }
         };
-        let through = match self.through {
+        let through = match self.through.max(self.idle_through) {
             Hlc::ZERO => self.began_millis,
             through => through.millis(),
         };
@@ -183,13 +201,69 @@ impl<'a> Recorder<'a> {
         }
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         let closing = self.leader.begin_closing_past(wanted, PATIENCE, deadline).await?;
-        let work = self.survey().await?;
+        let mut work = self.survey().await?;
         self.left.extend(work.archived_partitions());
         if self.archive().reached.borrow().term != self.leader.term() {
             // Whoever asks learns how far earlier leaders were, also while the store is away.
             self.publish(&work);
         }
+        if work.has_records || self.must_publish(wanted) {
+            work.permit = Some(Box::pin(self.permit(&work)).await?);
+        }
         Ok(Some((closing, work)))
+    }
+
+    /// Whether a round without records writes the group's file.
+    fn must_publish(&self, wanted: Hlc) -> bool {
+        let state = self.cluster.catalog.current();
+        let reach = Hlc(state.store.as_ref().map_or(0, |row| row.reach));
+        state.formats.level < FormatLevel::HISTORIES
+            || !self.has_published
+            || self.failures > 0
+            || wanted > self.through
+            || self.through.millis() < reach.millis() + PAST_CHANGES_MILLIS
+            || self.publish_again_at.is_some_and(|at| at <= Instant::now())
+    }
+
+    async fn permit(&self, work: &Work<'_>) -> Result<Result<Permit, StoreError>, Refusal> {
+        if !self.has_published
+            && let Err(problem) = self.rule_out_later_state(work).await?
+        {
+            return Ok(Err(problem));
+        }
+        let reach = if work.has_records { self.leader.local.replica.next_hlc() } else { Hlc::ZERO };
+        Ok(self.cluster.permit(reach).await)
+    }
+
+    /// Leaves a history in which the group has come further than it knows. Markers do not show that if the catalog is from a later
+    /// snapshot than the group, or if release 0.2 has written.
+    async fn rule_out_later_state(
+        &self,
+        work: &Work<'_>,
+    ) -> Result<Result<(), StoreError>, Refusal> {
+        let cluster = self.cluster;
+        if cluster.format_level() < FormatLevel::BACKUPS || faults::has(Fault::MarkersIgnored) {
+            return Ok(Ok(()));
+        }
+        let state = cluster.catalog.current();
+        let path = names::group(self.id().0);
+        let stored =
+            async { manifest::load::<GroupManifest>(&cluster.history_store(&state)?, &path).await };
+        match stored.await {
+            Ok(stored) if stored.closed > work.through() => {}
+            Err(FileError::Store(problem)) if problem.may_pass() => return Ok(Err(problem)),
+            _ => return Ok(Ok(())),
+        }
+        // The next leader may have written it.
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        self.leader.confirm(Unconfirmed::new(()), deadline).await?;
+        let request = StoreRequest::OtherWriter { history: state.history_number() };
+        Ok(cluster.ask_about_store(request, deadline).await.map_err(|error| {
+            StoreError::Unavailable {
+                store: "the backup store".to_owned(),
+                reason: error.message.unwrap_or_default(),
+            }
+        }))
     }
 
     async fn survey(&self) -> Result<Work<'a>, Refusal> {
@@ -210,21 +284,42 @@ impl<'a> Recorder<'a> {
     fn publish(&mut self, work: &Work<'_>) {
         self.through = work.through();
         let progress = work.progress();
-        self.archive().reached.send_replace(Reached { term: self.leader.term(), progress });
+        let (term, idle_through) = (self.leader.term(), self.idle_through);
+        self.archive().reached.send_replace(Reached { term, progress, idle_through });
     }
 
-    /// Ends a round: the group's file in the store says how far the group is, and then this leader says so.
-    async fn publish_in_store(&mut self, work: &Work<'_>) -> Result<(), StoreError> {
+    /// Ends a round whose records are all done. With a permit it closes the stamp and writes the group's file. Then this leader says
+    /// how far the group is.
+    async fn end_round(
+        &mut self,
+        closing: Closing,
+        work: &mut Work<'_>,
+    ) -> Result<Result<(), StoreError>, Refusal> {
+        let permit = work.permit.clone().transpose();
+        match permit {
+            Ok(Some(_)) => work.close(closing).await?,
+            _ => work.flush().await?,
+        }
         self.left = work.archived_partitions();
         self.counts = work.counts();
-        let body = manifest::write(&work.group_file());
-        self.cluster.archive.put(&names::group(self.id().0), body).await?;
+        match permit {
+            Err(problem) => return Ok(Err(problem)),
+            Ok(None) => self.idle_through = closing.stamp(),
+            Ok(Some(Permit { store, .. })) => {
+                let (path, body) = (names::group(self.id().0), manifest::write(&work.group_file()));
+                if let Err(problem) = self.cluster.archive.put_in(&store, &path, body).await {
+                    return Ok(Err(problem));
+                }
+                self.has_published = true;
+                self.publish_again_at.take_if(|at| *at <= Instant::now());
+            }
+        }
         self.publish(work);
         self.cluster.archive.note_waiting(self.id(), Some(Waiting::default()));
         if std::mem::take(&mut self.failures) > 0 {
             tracing::info!(group = %self.id(), "the backup store has all changes again");
         }
-        Ok(())
+        Ok(Ok(()))
     }
 
     /// Notes that the store has failed. Returns how long to wait before the next attempt.

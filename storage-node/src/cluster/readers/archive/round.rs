@@ -8,6 +8,7 @@ use futures::StreamExt as _;
 use tokio::sync::{Mutex, OwnedRwLockReadGuard};
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::permit::Permit;
 use super::read::{Batch, Count, Part, Place, survey};
 use super::rows::{ArchivedRow, PositionRow, READER};
 use crate::backup_files::manifest::{GroupManifest, PartitionMark};
@@ -43,6 +44,10 @@ pub(super) struct Work<'a> {
     /// Records of later entries belong to the next round.
     upto: u64,
     archived: ArchivedRow,
+    /// Whether some of them belong into the store.
+    pub(super) has_records: bool,
+    /// `None` for a round that leaves the store alone.
+    pub(super) permit: Option<Result<Permit, StoreError>>,
     jobs: Vec<Job>,
     /// By storage id.
     tables: BTreeMap<u64, Arc<Table>>,
@@ -99,7 +104,7 @@ impl<'a> Work<'a> {
         // In this order the rows are at least as new as the last record, so its span is known.
         let upto = *leader.local.replica.applied().borrow();
         let (id, left) = (leader.local.replica.id(), left.clone());
-        let found = read(cluster, move |engine| survey(engine, id, &left)).await?;
+        let found = read(cluster, move |engine| survey(engine, id, &left, upto)).await?;
         drop(settled);
         let job = |place: Place| {
             let known = counts.get(&place.partition.partition_id);
@@ -110,6 +115,8 @@ impl<'a> Work<'a> {
             leader,
             upto,
             archived: found.archived,
+            has_records: found.has_records,
+            permit: None,
             jobs: found.places.into_iter().map(job).collect(),
             tables: BTreeMap::new(),
             removals: Mutex::default(),
@@ -180,6 +187,7 @@ impl<'a> Work<'a> {
     async fn work_off(&self, mut job: Job, until: Instant) -> Result<(Job, Progress), Refusal> {
         while Instant::now() < until {
             let reader = job.place.reader.filter(|_| job.place.gap_after().is_none());
+            let reader = reader.filter(|reader| !self.is_of_earlier_history(*reader));
             let step = match reader {
                 Some(_) if self.is_away.load(Ordering::Relaxed) => break,
                 Some(reader) => self.store_next(&mut job, reader, until).await?,
@@ -200,6 +208,15 @@ impl<'a> Work<'a> {
         Ok((job, Progress::Unfinished))
     }
 
+    fn held_permit(&self) -> Option<&Permit> {
+        self.permit.as_ref()?.as_ref().ok()
+    }
+
+    /// Such a span has ended, and its partitions are about to learn of the next one.
+    fn is_of_earlier_history(&self, reader: ArchiveReaderRow) -> bool {
+        self.held_permit().is_some_and(|permit| reader.span_millis < permit.began_millis)
+    }
+
     /// Puts the next records of a partition into a file in the store, and removes them.
     async fn store_next(
         &self,
@@ -217,6 +234,11 @@ impl<'a> Work<'a> {
         let Some((file, batch)) = file else {
             return Ok(Step::Last);
         };
+        let store = match &self.permit {
+            Some(Ok(permit)) => &permit.store,
+            Some(Err(problem)) => return Ok(Step::Away(problem.clone())),
+            None => return Err(Refusal::NotExecuted),
+        };
         // Another leader may have replaced the data by a snapshot meanwhile. The file would then lack records that its name promises.
         self.leader.local.check_readable()?;
         if !self.leader.still_leads() {
@@ -233,7 +255,8 @@ impl<'a> Work<'a> {
         let span = names::span(&table_id, reader.span_millis);
         let folder = names::changes(&span, job.place.partition.partition_id);
         let named = ChangeFile::new(&folder, row.position, through, file.entry);
-        if let Err(problem) = self.cluster.archive.put(&named.entry.path, file.body).await {
+        if let Err(problem) = self.cluster.archive.put_in(store, &named.entry.path, file.body).await
+        {
             return Ok(Step::Away(problem));
         }
         self.remove(job, &batch, row).await?;
@@ -291,8 +314,8 @@ impl<'a> Work<'a> {
     }
 
     async fn log(&self, removals: Removals) -> Result<(), Refusal> {
-        let deadline = Instant::now() + REQUEST_TIMEOUT;
         let (writes, held) = self.hold(removals).await?;
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
         let entry = Entry::new(EntryPlace::GROUP, Changes::of_rows(writes, Vec::new()));
         self.leader.log(entry, Unconfirmed::new(()), held, deadline).await
     }
@@ -302,6 +325,10 @@ impl<'a> Work<'a> {
         &self,
         removals: Removals,
     ) -> Result<(Vec<EngineWrite>, OwnedRwLockReadGuard<()>), Refusal> {
+        // The store may have been unmounted while the files were written.
+        if let Some(permit) = self.held_permit().filter(|_| removals.count > 0) {
+            self.cluster.check_permit(permit).await.map_err(|_| Refusal::NotExecuted)?;
+        }
         // Whoever closes a partition waits for this guard.
         let held = Arc::clone(&self.leader.local.archive.removing).read_owned().await;
         let mut writes = Vec::with_capacity(removals.count + 1);
@@ -348,9 +375,9 @@ impl<'a> Work<'a> {
 
     /// Closes the stamp, now that everything up to there is in the store.
     pub(super) async fn close(&mut self, closing: Closing) -> Result<(), Refusal> {
-        let deadline = Instant::now() + REQUEST_TIMEOUT;
         let removals = std::mem::take(&mut *self.removals.lock().await);
         let (mut writes, held) = self.hold(removals).await?;
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
         let key = archived_key(self.leader.local.replica.id());
         let changes = |stamp: Hlc| {
             let row = ArchivedRow { through: stamp.0 };
@@ -407,6 +434,7 @@ impl<'a> Work<'a> {
     pub(super) fn group_file(&self) -> GroupManifest {
         let marks = self.archived_places().filter_map(|place| {
             let partition = place.partition.partition_id;
+            place.reader.filter(|reader| !self.is_of_earlier_history(*reader))?;
             Some(PartitionMark { partition, through: place.in_span()?.position })
         });
         GroupManifest { closed: self.through(), partitions: marks.collect() }

@@ -1,0 +1,43 @@
+//! The routes of the admin API for a backup store that is in use.
+
+use std::sync::Arc;
+
+use axum::extract::{Path, Query, State};
+use axum::response::Response;
+use serde::Deserialize;
+use serde_json::json;
+use stator_model::admin::BackupCheckResponse;
+use tokio::time::Instant;
+
+use super::{Admin, NODES_TIMEOUT, answer_with, ask_another};
+
+#[derive(Debug, Deserialize)]
+pub(super) struct CheckQuery {
+    #[serde(default)]
+    contents: bool,
+}
+
+pub(super) async fn check(
+    State(admin): State<Arc<Admin>>,
+    Query(query): Query<CheckQuery>,
+) -> Response {
+    let Some(cluster) = admin.cluster.get() else { return ask_another() };
+    let begun = cluster.check_backup_store(query.contents, Instant::now() + NODES_TIMEOUT).await;
+    answer_with(begun.map(|requested_at_millis| BackupCheckResponse { requested_at_millis }))
+}
+
+pub(super) async fn begin_history(State(admin): State<Arc<Admin>>) -> Response {
+    let Some(cluster) = admin.cluster.get() else { return ask_another() };
+    answer_with(
+        cluster.begin_backup_history(Instant::now() + NODES_TIMEOUT).await.map(|()| json!({})),
+    )
+}
+
+pub(super) async fn abandon_last_backup(
+    State(admin): State<Arc<Admin>>,
+    Path(table): Path<String>,
+) -> Response {
+    let Some(cluster) = admin.cluster.get() else { return ask_another() };
+    let abandoned = cluster.abandon_last_backup(&table, Instant::now() + NODES_TIMEOUT).await;
+    answer_with(abandoned.map(|()| json!({})))
+}

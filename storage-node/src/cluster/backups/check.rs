@@ -1,0 +1,283 @@
+//! Checks that the store has every file that a restore would read, as the leader of the meta group (ADR 0036).
+//!
+//! A pass covers all backups and spans. It runs once a day, on each new leader, and when somebody asks. A defect goes into the
+//! catalog, which then offers less. It never deletes anything, and the next pass that finds the files clears it.
+
+mod growth;
+mod span;
+
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::future::join_all;
+use stator_model::operations::JobId;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use self::growth::Growth;
+use super::disaster::TablesManifest;
+use super::driver::Done;
+use super::patience::{Later, Obstacle};
+use super::source::GroupFiles;
+use crate::backup_files::check::{self, Depth};
+use crate::backup_files::claim::claim;
+use crate::backup_files::manifest::load;
+use crate::backup_files::names;
+use crate::backup_files::second::TABLE_LIST;
+use crate::backup_files::writers::exists;
+use crate::cluster::catalog::CatalogState;
+use crate::cluster::catalog::rows::{
+    BackupStateRow, DefectRow, FilesRow, Row as _, StoreFaultRow, SubjectRow, files_key,
+};
+use crate::cluster::control::Change;
+use crate::cluster::group::close::faults::{self, Fault};
+use crate::cluster::handle::Cluster;
+use crate::cluster::handle::store_work::CheckTimes;
+use crate::hlc::Hlc;
+use crate::replication::GroupId;
+
+const SUBJECTS_AT_ONCE: usize = 8;
+/// A defect counts only if a second look after this pause finds one too.
+const CONFIRM_AFTER: Duration = Duration::from_millis(500);
+/// Pauses before a pass goes on with the subjects that it could not check. Each is twice as long as the one before it.
+const RETRY_MIN: Duration = Duration::from_secs(1);
+const RETRY_MAX: Duration = Duration::from_secs(3_600);
+const PUBLISH_WITHIN: Duration = Duration::from_secs(30);
+
+/// A pass that is under way.
+struct Pass {
+    began_millis: u64,
+    depth: Depth,
+    left: Vec<SubjectRow>,
+    pause: Duration,
+}
+
+impl Cluster {
+    /// Runs until the driver stops it, which it also does while the store lacks the cluster's files.
+    pub(super) async fn check_store(&self) -> Result<Done, Later> {
+        let (work, timing) = (&self.store_work, self.upkeep.store);
+        let (mut pass, mut next_pass_at) = (None::<Pass>, Instant::now());
+        let mut growth = Growth::default();
+        loop {
+            let requests = work.checks.take();
+            if requests.all.is_some() || Instant::now() >= next_pass_at {
+                let depth = requests.all.max(pass.map(|pass| pass.depth)).unwrap_or(Depth::Listing);
+                let (began_millis, state) =
+                    (self.now_millis().max(requests.at_millis), self.catalog.current());
+                pass = Some(Pass {
+                    began_millis,
+                    depth,
+                    left: state.subjects().collect(),
+                    pause: RETRY_MIN,
+                });
+                work.checked.lock().due.get_or_insert(began_millis);
+                next_pass_at = Instant::now() + timing.check_every;
+                self.forget_stale_findings().await?;
+            }
+            self.check_subjects(requests.suspects.into_iter().collect(), Depth::Contents).await;
+            let mut wake_at = next_pass_at.min(self.measure_growth(&mut growth).await);
+            if let Some(running) = &mut pass {
+                if self.go_on_checking(running).await {
+                    *work.checked.lock() =
+                        CheckTimes { complete: Some(running.began_millis), due: None };
+                    self.note_warnings(&self.catalog.current());
+                    pass = None;
+                } else {
+                    wake_at = wake_at.min(Instant::now() + running.pause);
+                    running.pause = (running.pause * 2).min(RETRY_MAX);
+                }
+            }
+            tokio::select! {
+                biased;
+                () = work.checks.woken() => {}
+                () = sleep_until(wake_at) => {}
+            }
+        }
+    }
+
+    /// Returns whether the pass is complete.
+    async fn go_on_checking(&self, pass: &mut Pass) -> bool {
+        if pass.left.is_empty() {
+            return true;
+        }
+        if let Err(obstacle) = self.renew_shared_files().await {
+            tracing::warn!(reason = Later::from(obstacle).0, "the backup store is checked later");
+            return false;
+        }
+        pass.left = self.check_subjects(std::mem::take(&mut pass.left), pass.depth).await;
+        pass.left.is_empty()
+    }
+
+    /// Writes the files again that the cluster can make from what it knows: those of the groups, `cluster.json` and `tables.json`.
+    async fn renew_shared_files(&self) -> Result<(), Obstacle> {
+        let state = self.catalog.current();
+        if state.store_fault() == Some(StoreFaultRow::OtherWriter) {
+            return Ok(());
+        }
+        let permit = self.permit_in(state.history_number()).await?;
+        if !exists(&permit.store, "cluster.json").await? {
+            claim(&permit.store, &self.own_manifest()).await?;
+        }
+        let tables = load::<TablesManifest>(&permit.store, TABLE_LIST).await;
+        if damage(tables)?.is_some() {
+            self.list_tables_in_store().await.map_err(|Later(reason)| Obstacle::Passing(reason))?;
+        }
+        let (now, deadline) = (Hlc(self.now_millis() << 16), Instant::now() + PUBLISH_WITHIN);
+        let groups = state.archived_groups().into_iter();
+        // A group that does not answer leaves its old file, and the check goes as far as that reaches.
+        join_all(groups.map(|group| self.archive_progress(GroupId(group), now, deadline))).await;
+        Ok(())
+    }
+
+    /// Returns the subjects that could not be checked.
+    async fn check_subjects(&self, subjects: Vec<SubjectRow>, depth: Depth) -> Vec<SubjectRow> {
+        let groups = &GroupFiles::default();
+        let checks = subjects.into_iter().map(|subject| async move {
+            let problem = Box::pin(self.check_subject(subject, depth, groups)).await.err()?;
+            Some((subject, Later::from(problem).0))
+        });
+        let checks = futures::stream::iter(checks).buffer_unordered(SUBJECTS_AT_ONCE);
+        let failed: Vec<_> = checks.filter_map(std::future::ready).collect().await;
+        if let Some((subject, reason)) = failed.first() {
+            tracing::warn!(count = failed.len(), ?subject, reason, "some files are checked later");
+        }
+        failed.into_iter().map(|(subject, _)| subject).collect()
+    }
+
+    async fn check_subject(
+        &self,
+        subject: SubjectRow,
+        depth: Depth,
+        groups: &GroupFiles,
+    ) -> Result<(), Obstacle> {
+        let state = self.catalog.current();
+        let known = state.files.get(&subject).and_then(|row| row.defect.as_ref());
+        let depth =
+            if known.is_some_and(|known| known.is_in_contents) { Depth::Contents } else { depth };
+        if state.is_verifiable(subject) && !faults::has(Fault::NothingChecked) {
+            let mut defect = self.find_defect(subject, depth, groups).await?;
+            if defect.as_ref().is_some_and(|found| known.is_none_or(|known| !known.is_like(found)))
+            {
+                // The catalog may have moved on, and a store may give one wrong answer.
+                sleep(CONFIRM_AFTER).await;
+                defect = self.find_defect(subject, depth, &GroupFiles::default()).await?;
+                if state.store_fault().is_none() {
+                    self.standing_permit().await?;
+                }
+            }
+            self.note_finding(subject, state.history_number(), defect).await?;
+        }
+        match subject {
+            SubjectRow::Backup(id) => self.check_second_copy(id, depth).await,
+            SubjectRow::Span { table_id, began_millis } => {
+                self.expire_span(table_id, began_millis).await
+            }
+        }
+    }
+
+    async fn find_defect(
+        &self,
+        subject: SubjectRow,
+        depth: Depth,
+        groups: &GroupFiles,
+    ) -> Result<Option<DefectRow>, Obstacle> {
+        let state = self.catalog.current();
+        let store = self.store_of(&state, subject)?;
+        let defect = match subject {
+            SubjectRow::Backup(id) if is_available(&state, subject) => {
+                let folder = names::backup(&JobId::from(id).to_string());
+                let reason = damage(check::backup(&store, &folder, depth).await)?;
+                reason.map(|reason| DefectRow { reason, ..DefectRow::default() })
+            }
+            SubjectRow::Backup(_) => None,
+            SubjectRow::Span { table_id, began_millis } => {
+                self.check_span(&state, &store, (table_id, began_millis), depth, groups).await?
+            }
+        };
+        let (found_millis, is_in_contents) = (self.now_millis(), depth == Depth::Contents);
+        Ok(defect.map(|defect| DefectRow { found_millis, is_in_contents, ..defect }))
+    }
+
+    async fn note_finding(
+        &self,
+        subject: SubjectRow,
+        checked_in: u32,
+        defect: Option<DefectRow>,
+    ) -> Result<(), Obstacle> {
+        let plan = |state: &CatalogState| finding(state, subject, checked_in, defect.clone());
+        let state = self.catalog.current();
+        let Some(row) = plan(&state) else { return Ok(()) };
+        match &row.defect {
+            Some(DefectRow { reason, .. }) => {
+                tracing::error!(
+                    ?subject,
+                    reason,
+                    "a restore would miss a file of the backup store"
+                );
+            }
+            None => tracing::info!(?subject, "the backup store has all files"),
+        }
+        self.change_for_backups(|state, _| {
+            let write = plan(state).map(|row| (files_key(subject), Some(row.encode())));
+            Change::of_rows(Vec::from_iter(write), Vec::new())
+        })
+        .await
+    }
+
+    /// Removes the rows about backups and spans that a node of release 0.2 has removed.
+    async fn forget_stale_findings(&self) -> Result<(), Obstacle> {
+        let stale = |state: &CatalogState| -> Vec<_> {
+            let stale = state.files.keys().filter(|subject| !state.has_subject(**subject));
+            stale.take(1_000).map(|subject| (files_key(*subject), None)).collect()
+        };
+        if stale(&self.catalog.current()).is_empty() {
+            return Ok(());
+        }
+        self.change_for_backups(|state, _| Change::of_rows(stale(state), Vec::new())).await
+    }
+}
+
+/// Tells a verdict on the files from a store that does not answer.
+pub(super) fn damage<T>(
+    checked: Result<T, impl Into<Obstacle>>,
+) -> Result<Option<String>, Obstacle> {
+    match checked.map_err(Into::into) {
+        Ok(_) => Ok(None),
+        Err(Obstacle::Final(reason)) => Ok(Some(reason)),
+        Err(passing) => Err(passing),
+    }
+}
+
+fn is_available(state: &CatalogState, subject: SubjectRow) -> bool {
+    match subject {
+        SubjectRow::Backup(id) => {
+            state.backups.get(&id).is_some_and(|row| row.state == BackupStateRow::Available)
+        }
+        SubjectRow::Span { .. } => state.has_subject(subject),
+    }
+}
+
+impl DefectRow {
+    fn is_like(&self, other: &Self) -> bool {
+        (&self.reason, &self.broken_copies, self.until)
+            == (&other.reason, &other.broken_copies, other.until)
+    }
+}
+
+/// The row for what a check has found. `None` if the catalog says that already.
+fn finding(
+    state: &CatalogState,
+    subject: SubjectRow,
+    checked_in: u32,
+    defect: Option<DefectRow>,
+) -> Option<FilesRow> {
+    let store = state.store.as_ref().filter(|store| store.history.number == checked_in)?;
+    let (held, history) = (state.files.get(&subject), state.history_of(subject)?.number);
+    let is_counted = held.map_or(history, |held| held.checked_in) >= store.unverified_before;
+    let known = held.and_then(|held| held.defect.as_ref());
+    let is_known = match (known, &defect) {
+        (Some(known), Some(found)) => known.is_like(found),
+        (known, found) => known.is_none() && found.is_none(),
+    };
+    let is_news = is_available(state, subject) && !(is_counted && is_known);
+    is_news.then_some(FilesRow { subject, history, checked_in, defect })
+}

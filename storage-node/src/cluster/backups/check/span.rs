@@ -1,0 +1,131 @@
+//! Checks a span of a table's archive: it chooses files as a restore to the last moment of each copy would.
+
+use tokio::time::Instant;
+
+use super::damage;
+use crate::backup_files::check::{self, Depth};
+use crate::backup_files::manifest::{CopyManifest, GroupManifest, TableManifest, load};
+use crate::backup_files::{BackupStore, names};
+use crate::cluster::backups::lineage::Lineage;
+use crate::cluster::backups::patience::Obstacle;
+use crate::cluster::backups::recovery::copy_folder;
+use crate::cluster::backups::source::GroupFiles;
+use crate::cluster::catalog::CatalogState;
+use crate::cluster::catalog::rows::{DefectRow, SpanRow};
+use crate::cluster::control::table_uuid;
+use crate::cluster::handle::Cluster;
+use crate::cluster::routing::REQUEST_TIMEOUT;
+use crate::hlc::Hlc;
+
+fn later<T>(reason: &str) -> Result<T, Obstacle> {
+    Err(Obstacle::Passing(reason.to_owned()))
+}
+
+impl Cluster {
+    pub(super) async fn check_span(
+        &self,
+        state: &CatalogState,
+        store: &BackupStore,
+        (table_id, began_millis): (u128, u64),
+        depth: Depth,
+        groups: &GroupFiles,
+    ) -> Result<Option<DefectRow>, Obstacle> {
+        let span = state.span(table_id, began_millis);
+        let Some(span) = span.filter(|span| !span.copies.is_empty()) else { return Ok(None) };
+        if span.told == 0 {
+            return later("table.json is being written");
+        }
+        let folder = names::span(&table_uuid(table_id), began_millis);
+        let manifest = load::<TableManifest>(store, &names::within(&folder, "table.json")).await;
+        let open = state.table_by_id(table_id).filter(|_| span.ended.is_none());
+        let manifest = match (manifest.map_err(Obstacle::from), open) {
+            (Err(passing @ Obstacle::Passing(_)), _) => return Err(passing),
+            (Ok(manifest), None) => manifest,
+            (Ok(manifest), Some(table)) if manifest.groups.iter().eq(&table.groups_for_store()) => {
+                manifest
+            }
+            (Err(Obstacle::Final(reason)), None) => {
+                let broken_copies = span.copies.iter().map(|copy| copy.began_millis).collect();
+                return Ok(Some(DefectRow { reason, broken_copies, ..DefectRow::default() }));
+            }
+            // The catalog has all that the file of an open span says.
+            (_, Some(_)) => {
+                self.change_archive(table_id, |row| {
+                    row.open_span_mut().into_iter().for_each(|open| open.told = 0)
+                })
+                .await?;
+                return later("table.json is written again");
+            }
+        };
+        let (through, marks) = groups.reach_of(store, &manifest).await?;
+        let files = SpanFiles { store, folder: &folder, marks: &marks, depth };
+        let (defect, grown) = files.check(span, through).await?;
+        if let Some(table) = open {
+            let deadline = Instant::now() + REQUEST_TIMEOUT;
+            // Changes that were dropped look like a missing file until the span has ended.
+            if defect.is_some()
+                && self.table_archived_through(table, Hlc::ZERO, deadline).await?.has_gap
+            {
+                return later("the span is about to end");
+            }
+            self.store_work.grown.lock().insert(table_id, grown);
+        }
+        Ok(defect)
+    }
+}
+
+struct SpanFiles<'a> {
+    store: &'a BackupStore,
+    folder: &'a str,
+    marks: &'a [GroupManifest],
+    depth: Depth,
+}
+
+impl SpanFiles<'_> {
+    /// `through` is the last timestamp that the files reach. Also returns the bytes of the changes after the newest copy.
+    async fn check(
+        &self,
+        span: &SpanRow,
+        through: Hlc,
+    ) -> Result<(Option<DefectRow>, u64), Obstacle> {
+        let lineage = Lineage::of(self.store, self.folder).await?;
+        let end = span.ended.map_or(through, |ended| through.min(Hlc(ended)));
+        let (mut defect, mut grown) = (DefectRow::default(), 0);
+        for (at, copy) in span.copies.iter().enumerate() {
+            let next = span.copies.get(at + 1);
+            let cut = next.map_or(end, |next| end.min(Hlc(next.ended.saturating_sub(1))));
+            let checked = self.check_copy(&lineage, &copy_folder(self.folder, copy), cut).await;
+            grown = checked.as_ref().copied().unwrap_or(0);
+            if let Some(reason) = damage(checked)? {
+                defect.broken_copies.push(copy.began_millis);
+                defect.reason = reason;
+            }
+        }
+        // `table.json` of an ended span leaves the last millisecond out.
+        if span.ended.is_some_and(|ended| through.millis() + 1 < Hlc(ended).millis()) {
+            defect.until = Some(through.0);
+            if defect.reason.is_empty() {
+                defect.reason = format!("the newest files of {} are missing", self.folder);
+            }
+        }
+        Ok(((!defect.reason.is_empty()).then_some(defect), grown))
+    }
+
+    /// Returns the bytes of the changes that a restore to `cut` reads beside the copy.
+    async fn check_copy(&self, lineage: &Lineage, folder: &str, cut: Hlc) -> Result<u64, Obstacle> {
+        let copy: CopyManifest = load(self.store, &names::within(folder, "copy.json")).await?;
+        let items = Vec::from_iter(copy.partitions.iter().flat_map(|files| &files.items));
+        check::files(self.store, folder, &items, self.depth).await?;
+        lineage.check(&copy.partitions)?;
+        let mut bytes = 0;
+        for files in &copy.partitions {
+            for (_, changes) in lineage.changes(self.store, files, cut, self.marks).await? {
+                for entry in &changes {
+                    check::contents(self.store, entry, self.depth).await?;
+                    bytes += entry.size_bytes;
+                }
+            }
+        }
+        Ok(bytes)
+    }
+}

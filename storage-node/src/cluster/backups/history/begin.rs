@@ -1,0 +1,107 @@
+//! Leaves a history that has another writer, or whose files are gone, and begins a new one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::plan::{self, NewHistory};
+use crate::backup_files::StoreError;
+use crate::backup_files::writers::{self, exists};
+use crate::cluster::backups::patience::Obstacle;
+use crate::cluster::catalog::rows::{HistoryCauseRow, StoreFaultRow, StoreRow};
+use crate::cluster::control::table_uuid;
+use crate::cluster::handle::Cluster;
+use crate::cluster::handle::backups::{OTHER_WRITER, STORE_LACKS_FILES};
+use crate::cluster::handle::store_work::Demand;
+use crate::formats::FormatLevel;
+
+impl Cluster {
+    pub(super) async fn leave_to_other_writer(&self, row: &Arc<StoreRow>) -> Result<(), Obstacle> {
+        let fault = Some(StoreFaultRow::OtherWriter);
+        let is_news = row.fault != fault;
+        let row = self.replace_store_row(row, StoreRow { fault, ..StoreRow::clone(row) }).await?;
+        if is_news {
+            tracing::error!(
+                "the cluster stops writing into its folder of the backup store: {OTHER_WRITER}"
+            );
+        }
+        if self.format_level() >= FormatLevel::HISTORIES {
+            return self.begin_history(&row, HistoryCauseRow::OtherWriter).await;
+        }
+        Err(Obstacle::Passing(OTHER_WRITER.to_owned()))
+    }
+
+    /// Notes that the files are missing. Begins a new history once no node sees them, and they are unlikely to come back.
+    pub(super) async fn await_missing_files(
+        &self,
+        row: &Arc<StoreRow>,
+        demand: Demand,
+    ) -> Result<(), Obstacle> {
+        let (store, now) = (self.archive.store()?, self.now_millis());
+        let since_millis = match row.fault {
+            Some(StoreFaultRow::Missing { since_millis }) => since_millis,
+            _ => now,
+        };
+        let fault = Some(StoreFaultRow::Missing { since_millis });
+        let is_news = row.fault != fault;
+        let row = self.replace_store_row(row, StoreRow { fault, ..StoreRow::clone(row) }).await?;
+        if is_news {
+            tracing::error!(%store, "nothing is written to the backup store: {STORE_LACKS_FILES}");
+        }
+        let is_other = row.location.as_ref().is_some_and(|known| *known != store.to_string());
+        let waited = Duration::from_millis(now.saturating_sub(since_millis));
+        let is_given_up = demand.given_up == Some(row.history.number)
+            || waited >= self.upkeep.store.patience(store.is_directory());
+        if !is_other && !is_given_up {
+            return Err(Obstacle::Passing(STORE_LACKS_FILES.to_owned()));
+        }
+        self.all_nodes_lack_files().await.map_err(Obstacle::Passing)?;
+        let cause = if is_other { HistoryCauseRow::OtherStore } else { HistoryCauseRow::Missing };
+        self.begin_history(&row, cause).await
+    }
+
+    /// Ends all open spans, and names the next folder. The driver then starts all work again, this task included.
+    pub(super) async fn begin_history(
+        &self,
+        row: &Arc<StoreRow>,
+        cause: HistoryCauseRow,
+    ) -> Result<(), Obstacle> {
+        let (store, now_millis) = (self.archive.store()?, self.now_millis());
+        let is_taken = match cause {
+            HistoryCauseRow::OtherWriter => true,
+            HistoryCauseRow::NewIdentity => false,
+            _ => exists(store, "cluster.json").await?,
+        };
+        let suffix = match is_taken && self.format_level() >= FormatLevel::HISTORIES {
+            true => format!(".{now_millis:014}-{:08x}", self.random.below(1 << 32)),
+            false => String::new(),
+        };
+        let folder = store.with_suffix(&suffix);
+        let new = NewHistory {
+            cluster_id: self.identity.founding.cluster_id,
+            shares_folder: is_taken && suffix.is_empty(),
+            suffix,
+            cause,
+            now_millis,
+            marker: self.next_marker(row),
+            span_ends: self
+                .span_ends(&self.catalog.current(), |_, span| !span.copies.is_empty())
+                .await?,
+        };
+        tracing::warn!(%folder, ?cause, "the cluster begins a new history in the backup store");
+        self.change_for_backups(|state, _| plan::begin(state, row, &new)).await?;
+        Ok(())
+    }
+
+    /// Tells other writers of the previous history that this cluster still needs its files.
+    pub(super) async fn close_previous_history(&self, row: &StoreRow) -> Result<(), StoreError> {
+        let Some(previous) = row.earlier.last().filter(|_| !row.history.suffix.is_empty()) else {
+            return Ok(());
+        };
+        let store = self.archive.store()?.with_suffix(&previous.suffix);
+        if exists(&store, "cluster.json").await? {
+            let successor = format!("{}{}", table_uuid(row.cluster_id), row.history.suffix);
+            writers::close(&store, &successor).await?;
+        }
+        Ok(())
+    }
+}

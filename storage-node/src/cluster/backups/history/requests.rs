@@ -1,0 +1,194 @@
+//! Requests about the backup store: from administrators, and on the leader of the meta group.
+
+use stator_model::error::ApiError;
+use tokio::time::{Instant, timeout_at};
+
+use crate::backup_files::check::Depth;
+use crate::cluster::catalog::CatalogState;
+use crate::cluster::catalog::rows::{
+    BackupRow, BackupStateRow, Row as _, StoreFaultRow, backup_key,
+};
+use crate::cluster::control::Change;
+use crate::cluster::handle::Cluster;
+use crate::cluster::handle::backups::NO_STORE;
+use crate::cluster::handle::store_work::Demand;
+use crate::cluster::message::Refusal;
+use crate::cluster::message::store::{StoreMessage, StoreRequest};
+use crate::cluster::routing::deadline_in;
+use crate::formats::{FormatLevel, needs_level};
+use crate::replication::{GroupId, RequestId};
+
+impl Cluster {
+    /// Begins a check of all backups and recovery windows. Returns a time that the status reaches when the check is complete.
+    ///
+    /// # Errors
+    /// The cluster has no backups, or no leader.
+    pub async fn check_backup_store(
+        &self,
+        reads_contents: bool,
+        deadline: Instant,
+    ) -> Result<u64, ApiError> {
+        // A check that has ended must not pass for this one, whatever the clocks of two nodes say.
+        let checked = self.backup_store_status().await.and_then(|status| status.checked_at_millis);
+        let at_millis = self.now_millis().max(checked.unwrap_or(0) + 1);
+        self.ask_as_administrator(StoreRequest::Check { reads_contents, at_millis }, deadline)
+            .await?;
+        Ok(at_millis)
+    }
+
+    /// Stops waiting for a store that lacks the cluster's files.
+    ///
+    /// # Errors
+    /// Also if the store has them.
+    pub async fn begin_backup_history(&self, deadline: Instant) -> Result<(), ApiError> {
+        self.barrier(deadline).await?;
+        let after = self.catalog.current().history_number();
+        // A look fails if the files are missing, and the catalog then says so.
+        let _looked = self.ask_as_administrator(StoreRequest::Look, deadline).await;
+        self.ask_as_administrator(StoreRequest::BeginHistory { after }, deadline).await
+    }
+
+    /// Gives up the backups that keep the data of deleted tables with this name. The data is then removed.
+    ///
+    /// # Errors
+    /// Also if there is no such table.
+    pub async fn abandon_last_backup(
+        &self,
+        table: &str,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        self.barrier(deadline).await?;
+        if last_backups(&self.catalog.current(), table).next().is_none() {
+            let message = format!("No deleted table named {table} waits for its last backup");
+            return Err(ApiError::validation(message));
+        }
+        let request = StoreRequest::AbandonLastBackup { table: table.to_owned() };
+        self.ask_as_administrator(request, deadline).await
+    }
+
+    async fn ask_as_administrator(
+        &self,
+        request: StoreRequest,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        if self.format_level() < FormatLevel::BACKUPS {
+            return Err(needs_level("backups", FormatLevel::BACKUPS, self.format_level()));
+        }
+        self.ask_about_store(request, deadline).await?;
+        self.barrier(deadline).await
+    }
+
+    pub(in crate::cluster) async fn store_for_router(
+        &self,
+        message: StoreMessage,
+    ) -> Result<(), Refusal> {
+        self.serve_store_request(&message.request, deadline_in(message.deadline_millis)).await
+    }
+
+    /// Serves a request as the leader of the meta group. Each may be repeated.
+    pub(in crate::cluster) async fn serve_store_request(
+        &self,
+        request: &StoreRequest,
+        deadline: Instant,
+    ) -> Result<(), Refusal> {
+        self.local_group(GroupId::META)?.lead()?;
+        let state = self.catalog.current();
+        match *request {
+            StoreRequest::AbandonLastBackup { ref table } => {
+                self.abandon_as_leader(table, deadline).await
+            }
+            _ if !self.archive.has_store() => Err(Refusal::api(&ApiError::validation(NO_STORE))),
+            StoreRequest::Check { reads_contents, at_millis } => {
+                let depth = if reads_contents { Depth::Contents } else { Depth::Listing };
+                self.store_work.checks.add(|requests| {
+                    requests.all = requests.all.max(Some(depth));
+                    requests.at_millis = requests.at_millis.max(at_millis);
+                });
+                Ok(())
+            }
+            StoreRequest::Mark { above, reach } => {
+                let demand = |demand: &mut Demand| {
+                    demand.sequence = demand.sequence.max(above.saturating_add(1));
+                    demand.reach = demand.reach.max(reach);
+                };
+                let is_marked = |state: &CatalogState| {
+                    state.store.as_ref().is_some_and(|row| {
+                        let confirmed = row.markers.confirmed;
+                        confirmed.is_some_and(|marker| marker.sequence > above)
+                            && row.reach >= reach
+                    })
+                };
+                self.demand(demand, is_marked, deadline).await
+            }
+            StoreRequest::Look => {
+                let mut outcomes = self.store_work.outcomes.subscribe();
+                self.store_work.demands.add(|demand| demand.looks = true);
+                let _in_time = timeout_at(deadline, outcomes.changed()).await.is_ok();
+                Ok(())
+            }
+            StoreRequest::OtherWriter { history } => {
+                let has_left = |state: &CatalogState| state.history_number() > history;
+                self.demand(|demand| demand.other_writer = Some(history), has_left, deadline).await
+            }
+            StoreRequest::BeginHistory { after } => {
+                let has_left = |state: &CatalogState| state.history_number() > after;
+                let is_missing = matches!(state.store_fault(), Some(StoreFaultRow::Missing { .. }));
+                if !is_missing && !has_left(&state) {
+                    let reason = "The cluster has found no files missing in the backup store, so it needs no new history";
+                    return Err(Refusal::api(&ApiError::validation(reason)));
+                }
+                let is_over =
+                    |state: &CatalogState| has_left(state) || state.store_fault().is_none();
+                self.demand(|demand| demand.given_up = Some(after), is_over, deadline).await
+            }
+        }
+    }
+
+    /// Hands a demand to the task that keeps the history, and waits until it is served or has failed.
+    async fn demand(
+        &self,
+        add: impl Fn(&mut Demand),
+        is_served: impl Fn(&CatalogState) -> bool,
+        deadline: Instant,
+    ) -> Result<(), Refusal> {
+        let mut outcomes = self.store_work.outcomes.subscribe();
+        let mut versions = self.catalog.versions();
+        let served = async {
+            while !is_served(&self.catalog.current()) {
+                self.store_work.demands.add(&add);
+                tokio::select! {
+                    biased;
+                    _ = versions.changed() => {}
+                    _ = outcomes.changed() => outcomes.borrow().clone()?,
+                }
+            }
+            Ok::<(), String>(())
+        };
+        match timeout_at(deadline, served).await {
+            Ok(served) => served.map_err(|reason| Refusal::api(&ApiError::unavailable(reason))),
+            Err(_) => Err(Refusal::NotExecuted),
+        }
+    }
+
+    async fn abandon_as_leader(&self, table: &str, deadline: Instant) -> Result<(), Refusal> {
+        let failure = Some("an administrator has abandoned it".to_owned());
+        let removed = BackupStateRow::Removed { since_millis: self.now_millis(), failure };
+        let abandon = |state: &CatalogState, _: &mut _| {
+            let write = |row: &BackupRow| {
+                let row = BackupRow { state: removed.clone(), ..row.clone() };
+                (backup_key(row.id), Some(row.encode()))
+            };
+            Ok(Change::of_rows(last_backups(state, table).map(write).collect(), Vec::new()))
+        };
+        self.change_catalog(RequestId(self.request_id()), deadline, abandon).await?;
+        tracing::warn!(table, "the last backup of a deleted table was abandoned");
+        Ok(())
+    }
+}
+
+fn last_backups<'a>(
+    state: &'a CatalogState,
+    table: &'a str,
+) -> impl Iterator<Item = &'a BackupRow> {
+    state.backups_of_deleted_tables().filter(move |row| row.table_name == table)
+}

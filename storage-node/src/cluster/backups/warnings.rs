@@ -1,0 +1,129 @@
+//! What people have to know about backups and recovery windows, for the status and the metrics.
+
+use stator_model::operations::stream_label;
+
+use crate::cluster::catalog::CatalogState;
+use crate::cluster::catalog::rows::{BackupStateRow, HistoryCauseRow, StoreFaultRow, SubjectRow};
+use crate::cluster::catalog::store::Files;
+use crate::cluster::handle::Cluster;
+use crate::cluster::handle::archive::metrics::WarningKind;
+
+/// How long the status tells of something that the cluster has dealt with: a weekend.
+const TOLD_FOR_MILLIS: u64 = 3 * 24 * 60 * 60 * 1_000;
+/// The last backup of a small table takes seconds, and needs no warning.
+const LAST_BACKUP_MILLIS: u64 = 10_000;
+
+const CHECK_OVERDUE_MILLIS: u64 = 6 * 60 * 60 * 1_000;
+/// The status counts the others.
+const TOLD_MAX: usize = 10;
+
+struct Warning {
+    kind: WarningKind,
+    text: String,
+}
+
+impl Cluster {
+    /// Renews the warnings. Only the leader of the meta group has any.
+    pub(super) fn note_warnings(&self, state: &CatalogState) {
+        let (mut found, mut kinds, now) = (Vec::new(), Vec::new(), self.now_millis());
+        if self.leads_meta() {
+            let location = self.history_store(state).map(|store| store.to_string());
+            found = warnings(state, &location.unwrap_or_default(), now);
+            let due = self.store_work.checked.lock().due;
+            let overdue = due.filter(|due| due + CHECK_OVERDUE_MILLIS < now).map(|due| {
+                format!(
+                    "Some backups could not be checked since {} UTC; the log says why",
+                    stream_label(due)
+                )
+            });
+            let of_checks = self.store_seen.probe_failure.lock().clone().into_iter().chain(overdue);
+            found.splice(..0, of_checks.map(|text| Warning { kind: WarningKind::Check, text }));
+            // The status has this one as its problem.
+            kinds.extend(state.store_fault().map(|_| WarningKind::Stopped));
+        }
+        kinds.extend(found.iter().map(|warning| warning.kind));
+        self.archive.metrics.warned(&kinds);
+        let more = found.len().checked_sub(TOLD_MAX).filter(|more| *more > 0);
+        let told = found.into_iter().take(TOLD_MAX).map(|warning| warning.text);
+        let more = more
+            .map(|more| format!("There are {more} more warnings about backups; the log has them"));
+        *self.store_work.warnings.lock() = told.chain(more).collect();
+    }
+}
+
+/// `location` is the URL of the folder that the cluster writes.
+fn warnings(state: &CatalogState, location: &str, now_millis: u64) -> Vec<Warning> {
+    let is_recent = |millis: u64| now_millis < millis.saturating_add(TOLD_FOR_MILLIS);
+    let mut found = Vec::new();
+    let mut warn = |kind, text| found.push(Warning { kind, text });
+    if let Some(history) = state.store.as_ref().map(|store| &store.history)
+        && let Some(cause) = cause_of(history.cause).filter(|_| is_recent(history.began_millis))
+    {
+        let time = stream_label(history.began_millis);
+        warn(
+            WarningKind::NewHistory,
+            format!("{cause} Since {time} UTC, backups go to {location}; record that location"),
+        );
+    }
+    let is_store_missing = matches!(state.store_fault(), Some(StoreFaultRow::Missing { .. }));
+    for (subject, _) in state.files.iter().filter(|_| !is_store_missing) {
+        let files = state.files_of(*subject);
+        let Files::Defective(defect) = files else { continue };
+        let reason = &defect.reason;
+        match *subject {
+            SubjectRow::Backup(id) => {
+                let row =
+                    state.backups.get(&id).filter(|row| row.state == BackupStateRow::Available);
+                let Some(row) = row else { continue };
+                let outcome = match state.loss_of(row) {
+                    Some(_) => "cannot be restored",
+                    None => "can be restored only from the second store",
+                };
+                let (name, table) = (&row.name, &row.table_name);
+                warn(
+                    WarningKind::Backup,
+                    format!(
+                        "Backup {name} of table {table} {outcome}: {reason}. Put its files back, or delete the backup"
+                    ),
+                );
+            }
+            SubjectRow::Span { table_id, began_millis } => {
+                let both = state.archives.get(&table_id).zip(state.span(table_id, began_millis));
+                let Some((archive, span)) = both else { continue };
+                let newest = span.copies.last().filter(|_| span.ended.is_none());
+                if is_recent(defect.found_millis) || newest.is_some_and(|copy| files.breaks(copy)) {
+                    let table = &archive.table_name;
+                    warn(
+                        WarningKind::Window,
+                        format!("The recovery window of table {table} was shortened: {reason}"),
+                    );
+                }
+            }
+        }
+    }
+    for row in state.backups_of_deleted_tables() {
+        if row.id.millis + LAST_BACKUP_MILLIS <= now_millis {
+            let table = &row.table_name;
+            warn(
+                WarningKind::LastBackup,
+                format!(
+                    "The data of the deleted table {table} stays on the nodes until its last backup is verified. To give up backup \
+                     and data, run `storage-node backup-store abandon-last-backup {table}`"
+                ),
+            );
+        }
+    }
+    found
+}
+
+fn cause_of(cause: HistoryCauseRow) -> Option<&'static str> {
+    match cause {
+        HistoryCauseRow::First | HistoryCauseRow::NewIdentity => None,
+        HistoryCauseRow::OtherWriter => Some(
+            "Another cluster with the same id has written into the backup store: a copy of these volumes, or this cluster before \
+             a rollback.",
+        ),
+        HistoryCauseRow::Missing => Some("The backup store was emptied or rolled back."),
+        HistoryCauseRow::OtherStore => Some("The nodes were given another backup store."),
+    }
+}

@@ -1,0 +1,47 @@
+//! The flags of `backup-store` and `adopt-copy`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use super::AdminArgs;
+
+#[derive(Debug, Args)]
+pub struct BackupStoreArgs {
+    #[command(subcommand)]
+    pub command: BackupStoreCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum BackupStoreCommand {
+    /// Check now that the store has every file that a restore would read. Waits, and ends with an error if there are warnings.
+    Check {
+        /// Also download every file and compare its checksum.
+        #[arg(long)]
+        contents: bool,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Stop waiting for a store that has lost the cluster's files, and begin a new history in it.
+    BeginHistory {
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Give up the last backup of a deleted table, so that the nodes remove its data. The table is then lost for good.
+    AbandonLastBackup {
+        /// Name that the table had.
+        table: String,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct AdoptCopyArgs {
+    /// Name of the copy, such as `staging`. The new cluster id follows from it, so give the same name for every volume of the copy.
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub name: String,
+    /// Data directory of the copy. No node may be running on it. Repeatable.
+    #[arg(long = "data-dir", value_name = "DIR", required = true)]
+    pub data_dirs: Vec<PathBuf>,
+}
