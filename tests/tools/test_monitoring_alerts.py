@@ -102,6 +102,10 @@ CASES = [
           "stator_scrub_age_seconds", NODE, 15 * DAY, 12 * DAY, minutes=61),
     gauge("StatorArchiveBehind", "The changes of the last 10m 0s are not in the backup store",
           "stator_archive_age_seconds", {}, 600, 15),
+    Case("StatorBackupsStopped", "The backup store lacks the files of the cluster, or has another writer",
+         {'stator_backup_warnings{kind="stopped"}': "1x20"}, {'stator_backup_warnings{kind="stopped"}': "0x20"}),
+    gauge("StatorBackupsDegraded", "The cluster has a warning about its backups: window",
+          "stator_backup_warnings", {"kind": "window"}, 1, 0),
     # The first failure of a node, and a later one.
     Case("StatorBackupFailed", "A backup has failed within the last hour",
          {FAILED: "_x80 1x10"}, {FAILED: "1x90"}, minutes=90),

@@ -197,6 +197,22 @@ groups:
           description: >-
             They would be lost with the cluster, and point-in-time recovery gets a gap when too many wait.
             The logs of the nodes say why the store does not take them. Repair the store, or replace its key.
+      - alert: StatorBackupsStopped
+        expr: max by (namespace, stator_cluster) (stator_backup_warnings{kind="stopped"}) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The backup store lacks the files of the cluster, or has another writer"
+          description: >-
+            Nothing is written to it, and changes wait on the nodes. Run `stator status`, which names the cause and the remedy.
+      - alert: StatorBackupsDegraded
+        expr: max by (namespace, stator_cluster, kind) (stator_backup_warnings{kind!="stopped"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster has a warning about its backups: {{ $labels.kind }}"
+          description: >-
+            A backup or a part of a recovery window may no longer be restorable, or backups go to a new location. Run `stator status`.
       # The series begins with the first failure, which `increase` does not see.
       - alert: StatorBackupFailed
         expr: |

@@ -44,6 +44,9 @@ fn add_store(pod: &mut Value, store: &BackupStore, names: &Names) {
     if let Some(days) = store.recovery_period_in_days {
         args.push(json!(format!("--recovery-days={days}")));
     }
+    if let Some(seconds) = store.archive_interval_seconds {
+        args.push(json!(format!("--archive-seconds={seconds}")));
+    }
     let (mut volumes, mut mounts) = (Vec::new(), Vec::new());
     let mut mount = |name: &str, path: &str, is_read_only: bool, source: Value| {
         let mut volume = json!({"name": name});

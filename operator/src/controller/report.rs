@@ -97,7 +97,15 @@ pub(super) async fn report_uncounted<K: Reported>(
         conditions.retain(|condition| !condition.condition_type.starts_with("ACK."));
     }
     *status.generation_mut() = object.meta().generation;
-    let event = health.transition(known_conditions(object));
+    let before = known_conditions(object);
+    let backups = condition::find(status.conditions(), condition::BACKUPS_DEGRADED).cloned();
+    let is_new = condition::find(before, condition::BACKUPS_DEGRADED).is_none();
+    let of_backups =
+        backups.as_ref().filter(|_| is_new).and_then(|backups| backups.message.as_deref());
+    let of_backups =
+        of_backups.map(|message| EventDraft::warning(condition::BACKUPS_DEGRADED, message));
+    let event = health.transition(before).or(of_backups);
+    conditions.extend(backups);
     write(object, status, conditions, event, context).await
 }
 

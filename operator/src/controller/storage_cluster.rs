@@ -274,7 +274,7 @@ async fn bring_back(
             plan.status.restore = Some(accepted(restore, &tables, observed.now));
             // From now on this is the cluster, and not the lost one.
             plan.status.cluster_id = Some(view.cluster_id.clone());
-            plan.status.backup_location = location(&observed.object, &view.cluster_id);
+            plan.status.backup_location = location(&observed.object, &view.cluster_id, Some(view));
             let lost = tables.iter().filter(|table| table.problem.is_some()).count();
             let (all, from) = (tables.len(), &restore.location);
             let note = format!("{} of {all} tables come back from {from}", all - lost);

@@ -72,6 +72,10 @@ pub struct BackupStore {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 35))]
     pub recovery_period_in_days: Option<i64>,
+    /// Seconds between two uploads of a table's changes. A lost cluster loses about this much, and each upload costs requests. Absent: 10.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 3600))]
+    pub archive_interval_seconds: Option<i64>,
     /// Further options of the storage nodes' `--backup-option`. They are no secrets.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub options: BTreeMap<String, String>,

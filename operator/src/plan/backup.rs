@@ -15,7 +15,7 @@ use kube::Resource as _;
 use super::{
     EventDraft, Health,
     deletion::{POLICY_ANNOTATION, Policy},
-    restore::RestoreReport,
+    restore::{RestoreReport, split_history},
     table::{LATER, READ_ONLY_ANNOTATION, SOON, annotation, is_read_only, resource_metadata},
     table_changes::ServiceTable,
 };
@@ -378,7 +378,7 @@ pub fn described(observed: &BackupObservation, found: &ServiceBackup) -> BackupP
     match found.status.as_str() {
         "AVAILABLE" => copying::add(observed, verification::plan(observed, status)),
         "CREATING" => report(creating(message(observed)), status).again(SOON),
-        "DELETED" => report(deleted(), status).again(IDLE),
+        "DELETED" => report(lacks_files(), status).again(LATER),
         _ => report(failed(found.failure.as_deref()), status).again(IDLE),
     }
 }
@@ -390,6 +390,17 @@ fn message(observed: &BackupObservation) -> String {
 
 fn creating(message: String) -> Health {
     Health::Progressing { available: false, reason: "Creating", message }
+}
+
+/// Not terminal: the files may come back, and a schedule deletes no backup in doubt.
+fn lacks_files() -> Health {
+    let message =
+        "the backup store lacks files of the backup; the StorageCluster's conditions say which";
+    Health::Recoverable {
+        available: false,
+        reason: "BackupFilesMissing",
+        message: message.to_owned(),
+    }
 }
 
 fn deleted() -> Health {
@@ -427,7 +438,17 @@ fn status(observed: &BackupObservation, found: &ServiceBackup) -> BackupStatus {
     let stator = before.stator.unwrap_or_default();
     let id = found.arn.rsplit('/').next().unwrap_or_default();
     let location = match &observed.home {
-        Home::Ready { folder } => Some(format!("{folder}/backups/{id}")),
+        Home::Ready { folder } => {
+            // A complete backup stays in its history when the cluster begins another.
+            let known = stator
+                .location
+                .as_deref()
+                .filter(|_| before.backup_status.as_deref() != Some("CREATING"));
+            let known = known.and_then(|location| Some(location.rsplit_once("/backups/")?.0));
+            let (cluster, history) =
+                (split_history(folder).0, split_history(known.unwrap_or(folder)).1);
+            Some(format!("{cluster}{history}/backups/{id}"))
+        }
         Home::Missing | Home::NotReady(_) => stator.location,
     };
     BackupStatus {

@@ -80,7 +80,14 @@ pub fn text(restore: &TableRestore) -> String {
 
 /// Whether a URL is below that of a folder.
 pub(super) fn is_inside(location: &str, folder: &str) -> bool {
-    location.strip_prefix(folder).is_some_and(|rest| rest.starts_with('/'))
+    let (cluster, _) = split_history(folder);
+    location.strip_prefix(cluster).is_some_and(|rest| rest.starts_with(['/', '.']))
+}
+
+/// Splits the URL of a cluster's folder into the part up to the cluster's id, and the suffix of its history, which may be empty.
+pub(super) fn split_history(folder: &str) -> (&str, &str) {
+    let name = folder.rsplit('/').next().unwrap_or_default();
+    folder.split_at(folder.len() - name.len() + name.find('.').unwrap_or(name.len()))
 }
 
 /// Finds out what to restore from. `backup` is the object that the manifest names, `folder` the URL of the storage cluster's own

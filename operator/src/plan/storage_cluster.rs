@@ -83,6 +83,10 @@ pub struct ClusterView {
     pub format_level: u8,
     /// Why the nodes cannot use the object store for backups.
     pub store_problem: Option<String>,
+    /// URL of the folder that the cluster writes.
+    pub store_location: Option<String>,
+    /// What cannot be restored any more, and the like.
+    pub store_warnings: Vec<String>,
 }
 
 /// A storage node, as the cluster reports it.
@@ -432,8 +436,10 @@ pub(super) fn status(
     let restore = observed.object.status.as_ref().and_then(|status| status.restore.clone());
     StorageClusterStatus {
         observed_generation: observed.object.metadata.generation,
-        conditions: Vec::new(),
-        backup_location: cluster_id.as_ref().and_then(|id| location(&observed.object, id)),
+        conditions: store::backups_degraded(observed).into_iter().collect(),
+        backup_location: cluster_id
+            .as_ref()
+            .and_then(|id| location(&observed.object, id, observed.cluster.as_ref().ok())),
         restore,
         replacement: replacement::follow(observed),
         resize: resize::follow(observed),

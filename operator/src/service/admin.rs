@@ -24,9 +24,13 @@ impl AdminService for AdminClient {
         Box::pin(async {
             let body = self.client.send(Method::GET, "/v1/cluster", &[], Bytes::new()).await?;
             let status: ClusterStatus = read(&body)?;
-            let store: StoreStatus = read(&body)?;
-            let mut view =
-                ClusterView { store_problem: store.backup_store.problem, ..view(status) };
+            let StoreStatus { backup_store: store } = read(&body)?;
+            let mut view = ClusterView {
+                store_problem: store.problem,
+                store_location: store.location,
+                store_warnings: store.warnings,
+                ..view(status)
+            };
             let answer: Value = read(&body)?;
             let nodes = answer.get("nodes").and_then(Value::as_array).into_iter().flatten();
             for (node, said) in view.nodes.iter_mut().zip(nodes) {
@@ -145,6 +149,8 @@ struct StoreStatus {
 #[serde(default)]
 struct StoreState {
     problem: Option<String>,
+    location: Option<String>,
+    warnings: Vec<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -265,6 +271,8 @@ fn view(status: ClusterStatus) -> ClusterView {
         under_replicated_groups: status.under_replicated_groups,
         format_level: status.format_level,
         store_problem: None,
+        store_location: None,
+        store_warnings: Vec::new(),
     }
 }
 

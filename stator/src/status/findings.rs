@@ -237,6 +237,14 @@ fn of_the_whole(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
             "repair the store or its credentials; the nodes notice within a minute",
         ));
     }
+    for warning in cluster.backup_store.iter().flat_map(|store| &store.warnings) {
+        found.push(
+            Severity::Warning.finding(
+                warning,
+                "to check all backups now, run `storage-node backup-store check`",
+            ),
+        );
+    }
     if cluster.nodes.len() == 2 {
         let what = "with two nodes each item still has only one copy";
         found.push(Severity::Warning.finding(what, "add a third node"));

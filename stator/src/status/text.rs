@@ -1,6 +1,8 @@
 //! The status for people.
 
-use stator_model::admin::{ClusterStatus, GroupStatus, NodeState, NodeStatus, VoterStatus};
+use stator_model::admin::{
+    BackupStoreStatus, ClusterStatus, GroupStatus, NodeState, NodeStatus, VoterStatus,
+};
 
 use super::findings::{Finding, Severity};
 use super::{Cache, Objects, Seen, groups_led_by, is_healthy};
@@ -37,6 +39,20 @@ pub(super) fn of(seen: &Seen, findings: &[Finding], with_groups: bool) -> String
     parts.join("\n")
 }
 
+fn backups(store: &BackupStoreStatus) -> String {
+    if store.is_unknown {
+        return "unknown".to_owned();
+    }
+    let state = if store.problem.is_some() { "not possible" } else { "possible" };
+    let checked = store
+        .checked_at_millis
+        .and_then(|millis| jiff::Timestamp::from_millisecond(millis.try_into().ok()?).ok());
+    match checked {
+        Some(time) => format!("{state}; files last checked {time:.0}"),
+        None => format!("{state}; files not checked yet"),
+    }
+}
+
 fn summary(seen: &Seen) -> String {
     let mut facts = Vec::new();
     if let Some(Objects { cluster, .. }) = &seen.kubernetes {
@@ -47,16 +63,17 @@ fn summary(seen: &Seen) -> String {
         let ready = cluster.nodes.iter().filter(|node| node.state == NodeState::Ready).count();
         let whole = cluster.groups.iter().filter(|group| !group.under_replicated).count();
         let backups = match &cluster.backup_store {
-            None => "no store",
-            Some(store) if store.problem.is_some() => "not possible",
-            Some(_) => "possible",
+            None => "no store".to_owned(),
+            Some(store) => backups(store),
         };
         facts.extend([
             ("Cluster", format!("{} in {}", cluster.cluster_id, cluster.region)),
             ("Nodes", format!("{ready} of {} ready", cluster.nodes.len())),
             ("Groups", format!("{whole} of {} with all their copies", cluster.groups.len())),
-            ("Backups", backups.to_owned()),
+            ("Backups", backups),
         ]);
+        let location = cluster.backup_store.as_ref().and_then(|store| store.location.clone());
+        facts.extend(location.map(|location| ("Backup location", location)));
     }
     grid(&[], facts.into_iter().map(|(name, value)| [format!("{name}:"), value]))
 }

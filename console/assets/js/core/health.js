@@ -35,6 +35,9 @@ export function findings({ nodes = [], groups = [], backupStore, formatLevel }) 
   }
   if (backupStore?.problem)
     add("warn", `Backups cannot be made: ${backupStore.problem}`, "Check the address and the key of the backup store.");
+  for (const warning of backupStore?.warnings ?? [])
+    add("warn", `${warning}.`, "To check all backups now, run: storage-node backup-store check");
+  if (backupStore?.isUnknown) add("warn", "The state of the backups is unknown.", "The catalog needs a leader.");
 
   const versions = new Set(nodes.map(({ version }) => version).filter(Boolean));
   if (versions.size > 1)

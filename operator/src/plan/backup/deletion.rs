@@ -49,7 +49,7 @@ pub(super) fn plan(observed: &BackupObservation) -> BackupPlan {
         return stays();
     }
     match &observed.service {
-        BackupState::Found(found) if found.status != "DELETED" => {
+        BackupState::Found(found) => {
             step(BackupStep::Delete { arn: found.arn.clone() }, "the backup is being deleted")
         }
         BackupState::Missing if backup.arn().is_none() && is_in_flight(observed) => {

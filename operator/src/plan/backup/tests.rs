@@ -162,6 +162,23 @@ fn a_backup_outlives_its_cluster() {
 }
 
 #[test]
+fn a_backup_without_its_files_is_not_terminal_and_stays_in_its_history() {
+    let mut observed = available();
+    let BackupState::Found(found) = &mut observed.service else { panic!("no backup") };
+    found.status = "DELETED".to_owned();
+    let before = plan(&observed).status;
+    observed.backup.status = Some(before.clone());
+    let Home::Ready { folder } = &mut observed.home else { panic!("no folder") };
+    folder.push_str(".01700000000000-0000002a");
+    let plan = plan(&observed);
+    assert!(
+        matches!(plan.health, Health::Recoverable { reason: "BackupFilesMissing", .. }),
+        "{plan:?}"
+    );
+    assert_eq!(plan.status.stator, before.stator);
+}
+
+#[test]
 fn a_failed_backup_is_told_from_a_deleted_one_and_keeps_its_reason() {
     let deleted = BackupObservation { service: BackupState::Missing, ..available() };
     check(&deleted, BackupStep::Report, "BackupDeleted");

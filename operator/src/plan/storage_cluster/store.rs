@@ -2,11 +2,13 @@
 
 use jiff::Timestamp;
 
-use super::{Health, StorageObservation};
+use super::{ClusterView, Health, StorageObservation};
 use crate::crd::{
     StorageCluster, StorageClusterSpec,
     backup_store::{ClusterRestore, ClusterRestoreStatus, LostTable, RestoredFromBackup},
+    condition::{BACKUPS_DEGRADED, Condition, find},
 };
+use crate::plan::restore::split_history;
 
 /// Longest list of tables in the status.
 const TABLES_MAX: usize = 100;
@@ -73,10 +75,14 @@ pub fn accepted(
     }
 }
 
-/// URL of the folder with the backups of the cluster with this id.
-pub fn location(cluster: &StorageCluster, id: &str) -> Option<String> {
+/// URL of the folder that the cluster with this id writes, or wrote last. `view` is what the storage nodes say now.
+pub fn location(cluster: &StorageCluster, id: &str, view: Option<&ClusterView>) -> Option<String> {
     let store = cluster.spec.backup.as_ref()?;
-    Some(format!("{}/{id}", store.destination.trim_end_matches('/')))
+    let said = view.and_then(|view| view.store_location.as_deref());
+    let before = cluster.status.as_ref().and_then(|status| status.backup_location.as_deref());
+    let mut known = said.into_iter().chain(before).map(split_history);
+    let history = known.find(|(folder, _)| folder.ends_with(id)).map_or("", |(_, history)| history);
+    Some(format!("{}/{id}{history}", store.destination.trim_end_matches('/')))
 }
 
 /// The health of a cluster that is well otherwise.
@@ -94,13 +100,24 @@ pub(super) fn health(observed: &StorageObservation) -> Health {
     }
 }
 
+/// `BackupsDegraded`, while the storage nodes warn of something. It leaves `Ready` alone, because a warning may last for days.
+pub(super) fn backups_degraded(observed: &StorageObservation) -> Option<Condition> {
+    let Ok(cluster) = &observed.cluster else {
+        let status = observed.object.status.as_ref()?;
+        return find(&status.conditions, BACKUPS_DEGRADED).cloned();
+    };
+    let warnings = cluster.store_warnings.join("; ");
+    (!warnings.is_empty())
+        .then(|| Condition::new(BACKUPS_DEGRADED, true, "BackupWarnings", &warnings))
+}
+
 /// How to go on after the volumes of the cluster `lost` were replaced by empty ones.
 pub(super) fn way_back(cluster: &StorageCluster, lost: &str) -> String {
     let (name, namespace) =
         (cluster.metadata.name.as_deref(), cluster.metadata.namespace.as_deref());
     let (name, namespace) = (name.unwrap_or_default(), namespace.unwrap_or_default());
     let anew = "to begin anew without them, delete this StorageCluster and apply it again";
-    match location(cluster, lost) {
+    match location(cluster, lost, None) {
         Some(location) => {
             let patch = serde_json::json!({"spec": {"restore": {"location": location}}});
             format!(

@@ -54,6 +54,8 @@ pub(crate) fn world() -> World {
             under_replicated_groups: 0,
             format_level: 2,
             store_problem: None,
+            store_location: None,
+            store_warnings: Vec::new(),
         }),
     }
 }
@@ -243,6 +245,23 @@ fn a_lost_cluster_comes_back_into_the_new_one() {
     // It waits for the nodes.
     observed.pods[0].is_ready = false;
     assert_eq!(plan(&observed).health.words().0, "NodeNotReady");
+}
+
+#[test]
+fn warnings_about_backups_are_a_condition_and_the_location_follows_the_history() {
+    let mut observed = observation(world());
+    observed.object.spec.backup = Some(crate::crd::backup_store::BackupStore {
+        destination: "s3://b/p/".to_owned(),
+        ..Default::default()
+    });
+    let cluster = observed.cluster.as_mut().unwrap();
+    let folder = format!("s3://b/p/{}.01700000000000-0000002a", cluster.cluster_id);
+    cluster.store_location = Some(folder.clone());
+    cluster.store_warnings = vec!["one".to_owned(), "two".to_owned()];
+    let planned = plan(&observed);
+    assert_eq!(planned.health, Health::Synced);
+    assert_eq!(planned.status.conditions[0].message.as_deref(), Some("one; two"));
+    assert_eq!(planned.status.backup_location, Some(folder));
 }
 
 #[test]

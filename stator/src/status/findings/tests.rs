@@ -156,6 +156,8 @@ fn formats_are_not_to_be_raised_in_the_middle_of_an_update() {
 
 #[test]
 fn a_backup_store_that_refuses_needs_attention() {
+    let warned = seen(&[("/backupStore", json!({"warnings": ["Backup b cannot be restored"]}))]);
+    check(&warned, &[(Warning, "Backup b cannot be restored", "backup-store check")]);
     let seen = seen(&[("/backupStore", json!({"problem": "access denied"}))]);
     check(&seen, &[(Warning, "access denied", "credentials")]);
 }
