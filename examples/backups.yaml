@@ -18,7 +18,7 @@ spec:
     region: us-east-1
     # For MinIO and other services that speak S3:
     # endpoint: http://minio.storage.svc:9000
-    # The images have no root certificates. For a store with https, name a ConfigMap that has them:
+    # If a private CA has signed its certificate:
     # certificateAuthority: {configMapName: store-ca, key: ca.crt}
     secretName: backup-store
     recoveryPeriodInDays: 7

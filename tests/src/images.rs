@@ -1,11 +1,12 @@
 //! Container images without Docker: a docker-archive of an ordinary program and the shared libraries it names.
 //!
-//! One layer, nothing else in it: no shell, no package manager. The same input gives the same bytes.
+//! One layer, which for a service also has the public CA roots. No shell, no package manager. The same input gives the same bytes.
 //! `ctr images import`, `docker load`, `podman load` and `kind load image-archive` take the file.
 //! Format: Docker image specification v1.2, "Combined Image JSON + Filesystem Changeset Format".
 
 mod archive;
 mod libraries;
+mod roots;
 
 pub use self::archive::write;
 
@@ -36,6 +37,8 @@ pub struct Image {
     pub programs: Vec<Program>,
     /// The program that is started, with its arguments.
     pub entrypoint: Vec<String>,
+    /// Whether it has the public CA roots, for connections to object stores and to DynamoDB.
+    pub has_roots: bool,
 }
 
 /// The image of one of Stator's services: `/usr/local/bin/<program>` is its entrypoint.
@@ -46,6 +49,7 @@ pub fn service(program: &str, binary: PathBuf, tag: &str) -> Image {
         reference: format!("local/stator-{program}:{tag}"),
         programs: vec![Program { source: binary, target: target.clone() }],
         entrypoint: vec![target],
+        has_roots: true,
     }
 }
 
@@ -77,6 +81,7 @@ pub fn from_machine(reference: &str, programs: &[&str], entrypoint: &[&str]) -> 
         reference: reference.to_owned(),
         programs,
         entrypoint: entrypoint.iter().map(|word| (*word).to_owned()).collect(),
+        has_roots: false,
     })
 }
 

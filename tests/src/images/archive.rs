@@ -10,7 +10,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use serde_json::json;
 use tar::{Builder, EntryType, Header};
 
-use super::{Image, USER, libraries};
+use super::{Image, USER, libraries, roots};
 
 /// Files are read into memory; programs have tens of megabytes.
 const FILE_SIZE_BYTES_MAX: u64 = 1 << 30;
@@ -73,7 +73,8 @@ fn layer(image: &Image) -> Result<Vec<u8>> {
         }
     }
     let mut layer = Builder::new(Vec::new());
-    let mut directories: Vec<_> = files.keys().flat_map(|path| parents(path)).collect();
+    let paths = files.keys().map(String::as_str).chain(image.has_roots.then_some(roots::PATH));
+    let mut directories: Vec<_> = paths.flat_map(parents).collect();
     directories.sort();
     directories.dedup();
     for directory in directories {
@@ -87,6 +88,9 @@ fn layer(image: &Image) -> Result<Vec<u8>> {
         }
         let bytes = fs::read(&source).with_context(|| source.display().to_string())?;
         append_file(&mut layer, target.trim_start_matches('/'), &bytes, 0o755)?;
+    }
+    if image.has_roots {
+        append_file(&mut layer, roots::PATH.trim_start_matches('/'), &roots::bundle()?, 0o644)?;
     }
     layer.into_inner().context("layer")
 }
@@ -172,6 +176,15 @@ mod tests {
             format!("sha256:{}", sha256(&members["layer.tar"]))
         );
         assert_eq!(configuration["config"]["User"], "65532:65532");
+    }
+
+    #[test]
+    fn the_image_of_a_service_has_the_public_roots() {
+        let program = images::pause().unwrap().programs.remove(0).source;
+        let members = members(&layer(&images::service("storage-node", program, "1")).unwrap());
+        assert!(members.contains_key("etc/ssl/certs/"));
+        let bundle = String::from_utf8_lossy(&members["etc/ssl/certs/ca-certificates.crt"]);
+        assert!(bundle.lines().filter(|line| *line == "-----BEGIN CERTIFICATE-----").count() > 50);
     }
 
     #[test]
