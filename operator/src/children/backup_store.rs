@@ -79,8 +79,9 @@ fn add_store(pod: &mut Value, store: &BackupStore, names: &Names) {
 /// The labels by which a cloud gives the pods an identity. Amazon's and Google's clouds need only the service account.
 pub(super) fn pod_labels(store: &BackupStore) -> Option<(&'static str, &'static str)> {
     let has_account = store.service_account_name.is_some();
-    (has_account && store.destination.starts_with("az:"))
-        .then_some(("azure.workload.identity/use", "true"))
+    let copies = store.copy_to.iter().map(|copies| &copies.destination);
+    let uses_azure = copies.chain([&store.destination]).any(|url| url.starts_with("az:"));
+    (has_account && uses_azure).then_some(("azure.workload.identity/use", "true"))
 }
 
 /// The options of `--backup-option`, whose keys are those of the crate object_store. The manifest's own come last and win.
@@ -195,5 +196,16 @@ mod tests {
         assert_eq!(args, ["--backup-store=az://container"]);
         assert_eq!(pod["serviceAccountName"], "backup");
         assert!(pod_labels(&serde_json::from_value(store).unwrap()).is_some());
+    }
+
+    #[test]
+    fn a_second_store_on_azure_gets_the_workload_identity_too() {
+        let has_label = |second: &str| {
+            let store = json!({
+                "destination": "s3://a", "serviceAccountName": "backup", "copyTo": {"destination": second},
+            });
+            pod_labels(&serde_json::from_value(store).unwrap()).is_some()
+        };
+        assert!(has_label("az://container") && !has_label("gs://bucket"));
     }
 }

@@ -34,7 +34,8 @@ pub struct BackupCopies {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub region: Option<String>,
-    /// `true`, the default: the bucket is in the path of URLs. `false`: it is in the host name, and also in that of `endpoint`.
+    /// `true`: the bucket is in the path of URLs. `false`: it is in the host name, and also in that of `endpoint`. Absent: `true` with
+    /// an `endpoint` or a dot in the name of the bucket, otherwise `false`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub path_style: Option<bool>,
     /// How the service encrypts the files. Absent: as the bucket says.

@@ -39,7 +39,8 @@ pub struct BackupStore {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub region: Option<String>,
-    /// `true`, the default: the bucket is in the path of URLs. `false`: it is in the host name, and also in that of `endpoint`.
+    /// `true`: the bucket is in the path of URLs. `false`: it is in the host name, and also in that of `endpoint`. Absent: `true` with
+    /// an `endpoint` or a dot in the name of the bucket, otherwise `false`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub path_style: Option<bool>,
     /// How the service encrypts the files. Absent: as the bucket says.
@@ -132,7 +133,7 @@ pub struct ClusterRestoreStatus {
     pub accepted_at: String,
     /// Number of tables that come back.
     pub tables: i64,
-    /// The tables without point-in-time recovery, which return to their last backup, up to 100 of them.
+    /// The tables that return to a backup, because they have no point-in-time recovery or the backup is newer. Up to 100 of them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub from_backups: Vec<RestoredFromBackup>,
     /// The tables that do not come back, up to 100 of them.
