@@ -42,7 +42,7 @@ def pytest_addoption(parser):
     parser.addoption("--endpoint", default=None, help="run against this endpoint, not a node of our own")
     parser.addoption("--cluster", action="store_true", help="run against three nodes of our own")
     parser.addoption("--unrest", action="store_true", help="change the leaders of --cluster all the time")
-    stores = ["directory", "s3-server", "moto", "azurite", "minio"]
+    stores = ["directory", "s3-server", "moto", "azurite", "minio", "seaweedfs"]
     parser.addoption("--object-store", default="directory", choices=stores, help="where our nodes keep backups")
     parser.addoption("--s3-endpoint", default=None, help="where exports and imports of --endpoint have their buckets")
 

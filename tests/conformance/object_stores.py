@@ -5,6 +5,7 @@ A store has buckets, and in them objects under keys. `variables` tell a node to 
 
 import base64
 import contextlib
+import json
 import os
 import pathlib
 import socket
@@ -148,6 +149,8 @@ def opened(kind, folder):
     elif kind == "minio":
         arguments = ["minio", "server", "--quiet", "--address", f"127.0.0.1:{port}", "--certs-dir", str(folder / "certs")]
         arguments += [str(folder / "objects")]
+    elif kind == "seaweedfs":
+        arguments = seaweedfs(folder, port)
     else:
         objects = folder / "objects"
         objects.mkdir()
@@ -162,8 +165,30 @@ def opened(kind, folder):
         wait_for(port, server)
         yield (Azure if kind == "azurite" else S3)(f"http://127.0.0.1:{port}", secret=folder / "secret")
     finally:
-        server.terminate()
+        # Its files are thrown away, and SeaweedFS takes half a minute to shut down.
+        server.kill()
         server.wait(timeout=20)
+        if kind == "seaweedfs":
+            # It has a socket for most of its ports, always in this folder.
+            for number in (argument.split("=")[1] for argument in arguments if ".port" in argument.split("=")[0]):
+                for path in pathlib.Path("/tmp").glob(f"seaweedfs-*-{number}.sock"):
+                    path.unlink()
+
+
+def seaweedfs(folder, port):
+    """The command that runs all servers of SeaweedFS in one process, with S3 on `port`."""
+    key = {"accessKey": KEY["AWS_ACCESS_KEY_ID"], "secretKey": KEY["AWS_SECRET_ACCESS_KEY"]}
+    identity = {"name": "test", "credentials": [key], "actions": ["Admin", "Read", "Write", "List"]}
+    (folder / "s3.json").write_text(json.dumps({"identities": [identity]}))
+    (folder / "objects").mkdir()
+    others = [f"{server}.port{kind}" for server in ("master", "volume", "filer") for kind in ("", ".grpc")]
+    others.append("s3.port.grpc")
+    flags = dict(zip(others, free_ports(len(others))))
+    flags |= {"ip": "127.0.0.1", "dir": folder / "objects", "master.telemetry": "false"}
+    flags |= {"s3": "true", "s3.port": port, "s3.port.iceberg": 0, "s3.config": folder / "s3.json"}
+    # Each bucket takes several volumes.
+    flags |= {"volume.max": 5000, "master.volumeSizeLimitMB": 64, "volume.minFreeSpace": "100MiB"}
+    return ["weed", "server", *(f"-{name}={value}" for name, value in flags.items())]
 
 
 def wait_for(port, server):

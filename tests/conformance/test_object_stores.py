@@ -12,6 +12,7 @@ import pytest
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
+from botocore.exceptions import ClientError
 from conftest import ACCESS_KEY, REGION, SECRET_KEY, START_SECONDS, Running, free_ports, make_client
 from jobs import (
     Tables,
@@ -89,6 +90,36 @@ def test_a_backup_in_s3_is_restored_and_deleted(on_s3, source):
     until("its files deleted", lambda: not files())
 
 
+def test_the_store_passes_the_check_of_a_second_store_and_gives_back_a_lost_cluster(on_s3, tmp_path):
+    store = on_s3[0]
+    scheme = store.variables["STATOR_BACKUP_STORE"].split(":")[0]
+    bucket = store.new_bucket()
+    location = f"{scheme}://{bucket}/copies"
+    second = {name.replace("BACKUP", "BACKUP_COPY"): value for name, value in store.variables.items()}
+    with running(tmp_path / "lost", {**second, "STATOR_BACKUP_COPY_STORE": location}) as client:
+        name = Tables(client).make([{"pk": {"S": "a"}}])
+        available(client, client.create_backup(TableName=name, BackupName="copied")["BackupDetails"]["BackupArn"])
+        until("copied", lambda: [key for key in store.keys(bucket) if key.endswith("/backup.json")])
+    # The new cluster has a folder beside that of the lost one.
+    with running(tmp_path / "new", {**store.variables, "STATOR_BACKUP_STORE": location}) as client:
+        answer = administer(client, "/v1/restore-cluster", location=location)
+        assert [(told["tableName"], told["source"]) for told in answer["tables"]] == [(name, "Backup")]
+        active(client, name)
+        assert items_of(client, name) == [{"pk": {"S": "a"}}]
+        assert administer(client, "/v1/restore-cluster", location=location) == answer
+
+
+def test_a_prefix_may_be_the_whole_key_of_a_file(on_s3):
+    store, client = on_s3
+    bucket = store.new_bucket()
+    for key in ("songs.csv", "songs.cs", "other/songs.csv"):
+        store.put(bucket, key, f"pk\n{key}\n".encode())
+    begun = begin_import(client, "one-file", bucket, "songs.csv", "CSV")
+    assert import_ended(client, begun["ImportArn"])["ImportStatus"] == "COMPLETED"
+    active(client, "one-file")
+    assert items_of(client, "one-file") == [{"pk": {"S": "songs.csv"}}]
+
+
 def test_an_export_to_s3_is_imported(on_s3, source):
     store, client = on_s3
     bucket = store.new_bucket()
@@ -102,6 +133,18 @@ def test_an_export_to_s3_is_imported(on_s3, source):
     assert import_ended(client, begun["ImportArn"])["ImportStatus"] == "COMPLETED"
     active(client, "imported")
     assert items_of(client, "imported") == items_of(client, source)
+
+
+def test_a_store_over_http_needs_no_ca_certificates_and_one_over_https_says_that_it_does(on_s3, tmp_path):
+    variables = {**on_s3[0].variables, "SSL_CERT_FILE": os.devnull, "SSL_CERT_DIR": str(tmp_path / "none")}
+    with running(tmp_path / "http", variables) as client:
+        name = Tables(client).make([{"pk": {"S": "a"}}])
+        available(client, client.create_backup(TableName=name, BackupName="plain")["BackupDetails"]["BackupArn"])
+    variables["STATOR_BACKUP_OPTIONS"] = variables["STATOR_BACKUP_OPTIONS"].replace("http://", "https://")
+    with running(tmp_path / "https", variables) as client:
+        name = Tables(client).make([{"pk": {"S": "a"}}])
+        with pytest.raises(ClientError, match="install ca-certificates.*No CA certificates were loaded"):
+            make_client(client.meta.endpoint_url).create_backup(TableName=name, BackupName="secure")
 
 
 def test_backups_are_in_the_data_directory_unless_told_otherwise_and_outlast_a_restart(tmp_path):

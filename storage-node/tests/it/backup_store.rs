@@ -9,6 +9,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use stator_storage_node::backup_files::claim::claim;
 use stator_storage_node::backup_files::manifest::ClusterManifest;
 use stator_storage_node::backup_files::names::{ChangeFile, changes, span};
+use stator_storage_node::backup_files::store::Rights;
 use stator_storage_node::backup_files::{
     BackupStore, ChangeFileWriter, StoreError, StoreSettings, StoredFile,
 };
@@ -72,6 +73,8 @@ async fn files_of_every_size_and_number_come_back_from_s3() {
     let secret = secret("secret");
     let store = BackupStore::open(&server.settings("backups", secret.path()), "cluster").unwrap();
 
+    store.probe(Rights::Full, "node").await.unwrap();
+
     // Large enough for several parts.
     let large: Bytes = (0..20_000_000_u32).map(|n| n.to_le_bytes()[n as usize % 3]).collect();
     store.put("large", large.clone()).await.unwrap();
@@ -94,6 +97,8 @@ async fn files_of_every_size_and_number_come_back_from_s3() {
     futures::stream::iter(puts).buffer_unordered(16).try_collect::<()>().await.unwrap();
     let listed = store.list("tables").await.unwrap();
     assert!(listed.iter().map(|file| &file.path).eq(&names));
+    let by_prefix = store.list_with_prefix("tab").await.unwrap();
+    assert!(by_prefix == listed);
     let parsed: Option<Vec<_>> = listed.iter().map(ChangeFile::parse).collect();
     assert_eq!(parsed.unwrap()[1_009].through, at(1_010));
 
