@@ -1,9 +1,10 @@
 //! The phases of `cargo xtask test` that need a Kubernetes cluster.
 
+use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use crate::process::{self, cache_directory, program_path};
 use crate::{images, linted, nextest};
@@ -12,6 +13,8 @@ use crate::{images, linted, nextest};
 const NEXT: &str = "next";
 /// The test that takes thirty minutes.
 const LONG_RUN: &str = "test(long_run::)";
+/// The address of the control plane within the private network of the local cluster. No test cuts it off from all nodes.
+const CONTROL_ADDRESS: &str = "192.168.250.1";
 
 /// Installs the system packages and the programs of the local cluster.
 pub(crate) fn set_up() -> Result<()> {
@@ -59,7 +62,9 @@ fn on_own_cluster(name: &str, python: &Path, suite: &Command) -> Result<()> {
         .context("cannot remove the cluster of an earlier run that failed")?;
     process::run(cluster().arg("up"))?;
     let outcome = process::run(cluster().arg("load-image").args(archives)).and_then(|()| {
-        process::run(&mut inside(cluster(), suite, python)).context("end-to-end suite")
+        let store = S3Server::start(cluster(), &state.join("s3"))?;
+        let mut suite = inside(cluster(), suite, python);
+        process::run(suite.env("STATOR_S3_ENDPOINT", &store.endpoint)).context("end-to-end suite")
     });
     if outcome.is_err() {
         println!(
@@ -70,6 +75,36 @@ fn on_own_cluster(name: &str, python: &Path, suite: &Command) -> Result<()> {
         return outcome;
     }
     process::run(cluster().arg("down"))
+}
+
+/// The backup store of the suite. It runs until it is dropped.
+struct S3Server {
+    process: Child,
+    endpoint: String,
+}
+
+impl S3Server {
+    /// Starts it inside `cluster`, the command of a local cluster, with the bucket `backups` in `folder`.
+    fn start(mut cluster: Command, folder: &Path) -> Result<Self> {
+        std::fs::create_dir_all(folder.join("backups")).context("cannot create the bucket")?;
+        cluster.args(["exec", "--"]).arg(program_path("dev", "s3-server")).arg(folder);
+        let process = cluster.args(["--address", CONTROL_ADDRESS]).stdout(Stdio::piped()).spawn();
+        let process = process.context("cannot start the S3 server")?;
+        let mut server = Self { process, endpoint: String::new() };
+        let output = server.process.stdout.take().context("the S3 server has no output")?;
+        let line = BufReader::new(output).lines().next().transpose()?;
+        server.endpoint = line.unwrap_or_default();
+        ensure!(!server.endpoint.is_empty(), "the S3 server has ended at its start");
+        Ok(server)
+    }
+}
+
+impl Drop for S3Server {
+    fn drop(&mut self) {
+        if let Err(problem) = self.process.kill().and_then(|()| self.process.wait()) {
+            println!("cannot stop the S3 server: {problem}");
+        }
+    }
 }
 
 /// Makes `cluster`, the command of a local cluster, run `suite` inside that cluster.

@@ -1,8 +1,8 @@
-//! An S3 server on loopback that keeps its objects in a folder, for tests of backups.
+//! An S3 server that keeps its objects in a folder, for tests of backups.
 
 #![expect(clippy::print_stdout, reason = "its caller reads the address there")]
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use anyhow::Context as _;
@@ -14,11 +14,13 @@ use stator_kit::task::TaskOwner;
 use stator_tests::s3_folders::S3Folders;
 use tokio::net::TcpListener;
 
-/// Serves S3 on 127.0.0.1, and prints its address.
+/// Serves S3, and prints its address.
 #[derive(Parser)]
 struct Cli {
     /// Each folder in it is a bucket.
     folder: PathBuf,
+    #[arg(long, default_value = "127.0.0.1")]
+    address: IpAddr,
     /// 0 for any free port.
     #[arg(long, default_value_t = 0)]
     port: u16,
@@ -30,11 +32,11 @@ struct Cli {
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    let Cli { folder, port, access_key_id, secret_access_key } = Cli::parse();
+    let Cli { folder, address, port, access_key_id, secret_access_key } = Cli::parse();
     let mut service = S3ServiceBuilder::new(S3Folders::new(folder));
     service.set_auth(SimpleAuth::from_single(access_key_id, secret_access_key));
     let service = service.build();
-    let listener = TcpListener::bind(SocketAddr::from(([127, 0, 0, 1], port))).await?;
+    let listener = TcpListener::bind(SocketAddr::new(address, port)).await?;
     println!("http://{}", listener.local_addr()?);
     let connections = TaskOwner::new("connections");
     loop {

@@ -6,6 +6,7 @@ use super::declared::Database;
 use super::installation::turn;
 use super::kubectl::{self, get, kubectl, run, wait_condition, wait_for};
 use super::lifecycle::LIMIT;
+use super::machine::shared_directory;
 
 const TABLE: &str = "returning";
 const ITEMS: u32 = 3;
@@ -52,7 +53,7 @@ async fn tables(database: &Database) -> Vec<String> {
 
 #[tokio::test]
 #[ignore = "needs a Kubernetes cluster; cargo xtask test --only setup,kubernetes runs it"]
-async fn a_table_that_was_deleted_with_its_data_comes_back_from_a_backup() {
+async fn a_table_that_was_deleted_with_its_data_comes_back_from_a_backup_in_s3() {
     let _turn = turn();
     let ready = || wait_condition(&format!("table/{TABLE}"), "Ready", LIMIT);
     let delete = || run(&mut kubectl(&["delete", "table", TABLE, "--timeout=60s"]));
@@ -64,6 +65,13 @@ async fn a_table_that_was_deleted_with_its_data_comes_back_from_a_backup() {
         database.ask("PutItem", json!({"TableName": TABLE, "Item": item})).await;
     }
     back_up(TABLE);
+    let location = get(&["storagecluster", "default"])["status"]["backupLocation"].clone();
+    assert!(location.as_str().is_some_and(|url| url.starts_with("s3://")), "{location}");
+    if shared_directory().is_some() {
+        wait_for("the copy in the second store", LIMIT, || {
+            get(&["backup", TABLE])["status"]["stator"]["copiedAt"].as_str().map(drop)
+        });
+    }
     delete();
     assert!(!tables(&database).await.contains(&TABLE.to_owned()), "the table is still there");
 

@@ -19,7 +19,9 @@ const READY_LIMIT: Duration = Duration::from_secs(180);
 /// How often the operator looks at every object again. The time is short, so that a test sees several rounds.
 pub(crate) const RESYNC: Duration = Duration::from_secs(5);
 
-/// The volume for backups, and its claim.
+/// The Secret with the key of the S3 server.
+const BACKUP_KEY: &str = "stator-e2e-backup-key";
+/// The volume of the second store, and its claim.
 const BACKUP_VOLUME: &str = "stator-e2e-backups";
 
 static TURN: Mutex<()> = Mutex::new(());
@@ -70,14 +72,32 @@ pub(crate) fn install_chart() {
         .args(["--namespace", OPERATOR_NAMESPACE])
         .args(["--wait", "--timeout", "180s"])
         .args(["--set", &format!("operator.resyncSeconds={}", RESYNC.as_secs())]);
-    if shared_directory().is_some() {
-        let store = json!({"destination": "file:///backups", "volumeClaimName": BACKUP_VOLUME});
+    if let Some(store) = backup_store() {
         helm.args(["--set-json", &format!("storageCluster.backup={store}")]);
     }
     if let Ok(tag) = std::env::var("STATOR_IMAGE_TAG") {
         helm.args(["--set-string", &format!("images.tag={tag}")]);
     }
     run(&mut helm);
+}
+
+/// Backups go to the S3 server, and their copies to a volume.
+fn backup_store() -> Option<Value> {
+    let endpoint = std::env::var("STATOR_S3_ENDPOINT").ok()?;
+    let mut store = json!({"destination": "s3://backups/stator", "endpoint": endpoint, "secretName": BACKUP_KEY});
+    if shared_directory().is_some() {
+        store["copyTo"] =
+            json!({"destination": "file:///backup-copies", "volumeClaimName": BACKUP_VOLUME});
+    }
+    Some(store)
+}
+
+/// The default key of `s3-server`.
+fn backup_key() -> Value {
+    json!({
+        "apiVersion": "v1", "kind": "Secret", "metadata": {"name": BACKUP_KEY},
+        "stringData": {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "secret"},
+    })
 }
 
 /// The manifest of a namespace that admits only pods of the restricted standard.
@@ -125,6 +145,7 @@ fn install() {
     run(Command::new("helm").arg("lint").arg(chart()));
     kubectl::apply(&restricted_namespace(OPERATOR_NAMESPACE));
     kubectl::apply(&restricted_namespace(NAMESPACE));
+    kubectl::apply(&backup_key().to_string());
     if let Some(directory) = shared_directory() {
         kubectl::apply(&backup_volume(&directory).to_string());
     }

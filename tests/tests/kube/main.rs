@@ -9,8 +9,9 @@
 //! - `STATOR_PYTHON`: a Python with boto3, and with the AWS CLI beside it (default: `python3`);
 //! - `STATOR_IMAGE_TAG` (default: that of the chart);
 //! - `STATOR_NEXT_STORAGE_NODE_IMAGE`: another image for a rolling update. Without it, the test changes resources instead;
-//! - `STATOR_SHARED_DIRECTORY`: a directory that all kube nodes share, such as an `extraMount` of kind. Tests of backups need it. The
-//!   local cluster has one by itself.
+//! - `STATOR_S3_ENDPOINT`: the URL at which pods reach an `s3-server` with the bucket `backups`. Tests of backups need it;
+//! - `STATOR_SHARED_DIRECTORY`: a directory that all kube nodes share, such as an `extraMount` of kind. It becomes the second backup
+//!   store. The local cluster has one by itself.
 
 #![expect(
     clippy::unwrap_used,
