@@ -24,7 +24,8 @@ const SEEDS: &[(&str, &str)] = &[
 const SEEDED_TESTS: &str = "test(/_caught$/) | test(three_nodes_keep_their_promises) | test(the_invariants_hold) \
     | test(no_write_is_lost_or_made_twice) | test(restored_as_of::) | test(store_faults::) | test(model_test::) | test(placement::tests::)";
 
-const ENDURANCE: [(&str, &str); 5] = [
+const ENDURANCE: [(&str, &str); 6] = [
+    ("STATOR_RECOVERED_TABLES", "2000"),
     ("STATOR_SEQUENCE_STEPS", "5000"),
     ("STATOR_KILLS", "10"),
     ("STATOR_ENGINE_WRITE_SECONDS", "60"),
@@ -32,10 +33,12 @@ const ENDURANCE: [(&str, &str); 5] = [
     ("STATOR_OVERLOAD_SECONDS", "30"),
 ];
 const ENDURANCE_TESTS: &str = "(binary(=cluster) & test(/^sequences::|leaders_are_killed|a_paused_node_catches_up/)) \
-    | test(never_stands_still) | (package(stator-dax-proxy) & test(/^(cluster::history|overload)::/))";
+    | test(never_stands_still) | test(grows_in_step_with_the_number_of_tables) \
+    | (package(stator-dax-proxy) & test(/^(cluster::history|overload)::/))";
 
 /// The files of the conformance suite that use an object store.
-const STORE_TESTS: [&str; 5] = [
+const STORE_TESTS: [&str; 6] = [
+    "test_object_stores.py",
     "test_backups.py",
     "test_recovery.py",
     "test_exports.py",
@@ -43,6 +46,7 @@ const STORE_TESTS: [&str; 5] = [
     "test_bulk_puts.py",
 ];
 const MINIO: &str = "minio-server=2025.01.20.14.49.07";
+const SEAWEEDFS: &str = "seaweedfs=4.18";
 
 /// `cargo deny check advisories` is left out: it needs a database from the internet, and its result changes without a commit.
 pub(super) fn deny() -> Result<()> {
@@ -103,8 +107,9 @@ pub(super) fn stores() -> Result<()> {
     ];
     if on_path("micromamba") {
         stores.push(("minio", Some(conda::install(MINIO)?)));
+        stores.push(("seaweedfs", Some(conda::install(SEAWEEDFS)?)));
     } else {
-        println!("MinIO is not tested: it comes from conda-forge, and micromamba is missing");
+        println!("MinIO and SeaweedFS are not tested: they need micromamba, for conda-forge");
     }
     for (store, programs) in stores {
         let mut tests = pytest("conformance", store)?;
