@@ -12,7 +12,7 @@ mod own_wakes;
 mod response;
 mod server;
 
-pub use body::{BodyError, REQUEST_BYTES_MAX, read_body};
+pub use body::{BodyError, REQUEST_BYTES_MAX, read_body, read_body_within};
 pub use client::{ClientError, ClientOptions, HttpClient};
 pub use coding::{Coding, CodingError, decoded};
 pub use connector::dial;

@@ -1,5 +1,5 @@
 //! What every process of Stator needs: tasks with owners, clocks and random numbers that tests control, logging, the ops port, TLS,
-//! `SigV4`, access keys, an HTTP server and client, and a check that keeps file and wire formats from changing.
+//! `SigV4`, access keys, an HTTP server and client, a budget for their memory, and a check that keeps file and wire formats from changing.
 //!
 //! The crate depends on no other crate of Stator. It knows no tables, items or `DynamoDB` error codes: each program maps the errors
 //! of this crate to its own.
@@ -11,6 +11,7 @@ pub mod clock;
 pub mod collections;
 pub mod frozen;
 pub mod http;
+pub mod memory;
 pub mod ops;
 pub mod planted;
 pub mod rng;

@@ -21,11 +21,14 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::http::{BodyError, ServerOptions, read_body};
+use crate::memory::Budget;
 use crate::task::TaskOwner;
 use crate::telemetry::LogFilterHandle;
 
 /// Far more than probes, a scraper and a person need.
 const CONNECTIONS_MAX: usize = 64;
+/// For metrics that are being written. The port has a budget of its own, so that it answers while clients have used up theirs.
+const MEMORY_BYTES: usize = 16 << 20;
 const LOG_FILTER_BYTES_MAX: usize = 4 * 1024;
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
@@ -123,8 +126,10 @@ pub fn serve(
     log_filter: LogFilterHandle,
     tasks: &TaskOwner,
 ) {
-    let ops = Arc::new(Ops { registry, readiness, log_filter });
-    let options = ServerOptions { connections_max: CONNECTIONS_MAX, ..ServerOptions::new("ops") };
+    let ops = Arc::new(Ops { registry, readiness, log_filter, memory: Budget::new(MEMORY_BYTES) });
+    let memory = ops.memory.clone();
+    let options =
+        ServerOptions { connections_max: CONNECTIONS_MAX, memory, ..ServerOptions::new("ops") };
     let handler = move |request| {
         let ops = Arc::clone(&ops);
         async move { ops.answer(request).await }
@@ -136,6 +141,7 @@ struct Ops {
     registry: Arc<Registry>,
     readiness: Readiness,
     log_filter: LogFilterHandle,
+    memory: Budget,
 }
 
 impl Ops {
@@ -145,7 +151,7 @@ impl Ops {
         match request.uri().path() {
             "/livez" if reads => text(StatusCode::OK, "live\n".to_owned()),
             "/readyz" if reads => self.readyz(),
-            "/metrics" if reads => self.metrics(),
+            "/metrics" if reads => self.metrics().await,
             "/log-filter" if reads => self.log_filter(),
             "/log-filter" if method == Method::PUT => self.set_log_filter(request).await,
             "/log-filter" => not_allowed("GET, HEAD, PUT"),
@@ -165,13 +171,17 @@ impl Ops {
         }
     }
 
-    fn metrics(&self) -> Response<Full<Bytes>> {
+    async fn metrics(&self) -> Response<Full<Bytes>> {
         let mut body = String::new();
         if let Err(error) = encode(&mut body, &self.registry) {
             warn!(%error, "metrics could not be encoded");
             return text(StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n"));
         }
-        respond(StatusCode::OK, OPEN_METRICS, body)
+        let memory = self.memory.reservation();
+        if let Err(error) = memory.keep(body.len()).await {
+            return text(StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n"));
+        }
+        respond(StatusCode::OK, OPEN_METRICS, memory.attach(body.into()))
     }
 
     fn log_filter(&self) -> Response<Full<Bytes>> {
@@ -205,7 +215,7 @@ impl Ops {
 }
 
 fn text(status: StatusCode, body: String) -> Response<Full<Bytes>> {
-    respond(status, TEXT, body)
+    respond(status, TEXT, body.into())
 }
 
 fn not_allowed(allowed: &'static str) -> Response<Full<Bytes>> {
@@ -214,8 +224,8 @@ fn not_allowed(allowed: &'static str) -> Response<Full<Bytes>> {
     response
 }
 
-fn respond(status: StatusCode, content_type: HeaderValue, body: String) -> Response<Full<Bytes>> {
-    let mut response = Response::new(Full::new(Bytes::from(body)));
+fn respond(status: StatusCode, content_type: HeaderValue, body: Bytes) -> Response<Full<Bytes>> {
+    let mut response = Response::new(Full::new(body));
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, content_type);
     response

@@ -1,4 +1,4 @@
-//! Reading a whole body, bounded in bytes and in time.
+//! Reading a whole body, bounded in bytes, in time, and by a memory budget.
 
 use std::error::Error;
 use std::pin::{Pin, pin};
@@ -8,14 +8,16 @@ use bytes::{Bytes, BytesMut};
 use http_body::{Body, Frame};
 use tokio::time::Instant;
 
+use crate::memory::{BUFFER_BYTES, Exhausted, Intake, Pace, TooSlow};
+
 type BoxError = Box<dyn Error + Send + Sync>;
 
 /// Longest request of `DynamoDB`, which answers 413 to a longer one (guide: "Service, account, and table
 /// quotas").
 pub const REQUEST_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Most bytes that are reserved for a body before it arrives. So a wrong `Content-Length` costs no more memory
-/// than this.
+/// Most bytes that are allocated for a body before it arrives, unless a budget has granted more. So a wrong `Content-Length` costs
+/// no more memory than this.
 const RESERVED_BYTES_MAX: usize = 64 * 1024;
 
 /// Why a body could not be read.
@@ -31,12 +33,18 @@ pub enum BodyError {
     /// The peer did not send all of it before the deadline.
     #[error("body did not arrive in time")]
     TimedOut,
+    /// The peer has stalled, or only trickles.
+    #[error(transparent)]
+    TooSlow(#[from] TooSlow),
+    /// The budget has no room for the body.
+    #[error(transparent)]
+    Exhausted(#[from] Exhausted),
     /// The connection broke, or the framing is wrong.
     #[error("body could not be read")]
     Broken(#[source] BoxError),
 }
 
-/// Up to this many times the limit, the rest of an oversized body is read and thrown away. A client that is still
+/// Up to this many times the limit, the rest of a refused body is read and thrown away. A client that is still
 /// writing when the connection closes would see a reset instead of the answer.
 const DISCARDED_LIMITS: usize = 2;
 
@@ -46,7 +54,7 @@ const DISCARDED_LIMITS: usize = 2;
 /// # Errors
 /// [`BodyError`]. Afterwards the connection cannot be used any more, and hyper closes it.
 pub async fn read_body<B>(
-    mut body: B,
+    body: B,
     limit_bytes: usize,
     deadline: Instant,
 ) -> Result<Bytes, BodyError>
@@ -54,101 +62,163 @@ where
     B: Body<Data = Bytes> + Unpin,
     B::Error: Into<BoxError>,
 {
-    let result = read_within_limit(&mut body, limit_bytes, deadline).await;
-    if let Err(BodyError::TooLarge { .. }) = &result {
-        let discarding = discard(&mut body, limit_bytes.saturating_mul(DISCARDED_LIMITS));
-        // The result does not matter: the answer is the same.
-        drop(tokio::time::timeout_at(deadline, discarding).await);
-    }
-    result
+    Reader { body, limit_bytes, intake: None, pace: Pace::default() }.read(deadline).await
 }
 
-async fn read_within_limit<B>(
-    body: &mut B,
+/// As [`read_body`], but it reserves memory for the body through `intake`, and gives up a peer that is too slow. While the budget
+/// has no room, the body stays in the kernel's buffers.
+///
+/// # Errors
+/// [`BodyError`].
+pub async fn read_body_within<B>(
+    body: B,
     limit_bytes: usize,
     deadline: Instant,
+    intake: &Intake,
 ) -> Result<Bytes, BodyError>
 where
     B: Body<Data = Bytes> + Unpin,
     B::Error: Into<BoxError>,
 {
-    if body.size_hint().lower() > u64::try_from(limit_bytes).unwrap_or(u64::MAX) {
-        return Err(BodyError::TooLarge { limit_bytes });
-    }
-    let mut reading = pin!(collect(body, limit_bytes));
-    if let Poll::Ready(result) = futures::poll!(reading.as_mut()) {
-        return result;
-    }
-    match tokio::time::timeout_at(deadline, reading).await {
-        Ok(result) => result,
-        Err(_elapsed) => Err(BodyError::TimedOut),
-    }
+    Reader { body, limit_bytes, intake: Some(intake), pace: Pace::default() }.read(deadline).await
 }
 
-/// Reads up to `bytes` more, unless the body says beforehand that it is longer.
-async fn discard<B>(body: &mut B, bytes: usize)
+/// For a client. It discards nothing, because the server does not mind a reset.
+pub(super) async fn read_answer<B>(
+    body: B,
+    limit_bytes: usize,
+    deadline: Instant,
+    intake: Option<&Intake>,
+) -> Result<Bytes, BodyError>
 where
     B: Body<Data = Bytes> + Unpin,
     B::Error: Into<BoxError>,
 {
-    let mut left = bytes;
-    if body.size_hint().lower() > u64::try_from(left).unwrap_or(u64::MAX) {
-        return;
-    }
-    while let Ok(Some(data)) = next_data(body).await {
-        match left.checked_sub(data.len()) {
-            Some(less) => left = less,
-            None => return,
+    Reader { body, limit_bytes, intake, pace: Pace::default() }.collect_until(deadline).await
+}
+
+struct Reader<'a, B> {
+    body: B,
+    limit_bytes: usize,
+    intake: Option<&'a Intake>,
+    pace: Pace,
+}
+
+impl<B> Reader<'_, B>
+where
+    B: Body<Data = Bytes> + Unpin,
+    B::Error: Into<BoxError>,
+{
+    async fn read(&mut self, deadline: Instant) -> Result<Bytes, BodyError> {
+        let result = self.collect_until(deadline).await;
+        if let Err(BodyError::TooLarge { .. } | BodyError::Exhausted(_)) = &result {
+            if let Some(intake) = self.intake {
+                intake.release();
+            }
+            // The result does not matter: the answer is the same.
+            drop(tokio::time::timeout_at(deadline, self.discard()).await);
         }
+        result
     }
-}
 
-async fn collect<B>(body: &mut B, limit_bytes: usize) -> Result<Bytes, BodyError>
-where
-    B: Body<Data = Bytes> + Unpin,
-    B::Error: Into<BoxError>,
-{
-    let Some(first) = next_data(body).await? else {
-        return Ok(Bytes::new());
-    };
-    if first.len() > limit_bytes {
-        return Err(BodyError::TooLarge { limit_bytes });
+    async fn collect_until(&mut self, deadline: Instant) -> Result<Bytes, BodyError> {
+        let mut reading = pin!(self.collect());
+        if let Poll::Ready(result) = futures::poll!(reading.as_mut()) {
+            return result;
+        }
+        tokio::time::timeout_at(deadline, reading).await.unwrap_or(Err(BodyError::TimedOut))
     }
-    if body.is_end_stream() {
-        return Ok(first);
+
+    /// The bytes that the body says are still to come; 0 if it does not say.
+    fn announced(&self) -> usize {
+        usize::try_from(self.body.size_hint().lower()).unwrap_or(usize::MAX)
     }
-    let Some(second) = next_data(body).await? else {
-        return Ok(first);
-    };
-    let claimed = usize::try_from(body.size_hint().lower()).unwrap_or(RESERVED_BYTES_MAX);
-    let arrived = first.len().saturating_add(second.len());
-    let mut whole = BytesMut::with_capacity(arrived + claimed.min(RESERVED_BYTES_MAX));
-    whole.extend_from_slice(&first);
-    let mut next = Some(second);
-    while let Some(data) = next {
-        if whole.len().saturating_add(data.len()) > limit_bytes {
+
+    async fn collect(&mut self) -> Result<Bytes, BodyError> {
+        let (announced, limit_bytes) = (self.announced(), self.limit_bytes);
+        if announced > limit_bytes {
             return Err(BodyError::TooLarge { limit_bytes });
         }
-        whole.extend_from_slice(&data);
-        next = next_data(body).await?;
+        // A short body reserves when it is there, so a client that never sends it holds nothing.
+        if let Some(intake) = self.intake.filter(|_| announced > BUFFER_BYTES) {
+            intake.exactly(announced).await?;
+        }
+        let body = self.join_pieces(announced).await?;
+        if let Some(intake) = self.intake {
+            intake.exactly(body.len()).await?;
+        }
+        Ok(body)
     }
-    Ok(whole.freeze())
-}
 
-/// The next piece of data; trailers are dropped.
-async fn next_data<B>(body: &mut B) -> Result<Option<Bytes>, BodyError>
-where
-    B: Body<Data = Bytes> + Unpin,
-    B::Error: Into<BoxError>,
-{
-    loop {
-        let frame = std::future::poll_fn(|cx| Pin::new(&mut *body).poll_frame(cx)).await;
-        match frame.transpose().map_err(|error| BodyError::Broken(error.into()))? {
-            None => return Ok(None),
-            Some(frame) => match Frame::into_data(frame) {
-                Ok(data) => return Ok(Some(data)),
-                Err(_trailers) => {}
-            },
+    async fn join_pieces(&mut self, announced: usize) -> Result<Bytes, BodyError> {
+        let limit_bytes = self.limit_bytes;
+        let Some(first) = self.next_data().await? else {
+            return Ok(Bytes::new());
+        };
+        if first.len() > limit_bytes {
+            return Err(BodyError::TooLarge { limit_bytes });
+        }
+        if self.body.is_end_stream() {
+            return Ok(first);
+        }
+        let Some(second) = self.next_data().await? else {
+            return Ok(first);
+        };
+        let trusted = if self.intake.is_some() { limit_bytes } else { RESERVED_BYTES_MAX };
+        let mut whole = BytesMut::with_capacity(announced.min(trusted));
+        whole.extend_from_slice(&first);
+        drop(first);
+        let mut next = Some(second);
+        while let Some(data) = next {
+            let arrived = whole.len().saturating_add(data.len());
+            if arrived > limit_bytes {
+                return Err(BodyError::TooLarge { limit_bytes });
+            }
+            if let Some(intake) = self.intake.filter(|_| arrived > announced) {
+                intake.at_least(arrived, limit_bytes).await?;
+            }
+            whole.extend_from_slice(&data);
+            // hyper reuses its buffer once the piece is freed.
+            drop(data);
+            next = self.next_data().await?;
+        }
+        Ok(whole.freeze())
+    }
+
+    /// Reads the rest, unless that is far too long.
+    async fn discard(&mut self) {
+        let mut left = self.limit_bytes.saturating_mul(DISCARDED_LIMITS);
+        if self.announced() > left {
+            return;
+        }
+        while let Ok(Some(data)) = self.next_data().await {
+            match left.checked_sub(data.len()) {
+                Some(less) => left = less,
+                None => return,
+            }
+        }
+    }
+
+    /// The next piece of data; trailers are dropped.
+    async fn next_data(&mut self) -> Result<Option<Bytes>, BodyError> {
+        let Self { body, intake, pace, .. } = self;
+        loop {
+            let frame = std::future::poll_fn(|cx| {
+                let frame = Pin::new(&mut *body).poll_frame(cx);
+                frame.map_err(|error| BodyError::Broken(error.into()))
+            });
+            let frame = match intake {
+                Some(intake) => pace.wait_for(frame, intake.reservation().budget()).await?,
+                None => frame.await,
+            };
+            match frame.transpose()?.map(Frame::into_data) {
+                None => return Ok(None),
+                Some(Ok(data)) => {
+                    pace.moved(data.len());
+                    return Ok(Some(data));
+                }
+                Some(Err(_trailers)) => {}
+            }
         }
     }
 }
@@ -163,6 +233,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::memory::Budget;
 
     /// A body of given pieces; after them it ends, or hangs.
     struct Pieces {
@@ -223,6 +294,25 @@ mod tests {
                 Err(other) => prop_assert!(false, "unexpected error {other}"),
             }
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_body_of_unknown_length_reserves_as_it_grows_and_ends_with_its_real_cost() {
+        let budget = Budget::new(64 << 20);
+        let read = async |pieces: usize, hangs| {
+            let body = Pieces { hangs, ..Pieces::new(&vec![vec![0; 1 << 16]; pieces]) };
+            let intake = Intake::new(&budget.reservation(), 2);
+            let deadline = Instant::now() + Duration::from_secs(60);
+            let read = read_body_within(body, REQUEST_BYTES_MAX, deadline, &intake).await;
+            read.map(|_| intake.reservation().bytes())
+        };
+        assert_eq!(read(16, false).await.unwrap(), 2 << 20);
+        assert!(matches!(read(16, true).await, Err(BodyError::TooSlow(_))));
+        let large = budget.reservation();
+        assert!(large.try_reserve(40 << 20));
+        assert_eq!(read(4, false).await.unwrap(), 1 << 19);
+        assert!(matches!(read(16, false).await, Err(BodyError::Exhausted(_))));
+        assert_eq!(budget.used_bytes(), large.bytes());
     }
 
     #[test]

@@ -25,6 +25,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use self::pool::{ExchangeError, Pool};
+use super::body::BodyError;
 use super::connector::Connector;
 use crate::task::TaskOwner;
 use crate::tls::ReloadingClientConfig;
@@ -75,6 +76,15 @@ pub enum ClientError {
     Lost(#[source] BoxError),
 }
 
+impl ClientError {
+    /// Whether the server has answered, and the memory budget had no room for the answer.
+    #[must_use]
+    pub fn is_exhausted(&self) -> bool {
+        let Self::Lost(cause) = self else { return false };
+        matches!(cause.downcast_ref(), Some(BodyError::Exhausted(_)))
+    }
+}
+
 #[derive(Debug, thiserror::Error)]
 #[error("deadline passed")]
 struct DeadlinePassed;
@@ -119,7 +129,8 @@ impl HttpClient {
         Self { pool, places: Arc::new(Semaphore::new(requests_max)), response_bytes_max }
     }
 
-    /// Sends a request with an absolute URI and reads the whole answer, whatever its status.
+    /// Sends a request with an absolute URI and reads the whole answer, whatever its status. With an
+    /// [`Intake`](crate::memory::Intake) in the extensions of the request, it reserves memory for the answer before it reads it.
     ///
     /// # Errors
     /// [`ClientError`].

@@ -190,11 +190,13 @@ where
     let mut told_to_close = false;
     let own_wakes = OwnWakes::new();
     poll_fn(|cx| {
-        if !own_waker.will_wake(cx.waker()) {
+        let state = &registered.state;
+        // Each verdict consumes the registered waker, so a connection that has had one registers at every poll.
+        if !own_waker.will_wake(cx.waker()) || state.verdict.load(Ordering::Acquire) != 0 {
             own_waker.clone_from(cx.waker());
-            registered.state.waker.register(&own_waker);
+            state.waker.register(&own_waker);
         }
-        match registered.state.verdict.load(Ordering::Acquire) {
+        match state.verdict.load(Ordering::Acquire) {
             VERDICT_DROP => return Poll::Ready(Ok(())),
             VERDICT_CLOSE if !told_to_close => {
                 told_to_close = true;

@@ -25,6 +25,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tracing::{debug, info, warn};
 
 use super::connection::{Connections, drive};
+use crate::memory::{BUFFER_BYTES, Budget, PacedWrites};
 use crate::task::TaskOwner;
 use crate::tls::ReloadingServerConfig;
 
@@ -42,6 +43,11 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// nine probes, so the connection of a client that has vanished is closed within three and a half minutes.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(60);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
+
+/// Most bytes that wait in the kernel for a client that does not read. They count against the memory limit of the process, and
+/// would otherwise grow to 4 MiB for each connection. Bytes that are on their way are not limited.
+#[cfg(target_os = "linux")]
+const UNSENT_BYTES_MAX: u32 = 128 * 1024;
 
 /// The bounds of one server.
 #[derive(Clone, Debug)]
@@ -62,6 +68,8 @@ pub struct ServerOptions {
     pub tls: Option<ReloadingServerConfig>,
     /// The metrics that the server updates.
     pub metrics: ServerMetrics,
+    /// The budget in which the handler reserves. While requests wait for it, the server drops clients that do not read sooner.
+    pub memory: Budget,
 }
 
 /// What happens to a client when the connection limit is reached.
@@ -85,6 +93,7 @@ impl ServerOptions {
             idle_timeout: Duration::from_secs(60),
             tls: None,
             metrics: ServerMetrics::default(),
+            memory: Budget::default(),
         }
     }
 }
@@ -181,6 +190,9 @@ where
     pub fn new(options: ServerOptions, handler: H) -> Self {
         let mut builder = http1::Builder::new();
         builder.header_read_timeout(None).max_header_size(options.header_bytes_max);
+        // A connection keeps its read buffer, which would grow to 400 KiB. Without `writev` hyper may copy an answer into a
+        // buffer that no reservation covers.
+        builder.max_buf_size(BUFFER_BYTES.max(options.header_bytes_max)).writev(true);
         let permits = Arc::new(Semaphore::new(options.connections_max));
         let connections = Arc::default();
         Self { shared: Arc::new(Shared { options, handler, builder, connections, permits }) }
@@ -232,7 +244,8 @@ where
         let Shared { options, handler, builder, connections, .. } = &*self.shared;
         let registered = connections.register();
         let _counted = options.metrics.count_connection();
-        if let Err(error) = drive(builder, TokioIo::new(io), registered, handler).await {
+        let io = TokioIo::new(PacedWrites::new(io, options.memory.clone()));
+        if let Err(error) = drive(builder, io, registered, handler).await {
             debug!(server = options.name, error = &error as &dyn Error, "connection ended");
         }
     }
@@ -321,7 +334,10 @@ fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let keepalive =
         TcpKeepalive::new().with_time(KEEPALIVE_AFTER).with_interval(KEEPALIVE_INTERVAL);
-    SockRef::from(stream).set_tcp_keepalive(&keepalive)
+    SockRef::from(stream).set_tcp_keepalive(&keepalive)?;
+    #[cfg(target_os = "linux")]
+    SockRef::from(stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX)?;
+    Ok(())
 }
 
 /// Counts a connection down when it ends, is dropped or panics.

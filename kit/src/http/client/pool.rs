@@ -12,15 +12,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::uri::{Authority, Scheme};
 use http::{Request, Response, Uri};
-use hyper::client::conn::http1::{Connection, SendRequest, handshake};
+use hyper::client::conn::http1::{Builder, Connection, SendRequest};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::super::body::read_body;
+use super::super::body::read_answer;
 use super::super::connector::{ClientStream, Connector};
 use super::super::own_wakes::OwnWakes;
 use super::{BoxError, TrackedBody};
 use crate::collections::SeededHashMap;
+use crate::memory::{BUFFER_BYTES, Intake};
 
 /// The server at the other end.
 type Server = (Scheme, Authority);
@@ -74,7 +75,9 @@ impl Pool {
     /// A new connection to the server of `uri`.
     pub(super) async fn connect(&self, uri: &Uri) -> Result<Driven, BoxError> {
         let stream = self.connector.connect(uri).await?;
-        let (sender, connection) = handshake(stream).await?;
+        // A connection keeps its read buffer, which would grow to 400 KiB.
+        let (sender, connection) =
+            Builder::new().max_buf_size(2 * BUFFER_BYTES).handshake(stream).await?;
         let driver = Driver { connection: Some(connection), own_wakes: OwnWakes::new() };
         Ok(Driven { sender, driver })
     }
@@ -117,6 +120,7 @@ impl Driven {
         response_bytes_max: usize,
         deadline: Instant,
     ) -> Result<Response<Bytes>, ExchangeError> {
+        let intake = request.extensions().get::<Intake>().cloned();
         let answer = self.sender.try_send_request(request);
         let whole = async {
             let response = answer.await.map_err(|mut error| match error.take_message() {
@@ -124,7 +128,7 @@ impl Driven {
                 None => ExchangeError::Broken(error.into_error().into()),
             })?;
             let (parts, body) = response.into_parts();
-            match read_body(body, response_bytes_max, deadline).await {
+            match read_answer(body, response_bytes_max, deadline, intake.as_ref()).await {
                 Ok(body) => Ok(Response::from_parts(parts, body)),
                 Err(error) => Err(ExchangeError::Broken(error.into())),
             }

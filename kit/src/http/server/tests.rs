@@ -212,6 +212,44 @@ async fn a_client_that_dawdles_over_its_head_is_dropped() {
     tasks.shutdown(GRACE).await;
 }
 
+/// A connection that has answered with 1 MiB of `budget`, to a client that has read one byte.
+async fn with_unread_answer(
+    budget: &Budget,
+    tasks: &TaskOwner,
+) -> (Arc<Connections>, tokio::io::DuplexStream) {
+    let budget = budget.clone();
+    let handler = move |_request| {
+        let answer = budget.reservation().attach(Bytes::from(vec![0; 1 << 20]));
+        async move { Response::new(Full::new(answer)) }
+    };
+    let (server, mut client) = in_memory(handler, tasks);
+    client.write_all(post("x").as_bytes()).await.unwrap();
+    client.read_exact(&mut [0]).await.unwrap();
+    (Arc::clone(&server.shared.connections), client)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_does_not_read_is_dropped_and_its_answer_freed() {
+    let (budget, tasks) = (Budget::default(), TaskOwner::new("test"));
+    let (connections, _client) = with_unread_answer(&budget, &tasks).await;
+    tokio::time::sleep(Duration::from_secs(15)).await;
+    assert_eq!((connections.len(), budget.used_bytes()), (1, 1 << 20));
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    assert_eq!((connections.len(), budget.used_bytes()), (0, 0));
+}
+
+/// The order to close once consumed the waker, and the connection never heard the order to drop.
+#[tokio::test(start_paused = true)]
+async fn a_connection_that_was_told_to_close_still_hears_that_it_is_dropped() {
+    let tasks = TaskOwner::new("test");
+    let (connections, _client) = with_unread_answer(&Budget::default(), &tasks).await;
+    for _ in 0..=(3 + crate::http::connection::CLOSE_TICKS) {
+        connections.sweep(3);
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    assert_eq!(connections.len(), 0);
+}
+
 #[tokio::test]
 async fn a_running_handler_is_not_swept_away() {
     let tasks = TaskOwner::new("test");
