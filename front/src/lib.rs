@@ -8,9 +8,11 @@
 //! 4. [`decompressed`] undoes the `Content-Encoding`; the service parses the JSON and carries the operation out.
 //! 5. [`Front::respond`] writes the answer, compressed if the client takes that.
 //!
+//! Steps 2, 4 and 5 reserve memory for the request in the budget of the service.
 //! The crate knows neither tables nor what an operation does.
 
 mod access;
+mod cost;
 mod request;
 mod response;
 
@@ -21,6 +23,7 @@ use stator_kit::clock::SharedClock;
 use stator_kit::rng::SharedRandom;
 
 pub use self::access::{Access, Caller, not_verified};
+pub use self::cost::{REQUEST_COPIES, reserve_for_json, throttled};
 pub use self::request::{ApiCall, Received, content_type, decompressed, operation, read_request};
 pub use self::response::ApiAnswer;
 

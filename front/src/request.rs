@@ -4,15 +4,18 @@ use std::error::Error;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::CONTENT_TYPE;
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue};
 use http_body::Body;
-use stator_kit::http::{AMZ_JSON, BodyError, CodingError, decoded, read_body};
+use stator_kit::http::{AMZ_JSON, BodyError, CodingError, decoded, read_body_within};
+use stator_kit::memory::{Intake, Reservation};
 use stator_model::limits::BODY_SIZE_BYTES_MAX;
 use stator_model::operations::Operation;
 use stator_model::{ApiError, ErrorCode};
 use tokio::time::Instant;
 use tracing::debug;
+
+use crate::cost::{REQUEST_COPIES, reserve_for_json, throttled};
 
 /// How long a body may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -47,12 +50,14 @@ pub async fn read_request<B>(
     headers: &HeaderMap,
     operation: Option<Operation>,
     body: B,
+    memory: &Reservation,
 ) -> Option<Received>
 where
     B: Body<Data = Bytes> + Unpin,
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
-    let body = read_body(body, BODY_SIZE_BYTES_MAX, Instant::now() + BODY_TIMEOUT).await;
+    let (deadline, intake) = (Instant::now() + BODY_TIMEOUT, Intake::new(memory, REQUEST_COPIES));
+    let body = read_body_within(body, BODY_SIZE_BYTES_MAX, deadline, &intake).await;
     let content_type = match (content_type(headers), &body) {
         (Some(known), _) => known,
         (None, Ok(body)) if !body.is_empty() => return None,
@@ -67,21 +72,50 @@ where
     Some(Received { content_type, call })
 }
 
-/// The body without its `Content-Encoding`. Signatures are verified before this.
+/// The body without its `Content-Encoding`, with memory reserved for its parsed form. Signatures are verified before this.
 ///
 /// # Errors
 /// What the caller is answered.
-pub async fn decompressed(headers: &HeaderMap, body: Bytes) -> Result<Bytes, ApiError> {
-    match decoded(headers, body, BODY_SIZE_BYTES_MAX).await {
-        Ok(Some(body)) => Ok(body),
-        Ok(None) => Err(ApiError::not_supported("Content-Encoding")),
-        Err(CodingError::TooLarge { .. }) => {
-            Err(ApiError::without_message(ErrorCode::RequestEntityTooLarge))
+pub async fn decompressed(
+    headers: &HeaderMap,
+    body: Bytes,
+    memory: &Reservation,
+) -> Result<Bytes, ApiError> {
+    let json = match headers.contains_key(CONTENT_ENCODING) {
+        true => Box::pin(decode(headers, body, memory)).await?,
+        false => body,
+    };
+    reserve_for_json(&json, memory).await?;
+    Ok(json)
+}
+
+/// Nothing says how long the result is. So this reserves for a short one, and starts again with more if that was too little.
+async fn decode(headers: &HeaderMap, body: Bytes, memory: &Reservation) -> Result<Bytes, ApiError> {
+    let mut at_least = body.len();
+    loop {
+        let limit_bytes = Intake::assumed_length(at_least, BODY_SIZE_BYTES_MAX);
+        if !memory.try_reserve(limit_bytes * REQUEST_COPIES) {
+            memory.shrink_to(body.len());
+            memory.reserve(limit_bytes * REQUEST_COPIES).await.map_err(throttled)?;
         }
-        Err(error) => {
-            debug!(%error, "a request's body could not be decompressed");
-            Err(ApiError::without_message(ErrorCode::SerializationException))
-        }
+        return match decoded(headers, body.clone(), limit_bytes).await {
+            Ok(Some(json)) => {
+                memory.shrink_to(json.len() * REQUEST_COPIES);
+                Ok(json)
+            }
+            Ok(None) => Err(ApiError::not_supported("Content-Encoding")),
+            Err(CodingError::TooLarge { .. }) if limit_bytes < BODY_SIZE_BYTES_MAX => {
+                at_least = limit_bytes + 1;
+                continue;
+            }
+            Err(CodingError::TooLarge { .. }) => {
+                Err(ApiError::without_message(ErrorCode::RequestEntityTooLarge))
+            }
+            Err(error) => {
+                debug!(%error, "a request's body could not be decompressed");
+                Err(ApiError::without_message(ErrorCode::SerializationException))
+            }
+        };
     }
 }
 
@@ -100,10 +134,14 @@ pub fn content_type(headers: &HeaderMap) -> Option<HeaderValue> {
 
 fn unread(error: &BodyError) -> ApiError {
     debug!(%error, "a request's body could not be read");
-    ApiError::without_message(match error {
-        BodyError::TooLarge { .. } => ErrorCode::RequestEntityTooLarge,
-        _ => ErrorCode::SerializationException,
-    })
+    match error {
+        BodyError::TooLarge { .. } => ApiError::without_message(ErrorCode::RequestEntityTooLarge),
+        BodyError::Exhausted(exhausted) => throttled(*exhausted),
+        BodyError::TooSlow(_) | BodyError::TimedOut => {
+            ApiError::unavailable("The body of the request did not arrive in time.")
+        }
+        _ => ApiError::without_message(ErrorCode::SerializationException),
+    }
 }
 
 /// The refusal of a target that the API does not have. If the body is not JSON either, the service names that first.
@@ -119,6 +157,8 @@ fn unknown_operation(body: &[u8]) -> ApiError {
 #[cfg(test)]
 mod tests {
     use http_body_util::Full;
+    use stator_kit::http::Coding;
+    use stator_kit::memory::Budget;
 
     use super::*;
 
@@ -133,7 +173,8 @@ mod tests {
         if let Some(content_type) = content_type {
             headers.insert(CONTENT_TYPE, content_type.parse().unwrap());
         }
-        let received = read_request(&headers, operation(&headers), Full::from(body)).await?;
+        let (body, memory) = (Full::from(body), Budget::default().reservation());
+        let received = read_request(&headers, operation(&headers), body, &memory).await?;
         let call = received.call.map(|call| call.operation).map_err(|error| error.code);
         Some((received.content_type, call))
     }
@@ -150,6 +191,18 @@ mod tests {
         assert_eq!(read(Some("text/plain"), get, "{}").await, None);
         assert_eq!(read(None, get, "{}").await, None);
         assert_eq!(read(Some("text/plain"), get, "").await, Some((JSON, found)));
+    }
+
+    #[tokio::test]
+    async fn a_compressed_body_costs_what_it_grows_to() {
+        let headers = HeaderMap::from_iter([(CONTENT_ENCODING, Coding::Gzip.header_value())]);
+        let budget = Budget::new(128 << 20);
+        for length in [10_000, 100_000, 1_000_000] {
+            let memory = budget.reservation();
+            let packed = Coding::Gzip.compress(&vec![b'x'; length]).await;
+            assert_eq!(decompressed(&headers, packed, &memory).await.unwrap().len(), length);
+            assert_eq!(memory.bytes(), length * REQUEST_COPIES);
+        }
     }
 
     #[tokio::test]

@@ -5,6 +5,7 @@ use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, SERVER};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use http_body_util::Full;
 use stator_kit::http::{CRC32_HEADER, Coding, REQUEST_ID_HEADER, RequestId};
+use stator_kit::memory::Reservation;
 use stator_model::ApiError;
 
 use crate::Front;
@@ -46,12 +47,14 @@ fn status(error: &ApiError) -> StatusCode {
 }
 
 impl Front {
-    /// The HTTP response to a request with the headers `asked`. A long body is compressed if the client takes that.
+    /// The HTTP response to a request with the headers `asked`. A long body is compressed if the client takes that. `memory` stays
+    /// reserved until the body is written.
     pub async fn respond(
         &self,
         asked: &HeaderMap,
         content_type: HeaderValue,
         answer: ApiAnswer,
+        memory: Reservation,
     ) -> Response<Full<Bytes>> {
         let ApiAnswer { status, body, crc32, request_id } = answer;
         let is_long = body.len() >= COMPRESSED_BYTES_MIN;
@@ -60,7 +63,7 @@ impl Front {
             Some(coding) => (coding.compress(&body).await, None),
             None => (body, crc32),
         };
-        let mut response = self.response(status, body, crc32, request_id);
+        let mut response = self.response(status, memory.attach(body), crc32, request_id);
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, content_type);
         if let Some(coding) = coding {
@@ -120,6 +123,10 @@ mod tests {
     use super::*;
     use crate::Access;
 
+    fn memory() -> Reservation {
+        stator_kit::memory::Budget::default().reservation()
+    }
+
     fn front() -> Front {
         Front::new(Access::AnyCaller, Arc::new(SystemWallClock), Arc::new(SeededRandom::new(1)))
     }
@@ -127,7 +134,7 @@ mod tests {
     #[tokio::test]
     async fn answers_carry_the_headers_that_clients_look_at() {
         let answer = ApiAnswer::from(Ok(Bytes::from_static(b"123456789")));
-        let response = front().respond(&HeaderMap::new(), AMZ_JSON, answer).await;
+        let response = front().respond(&HeaderMap::new(), AMZ_JSON, answer, memory()).await;
         let header = |name: &str| response.headers()[name].to_str().unwrap();
         assert_eq!(header("x-amz-crc32"), "3421780262", "the check value of CRC-32/IEEE");
         assert_eq!(header("x-amzn-requestid").len(), 52);
@@ -142,7 +149,7 @@ mod tests {
         let body = Bytes::from(vec![b' '; COMPRESSED_BYTES_MIN]);
         let crc32 = Some(crc32fast::hash(&body));
         let answer = ApiAnswer { crc32, ..ApiAnswer::from(Ok(body.clone())) };
-        let response = front().respond(&asked, AMZ_JSON, answer).await;
+        let response = front().respond(&asked, AMZ_JSON, answer, memory()).await;
         assert_eq!(response.headers()["content-encoding"], "gzip");
         let given = response.headers()["x-amz-crc32"].to_str().unwrap().to_owned();
         let sent = response.into_body().collect().await.unwrap().to_bytes();
