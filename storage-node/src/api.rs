@@ -9,6 +9,7 @@ pub mod service;
 
 mod consumed;
 mod item_collection;
+mod memory;
 mod metrics;
 mod page;
 mod partiql;

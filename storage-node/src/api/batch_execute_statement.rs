@@ -15,6 +15,7 @@ use stator_model::partiql::{Select, Statement, WriteKind};
 use stator_model::value::item_size_bytes;
 
 use super::consumed::{ByTable, Consumed, write_reports};
+use super::memory::ITEM_COST_BYTES;
 use super::partiql::{
     EXISTS_ALONE, parse_statement, plan_write, returned, run_write, select, shaped,
 };
@@ -57,7 +58,7 @@ impl From<ApiError> for Failure {
     }
 }
 
-pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
+pub(super) async fn run(mut call: Call<'_>) -> Result<Bytes, ApiError> {
     let request = BatchExecuteStatementRequest::parse(&call.body)?;
     let statements: Vec<_> = request.statements.iter().map(parse).collect();
     let mut prepared = Vec::with_capacity(statements.len());
@@ -70,6 +71,8 @@ pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
     }
     check_kinds(&statements)?;
     check_distinct(&prepared)?;
+    let reads = statements.iter().flatten().filter(|statement| statement.is_read()).count();
+    call.reserve_more(reads * ITEM_COST_BYTES).await?;
     let answers = join_all(prepared.iter().map(|one| run_one(&call, one))).await;
     Ok(response(&prepared, &answers, request.return_consumed_capacity))
 }

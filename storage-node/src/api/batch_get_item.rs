@@ -1,5 +1,7 @@
 //! BatchGetItem: up to 100 items of any tables, 16 MB; the rest comes back as UnprocessedKeys.
 
+mod rounds;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -8,15 +10,18 @@ use stator_model::error::ApiError;
 use stator_model::expression::ProjectionExpression;
 use stator_model::json::Object;
 use stator_model::key::PrimaryKey;
-use stator_model::limits::BATCH_GET_SIZE_BYTES_MAX;
 use stator_model::operations::{BatchGetItemRequest, KeysAndAttributes, ReturnConsumedCapacity};
 
+use self::rounds::Rounds;
 use super::consumed::{Consumed, write_reports};
 use super::get_item::write_stored;
 use super::request::{NamedItems, active_table};
 use super::respond::Body;
 use super::service::Call;
 use crate::cluster::Table;
+
+/// After so much JSON, other requests get the thread. It takes about half a millisecond to write.
+const YIELD_BYTES: usize = 256 * 1024;
 
 /// One table of the request, ready to be read.
 struct TableRead {
@@ -38,7 +43,7 @@ struct TableAnswer {
     processed: usize,
 }
 
-pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
+pub(super) async fn run(mut call: Call<'_>) -> Result<Bytes, ApiError> {
     let request = BatchGetItemRequest::parse(&call.body)?;
     let mode = request.return_consumed_capacity;
     let mut validated = Vec::with_capacity(request.request_items.len());
@@ -55,8 +60,8 @@ pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
         }
         reads.push(TableRead { given, table, asked, keys, projection });
     }
-    let answers = read_tables(&call, &reads).await?;
-    Ok(response(&reads, &answers, mode))
+    let answers = read_tables(&mut call, &reads).await?;
+    Ok(response(&reads, &answers, mode, call.body.len()))
 }
 
 fn keys_of(table: &Table, asked: &KeysAndAttributes) -> Result<Vec<PrimaryKey>, ApiError> {
@@ -68,13 +73,20 @@ fn keys_of(table: &Table, asked: &KeysAndAttributes) -> Result<Vec<PrimaryKey>, 
 
 /// Reads one table after the other. The keys of a throttled table stay unprocessed; only when nothing at all was read
 /// does the call fail.
-async fn read_tables(call: &Call<'_>, reads: &[TableRead]) -> Result<Vec<TableAnswer>, ApiError> {
-    let mut room = BATCH_GET_SIZE_BYTES_MAX;
+async fn read_tables(
+    call: &mut Call<'_>,
+    reads: &[TableRead],
+) -> Result<Vec<TableAnswer>, ApiError> {
+    let mut rounds = Rounds::new(call, reads.iter().map(|read| read.keys.len()).sum());
     let mut answers = Vec::with_capacity(reads.len());
     let mut throttled = None;
     for read in reads {
-        match read_table(call, read, &mut room).await {
-            Ok(answer) => answers.push(answer),
+        if rounds.is_full() {
+            answers.push(TableAnswer::default());
+            continue;
+        }
+        match call.cluster.admit_many(&read.table, &read.keys) {
+            Ok(()) => answers.push(read_table(call, read, &mut rounds).await?),
             Err(error) if error.is_throttled() => {
                 answers.push(TableAnswer::default());
                 throttled = throttled.or(Some(error));
@@ -89,38 +101,50 @@ async fn read_tables(call: &Call<'_>, reads: &[TableRead]) -> Result<Vec<TableAn
 }
 
 async fn read_table(
-    call: &Call<'_>,
+    call: &mut Call<'_>,
     read: &TableRead,
-    room: &mut usize,
+    rounds: &mut Rounds,
 ) -> Result<TableAnswer, ApiError> {
     let mut answer = TableAnswer::default();
-    if *room == 0 {
-        return Ok(answer);
-    }
     let consistent = read.asked.consistent_read == Some(true);
-    let items = call.cluster.get_many(&read.table, &read.keys, consistent, call.deadline).await?;
-    for stored in &items {
-        let size = stored.as_ref().map_or(0, |stored| stored.size_bytes);
-        if size > *room {
-            *room = 0;
-            break;
-        }
-        *room -= size;
-        answer.processed += 1;
-        answer.consumed.table += read_units(size, consistent);
-        if let Some(stored) = stored {
-            if !answer.items_json.is_empty() {
-                answer.items_json.push(b',');
+    let mut left = read.keys.as_slice();
+    while !left.is_empty() {
+        let (keys, rest) = left.split_at(rounds.reserve(call, left.len()).await?);
+        left = rest;
+        let items = call.cluster.get_many(&read.table, keys, consistent, call.deadline).await?;
+        rounds.reserve_for(call, &items).await?;
+        for stored in items {
+            let size = stored.as_ref().map_or(0, |stored| stored.size_bytes);
+            if !rounds.add_item(size) {
+                return Ok(answer);
             }
-            write_stored(stored, read.projection.as_ref(), &mut answer.items_json)?;
+            answer.processed += 1;
+            answer.consumed.table += read_units(size, consistent);
+            if let Some(stored) = stored {
+                let before = answer.items_json.len();
+                if before > 0 {
+                    answer.items_json.push(b',');
+                }
+                write_stored(&stored, read.projection.as_ref(), &mut answer.items_json)?;
+                rounds.add_json(answer.items_json.len() - before);
+                if before / YIELD_BYTES != answer.items_json.len() / YIELD_BYTES {
+                    tokio::task::yield_now().await;
+                }
+            }
         }
     }
     Ok(answer)
 }
 
-fn response(reads: &[TableRead], answers: &[TableAnswer], mode: ReturnConsumedCapacity) -> Bytes {
+/// Unprocessed keys take at most about `request_bytes`. Without room for them, the whole body would be copied to a larger buffer.
+fn response(
+    reads: &[TableRead],
+    answers: &[TableAnswer],
+    mode: ReturnConsumedCapacity,
+    request_bytes: usize,
+) -> Bytes {
     let size: usize = answers.iter().map(|answer| answer.items_json.len() + 128).sum();
-    let mut body = Body::begin(size);
+    let mut body = Body::begin(size + request_bytes);
     let both = || reads.iter().zip(answers);
     let mut responses = Object::begin(body.member("Responses"));
     for (read, answer) in both() {

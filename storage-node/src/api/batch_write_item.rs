@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use stator_model::error::{ApiError, ErrorCode};
 use stator_model::json::{Object, write_list};
-use stator_model::operations::{Authorized, BatchWriteItemRequest, WriteRequest};
+use stator_model::operations::{BatchWriteItemRequest, WriteRequest};
 
 use super::consumed::{Consumed, write_reports};
 use super::item_collection::Collections;
@@ -23,8 +23,19 @@ use crate::table::WriteAction;
 struct BatchWrite<'a> {
     /// Name or ARN of the table, as the request has it.
     given: &'a str,
+    /// The item of a put has moved to `write`, so that it is not in memory twice.
     asked: &'a WriteRequest,
     write: ItemWrite,
+}
+
+impl BatchWrite<'_> {
+    /// Appends the write as the client can send it again.
+    fn write_request(&self, out: &mut Vec<u8>) {
+        match &self.write.operation.action {
+            WriteAction::Put(item) => WriteRequest::Put(item.clone()).write(out),
+            _ => self.asked.write(out),
+        }
+    }
 }
 
 /// The writes to one table that were executed.
@@ -35,13 +46,14 @@ struct Done<'a> {
 }
 
 pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = call.authorized(BatchWriteItemRequest::parse(&call.body)?)?;
-    let writes = checked_writes(&call, &request).await?;
+    let mut request = call.authorized(BatchWriteItemRequest::parse(&call.body)?)?.into_request();
+    let mut by_table = std::mem::take(&mut request.request_items);
+    let writes = checked_writes(&call, &mut by_table).await?;
     let running = writes.iter().map(|one| call.cluster.write(&one.write, call.deadline));
     let results = futures::future::join_all(running).await;
 
     let mut done: BTreeMap<&str, Done<'_>> = BTreeMap::new();
-    let mut left: BTreeMap<&str, Vec<&WriteRequest>> = BTreeMap::new();
+    let mut left: BTreeMap<&str, Vec<&BatchWrite<'_>>> = BTreeMap::new();
     let mut first_error = None;
     for (one, result) in writes.iter().zip(results) {
         match result {
@@ -56,7 +68,7 @@ pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
                     || error.code == ErrorCode::TransactionConflictException
                     || error.is_throttled() =>
             {
-                left.entry(one.given).or_default().push(one.asked);
+                left.entry(one.given).or_default().push(one);
                 first_error = first_error.or(Some(error));
             }
             Err(error) => return Err(error),
@@ -72,20 +84,20 @@ pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
 /// duplicates.
 async fn checked_writes<'a>(
     call: &Call<'_>,
-    request: &'a Authorized<BatchWriteItemRequest>,
+    by_table: &'a mut BTreeMap<String, Vec<WriteRequest>>,
 ) -> Result<Vec<BatchWrite<'a>>, ApiError> {
     let mut tables = Vec::new();
-    for (given, asked) in &request.request_items {
+    for (given, asked) in by_table {
         tables.push((given.as_str(), active_table(call, given).await?, asked));
     }
     let mut writes = Vec::new();
     for (given, table, asked) in tables {
         for asked in asked {
-            let (key, action) = match asked {
+            let (key, action) = match &mut *asked {
                 WriteRequest::Put(item) => {
                     let key = table.key_schema.key_of_batch_item(item)?;
                     table.item_rules().check_put(item)?;
-                    (key, WriteAction::Put(item.clone()))
+                    (key, WriteAction::Put(std::mem::take(item)))
                 }
                 WriteRequest::Delete(key) => {
                     (table.key_schema.key_from_map(key)?, WriteAction::Delete)
@@ -101,13 +113,13 @@ async fn checked_writes<'a>(
 
 fn response(
     mut done: BTreeMap<&str, Done<'_>>,
-    left: &BTreeMap<&str, Vec<&WriteRequest>>,
+    left: &BTreeMap<&str, Vec<&BatchWrite<'_>>>,
     request: &BatchWriteItemRequest,
 ) -> Bytes {
     let mut body = Body::begin(64);
     let mut unprocessed = Object::begin(body.member("UnprocessedItems"));
     for (given, writes) in left {
-        write_list(writes, unprocessed.member(given), |write, out| write.write(out));
+        write_list(writes, unprocessed.member(given), |one, out| one.write_request(out));
     }
     unprocessed.end();
     let consumed = done.iter().map(|(given, done)| (*given, &done.consumed));

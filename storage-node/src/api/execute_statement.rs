@@ -1,6 +1,7 @@
 //! ExecuteStatement: one PartiQL statement.
 
 use bytes::Bytes;
+use stator_front::throttled;
 use stator_model::error::ApiError;
 use stator_model::json::{write_item, write_text};
 use stator_model::operations::ExecuteStatementRequest;
@@ -28,7 +29,9 @@ pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
             let token = token.map(|token| NextToken::decode(token, digest)).transpose()?;
             let (consistent, limit) = (request.consistent_read, request.limit);
             let selected = select(&call, &table, read, consistent, limit, token).await?;
-            selected_response(selected, read, digest, &request)
+            let answer = selected_response(selected, read, digest, &request)?;
+            call.memory.keep(answer.len()).await.map_err(throttled)?;
+            Ok(answer)
         }
         Statement::Exists(_) => Err(ApiError::validation(EXISTS_ALONE)),
         Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {

@@ -2,13 +2,14 @@
 
 use bytes::Bytes;
 use stator_model::error::ApiError;
+use stator_model::limits::PAGE_SIZE_BYTES_MAX;
 use stator_model::operations::{ScanRequest, ValidatedPage, ValidatedScan};
 
 use super::page::{page_query, response};
 use super::read_source::{self, Reading};
 use super::service::Call;
 
-pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
+pub(super) async fn run(mut call: Call<'_>) -> Result<Bytes, ApiError> {
     let scan = call.authorized(ScanRequest::parse(&call.body)?)?.validate()?;
     let ValidatedScan { segment, total_segments, page, .. } = scan;
     let ValidatedPage { table_name, options, filter, projection, texts, .. } = page;
@@ -37,6 +38,8 @@ pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
         projection.as_ref(),
     )?;
     let query = page_query(&options, filter, projection, texts, false);
+    // The page grows while it waits for one partition after the other, and is then copied into the answer.
+    call.reserve_more(2 * PAGE_SIZE_BYTES_MAX).await?;
     let page = call.cluster.scan(source, hashes, start, &query, call.deadline).await?;
     let answer = response(&page, index, &options, &table_name);
     call.cluster.count_returned(&table.row.name, "Scan", page.count, &answer);

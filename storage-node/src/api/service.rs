@@ -15,18 +15,20 @@ use http::header::{
 };
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
-use http_body_util::Full;
+use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 pub use stator_front::Access;
 pub(crate) use stator_front::not_verified;
-use stator_front::{ApiCall, Front, Received, decompressed, operation, read_request};
+use stator_front::{ApiCall, Front, Received, decompressed, operation, read_request, throttled};
 use stator_kit::access::Principal;
 use stator_kit::clock::WallClock;
+use stator_kit::memory::{Budget, Reservation};
 use stator_kit::rng::RandomSource;
 use stator_model::error::ApiError;
 use stator_model::operations::Operation;
 use tokio::time::Instant;
 
+use super::memory::is_large_read;
 pub use super::metrics::ApiMetrics;
 use crate::cluster::message::ControlOperation;
 use crate::cluster::{Cluster, REQUEST_TIMEOUT};
@@ -35,6 +37,9 @@ use crate::formats::FormatLevel;
 /// Headers of an answer that a browser shows to the program that has called.
 const EXPOSED_HEADERS: HeaderValue =
     HeaderValue::from_static("x-amzn-RequestId,x-amzn-ErrorType,x-amzn-ErrorMessage,Date");
+
+/// A request to the admin API has at most 64 KiB.
+const ADMIN_REQUEST_BYTES: usize = 64 * 1024;
 
 /// Finds the databases of other Regions than the node's own.
 pub trait RegionalDatabases: Send + Sync {
@@ -68,6 +73,7 @@ pub struct Api {
     port: Port,
     console: stator_console::Settings,
     metrics: ApiMetrics,
+    memory: Budget,
 }
 
 /// One request on its way to an operation.
@@ -80,6 +86,7 @@ pub(super) struct Call<'a> {
     pub(super) deadline: Instant,
     /// The host that the caller has named.
     pub(super) host: Option<&'a str>,
+    pub(super) memory: &'a Reservation,
 }
 
 impl Call<'_> {
@@ -107,7 +114,14 @@ impl Api {
             signed_host: None,
         };
         let front = Front::new(access, clock, random);
-        Self { cluster, front, region, others, port: Port::Api, console, metrics }
+        let memory = Budget::default();
+        Self { cluster, front, region, others, port: Port::Api, console, metrics, memory }
+    }
+
+    /// Bounds the memory of requests in flight.
+    #[must_use]
+    pub fn within(self, memory: Budget) -> Self {
+        Self { memory, ..self }
     }
 
     #[must_use]
@@ -155,7 +169,24 @@ impl Api {
             return Some(page.map(Full::new));
         }
         let request = Request::from_parts(parts.clone(), body);
-        Some(Box::pin(super::admin::answer(admin?, request)).await)
+        Some(Box::pin(self.administer(admin?, request)).await)
+    }
+
+    /// An operator must reach an overloaded node, and the admin API also changes things. So its answers count, and are never dropped.
+    async fn administer(
+        &self,
+        admin: &Router,
+        request: Request<Incoming>,
+    ) -> Response<Full<Bytes>> {
+        let memory = self.memory.reservation();
+        if memory.reserve(ADMIN_REQUEST_BYTES).await.is_err() {
+            return self
+                .front
+                .text(StatusCode::SERVICE_UNAVAILABLE, "out of memory for requests\n");
+        }
+        let (parts, body) = super::admin::answer(admin, request).await.into_parts();
+        let Ok(body) = body.collect().await;
+        Response::from_parts(parts, Full::new(memory.attach(body.to_bytes())))
     }
 
     /// Other websites may call DynamoDB only, because administration takes no signature in `dev`.
@@ -168,22 +199,28 @@ impl Api {
     async fn post(&self, parts: &Parts, body: Incoming) -> Response<Full<Bytes>> {
         let started = Instant::now();
         let operation = operation(&parts.headers);
-        let received = read_request(&parts.headers, operation, body).await;
+        let memory = self.memory.reservation();
+        let received = read_request(&parts.headers, operation, body, &memory).await;
         let Some(Received { content_type, call }) = received else {
             return self.front.not_found();
         };
         let result = match call {
-            Ok(call) => self.run(call, parts).await,
+            Ok(call) => self.run(call, parts, &memory).await,
             Err(refusal) => Err(refusal),
         };
         self.metrics.answered(operation, result.as_ref().map(|_| ()), started);
-        self.front.respond(&parts.headers, content_type, result.into()).await
+        self.front.respond(&parts.headers, content_type, result.into(), memory).await
     }
 
-    async fn run(&self, call: ApiCall, parts: &Parts) -> Result<Bytes, ApiError> {
+    async fn run(
+        &self,
+        call: ApiCall,
+        parts: &Parts,
+        memory: &Reservation,
+    ) -> Result<Bytes, ApiError> {
         let ApiCall { operation, body } = call;
         let caller = self.front.caller(parts, &body)?;
-        let body = decompressed(&parts.headers, body).await?;
+        let body = decompressed(&parts.headers, body, memory).await?;
         let elsewhere;
         let region = caller.claimed_region.filter(|region| *region != self.region);
         let cluster = match (region, &self.others) {
@@ -198,7 +235,12 @@ impl Api {
         };
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         let principal = &caller.principal;
-        dispatch(operation, Call { cluster, principal, body, deadline, host: host(parts) }).await
+        let call = Call { cluster, principal, body, deadline, host: host(parts), memory };
+        let answer = dispatch(operation, call).await?;
+        if is_large_read(operation) {
+            memory.keep(answer.len()).await.map_err(throttled)?;
+        }
+        Ok(answer)
     }
 
     /// Answers a browser that asks whether a page of another site may call.

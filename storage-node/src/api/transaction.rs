@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use stator_model::error::{ApiError, CancellationReason};
 use stator_model::key::{KeyAttribute, KeySchema, PrimaryKey};
+use stator_model::limits::ITEM_SIZE_BYTES_MAX;
 use stator_model::operations::{ReturnConsumedCapacity, TransactGetItemsRequest};
 use stator_model::value::{AttributeValue, Item};
 
@@ -136,7 +137,9 @@ pub(super) async fn read<S>(
     shapes: &[S],
     write_item: fn(&StoredItem, &S, &mut Vec<u8>) -> Result<(), ApiError>,
 ) -> Result<Bytes, ApiError> {
-    let items = call.cluster.transact_get(keys, call.deadline).await?;
+    // The limit of 4 MB is checked only when all items have been read.
+    let deadline = call.deadline_after_reserving(keys.len() * ITEM_SIZE_BYTES_MAX).await?;
+    let items = call.cluster.transact_get(keys, deadline).await?;
     let sizes = || items.iter().map(|item| item.as_ref().map_or(0, |stored| stored.size_bytes));
     TransactGetItemsRequest::check_returned_sizes(sizes())?;
     let total: usize = sizes().sum();

@@ -9,5 +9,5 @@ use super::write;
 
 pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
     let write = call.authorized(UpdateItemRequest::parse(&call.body)?)?.validate()?;
-    write::run(&call, write).await
+    write::run(call, write).await
 }

@@ -14,6 +14,7 @@ use stator_model::operations::{
 
 use super::consumed::Consumed;
 use super::item_collection;
+use super::memory::ITEM_COST_BYTES;
 use super::request::active_table;
 use super::respond::Body;
 use super::service::Call;
@@ -25,8 +26,8 @@ use crate::table::{WriteAction, WriteOperation};
 ///
 /// # Errors
 /// The caller's error, or a 500 at the deadline: whether the write was executed is then unknown.
-pub(super) async fn run(call: &Call<'_>, write: ValidatedWrite) -> Result<Bytes, ApiError> {
-    let table = active_table(call, &write.table_name).await?;
+pub(super) async fn run(mut call: Call<'_>, write: ValidatedWrite) -> Result<Bytes, ApiError> {
+    let table = active_table(&call, &write.table_name).await?;
     let key = checked_key(&table, &write)?;
     let action = match write.action {
         ItemAction::Put { item } => WriteAction::Put(item),
@@ -34,6 +35,9 @@ pub(super) async fn run(call: &Call<'_>, write: ValidatedWrite) -> Result<Bytes,
         ItemAction::Delete { .. } => WriteAction::Delete,
     };
     let options = write.options;
+    if matches!(options.return_values, ReturnValues::AllOld | ReturnValues::AllNew) {
+        call.reserve_more(ITEM_COST_BYTES).await?;
+    }
     let terms = WriteTerms {
         condition: write.condition,
         texts: WriteTexts {

@@ -11,6 +11,7 @@ use stator_kit::tls::ReloadingServerConfig;
 use tokio::net::TcpListener;
 
 use super::listeners::Listeners;
+use super::memory::Budgets;
 use super::regions::OtherRegions;
 use super::{Node, NodeOptions, Regions, Seams};
 use crate::api::admin::{Admin, Caches};
@@ -31,6 +32,7 @@ pub(super) struct Ports<'n> {
     pub(super) regions_are_apart: bool,
     /// For node-to-node RPC; `None` for plain text.
     pub(super) server_tls: Option<ReloadingServerConfig>,
+    pub(super) budgets: Budgets,
 }
 
 impl Ports<'_> {
@@ -59,14 +61,15 @@ impl Ports<'_> {
 
     fn serve_rpc(&self, listener: TcpListener) {
         let handler = Arc::clone(&self.node.rpc) as Arc<dyn RpcHandler>;
-        crate::rpc::serve(listener, self.server_tls.clone(), handler, &self.node.tasks.node);
+        let (tls, memory) = (self.server_tls.clone(), self.budgets.rpc.clone());
+        crate::rpc::serve(listener, tls, handler, memory, &self.node.tasks.node);
     }
 
     fn serve_admin(&self, listener: TcpListener, metrics: ApiMetrics) {
         let api = Arc::new(self.api(None, metrics).at(Port::Admin(self.admin(None))));
         let answer = move |request| Arc::clone(&api).answer(request);
         let tasks = &self.node.tasks.node;
-        stator_kit::http::serve(listener, ServerOptions::new("admin"), answer, tasks);
+        stator_kit::http::serve(listener, self.server_options("admin"), answer, tasks);
     }
 
     fn admin(&self, others: Option<Arc<dyn RegionalDatabases>>) -> Router {
@@ -96,7 +99,7 @@ impl Ports<'_> {
             Regions::Own | Regions::Beside(_) => Port::Api,
         };
         let api = Arc::new(self.api(others, metrics).at(port));
-        let http = ServerOptions { metrics: http_metrics, ..ServerOptions::new("api") };
+        let http = ServerOptions { metrics: http_metrics, ..self.server_options("api") };
         let answer = move |request| Arc::clone(&api).answer(request);
         stator_kit::http::serve(listener, http, answer, &self.node.tasks.clients);
     }
@@ -111,6 +114,11 @@ impl Ports<'_> {
             Arc::clone(&self.seams.random),
             metrics,
         )
+        .within(self.budgets.clients.clone())
+    }
+
+    fn server_options(&self, name: &'static str) -> ServerOptions {
+        ServerOptions { memory: self.budgets.clients.clone(), ..ServerOptions::new(name) }
     }
 
     /// Who may call `service`.

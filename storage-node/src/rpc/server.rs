@@ -1,5 +1,7 @@
 //! Answers the calls of other nodes.
 
+mod metered;
+
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +11,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use stator_kit::memory::{Budget, PacedWrites, Reservation};
 use stator_kit::task::TaskOwner;
 use stator_kit::tls::ReloadingServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -16,6 +19,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tonic::Status;
 
+use self::metered::Meter;
 use super::codec::RawCodec;
 use super::{
     CLUSTER_HEADER, MESSAGE_SIZE_BYTES_MAX, NODE_HEADER, NodeId, RpcError, RpcHandler, Service,
@@ -37,16 +41,18 @@ pub fn serve(
     listener: TcpListener,
     tls: Option<ReloadingServerConfig>,
     handler: Arc<dyn RpcHandler>,
+    memory: Budget,
     owner: &TaskOwner,
 ) {
     let tasks = owner.clone();
-    owner.spawn("rpc server", accept(listener, tls, handler, tasks));
+    owner.spawn("rpc server", accept(listener, tls, handler, memory, tasks));
 }
 
 async fn accept(
     listener: TcpListener,
     tls: Option<ReloadingServerConfig>,
     handler: Arc<dyn RpcHandler>,
+    memory: Budget,
     owner: TaskOwner,
 ) {
     let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
@@ -69,8 +75,9 @@ async fn accept(
             }
         };
         let (tls, handler, tasks) = (tls.clone(), handler.clone(), owner.clone());
+        let memory = memory.clone();
         owner.spawn("rpc connection", async move {
-            if let Err(error) = connection(stream, tls, handler, tasks).await {
+            if let Err(error) = connection(stream, tls, handler, memory, tasks).await {
                 tracing::debug!(%error, "a connection of another node ended");
             }
             drop(permit);
@@ -82,28 +89,31 @@ async fn connection(
     stream: TcpStream,
     tls: Option<ReloadingServerConfig>,
     handler: Arc<dyn RpcHandler>,
+    memory: Budget,
     owner: TaskOwner,
 ) -> Result<(), ConnectionError> {
     stream.set_nodelay(true)?;
     let Some(tls) = tls else {
-        return requests(stream, handler, owner).await;
+        return requests(stream, handler, memory, owner).await;
     };
     let handshake = tls.acceptor().accept(stream);
     let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await??;
-    requests(stream, handler, owner).await
+    requests(stream, handler, memory, owner).await
 }
 
 async fn requests<S>(
     stream: S,
     handler: Arc<dyn RpcHandler>,
+    memory: Budget,
     owner: TaskOwner,
 ) -> Result<(), ConnectionError>
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
+    let stream = PacedWrites::new(stream, memory.clone());
     let service = service_fn(move |request| {
-        let handler = handler.clone();
-        async move { Ok::<_, Infallible>(answer(request, handler).await) }
+        let (handler, memory) = (handler.clone(), memory.reservation());
+        async move { Ok::<_, Infallible>(answer(request, handler, memory).await) }
     });
     let token = owner.token();
     // A handler that panics has met a state that it does not know. The owner sees it, and the process ends
@@ -143,10 +153,13 @@ fn is_for_other_cluster(request: &tonic::Request<Bytes>, own: u128) -> bool {
 async fn answer(
     request: http::Request<Incoming>,
     handler: Arc<dyn RpcHandler>,
+    memory: Reservation,
 ) -> http::Response<tonic::body::Body> {
     let service = Service::of_path(request.uri().path());
-    let call = tower::service_fn(move |request: tonic::Request<Bytes>| {
-        let handler = handler.clone();
+    let meter = Meter::new(memory, service);
+    let request = request.map(|body| meter.request(body));
+    let call = tower::service_fn(|request: tonic::Request<Bytes>| {
+        let (handler, meter) = (handler.clone(), meter.clone());
         async move {
             let Some(service) = service else {
                 return Err(Status::unimplemented("no such service in this version"));
@@ -158,15 +171,19 @@ async fn answer(
             }
             let to = named(&request);
             match handler.handle(to, service, request.into_inner()).await {
-                Ok(answer) => Ok(tonic::Response::new(answer)),
+                Ok(answer) => meter.admit_answer(&answer).map(|()| tonic::Response::new(answer)),
                 Err(RpcError::Refused(reason)) => Err(Status::failed_precondition(reason)),
                 Err(RpcError::Failed(reason)) => Err(Status::internal(reason)),
             }
         }
     });
-    tonic::server::Grpc::new(RawCodec)
+    let response = tonic::server::Grpc::new(RawCodec)
         .max_decoding_message_size(MESSAGE_SIZE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_SIZE_BYTES_MAX)
         .unary(call, request)
-        .await
+        .await;
+    response.map(|body| meter.response(body))
 }
+
+#[cfg(test)]
+mod tests;

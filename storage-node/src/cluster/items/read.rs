@@ -120,10 +120,21 @@ impl Cluster {
         self.groups.get(group).filter(|local| local.replica.is_readable())
     }
 
+    /// Whether the table has capacity for a batch of reads, which may then take several calls of [`Cluster::get_many`].
+    ///
+    /// # Errors
+    /// A throttling error.
+    pub fn admit_many(&self, table: &Table, keys: &[PrimaryKey]) -> Result<(), ApiError> {
+        match keys.first() {
+            Some(first) => self.admit(table, Usage::Read, table.partition_for(first)?.partition_id),
+            None => Ok(()),
+        }
+    }
+
     /// Reads many items of one table. The answer has one entry for each key, in the order of `keys`.
     ///
     /// # Errors
-    /// As [`Cluster::get`].
+    /// A 500 at the deadline, or if a stored item cannot be read.
     pub async fn get_many(
         &self,
         table: &Arc<Table>,
@@ -131,10 +142,6 @@ impl Cluster {
         consistent: bool,
         deadline: Instant,
     ) -> Result<Vec<Option<StoredItem>>, ApiError> {
-        if let Some(first) = keys.first() {
-            let partition = table.partition_for(first)?.partition_id;
-            self.admit(table, Usage::Read, partition)?;
-        }
         let mut newest = Arc::clone(table);
         let items = loop {
             match self.get_many_of(&newest, keys, consistent, deadline).await {
