@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode};
+use stator_kit::memory::Exhausted;
 use stator_model::{ApiError, ErrorCode};
 
 use crate::cache::CachedItem;
@@ -98,6 +99,12 @@ impl From<Box<ApiError>> for Answer {
     }
 }
 
+impl From<Exhausted> for Answer {
+    fn from(exhausted: Exhausted) -> Self {
+        stator_front::throttled(exhausted).into()
+    }
+}
+
 impl From<Failure> for Answer {
     fn from(failure: Failure) -> Self {
         match failure {
@@ -113,6 +120,7 @@ impl From<UpstreamError> for Answer {
             UpstreamError::NotSent => ApiError::unavailable("The store cannot be reached."),
             // 500 leaves open whether a write has happened, and that is what DynamoDB answers then.
             UpstreamError::Lost => ApiError::internal("The store did not answer in time."),
+            UpstreamError::NoMemory => stator_front::throttled(Exhausted),
         })
     }
 }

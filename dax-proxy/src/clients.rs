@@ -4,7 +4,8 @@
 //!
 //! 1. `kit` accepts the connection, if there are not too many.
 //! 2. [`protocol`] tells which protocol it speaks.
-//! 3. [`http`] or [`native`] finds the operation, takes a place among the requests in flight and verifies the caller.
+//! 3. [`http`] or [`native`] finds the operation, takes a place among the requests in flight, reserves memory
+//!    and verifies the caller.
 //! 4. [`crate::operations`] authorises the caller and looks into a cache.
 
 mod http;
@@ -15,11 +16,12 @@ mod sidecars;
 use std::sync::Arc;
 
 use stator_front::Front;
+use stator_kit::memory::Budget;
 use stator_model::{ApiError, Operation};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 pub(crate) use self::http::HttpService;
-pub(crate) use self::native::{ClientPort, LARGE_MAX, NativeService};
+pub(crate) use self::native::{ClientPort, NativeService};
 pub(crate) use self::protocol::{Protocol, accept_tls, protocol_of};
 pub(crate) use self::sidecars::SidecarService;
 use crate::answer::throttled;
@@ -33,6 +35,8 @@ pub(crate) struct Clients {
     pub(crate) region: String,
     /// One for each request in flight.
     pub(crate) permits: Semaphore,
+    /// For their bytes.
+    pub(crate) memory: Budget,
 }
 
 impl Clients {

@@ -36,4 +36,6 @@ pub(crate) use self::answer::{
 pub(crate) use self::lists::{AttributeList, AttributeLists, ListId};
 pub(crate) use self::method::{AuthFailure, Method};
 pub(crate) use self::request::{Authorization, DataRequest, Request, Translated};
-pub(crate) use self::scan::{FRAME_HEADER_BYTES, FrameError, NO_ERROR, Scanner, frame_header};
+pub(crate) use self::scan::{
+    FRAME_HEADER_BYTES, FrameError, NO_ERROR, REQUEST_BYTES_MAX, Scanner, frame_header,
+};

@@ -27,6 +27,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::request::Parts;
 use stator_kit::access::{Principal, authorize};
+use stator_kit::memory::Reservation;
 use stator_kit::task::TaskOwner;
 use stator_model::{ApiError, ErrorCode, Operation, PrimaryKey};
 use tokio::sync::Semaphore;
@@ -40,7 +41,7 @@ use crate::cluster::Cluster;
 use crate::metrics::Metrics;
 use crate::sidecar::FeedReader;
 use crate::stream_invalidation::StreamInvalidation;
-use crate::upstream::{StoreAnswer, Table, TableError, Tables, Upstream};
+use crate::upstream::{AnswerMemory, StoreAnswer, Table, TableError, Tables, Upstream};
 use crate::wire::{Members, MembersError};
 
 /// The caches, and everything that the operations need beside them.
@@ -75,6 +76,16 @@ pub(crate) struct Call {
     pub(crate) principal: Arc<Principal>,
     pub(crate) operation: Operation,
     pub(crate) body: Bytes,
+    /// A write that runs on without its client keeps a clone.
+    pub(crate) memory: Reservation,
+}
+
+/// Where the store's answer to `operation` is kept.
+pub(crate) fn answer_memory(operation: Operation, memory: &Reservation) -> AnswerMemory<'_> {
+    match Handling::of(operation).only_reads() {
+        true => AnswerMemory::Read(memory),
+        false => AnswerMemory::Write(memory),
+    }
 }
 
 impl Proxy {
@@ -90,7 +101,8 @@ impl Proxy {
 
     /// Answers a request on this node.
     pub(crate) async fn call_here(self: &Arc<Self>, call: Call) -> Answer {
-        let result = match Handling::of(call.operation) {
+        let handling = Handling::of(call.operation);
+        let result = match handling {
             Handling::GetItem => self.get_item(&call).await,
             Handling::BatchGetItem => self.batch_get_item(&call).await,
             Handling::Page => self.query(&call).await,
@@ -104,21 +116,38 @@ impl Proxy {
             Handling::PassAndDrop => self.table_operation(&call).await,
             Handling::Refuse => Err(handling::refusal(call.operation).into()),
         };
-        result.unwrap_or_else(|answer| answer)
+        let answer = result.unwrap_or_else(|answer| answer);
+        // A hit counts, too: a client that does not read would keep it in memory after its eviction.
+        if handling.only_reads()
+            && let Err(exhausted) = call.memory.keep(answer.body.len()).await
+        {
+            return exhausted.into();
+        }
+        answer
     }
 
     /// Sends the request to the store as it came.
     pub(crate) async fn pass(&self, call: &Call) -> Answer {
-        match self.upstream.call(call.operation, call.body.clone()).await {
+        self.pass_within(call, answer_memory(call.operation, &call.memory)).await
+    }
+
+    async fn pass_within(&self, call: &Call, memory: AnswerMemory<'_>) -> Answer {
+        match self.upstream.call_within(call.operation, call.body.clone(), memory).await {
             Ok(answered) => Answer::passed(answered, CacheOutcome::Bypass),
             Err(error) => error.into(),
         }
     }
 
     /// Sends a request to the store with the signature of its caller, which the store verifies.
-    pub(crate) async fn pass_as_signed(&self, parts: &Parts, body: Bytes) -> Answer {
+    pub(crate) async fn pass_as_signed(
+        &self,
+        operation: Operation,
+        parts: &Parts,
+        body: Bytes,
+        memory: &Reservation,
+    ) -> Answer {
         self.metrics.passed_signed.inc();
-        match self.upstream.pass_as_signed(parts, body).await {
+        match self.upstream.pass_as_signed(parts, body, answer_memory(operation, memory)).await {
             Ok(answered) => Answer::passed(answered, CacheOutcome::Bypass),
             Err(error) => error.into(),
         }

@@ -4,6 +4,7 @@ mod caches;
 mod client_ports;
 mod cluster_node;
 mod credentials;
+mod memory;
 mod options;
 mod ports;
 
@@ -15,6 +16,7 @@ use prometheus_client::registry::Registry;
 use stator_front::Front;
 use stator_kit::access::CredentialsError;
 use stator_kit::clock::SharedClock;
+use stator_kit::memory::{Budget, cgroup_limit_bytes};
 use stator_kit::ops::{self, Readiness};
 use stator_kit::rng::SharedRandom;
 use stator_kit::task::{ShutdownReport, TaskOwner};
@@ -89,6 +91,8 @@ struct Base {
     tasks: TaskOwner,
     registry: Registry,
     metrics: Arc<Metrics>,
+    /// For the requests in flight on all ports but the ops port.
+    memory: Budget,
 }
 
 /// What clients of the native protocol remember of this node.
@@ -108,7 +112,8 @@ impl Running {
         random: SharedRandom,
         log_filter: LogFilterHandle,
     ) -> Result<Self, StartError> {
-        let mut base = Base::new(clock, random);
+        let memory = memory::divide(&mut options.cache, cgroup_limit_bytes());
+        let mut base = Base::new(clock, random, memory);
         let identity = open_identity(&options, &base)?;
         let credentials = Credentials::load(&options)?;
         let region = find_region(&options, &base).await?;
@@ -147,6 +152,7 @@ impl Running {
             front: Front::new(verifiers.http, Arc::clone(&base.clock), Arc::clone(&base.random)),
             region,
             permits: Semaphore::new(options.cache.requests_max),
+            memory: base.memory.clone(),
         };
         let client_ports = ClientPorts::new(clients, verifiers.native, native, &caches, &mut base);
         client_ports.serve(ports.clients, ports.tls);
@@ -201,11 +207,12 @@ impl Running {
 }
 
 impl Base {
-    fn new(clock: SharedClock, random: SharedRandom) -> Self {
+    fn new(clock: SharedClock, random: SharedRandom, memory: Budget) -> Self {
         let mut registry = Registry::with_prefix("stator_dax");
         let metrics = Arc::new(Metrics::default());
         metrics.register(&mut registry);
-        Self { clock, random, tasks: TaskOwner::new("dax-proxy"), registry, metrics }
+        memory.register(registry.sub_registry_with_prefix("client"));
+        Self { clock, random, tasks: TaskOwner::new("dax-proxy"), registry, metrics, memory }
     }
 
     /// Runs a task until it ends or the proxy stops.

@@ -13,7 +13,7 @@ mod tables;
 
 pub(crate) use self::answer::StoreAnswer;
 pub(crate) use self::client::{
-    FeedError, Upstream, UpstreamError, UpstreamOptions, UpstreamStartError,
+    AnswerMemory, FeedError, Upstream, UpstreamError, UpstreamOptions, UpstreamStartError,
 };
 #[cfg(test)]
 pub(crate) use self::exchange::Exchange;

@@ -14,6 +14,7 @@ use stator_front::{
     ApiAnswer, ApiCall, Received, content_type, decompressed, operation, read_request,
 };
 use stator_kit::http::AMZ_JSON;
+use stator_kit::memory::Reservation;
 use tracing::{Instrument as _, debug_span};
 
 use super::{Clients, SidecarService};
@@ -48,26 +49,26 @@ impl HttpService {
 
     async fn post(&self, parts: &Parts, body: Incoming) -> Response<Full<Bytes>> {
         let operation = operation(&parts.headers);
-        // Before the body arrives, so that the number of bodies in memory is bounded, too.
+        let memory = self.clients.memory.reservation();
         let _place = match self.clients.admit(operation) {
             Ok(place) => place,
             Err(refusal) => {
                 let content_type = content_type(&parts.headers).unwrap_or(AMZ_JSON);
-                return self.respond(content_type, refusal.into()).await;
+                return self.respond(content_type, refusal.into(), memory).await;
             }
         };
-        let received = read_request(&parts.headers, operation, body).await;
+        let received = read_request(&parts.headers, operation, body, &memory).await;
         let Some(Received { content_type, call }) = received else {
             return self.clients.front.not_found();
         };
         let answer = match call {
-            Ok(call) => self.run(call, parts).await,
+            Ok(call) => self.run(call, parts, &memory).await,
             Err(refusal) => refusal.into(),
         };
-        self.respond(content_type, answer).await
+        self.respond(content_type, answer, memory).await
     }
 
-    async fn run(&self, call: ApiCall, parts: &Parts) -> Answer {
+    async fn run(&self, call: ApiCall, parts: &Parts, memory: &Reservation) -> Answer {
         let ApiCall { operation, body } = call;
         let Clients { proxy, front, region, .. } = &*self.clients;
         let caller = match front.caller(parts, &body) {
@@ -76,31 +77,36 @@ impl HttpService {
             Err(_) if front.takes_any_caller() => front.anonymous(),
             // A sidecar knows one key. The cluster decides about requests that others have signed.
             Err(_) if proxy.feed_reader.is_some() => {
-                return proxy.pass_as_signed(parts, body).await;
+                return proxy.pass_as_signed(operation, parts, body, memory).await;
             }
             Err(refusal) => return refusal.into(),
         };
         // A cache serves one Region. The store answers requests that are signed for another one.
         if caller.claimed_region.is_some_and(|claimed| claimed != *region) {
-            return proxy.pass_as_signed(parts, body).await;
+            return proxy.pass_as_signed(operation, parts, body, memory).await;
         }
-        let body = match decompressed(&parts.headers, body).await {
+        let body = match decompressed(&parts.headers, body, memory).await {
             Ok(body) => body,
             Err(refusal) => return refusal.into(),
         };
         let span = debug_span!("request", operation = operation.as_str());
-        let call = Call { principal: caller.principal, operation, body };
+        let call = Call { principal: caller.principal, operation, body, memory: memory.clone() };
         proxy.call(call).instrument(span).await
     }
 
     /// Never compresses. That would cost many times what a hit costs, and HTTP clients that decompress by themselves break the
     /// checksum of some SDKs.
-    async fn respond(&self, content_type: HeaderValue, answer: Answer) -> Response<Full<Bytes>> {
+    async fn respond(
+        &self,
+        content_type: HeaderValue,
+        answer: Answer,
+        memory: Reservation,
+    ) -> Response<Full<Bytes>> {
         let Answer { status, body, crc32, outcome, request_id } = answer;
         self.clients.proxy.metrics.count_outcome(status);
         let answer = ApiAnswer { status, body, crc32, request_id };
         let mut response =
-            self.clients.front.respond(&HeaderMap::new(), content_type, answer).await;
+            self.clients.front.respond(&HeaderMap::new(), content_type, answer, memory).await;
         response.headers_mut().insert(CACHE, HeaderValue::from_static(outcome.as_str()));
         response
     }

@@ -12,12 +12,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use stator_front::REQUEST_COPIES;
 use stator_kit::clock::SharedClock;
+use stator_kit::memory::{BUFFER_BYTES, Intake, Pace, PacedWrites, Reservation, TooSlow};
 use stator_kit::sigv4::Verifier;
 use stator_model::ApiError;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
@@ -28,9 +29,9 @@ use self::relay::Relay;
 use super::Clients;
 use crate::attribute_lists::{ListRegistry, SAME_ID};
 use crate::native::{
-    AttributeList, AttributeLists as _, FrameError, ListId, Maps, Method, NO_ERROR, Request,
-    Scanner, encode_endpoints, encode_error, encode_key_schema, encode_list_id, encode_names,
-    frame_header,
+    AttributeList, AttributeLists as _, FrameError, ListId, Maps, Method, NO_ERROR,
+    REQUEST_BYTES_MAX, Request, Scanner, encode_endpoints, encode_error, encode_key_schema,
+    encode_list_id, encode_names, frame_header,
 };
 
 /// How long a preamble or a request may take to arrive once it has begun, and how long the client may take to read an
@@ -39,12 +40,14 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 const READ_BYTES: usize = 16 * 1024;
 
-/// A request that needs more memory than this while it arrives is a large one. It takes one of [`LARGE_MAX`] places,
-/// and is refused at once if its caller is unknown.
+/// How long the node reads on after it has refused the beginning of a request.
+const DISCARD_PATIENCE: Duration = Duration::from_secs(10);
+
+/// A request that is longer than this is refused at once if its caller is unknown.
 const LARGE_BYTES: usize = 64 * 1024;
 
-/// Large requests at once, of up to 17 MiB each. Others stay in the kernel's buffers until there is a place.
-pub(crate) const LARGE_MAX: usize = 64;
+/// A request is in memory as it arrived, and then as a request in JSON is.
+const FRAME_COPIES: usize = 1 + REQUEST_COPIES;
 
 /// A buffer that has grown beyond this is replaced after its request.
 const KEPT_BYTES: usize = 64 * 1024;
@@ -58,18 +61,17 @@ pub(crate) struct NativeService {
     pub(crate) lists: Arc<ListRegistry>,
     /// Id of this node, below 2^53.
     pub(crate) node_id: i64,
-    /// A place for each of [`LARGE_MAX`] requests.
-    pub(crate) large: Semaphore,
 }
 
 impl NativeService {
     /// Serves a connection until it ends, or until `stop`.
     pub(crate) async fn serve(
         &self,
-        mut stream: impl AsyncRead + AsyncWrite + Unpin,
+        stream: impl AsyncRead + AsyncWrite + Unpin,
         port: ClientPort,
         stop: &CancellationToken,
     ) {
+        let mut stream = PacedWrites::new(stream, self.clients.memory.clone());
         let mut connection = Connection {
             native: self,
             port,
@@ -77,6 +79,7 @@ impl NativeService {
             relay: None,
             scanner: Scanner::default(),
             buffer: BytesMut::with_capacity(READ_BYTES),
+            pace: Pace::default(),
             maps: Maps::Definite,
             selects_always: false,
         };
@@ -84,6 +87,7 @@ impl NativeService {
             Ok(()) => {}
             Err(End::Io(error)) => debug!(%error, "native connection ended"),
             Err(End::Late) => debug!("native connection given up: too slow"),
+            Err(End::NoMemory) => connection.discard_rest(&mut stream).await,
             Err(End::Frame(error)) => debug!(%error, "native connection given up"),
         }
         stream.shutdown().await.ok();
@@ -96,6 +100,14 @@ enum End {
     Late,
     /// The node cannot find the beginning of the next request.
     Frame(FrameError),
+    /// The node has refused a request before it had all of it.
+    NoMemory,
+}
+
+impl From<TooSlow> for End {
+    fn from(_: TooSlow) -> Self {
+        Self::Late
+    }
 }
 
 impl From<std::io::Error> for End {
@@ -113,6 +125,8 @@ struct Connection<'s> {
     scanner: Scanner,
     /// Bytes that have arrived and are not answered yet.
     buffer: BytesMut,
+    /// Of the request that is arriving.
+    pace: Pace,
     maps: Maps,
     /// From the preamble: see [`crate::native::DataRequest`].
     selects_always: bool,
@@ -142,24 +156,23 @@ impl Connection<'_> {
         }
         self.selects_always = preamble.selects_always;
         loop {
-            let Some(answer) = self.next(stream, stop).await? else {
+            let memory = self.native.clients.memory.reservation();
+            let Some((mut bytes, end)) = self.next(stream, &memory, stop).await? else {
                 return Ok(());
             };
-            let (bytes, end) = answer;
-            let header = preamble.layered.then(|| frame_header(bytes.len()));
-            let bytes = match header {
+            if preamble.layered {
                 // Header and answer go out in one write, and so in one segment.
-                Some(header) => [&header, bytes.as_ref()].concat().into(),
-                None => bytes,
-            };
+                bytes = [&frame_header(bytes.len()), bytes.as_ref()].concat().into();
+            }
+            let bytes = memory.attach(bytes);
             timeout(PATIENCE, async {
                 stream.write_all(&bytes).await?;
                 stream.flush().await
             })
             .await
             .map_err(|_| End::Late)??;
-            if let Some(error) = end {
-                return Err(End::Frame(error));
+            if let Some(end) = end {
+                return Err(end);
             }
         }
     }
@@ -169,9 +182,10 @@ impl Connection<'_> {
     async fn next(
         &mut self,
         stream: &mut (impl AsyncRead + Unpin),
+        memory: &Reservation,
         stop: &CancellationToken,
-    ) -> Result<Option<(Bytes, Option<FrameError>)>, End> {
-        let (mut started, mut large) = (None, None);
+    ) -> Result<Option<(Bytes, Option<End>)>, End> {
+        let (mut started, intake) = (None, Intake::new(memory, FRAME_COPIES));
         loop {
             let found = self.scanner.request(&self.buffer);
             let frame = match found {
@@ -180,15 +194,8 @@ impl Connection<'_> {
                     if !self.buffer.is_empty() && started.is_none() {
                         started = Some(Instant::now());
                     }
-                    if self.buffer.len() > LARGE_BYTES && large.is_none() {
-                        if !self.relay.as_ref().is_some_and(Relay::is_open)
-                            && let Err(refusal) =
-                                self.native.principal(&self.authorized, Instant::now())
-                        {
-                            return Ok(Some((refusal, Some(FrameError::TooLong))));
-                        }
-                        let place = timeout(PATIENCE, self.native.large.acquire()).await;
-                        large = Some(place.map_err(|_| End::Late)?);
+                    if let Err((refusal, end)) = self.admit_partial(&intake).await {
+                        return Ok(Some((refusal, Some(end))));
                     }
                     if self.read(stream, started, stop).await? {
                         continue;
@@ -199,13 +206,15 @@ impl Connection<'_> {
                 Err(error) => {
                     let refusal =
                         ApiError::validation(format!("The request cannot be read: {error}"));
-                    return Ok(Some((encode_error(&refusal).into(), Some(error))));
+                    return Ok(Some((encode_error(&refusal).into(), Some(End::Frame(error)))));
                 }
             };
             started = None;
+            self.pace = Pace::default();
             let request = self.buffer.split_to(frame.length).freeze();
-            if self.buffer.is_empty() && self.buffer.capacity() > KEPT_BYTES {
-                self.buffer = BytesMut::with_capacity(READ_BYTES);
+            if request.len() + self.buffer.capacity() > KEPT_BYTES {
+                // The rest shares its allocation with the request, and would keep all of it.
+                self.buffer = BytesMut::from(self.buffer.as_ref());
             }
             match Request::read(&frame, &request) {
                 Ok(Request::Authorize(authorization)) => {
@@ -223,20 +232,50 @@ impl Connection<'_> {
                     }
                 }
                 parsed => {
+                    if let Err(exhausted) = intake.exactly(request.len()).await {
+                        return Ok(Some((self.native.refusal(&exhausted.into()), None)));
+                    }
                     let answer = match &mut self.relay {
                         Some(relay) if relay.is_open() => {
                             let native = self.native;
-                            native.pass(relay, frame.method, &request, self.port).await
+                            native.pass(relay, frame.method, &request, self.port, memory).await
                         }
-                        _ => self.answer(frame.method, parsed).await,
+                        _ => self.answer(frame.method, parsed, memory).await,
                     };
                     return Ok(Some((answer, None)));
                 }
             }
+            intake.release();
         }
     }
 
-    async fn answer(&self, method: Method, request: Result<Request<'_>, Box<ApiError>>) -> Bytes {
+    /// Reserves for a request that has not arrived whole. An error is the last answer of the connection.
+    async fn admit_partial(&self, intake: &Intake) -> Result<(), (Bytes, End)> {
+        if self.buffer.len() <= BUFFER_BYTES {
+            return Ok(());
+        }
+        if self.buffer.len() > LARGE_BYTES && !self.relay.as_ref().is_some_and(Relay::is_open) {
+            let principal = self.native.principal(&self.authorized, Instant::now());
+            principal.map_err(|refusal| (refusal, End::Frame(FrameError::TooLong)))?;
+        }
+        let reserved = intake.at_least(self.buffer.len(), REQUEST_BYTES_MAX).await;
+        reserved.map_err(|exhausted| (self.native.refusal(&exhausted.into()), End::NoMemory))
+    }
+
+    /// Reads on until the client closes the connection. A client that is still writing would see a reset instead of its answer.
+    async fn discard_rest(&mut self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
+        self.buffer = BytesMut::new();
+        stream.shutdown().await.ok();
+        let (mut rest, mut nowhere) = (stream.take(REQUEST_BYTES_MAX as u64), tokio::io::sink());
+        drop(timeout(DISCARD_PATIENCE, tokio::io::copy(&mut rest, &mut nowhere)).await);
+    }
+
+    async fn answer(
+        &self,
+        method: Method,
+        request: Result<Request<'_>, Box<ApiError>>,
+        memory: &Reservation,
+    ) -> Bytes {
         let principal = match self.native.principal(&self.authorized, Instant::now()) {
             Ok(principal) => principal,
             Err(refusal) => return refusal,
@@ -245,7 +284,7 @@ impl Connection<'_> {
             Err(error) => Err(*error),
             Ok(Request::Data(mut request)) => {
                 request.selects_always = self.selects_always;
-                return self.native.data(principal, method, &request, self.maps).await;
+                return self.native.data(principal, method, &request, self.maps, memory).await;
             }
             Ok(Request::Endpoints) => Ok(self.native.endpoints(self.port)),
             Ok(Request::DefineKeySchema(table)) => {
@@ -280,10 +319,13 @@ impl Connection<'_> {
         stop: &CancellationToken,
     ) -> Result<bool, End> {
         self.buffer.reserve(READ_BYTES);
+        // A read into all the spare room of a large buffer could take far more than is reserved.
+        let mut stream = stream.take(LARGE_BYTES as u64);
         let read = stream.read_buf(&mut self.buffer);
         let read = match started {
             Some(started) => {
-                tokio::time::timeout_at(started + PATIENCE, read).await.map_err(|_| End::Late)??
+                let read = self.pace.wait_for(read, &self.native.clients.memory);
+                timeout_at(started + PATIENCE, read).await.map_err(|_| End::Late)???
             }
             None => tokio::select! {
                 biased;
@@ -291,6 +333,7 @@ impl Connection<'_> {
                 read = read => read?,
             },
         };
+        self.pace.moved(read);
         Ok(read > 0)
     }
 }
@@ -303,6 +346,7 @@ impl NativeService {
         method: Method,
         request: &[u8],
         port: ClientPort,
+        memory: &Reservation,
     ) -> Bytes {
         let proxy = &self.clients.proxy;
         let _permit = match method.operation().map(|operation| self.clients.admit(Some(operation)))
@@ -311,7 +355,7 @@ impl NativeService {
             permit => permit,
         };
         proxy.metrics.passed_signed.inc();
-        match relay.ask(&proxy.upstream, method, request).await {
+        match relay.ask(&proxy.upstream, method, request, memory).await {
             Ok(answer) if method == Method::Endpoints && answer.first() == Some(&NO_ERROR) => {
                 self.endpoints(port).into()
             }

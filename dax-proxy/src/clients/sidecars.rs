@@ -52,7 +52,7 @@ impl SidecarService {
         clients: &Clients,
         parts: &Parts,
         body: Incoming,
-    ) -> Result<Vec<u8>, StatusCode> {
+    ) -> Result<Bytes, StatusCode> {
         let (Some(feed), Ok(_permit)) = (&self.feed, self.permits.try_acquire()) else {
             return Err(StatusCode::SERVICE_UNAVAILABLE);
         };
@@ -69,7 +69,10 @@ impl SidecarService {
         let proxy = &clients.proxy;
         proxy.metrics.feed_requests.inc();
         let serving = || proxy.may_hit(Instant::now());
-        Ok(encode(&feed.answer(request, serving).await))
+        let answer = encode(&feed.answer(request, serving).await);
+        let memory = clients.memory.reservation();
+        memory.keep(answer.len()).await.map_err(|_| StatusCode::SERVICE_UNAVAILABLE)?;
+        Ok(memory.attach(answer.into()))
     }
 }
 

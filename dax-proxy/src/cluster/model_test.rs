@@ -171,6 +171,7 @@ impl World {
             principal: Arc::new(Principal::anonymous()),
             operation,
             body: body.to_string().into(),
+            memory: stator_kit::memory::Budget::default().reservation(),
         };
         let answer = node.proxy.call(call).await;
         let body = serde_json::from_slice(&answer.body).unwrap();

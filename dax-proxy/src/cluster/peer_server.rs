@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http::{Method, Request, Response, StatusCode};
+use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
-use stator_kit::http::{ServerOptions, read_body, serve as serve_http};
+use stator_front::{REQUEST_COPIES, reserve_for_json};
+use stator_kit::http::{BodyError, ServerOptions, read_body_within, serve as serve_http};
+use stator_kit::memory::{Budget, Intake, Reservation};
 use stator_kit::task::TaskOwner;
 use stator_kit::tls::ReloadingServerConfig;
 use tokio::net::TcpListener;
@@ -27,7 +29,7 @@ use crate::message::{decode, encode};
 
 /// The longest body: a client's request.
 const BODY_BYTES_MAX: usize = 17 * 1024 * 1024;
-/// How long a body may take to arrive.
+/// How long a body may take to arrive, with its wait for memory.
 const BODY_WAIT: Duration = Duration::from_secs(10);
 /// How long the primary waits for a joining node to answer it: less than that node waits for the primary.
 const JOIN_PATIENCE: Duration = Duration::from_millis(250);
@@ -35,7 +37,11 @@ const JOIN_PATIENCE: Duration = Duration::from_millis(250);
 /// What the rest of this node does for its peers.
 pub(crate) trait PeerHandler: Send + Sync + 'static {
     /// Executes a client's write. `None`: this node is not the primary, and has done nothing.
-    fn forwarded(&self, request: Forward) -> BoxFuture<'static, Option<Answer>>;
+    fn forwarded(
+        &self,
+        request: Forward,
+        memory: Reservation,
+    ) -> BoxFuture<'static, Option<Answer>>;
 
     /// Writes attribute lists to disk. Returns whether that succeeded.
     fn keep_lists(&self, lists: Vec<Vec<String>>) -> BoxFuture<'static, bool>;
@@ -53,13 +59,14 @@ pub(crate) fn serve(
     tls: Option<ReloadingServerConfig>,
     cluster: Arc<Cluster>,
     handler: Arc<dyn PeerHandler>,
+    memory: Budget,
     tasks: &TaskOwner,
 ) {
-    let options = ServerOptions { tls, ..ServerOptions::new("peers") };
+    let options = ServerOptions { tls, memory: memory.clone(), ..ServerOptions::new("peers") };
     let peers = Arc::new(PeerServer { cluster, handler });
     let handler = move |request| {
-        let peers = Arc::clone(&peers);
-        async move { peers.handle(request).await }
+        let (peers, memory) = (Arc::clone(&peers), memory.reservation());
+        async move { peers.handle(request, memory).await }
     };
     serve_http(listener, options, handler, tasks);
 }
@@ -71,28 +78,57 @@ pub(super) struct PeerServer {
 }
 
 impl PeerServer {
-    async fn handle(&self, request: Request<Incoming>) -> Response<Full<Bytes>> {
+    async fn handle(
+        &self,
+        request: Request<Incoming>,
+        memory: Reservation,
+    ) -> Response<Full<Bytes>> {
         let received = Instant::now();
         let (parts, body) = request.into_parts();
         if parts.method != Method::POST {
             return status(StatusCode::NOT_FOUND);
         }
-        let Ok(body) = read_body(body, BODY_BYTES_MAX, received + BODY_WAIT).await else {
+        if parts.uri.path() == Forward::PATH {
+            return self.forwarded(&parts.headers, body, received, memory).await;
+        }
+        // Leases and changes never wait behind clients. Each peer sends few at a time.
+        let intake = Intake::forced(&memory, 2);
+        let body = read_body_within(body, BODY_BYTES_MAX, received + BODY_WAIT, &intake).await;
+        let Ok(body) = body else {
             return status(StatusCode::BAD_REQUEST);
         };
-        if parts.uri.path() == Forward::PATH {
-            let request = match Forward::of_http(&parts.headers, body) {
-                Ok(request) => request,
-                Err(refusal) => return status(refusal),
-            };
-            return match self.handler.forwarded(request).await {
-                Some(answer) => to_http(answer),
-                None => status(StatusCode::MISDIRECTED_REQUEST),
-            };
-        }
         match self.answer(parts.uri.path(), &body, received).await {
-            Some(answer) => Response::new(Full::new(answer.into())),
+            Some(answer) => Response::new(Full::new(memory.attach(answer.into()))),
             None => status(StatusCode::BAD_REQUEST),
+        }
+    }
+
+    /// A forwarded write reserves like one of this node's own clients. The primary forwards nothing, so two nodes never wait for each
+    /// other's memory.
+    async fn forwarded(
+        &self,
+        headers: &HeaderMap,
+        body: Incoming,
+        received: Instant,
+        memory: Reservation,
+    ) -> Response<Full<Bytes>> {
+        let intake = Intake::new(&memory, REQUEST_COPIES);
+        let body = match read_body_within(body, BODY_BYTES_MAX, received + BODY_WAIT, &intake).await
+        {
+            Ok(body) => body,
+            Err(BodyError::Exhausted(exhausted)) => return to_http(exhausted.into()),
+            Err(_) => return status(StatusCode::BAD_REQUEST),
+        };
+        if let Err(refusal) = reserve_for_json(&body, &memory).await {
+            return to_http(refusal.into());
+        }
+        let request = match Forward::of_http(headers, body) {
+            Ok(request) => request,
+            Err(refusal) => return status(refusal),
+        };
+        match self.handler.forwarded(request, memory.clone()).await {
+            Some(answer) => to_http(Answer { body: memory.attach(answer.body), ..answer }),
+            None => status(StatusCode::MISDIRECTED_REQUEST),
         }
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::builder::BoolishValueParser;
 use clap::{Args, ValueEnum};
 use http::Uri;
+use stator_kit::memory::MemoryArgs;
 
 use super::{ConfigError, checked_upstream};
 use crate::run::{CacheOptions, CoherenceOptions};
@@ -39,11 +40,12 @@ pub struct SizeArgs {
     /// Milliseconds that a page of Query or Scan is served; 0: pages are not cached (DAX: query-ttl-millis).
     #[arg(long, env = "STATOR_QUERY_TTL_MILLIS", default_value_t = 300_000)]
     query_ttl_millis: u64,
-    /// Requests in flight; more are answered ThrottlingException. Each holds its body and its answer, which usually have some
-    /// kilobytes and at most 16 MB.
+    /// Requests in flight; more are answered ThrottlingException.
     #[arg(long, env = "STATOR_REQUESTS_MAX", default_value_t = 1_024,
           value_parser = clap::value_parser!(u32).range(1..=65_536))]
     requests_max: u32,
+    #[command(flatten)]
+    memory: MemoryArgs,
 }
 
 /// How a missing item is read.
@@ -78,7 +80,8 @@ impl CacheArgs {
 
 impl SizeArgs {
     pub(super) fn options(self, strong_fills: bool) -> CacheOptions {
-        let Self { cache_size_bytes, item_ttl_millis, query_ttl_millis, requests_max } = self;
+        let Self { cache_size_bytes, item_ttl_millis, query_ttl_millis, requests_max, memory } =
+            self;
         let ttl = |millis| (millis != 0).then(|| Duration::from_millis(millis));
         CacheOptions {
             size_bytes: cache_size_bytes,
@@ -86,6 +89,7 @@ impl SizeArgs {
             query_ttl: ttl(query_ttl_millis),
             strong_fills,
             requests_max: usize::try_from(requests_max).unwrap_or(usize::MAX),
+            request_memory_bytes: memory.request_memory_bytes,
         }
     }
 }

@@ -12,6 +12,11 @@ use stator_model::ApiError;
 /// An error is the answer for the client. It is boxed, because it is large and the readers of trees recurse.
 pub(super) type Read<T> = Result<T, Box<ApiError>>;
 
+/// One byte of CBOR can become an attribute value, and three a map. The largest item takes less than this when it is parsed.
+const PARSED_BYTES_MAX: usize = 80 << 20;
+const ELEMENT_BYTES: usize = 64;
+const MAP_BYTES: usize = 640;
+
 /// The request is complete, but cannot be understood.
 pub(super) fn unreadable(what: &str) -> Box<ApiError> {
     Box::new(ApiError::validation(format!("The request cannot be read: {what}")))
@@ -20,11 +25,13 @@ pub(super) fn unreadable(what: &str) -> Box<ApiError> {
 /// Reads items one after another.
 pub(super) struct Reader<'b> {
     decoder: Decoder<'b>,
+    /// What the containers read so far take in memory.
+    parsed_bytes: usize,
 }
 
 impl<'b> Reader<'b> {
     pub(super) fn new(bytes: &'b [u8]) -> Self {
-        Self { decoder: Decoder::new(bytes) }
+        Self { decoder: Decoder::new(bytes), parsed_bytes: 0 }
     }
 
     /// Whether all items have been read.
@@ -129,6 +136,7 @@ impl<'b> Reader<'b> {
     /// Calls `read` at each key of a map. `read` takes the key and the value.
     pub(super) fn entries(&mut self, mut read: impl FnMut(&mut Self) -> Read<()>) -> Read<()> {
         let length = self.decoder.map().map_err(|_| unreadable("not a map"))?;
+        self.parsed_bytes += MAP_BYTES;
         self.times(length, &mut read)
     }
 
@@ -137,6 +145,13 @@ impl<'b> Reader<'b> {
         length: Option<u64>,
         read: &mut dyn FnMut(&mut Self) -> Read<()>,
     ) -> Read<()> {
+        let mut read = |reader: &mut Self| {
+            reader.parsed_bytes += ELEMENT_BYTES;
+            match reader.parsed_bytes > PARSED_BYTES_MAX {
+                true => Err(unreadable("it has too many values")),
+                false => read(reader),
+            }
+        };
         match length {
             // Each round reads at least a byte or fails, so a wrong length ends with the bytes.
             Some(length) => (0..length).try_for_each(|_| read(self)),

@@ -8,12 +8,14 @@ mod single;
 mod transactions;
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use minicbor::data::Type;
 use stator_model::expression::DocumentPath;
-use stator_model::{ApiError, KeySchema, PrimaryKey};
+use stator_model::limits::BODY_SIZE_BYTES_MAX;
+use stator_model::{ApiError, ErrorCode, KeySchema, PrimaryKey};
 
 use super::answer::Shape;
 use super::cbor::{Read, Reader, unreadable};
@@ -21,6 +23,9 @@ use super::key::read_key;
 use super::lists::{AttributeLists, ListId};
 use super::method::Method;
 use super::scan::Frame;
+
+/// The buffer that even the shortest part of a batch has.
+const PART_BYTES_MIN: usize = 256;
 
 #[derive(Debug)]
 pub(crate) enum Request<'b> {
@@ -74,9 +79,20 @@ pub(super) type Paths = Option<Vec<DocumentPath>>;
 struct Known<'k> {
     schemas: &'k BTreeMap<String, KeySchema>,
     lists: &'k dyn AttributeLists,
+    /// What the parts of a batch or a transaction take so far.
+    parts_bytes: Cell<usize>,
 }
 
 impl Known<'_> {
+    /// Counts the JSON of one part. A few bytes of CBOR name a whole list of attributes, so the JSON can be far longer.
+    fn part(&self, json: Vec<u8>) -> Read<Vec<u8>> {
+        self.parts_bytes.set(self.parts_bytes.get() + json.len().max(PART_BYTES_MIN));
+        match self.parts_bytes.get() > BODY_SIZE_BYTES_MAX {
+            true => Err(ApiError::without_message(ErrorCode::RequestEntityTooLarge).into()),
+            false => Ok(json),
+        }
+    }
+
     fn schema(&self, table: &str) -> Read<&KeySchema> {
         self.schemas.get(table).ok_or_else(|| ApiError::not_found().into())
     }
@@ -128,7 +144,7 @@ impl DataRequest<'_> {
         schemas: &BTreeMap<String, KeySchema>,
         lists: &dyn AttributeLists,
     ) -> Result<Translated, Box<ApiError>> {
-        let known = &Known { schemas, lists };
+        let known = &Known { schemas, lists, parts_bytes: Cell::new(0) };
         match self.method {
             Method::GetItem => single::get_item(self, known),
             Method::PutItem | Method::DeleteItem | Method::UpdateItem => single::write(self, known),

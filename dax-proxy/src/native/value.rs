@@ -169,6 +169,13 @@ mod tests {
     }
 
     #[test]
+    fn a_value_that_would_take_far_more_memory_than_any_item_is_refused() {
+        let maps = |count| [vec![0x9f], vec![0xa0; count], vec![0xff]].concat();
+        assert!(read_value(&mut Reader::new(&maps(1_000))).is_ok());
+        assert!(read_value(&mut Reader::new(&maps(1_000_000))).is_err());
+    }
+
+    #[test]
     fn nesting_is_bounded() {
         let deep = [vec![0x81; 10_000], vec![0x01]].concat();
         let error = read_value(&mut Reader::new(&deep)).unwrap_err();

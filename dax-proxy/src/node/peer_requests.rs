@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use stator_kit::memory::Reservation;
 use stator_model::KeyAttribute;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -22,7 +23,11 @@ pub(crate) struct PeerRequests {
 }
 
 impl PeerHandler for PeerRequests {
-    fn forwarded(&self, request: Forward) -> BoxFuture<'static, Option<Answer>> {
+    fn forwarded(
+        &self,
+        request: Forward,
+        memory: Reservation,
+    ) -> BoxFuture<'static, Option<Answer>> {
         let (proxy, permits) = (Arc::clone(&self.proxy), Arc::clone(&self.permits));
         Box::pin(async move {
             if !proxy.is_primary() {
@@ -36,6 +41,7 @@ impl PeerHandler for PeerRequests {
                 principal: Arc::new(request.principal),
                 operation: request.operation,
                 body: request.body,
+                memory,
             };
             Some(proxy.call_here(call).await)
         })

@@ -8,6 +8,7 @@ mod merge;
 mod request;
 
 use bytes::Bytes;
+use stator_kit::memory::Reservation;
 use stator_model::Operation;
 use tokio::time::Instant;
 
@@ -17,7 +18,7 @@ use super::{Call, Proxy, malformed};
 use crate::answer::{Answer, CacheOutcome, Failure};
 use crate::cache::item_cache::{FillResult, Flight, joined};
 use crate::cache::{CachedItem, FillStart, FillTicket};
-use crate::upstream::StoreAnswer;
+use crate::upstream::{AnswerMemory, StoreAnswer};
 use crate::wire::{Members, ObjectWriter};
 
 /// How often a key is tried if the requests that fetch it go away. After this the key is answered as unprocessed.
@@ -54,12 +55,13 @@ impl Proxy {
             return Ok(self.pass(call).await);
         };
         self.look_up(&mut request, now);
-        let first_answer = self.fill(&mut request, now).await?;
+        let first_answer = self.fill(&mut request, now, &call.memory).await?;
+        call.memory.reserve(merge::cost_bytes(&request)).await?;
         merge::answer(&request, first_answer.as_ref())
     }
 
     /// Fetches those of the keys that the cache does not hold, and sends all of them to the replicas.
-    pub(super) async fn fill_batch(&self, body: &[u8]) -> Result<(), Answer> {
+    pub(super) async fn fill_batch(&self, body: &[u8], memory: &Reservation) -> Result<(), Answer> {
         let members = Members::parse(body).map_err(malformed)?;
         let by_table = required(&members, "RequestItems")?;
         let by_table = Members::parse(by_table.as_bytes()).map_err(malformed)?;
@@ -70,7 +72,7 @@ impl Proxy {
         let Some(mut request) = BatchRequest::read(self, &members, &by_table, now).await? else {
             return Ok(());
         };
-        self.fill(&mut request, now).await?;
+        self.fill(&mut request, now, memory).await?;
         if let Some(cluster) = &self.cluster {
             let keys = request.cached.iter().flat_map(|part| &part.keys);
             keys.for_each(|key| cluster.tell_held(&key.cache_key));
@@ -84,15 +86,22 @@ impl Proxy {
         &self,
         request: &mut BatchRequest<'_>,
         now: Instant,
+        memory: &Reservation,
     ) -> Result<Option<StoreAnswer>, Answer> {
         let mut first_answer = None;
         for round in 0..ROUNDS_MAX {
             self.start_fills(request, now);
-            let answered = self.fetch(request, round == 0).await?;
+            let answered = self.fetch(request, round == 0, memory).await?;
             if round == 0 {
                 first_answer = answered;
             }
-            if !wait_for_others(request).await {
+            // The keys that it stops waiting for are answered as unprocessed.
+            let some_have_left = tokio::select! {
+                biased;
+                left = wait_for_others(request) => left,
+                () = memory.needed_by_others() => false,
+            };
+            if !some_have_left {
                 break;
             }
         }
@@ -121,8 +130,7 @@ impl Proxy {
             }
         }
         let body = members.with(&[("RequestItems", Some(&request_items.finish()))]);
-        let call =
-            Call { principal: std::sync::Arc::clone(&call.principal), body: body.into(), ..*call };
+        let call = Call { body: body.into(), ..call.clone() };
         Ok(self.pass(&call).await)
     }
 
@@ -160,6 +168,7 @@ impl Proxy {
         &self,
         request: &mut BatchRequest<'_>,
         first: bool,
+        memory: &Reservation,
     ) -> Result<Option<StoreAnswer>, Answer> {
         let Some(body) = request.upstream_body(self.strong_fills, first) else {
             return Ok(None);
@@ -167,7 +176,8 @@ impl Proxy {
         let may_store: Vec<bool> =
             request.cached.iter().map(|part| part.table.may_store()).collect();
         self.metrics.fills.inc();
-        let answered = self.upstream.call(Operation::BatchGetItem, Bytes::from(body)).await;
+        let (body, memory) = (Bytes::from(body), AnswerMemory::Read(memory));
+        let answered = self.upstream.call_within(Operation::BatchGetItem, body, memory).await;
         let answered = match answered {
             Ok(answered) if answered.is_success() => answered,
             Ok(answered) => {

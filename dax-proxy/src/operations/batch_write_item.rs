@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::value::RawValue;
+use stator_kit::memory::Reservation;
 use stator_model::operations::BatchWriteItemRequest;
 use stator_model::{ApiError, KeySchema, Operation, PrimaryKey};
 use tokio::time::Instant;
@@ -13,7 +14,7 @@ use super::write::{outcome_of_silence, required};
 use super::{Call, Proxy, item_key, malformed};
 use crate::answer::{Answer, CacheOutcome, Failure};
 use crate::cache::{CacheKey, CachedItem, WriteOutcome, WriteTicket};
-use crate::upstream::{StoreAnswer, Table};
+use crate::upstream::{AnswerMemory, StoreAnswer, Table};
 use crate::wire::{Members, ObjectWriter, array, item_json, parse_item};
 
 /// The store refuses more than 25 requests. This only bounds the work of the proxy.
@@ -68,13 +69,15 @@ impl Proxy {
         let body = members.with(&[("RequestItems", Some(&request_items.finish()))]).into();
 
         let proxy = Arc::clone(self);
-        self.run_to_end("batch write", proxy.send_batch(body, writes, tables)).await
+        self.run_to_end("batch write", proxy.send_batch(body, call.memory.clone(), writes, tables))
+            .await
     }
 
     /// Sends the batch, with a fence for each write. `tables` has the tables by name.
     async fn send_batch(
         self: Arc<Self>,
         body: Bytes,
+        memory: Reservation,
         writes: Vec<BatchWrite>,
         tables: BTreeMap<String, Arc<Table>>,
     ) -> Answer {
@@ -86,8 +89,12 @@ impl Proxy {
                 image,
             })
             .collect();
-        let answered =
-            self.upstream.call(Operation::BatchWriteItem, body).await.map_err(Failure::Upstream);
+        let sent = self.upstream.call_within(
+            Operation::BatchWriteItem,
+            body,
+            AnswerMemory::Write(&memory),
+        );
+        let answered = sent.await.map_err(Failure::Upstream);
         let now = Instant::now();
         let tenure = self.tenure();
         let failure = match answered {

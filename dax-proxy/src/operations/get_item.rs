@@ -1,6 +1,7 @@
 //! GetItem over HTTP: answered from the item cache. After a miss, one consistent read fetches the whole item.
 
 use bytes::Bytes;
+use stator_kit::memory::Reservation;
 use stator_model::{KeySchema, Operation, PrimaryKey};
 use tokio::time::Instant;
 
@@ -10,7 +11,7 @@ use super::{Call, Proxy, malformed, table_name};
 use crate::answer::{Answer, CacheOutcome, Failure};
 use crate::cache::item_cache::{FillResult, joined};
 use crate::cache::{CachedItem, FillStart};
-use crate::upstream::StoreAnswer;
+use crate::upstream::{AnswerMemory, StoreAnswer};
 use crate::wire::{CapacityMode, Members, ObjectWriter, ReadCapacity, item_json, parse_item};
 
 /// Members that the cache understands. The store answers a request with others.
@@ -43,11 +44,11 @@ impl Proxy {
             Lookup::Hit(_, item) => shape.answer(&item, CacheOutcome::Hit),
             Lookup::Miss(entry) => {
                 self.metrics.item_misses.inc();
-                let result = self.fill_item(&shape, &entry).await;
+                let result = self.fill_item(&shape, &entry, &call.memory).await;
                 self.fetched(&shape, result, CacheOutcome::Miss)
             }
             Lookup::NoHits(entry) => {
-                let result = self.fetch_item(&shape, &entry).await;
+                let result = self.fetch_item(&shape, &entry, &call.memory).await;
                 self.fetched(&shape, result, CacheOutcome::Bypass)
             }
             Lookup::Unclear => Ok(self.pass(call).await),
@@ -55,7 +56,12 @@ impl Proxy {
     }
 
     /// Fetches an item and stores it, or waits for the request that already does.
-    async fn fill_item(&self, shape: &Shape<'_>, entry: &Entry) -> FillResult<Failure> {
+    async fn fill_item(
+        &self,
+        shape: &Shape<'_>,
+        entry: &Entry,
+        memory: &Reservation,
+    ) -> FillResult<Failure> {
         let Entry { table, key, .. } = entry;
         loop {
             match self.items.start_fill(&table.handle, key, Instant::now()) {
@@ -68,7 +74,7 @@ impl Proxy {
                 }
                 FillStart::Lead(ticket) => {
                     let may_store = table.may_store();
-                    let result = self.fetch_item(shape, entry).await;
+                    let result = self.fetch_item(shape, entry, memory).await;
                     let now = Instant::now();
                     match may_store {
                         true => ticket.finish(result.clone(), now),
@@ -99,7 +105,12 @@ impl Proxy {
     }
 
     /// Reads the whole item from the store.
-    async fn fetch_item(&self, shape: &Shape<'_>, entry: &Entry) -> FillResult<Failure> {
+    async fn fetch_item(
+        &self,
+        shape: &Shape<'_>,
+        entry: &Entry,
+        memory: &Reservation,
+    ) -> FillResult<Failure> {
         self.metrics.fills.inc();
         let key = entry.primary_key.to_item(&entry.table.key_schema);
         let mut body = ObjectWriter::new();
@@ -108,7 +119,8 @@ impl Proxy {
         if self.strong_fills {
             body.member("ConsistentRead", b"true");
         }
-        let answered = self.upstream.call(Operation::GetItem, Bytes::from(body.finish())).await;
+        let (body, memory) = (Bytes::from(body.finish()), AnswerMemory::Read(memory));
+        let answered = self.upstream.call_within(Operation::GetItem, body, memory).await;
         let answered = answered.map_err(Failure::Upstream)?;
         if !answered.is_success() {
             return Err(Failure::Refused(answered));

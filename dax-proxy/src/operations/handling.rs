@@ -35,6 +35,11 @@ pub(crate) enum Handling {
 }
 
 impl Handling {
+    /// Whether the operation reads items and surely changes nothing, so that its answer may be dropped.
+    pub(crate) fn only_reads(self) -> bool {
+        matches!(self, Self::GetItem | Self::BatchGetItem | Self::Page | Self::TransactGetItems)
+    }
+
     pub(crate) fn of(operation: Operation) -> Self {
         use Operation as O;
         match operation {

@@ -68,6 +68,7 @@ async fn a_hit_asks_nobody_and_its_cost_is_shown() {
             Bytes::from(body)
         })
         .collect();
+    let budget = stator_kit::memory::Budget::new(64 << 20);
     let mut best = Duration::MAX;
     for _ in 0..ROUNDS {
         let started = Instant::now();
@@ -76,6 +77,7 @@ async fn a_hit_asks_nobody_and_its_cost_is_shown() {
                 principal: Arc::clone(&principal),
                 operation: Operation::GetItem,
                 body: body.clone(),
+                memory: budget.reservation(),
             };
             let answer = proxy.call(call).await;
             assert_eq!(answer.outcome, CacheOutcome::Hit);

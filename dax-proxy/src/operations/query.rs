@@ -9,6 +9,7 @@ use crate::answer::{Answer, CacheOutcome, Failure};
 use crate::cache::item_cache::joined;
 use crate::cache::{CacheKey, PageFillStart, QueryPage};
 use crate::metrics::Pages;
+use crate::upstream::AnswerMemory;
 use crate::wire::{CapacityMode, Members, ReadCapacity, normalised};
 
 impl Proxy {
@@ -56,7 +57,8 @@ impl Proxy {
                 },
                 PageFillStart::Lead(ticket) => {
                     // The client's own request, which is an eventually consistent read.
-                    let answered = self.upstream.call(call.operation, call.body.clone()).await;
+                    let (body, memory) = (call.body.clone(), AnswerMemory::Read(&call.memory));
+                    let answered = self.upstream.call_within(call.operation, body, memory).await;
                     let result = match answered {
                         Ok(answered) if answered.is_success() => match page_of(&answered.body) {
                             Some(page) => {

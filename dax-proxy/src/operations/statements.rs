@@ -15,6 +15,7 @@ use stator_model::{ApiError, AttributeValue, Operation};
 use super::tables_written::TablesWritten;
 use super::{Call, Proxy};
 use crate::answer::Answer;
+use crate::upstream::AnswerMemory;
 
 impl Proxy {
     /// Sends statements, and drops the tables that they write.
@@ -24,7 +25,7 @@ impl Proxy {
             self.authorize_action(&call.principal, statement.action(), statement.table())?;
         }
         match written(&statements) {
-            None => Ok(self.pass(call).await),
+            None => Ok(self.pass_within(call, AnswerMemory::Read(&call.memory)).await),
             Some(written) => self.pass_and_drop(call, written, false).await,
         }
     }

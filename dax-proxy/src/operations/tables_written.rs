@@ -10,6 +10,7 @@ use super::{Call, Proxy};
 use crate::answer::{Answer, CacheOutcome};
 use crate::cache::TableId;
 use crate::cluster::CacheChange;
+use crate::upstream::AnswerMemory;
 use crate::wire::Members;
 
 /// The tables that such a request may change.
@@ -57,8 +58,10 @@ impl Proxy {
         // its name.
         let before = self.held_of(&written).await;
         let (proxy, operation, body) = (Arc::clone(self), call.operation, call.body.clone());
+        let memory = call.memory.clone();
         self.run_to_end("request on tables", async move {
-            let answered = proxy.upstream.call(operation, body).await;
+            let answered =
+                proxy.upstream.call_within(operation, body, AnswerMemory::Write(&memory)).await;
             let names = match &written {
                 TablesWritten::Named(names) => Some(names),
                 TablesWritten::Any => None,

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use stator_kit::memory::Reservation;
 use stator_model::operations::{
     TransactGetItemsRequest, TransactWriteAction, TransactWriteItem, TransactWriteItemsRequest,
 };
@@ -17,7 +18,7 @@ use super::write::outcome_of_silence;
 use super::{Call, Proxy, item_key};
 use crate::answer::{Answer, CacheOutcome};
 use crate::cache::{WriteOutcome, WriteTicket};
-use crate::upstream::{StoreAnswer, Table};
+use crate::upstream::{AnswerMemory, StoreAnswer, Table};
 use crate::wire::{ObjectWriter, array, item_json};
 
 /// An item that a transaction writes.
@@ -66,13 +67,15 @@ impl Proxy {
         // which one counts.
         let body = request.to_json().into();
         let (proxy, operation) = (Arc::clone(self), call.operation);
+        let memory = call.memory.clone();
         self.run_to_end("transaction", async move {
             let fence = |item: &Written| {
                 let key = item_key(item.table.handle.id(), &item.primary_key);
                 proxy.items.start_write(&item.table.handle, key)
             };
             let fences: Vec<_> = written.iter().map(fence).collect();
-            let answered = proxy.upstream.call(operation, body).await;
+            let answered =
+                proxy.upstream.call_within(operation, body, AnswerMemory::Write(&memory)).await;
             let outcome = match &answered {
                 Ok(answered) => outcome_of(answered),
                 Err(error) => outcome_of_silence(*error),
@@ -96,7 +99,7 @@ impl Proxy {
                     let answer = Answer::passed(answered, CacheOutcome::Bypass);
                     let answer = proxy.settled(tenure, &changes, answer).await;
                     if let Some(again) = again {
-                        proxy.read_again(again);
+                        proxy.read_again(again, memory.budget().reservation());
                     }
                     answer
                 }
@@ -108,13 +111,13 @@ impl Proxy {
 
     /// Reads the items of a transaction for whoever asks next. Nobody waits for it. If too many transactions are being
     /// read, the next reader fetches the items.
-    fn read_again(self: &Arc<Self>, request: Vec<u8>) {
+    fn read_again(self: &Arc<Self>, request: Vec<u8>, memory: Reservation) {
         let Ok(place) = Arc::clone(&self.refreshes).try_acquire_owned() else {
             return;
         };
         let proxy = Arc::clone(self);
         self.tasks.spawn_background("refresh", async move {
-            if let Err(answer) = proxy.fill_batch(&request).await {
+            if let Err(answer) = proxy.fill_batch(&request, &memory).await {
                 debug!(status = %answer.status, "the items of a transaction could not be read again");
             }
             drop(place);

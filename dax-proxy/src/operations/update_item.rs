@@ -59,6 +59,7 @@ impl Proxy {
             table,
             primary_key,
             body: body.into(),
+            memory: call.memory.clone(),
             on_success,
         };
         self.write(write).await

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use stator_kit::memory::Reservation;
 use stator_model::{ApiError, Operation, PrimaryKey};
 use tokio::time::Instant;
 
@@ -10,7 +11,7 @@ use super::{Call, Proxy, item_key, malformed, table_name};
 use crate::answer::{Answer, CacheOutcome, throttled};
 use crate::cache::{CachedItem, WriteOutcome};
 use crate::cluster::CacheChange;
-use crate::upstream::{StoreAnswer, Table, UpstreamError};
+use crate::upstream::{AnswerMemory, StoreAnswer, Table, UpstreamError};
 use crate::wire::{Members, item_json, parse_item};
 
 /// After an acknowledged write: the new entry of the key, and the caller's answer.
@@ -23,6 +24,7 @@ pub(super) struct Write {
     pub(super) table: Arc<Table>,
     pub(super) primary_key: PrimaryKey,
     pub(super) body: Bytes,
+    pub(super) memory: Reservation,
     pub(super) on_success: OnSuccess,
 }
 
@@ -52,6 +54,7 @@ impl Proxy {
             table,
             primary_key: primary_key.map_err(in_item_write)?,
             body,
+            memory: call.memory.clone(),
             on_success: Box::new(move |answered| {
                 let item = match puts {
                     true => CachedItem::from_item_json(&json),
@@ -68,11 +71,13 @@ impl Proxy {
     pub(super) async fn write(self: &Arc<Self>, write: Write) -> Result<Answer, Answer> {
         let proxy = Arc::clone(self);
         self.run_to_end("write", async move {
-            let Write { operation, table_name, table, primary_key, body, on_success } = write;
+            let Write { operation, table_name, table, primary_key, body, memory, on_success } =
+                write;
             let may_store = table.may_store();
             let key = item_key(table.handle.id(), &primary_key);
             let ticket = proxy.items.start_write(&table.handle, key);
-            let answered = proxy.upstream.call(operation, body).await;
+            let answered =
+                proxy.upstream.call_within(operation, body, AnswerMemory::Write(&memory)).await;
             let (outcome, answer) = match answered {
                 Ok(answered) if answered.is_success() => on_success(answered),
                 Ok(answered) => {
@@ -125,8 +130,10 @@ impl Proxy {
         call: &Call,
     ) -> Result<Answer, Answer> {
         let (proxy, operation, body) = (Arc::clone(self), call.operation, call.body.clone());
+        let memory = call.memory.clone();
         self.run_to_end("write", async move {
-            let answered = proxy.upstream.call(operation, body).await;
+            let answered =
+                proxy.upstream.call_within(operation, body, AnswerMemory::Write(&memory)).await;
             let refused = is_refused(&answered);
             let answer = match answered {
                 Ok(answered) => Answer::passed(answered, CacheOutcome::Bypass),
@@ -163,7 +170,7 @@ fn outcome_of_answer(answered: &StoreAnswer) -> WriteOutcome {
 pub(super) fn outcome_of_silence(error: UpstreamError) -> WriteOutcome {
     match error {
         UpstreamError::NotSent => WriteOutcome::NotExecuted,
-        UpstreamError::Lost => WriteOutcome::Unknown,
+        UpstreamError::Lost | UpstreamError::NoMemory => WriteOutcome::Unknown,
     }
 }
 

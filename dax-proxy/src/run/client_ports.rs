@@ -7,15 +7,14 @@ use stator_kit::sigv4::Verifier;
 use stator_kit::task::TaskOwner;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::caches::Caches;
 use super::ports::TlsPort;
 use super::{Base, FILES_INTERVAL, NativeState};
 use crate::clients::{
-    ClientPort, Clients, HttpService, LARGE_MAX, NativeService, Protocol, SidecarService,
-    accept_tls, protocol_of,
+    ClientPort, Clients, HttpService, NativeService, Protocol, SidecarService, accept_tls,
+    protocol_of,
 };
 use crate::metrics::Metrics;
 
@@ -47,7 +46,6 @@ impl ClientPorts {
                 clock: Arc::clone(&base.clock),
                 lists: native.lists,
                 node_id: native.node_id,
-                large: Semaphore::new(LARGE_MAX),
             }),
             metrics: Arc::clone(&base.metrics),
             server_metrics: ServerMetrics::register(
@@ -122,6 +120,7 @@ impl ClientPorts {
     fn server_options(&self, name: &'static str) -> ServerOptions {
         ServerOptions {
             metrics: self.server_metrics.clone(),
+            memory: self.http.clients.memory.clone(),
             // A client of a cluster has other nodes to go to. While it waits here, it does not know that it should.
             over_limit: OverLimit::IsClosed,
             ..ServerOptions::new(name)

@@ -91,7 +91,8 @@ impl ClusterNode {
                 Electorate::Lease(Box::new(lease))
             }
         };
-        cluster::serve(listener, tls, Arc::clone(&cluster), Arc::new(requests), &base.tasks);
+        let (requests, memory) = (Arc::new(requests), base.memory.clone());
+        cluster::serve(listener, tls, Arc::clone(&cluster), requests, memory, &base.tasks);
         cluster.start(electorate);
         Ok(())
     }

@@ -79,6 +79,8 @@ pub struct CacheOptions {
     pub strong_fills: bool,
     /// Requests in flight; the proxy refuses more.
     pub requests_max: usize,
+    /// The budget for their bytes. `None`: it follows the memory limit of the process.
+    pub request_memory_bytes: Option<usize>,
 }
 
 /// The cache cluster that a node belongs to.

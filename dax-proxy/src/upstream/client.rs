@@ -12,6 +12,7 @@ use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use prometheus_client::registry::Registry;
 use stator_kit::clock::SharedClock;
 use stator_kit::http::{AMZ_JSON, ClientError, ClientOptions, HttpClient, dial};
+use stator_kit::memory::{Intake, Reservation};
 use stator_kit::ops::Readiness;
 use stator_kit::sigv4::{AccessKey, Signer};
 use stator_kit::task::TaskOwner;
@@ -36,6 +37,9 @@ pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Time to open a connection for another protocol than HTTP; as long as HTTP connections have.
 const DIAL_PATIENCE: Duration = Duration::from_secs(2);
+
+/// An answer is in memory as it arrived, as entries of the cache, and as the client gets it.
+const ANSWER_COPIES: usize = 3;
 
 const TARGET: HeaderName = HeaderName::from_static("x-amz-target");
 /// The proxy cuts answers into members, and would have to decompress them first.
@@ -89,6 +93,17 @@ pub(crate) enum UpstreamError {
     NotSent,
     /// It may have been executed.
     Lost,
+    /// The store has answered a read, and the memory budget had no room for the answer.
+    NoMemory,
+}
+
+/// The memory in which an answer of the store is kept.
+#[derive(Clone, Copy)]
+pub(crate) enum AnswerMemory<'a> {
+    /// The answer waits for room, and may be dropped.
+    Read(&'a Reservation),
+    /// The answer is always read, because the caches and the client must learn the outcome.
+    Write(&'a Reservation),
 }
 
 /// Why a sidecar gets no changes.
@@ -106,6 +121,15 @@ pub enum UpstreamStartError {
     Tls(#[from] TlsError),
     #[error("the endpoint does not say which region it is in; --region says it")]
     Region,
+}
+
+impl AnswerMemory<'_> {
+    pub(crate) fn intake(self) -> Intake {
+        match self {
+            Self::Read(memory) => Intake::new(memory, ANSWER_COPIES),
+            Self::Write(memory) => Intake::forced(memory, ANSWER_COPIES),
+        }
+    }
 }
 
 impl Upstream {
@@ -144,7 +168,19 @@ impl Upstream {
         }
     }
 
-    /// Sends one operation, once.
+    /// Sends one operation of a client, once.
+    pub(crate) async fn call_within(
+        &self,
+        operation: Operation,
+        body: Bytes,
+        memory: AnswerMemory<'_>,
+    ) -> Result<StoreAnswer, UpstreamError> {
+        let mut request = self.request(operation, body)?;
+        request.extensions_mut().insert(memory.intake());
+        self.send(request).await
+    }
+
+    /// Sends one operation that the proxy needs for itself, once.
     pub(crate) async fn call(
         &self,
         operation: Operation,
@@ -159,6 +195,7 @@ impl Upstream {
         &self,
         parts: &http::request::Parts,
         body: Bytes,
+        memory: AnswerMemory<'_>,
     ) -> Result<StoreAnswer, UpstreamError> {
         let mut uri = self.endpoint.clone().into_parts();
         uri.path_and_query = parts.uri.path_and_query().cloned();
@@ -171,6 +208,7 @@ impl Upstream {
             headers.remove(name);
         }
         *request.headers_mut() = headers;
+        request.extensions_mut().insert(memory.intake());
         self.send(request).await
     }
 
@@ -228,6 +266,7 @@ impl Upstream {
                 self.note_reachable(false, Some(&source));
                 Err(UpstreamError::NotSent)
             }
+            Err(error) if error.is_exhausted() => Err(UpstreamError::NoMemory),
             Err(error) => {
                 self.metrics.lost.inc();
                 self.note_reachable(false, Some(&error));

@@ -70,6 +70,7 @@ pub(crate) fn cache_options() -> CacheOptions {
         query_ttl: Some(Duration::from_secs(300)),
         strong_fills: true,
         requests_max: 1_024,
+        request_memory_bytes: None,
     }
 }
 

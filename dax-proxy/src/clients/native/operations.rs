@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use stator_front::reserve_for_json;
 use stator_kit::access::Principal;
+use stator_kit::memory::Reservation;
 use stator_model::{ApiError, ErrorCode, KeySchema, Operation};
 use tokio::time::Instant;
 use tracing::{Instrument as _, debug_span};
@@ -39,8 +41,9 @@ impl NativeService {
         method: Method,
         request: &DataRequest<'_>,
         maps: Maps,
+        memory: &Reservation,
     ) -> Bytes {
-        match self.try_data(principal, method, request, maps).await {
+        match self.try_data(principal, method, request, maps, memory).await {
             Ok(bytes) => bytes,
             Err(refusal) => self.refusal(&refusal),
         }
@@ -52,6 +55,7 @@ impl NativeService {
         method: Method,
         request: &DataRequest<'_>,
         maps: Maps,
+        memory: &Reservation,
     ) -> Result<Bytes, Answer> {
         let unknown = || ApiError::without_message(ErrorCode::UnknownOperationException);
         let operation = method.operation().ok_or_else(unknown)?;
@@ -59,6 +63,7 @@ impl NativeService {
         if maps == Maps::Definite && method == Method::GetItem {
             let hit = self.hit(&principal, request).await?;
             if let Some(bytes) = hit {
+                memory.keep(bytes.len()).await?;
                 return Ok(bytes);
             }
         }
@@ -68,7 +73,8 @@ impl NativeService {
             schemas.insert(table.clone(), schema);
         }
         let Translated { body, shape } = self.translated(request, &schemas).await?;
-        let call = Call { principal, operation, body };
+        reserve_for_json(&body, memory).await?;
+        let call = Call { principal, operation, body, memory: memory.clone() };
         let answer = match operation {
             Operation::BatchWriteItem => self.write_whole_batch(call).await?,
             _ => self.call(call).await,

@@ -8,17 +8,20 @@
 //! The sidecar itself answers only the question for the nodes, after the cluster has accepted the caller. Else the
 //! client would connect to nodes past the sidecar, which it may not even reach.
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use futures::FutureExt as _;
+use stator_kit::memory::{Intake, Reservation};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 use tracing::debug;
 
 use super::READ_BYTES;
-use crate::native::{FRAME_HEADER_BYTES, Method, Scanner};
-use crate::upstream::{RawConnection, Upstream, UpstreamError};
+use crate::native::{FRAME_HEADER_BYTES, Method, REQUEST_BYTES_MAX, Scanner};
+use crate::operations::answer_memory;
+use crate::upstream::{AnswerMemory, RawConnection, Upstream, UpstreamError};
 
 /// From a request to its whole answer. A cache node may have to send a batch several times.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -65,7 +68,10 @@ impl Relay {
         upstream: &Upstream,
         method: Method,
         request: &[u8],
+        memory: &Reservation,
     ) -> Result<Bytes, UpstreamError> {
+        let of_operation = |operation| answer_memory(operation, memory);
+        let intake = method.operation().map_or(AnswerMemory::Write(memory), of_operation).intake();
         let authorization = self.authorization.clone().unwrap_or_default();
         let standing = self.line.take().and_then(still_quiet);
         let (mut line, start) = match standing {
@@ -82,12 +88,15 @@ impl Relay {
             line.write_all(&start).await?;
             line.write_all(request).await?;
             line.flush().await?;
-            self.answer(&mut line, method).await
+            self.answer(&mut line, method, &intake).await
         });
         let failure = match asked.await {
             Ok(Ok(answer)) => {
                 self.line = Some((line, true));
                 return Ok(answer);
+            }
+            Ok(Err(error)) if error.kind() == ErrorKind::OutOfMemory => {
+                return Err(UpstreamError::NoMemory);
             }
             Ok(Err(error)) => Some(error),
             Err(_) => None,
@@ -96,7 +105,12 @@ impl Relay {
         Err(UpstreamError::Lost)
     }
 
-    async fn answer(&self, line: &mut RawConnection, method: Method) -> std::io::Result<Bytes> {
+    async fn answer(
+        &self,
+        line: &mut RawConnection,
+        method: Method,
+        intake: &Intake,
+    ) -> std::io::Result<Bytes> {
         let (mut buffer, mut scanner) = (BytesMut::new(), Scanner::default());
         loop {
             let answer = buffer.get(self.header_bytes..).unwrap_or_default();
@@ -106,9 +120,11 @@ impl Relay {
                 buffer.truncate(length);
                 return Ok(buffer.freeze());
             }
+            let reserved = intake.at_least(buffer.len(), REQUEST_BYTES_MAX).await;
+            reserved.map_err(|_| ErrorKind::OutOfMemory)?;
             buffer.reserve(READ_BYTES);
             if line.read_buf(&mut buffer).await? == 0 {
-                return Err(std::io::ErrorKind::UnexpectedEof.into());
+                return Err(ErrorKind::UnexpectedEof.into());
             }
         }
     }

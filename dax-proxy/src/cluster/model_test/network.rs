@@ -216,7 +216,9 @@ impl Transport for Link {
     ) -> BoxFuture<'static, Result<Forwarded, ForwardError>> {
         let (link, to) = (self.clone(), peer.name.clone());
         Box::pin(async move {
-            let answered = link.ask(&to, deadline, move |peers| peers.handler.forwarded(request));
+            let memory = stator_kit::memory::Budget::default().reservation();
+            let answered =
+                link.ask(&to, deadline, move |peers| peers.handler.forwarded(request, memory));
             match answered.await {
                 Ok(Some(answer)) => Ok(Forwarded {
                     status: answer.status,

@@ -40,18 +40,17 @@ pub(super) fn batch_get(
     writer.map(responses.len());
     for (table, items) in responses {
         let (schema, paths) = tables.get(&table).ok_or(Unreadable)?;
-        let items = parse_items(items.get().as_bytes())?;
+        let items: Vec<&RawValue> = serde_json::from_str(items.get())?;
         writer.text(&table);
-        match paths {
-            Some(paths) => {
-                writer.array(items.len());
-                items.iter().for_each(|item| write_projected(paths, item, writer));
-            }
-            None => {
-                writer.array(items.len() * 2);
-                for item in &items {
-                    writer.bytes(&item_key(schema, item)?);
-                    writer.bytes(&value_bytes(schema, item, ids));
+        writer.array(if paths.is_some() { items.len() } else { items.len() * 2 });
+        // One at a time: parsed, the items of a batch could take thirty times its 16 MB.
+        for item in items {
+            let item = parse_item(item.get())?;
+            match paths {
+                Some(paths) => write_projected(paths, &item, writer),
+                None => {
+                    writer.bytes(&item_key(schema, &item)?);
+                    writer.bytes(&value_bytes(schema, &item, ids));
                 }
             }
         }

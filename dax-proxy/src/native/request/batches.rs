@@ -26,7 +26,7 @@ pub(super) fn batch_get_item(request: &DataRequest<'_>, known: &Known<'_>) -> Re
         let paths = body.projection(reader.optional(Reader::bytes)?.as_deref())?;
         let mut keys = Vec::new();
         reader.elements(|reader| {
-            keys.push(item_json(&read_key(schema, &reader.bytes()?)?));
+            keys.push(known.part(item_json(&read_key(schema, &reader.bytes()?)?))?);
             Ok(())
         })?;
         body.json("Keys", &array(keys.iter().map(Vec::as_slice)));
@@ -56,14 +56,15 @@ pub(super) fn batch_write_item(request: &DataRequest<'_>, known: &Known<'_>) -> 
                 return Ok(());
             };
             let values = reader.optional(Reader::bytes)?;
-            writes.push(match values {
+            let write = match values {
                 None => object("DeleteRequest", &object("Key", &item_json(&of))),
                 Some(values) => {
                     let mut item = read_values(&values, known.lists)?;
                     item.extend(of);
                     object("PutRequest", &object("Item", &item_json(&item)))
                 }
-            });
+            };
+            writes.push(known.part(write)?);
             Ok(())
         })?;
         if key.is_some() {

@@ -41,7 +41,7 @@ pub(super) fn transact_get_items(request: &DataRequest<'_>, known: &Known<'_>) -
         body.text("TableName", Some(&table));
         body.item("Key", &read_key(schema, &key.bytes()?)?);
         let paths = body.projection(projection.optional(Reader::bytes)?.as_deref())?;
-        gets.push(object("Get", &body.finish()));
+        gets.push(known.part(object("Get", &body.finish()))?);
         items.push((schema.clone(), paths));
     }
     let mut body = Body::new();
@@ -85,7 +85,7 @@ pub(super) fn transact_write_items(
         if returns.optional(Reader::integer)? == Some(2) {
             body.text("ReturnValuesOnConditionCheckFailure", Some("ALL_OLD"));
         }
-        writes.push(object(name, &body.finish()));
+        writes.push(known.part(object(name, &body.finish()))?);
         schemas.push((table, schema.clone()));
     }
     let mut body = Body::new();
