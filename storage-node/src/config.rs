@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
+use stator_kit::memory::MemoryArgs;
 use stator_kit::sigv4::AccessKeyArgs;
 use stator_kit::telemetry::TelemetryArgs;
 use stator_model::wording::Wording;
@@ -159,6 +160,8 @@ pub struct DevArgs {
     #[arg(long, env = "STATOR_THROTTLING", value_enum, default_value_t = Throttling::Off)]
     pub throttling: Throttling,
     #[command(flatten)]
+    pub memory: MemoryArgs,
+    #[command(flatten)]
     pub console: ConsoleArgs,
     #[command(flatten)]
     pub backups: BackupArgs,
@@ -301,6 +304,8 @@ pub struct ServeArgs {
     /// DynamoDB's own limits for partitions and on-demand tables.
     #[arg(long, env = "STATOR_THROTTLING", value_enum, default_value_t = Throttling::Configured)]
     pub throttling: Throttling,
+    #[command(flatten)]
+    pub memory: MemoryArgs,
     #[command(flatten)]
     pub console: ConsoleArgs,
     #[command(flatten)]

@@ -8,6 +8,7 @@ mod backups;
 mod first_elections;
 mod join;
 mod listeners;
+mod memory;
 mod options;
 mod ports;
 mod ready;
@@ -37,6 +38,7 @@ pub use self::regions::Regions;
 
 use self::join::Joining;
 use self::listeners::Listeners;
+use self::memory::Budgets;
 use self::ports::Ports;
 use self::regions::keep_recorded;
 use self::repair::Repair;
@@ -109,6 +111,7 @@ impl Node {
         let mut registry = Registry::with_prefix("stator");
         let metrics = Metrics::register(&mut registry);
         let scrub = Scrub::open(volume.path(), options.upkeep.scrub, &mut registry);
+        let budgets = Budgets::register(options.request_memory_bytes, &mut registry);
         let registry = Arc::new(registry);
         let clock = Arc::new(CheckedClock::new(Arc::clone(&seams.clock)));
         let node = Self {
@@ -135,6 +138,7 @@ impl Node {
             credentials,
             regions_are_apart,
             server_tls,
+            budgets,
         };
         ports.serve(listeners, Arc::clone(&registry), metrics.api, metrics.http);
         let joining = Joining {

@@ -65,6 +65,8 @@ pub struct NodeOptions {
     pub cache_metrics: Vec<String>,
     /// Whether leaders answer strongly consistent reads by leases, as far as clocks and formats allow it.
     pub read_leases: bool,
+    /// The budget for requests in flight. Without it, the budget follows the memory limit of the process.
+    pub request_memory_bytes: Option<usize>,
     /// The limits to which tables are held.
     pub throttling: Throttling,
     /// What the node does with settings that nothing stands behind.

@@ -71,6 +71,7 @@ impl Member {
             admin_listen: Some(loopback(0)),
             ops_listen: Some(loopback(0)),
             cache_metrics: Vec::new(),
+            request_memory_bytes: None,
             read_leases: true,
             throttling: Throttling::Off,
             unbacked: UnbackedSettings::Store,

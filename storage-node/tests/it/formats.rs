@@ -47,6 +47,7 @@ pub(crate) fn dev_of_release(data_dir: PathBuf, newest: FormatLevel) -> NodeOpti
         admin_listen: None,
         ops_listen: None,
         cache_metrics: Vec::new(),
+        request_memory_bytes: None,
         read_leases: true,
         throttling: Throttling::Off,
         unbacked: UnbackedSettings::Store,

@@ -17,6 +17,7 @@ mod indexes;
 mod larger;
 mod log_size;
 mod membership;
+mod memory;
 mod reliability;
 mod sequences;
 mod transactions;

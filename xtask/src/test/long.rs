@@ -24,15 +24,16 @@ const SEEDS: &[(&str, &str)] = &[
 const SEEDED_TESTS: &str = "test(/_caught$/) | test(three_nodes_keep_their_promises) | test(the_invariants_hold) \
     | test(no_write_is_lost_or_made_twice) | test(restored_as_of::) | test(store_faults::) | test(model_test::) | test(placement::tests::)";
 
-const ENDURANCE: [(&str, &str); 6] = [
+const ENDURANCE: &[(&str, &str)] = &[
     ("STATOR_RECOVERED_TABLES", "2000"),
     ("STATOR_SEQUENCE_STEPS", "5000"),
     ("STATOR_KILLS", "10"),
+    ("STATOR_MEMORY_CLIENTS", "200"),
     ("STATOR_ENGINE_WRITE_SECONDS", "60"),
     ("STATOR_CACHE_FAULT_SECONDS", "60"),
     ("STATOR_OVERLOAD_SECONDS", "30"),
 ];
-const ENDURANCE_TESTS: &str = "(binary(=cluster) & test(/^sequences::|leaders_are_killed|a_paused_node_catches_up/)) \
+const ENDURANCE_TESTS: &str = "(binary(=cluster) & test(/^(sequences|memory)::|leaders_are_killed|a_paused_node_catches_up/)) \
     | test(never_stands_still) | test(grows_in_step_with_the_number_of_tables) \
     | (package(stator-dax-proxy) & test(/^(cluster::history|overload)::/))";
 
@@ -70,7 +71,7 @@ pub(super) fn seeds() -> Result<()> {
 
 pub(super) fn endurance() -> Result<()> {
     let mut tests = nextest::command(&junit::file("endurance"))?;
-    run(tests.args(["--profile=long", "--filterset", ENDURANCE_TESTS]).envs(ENDURANCE))?;
+    run(tests.args(["--profile=long", "--filterset", ENDURANCE_TESTS]).envs(ENDURANCE.iter().copied()))?;
     let mut away = pytest("dax", "api-server-away")?;
     run(away.args(["-k", "without_the_api_server"]).env("STATOR_API_AWAY_SECONDS", "60"))
 }

@@ -43,7 +43,7 @@ impl RpcHandler for Echo {
 async fn start(tls: Option<ReloadingServerConfig>, owner: &TaskOwner) -> String {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    serve(listener, tls, Arc::new(Echo), owner);
+    serve(listener, tls, Arc::new(Echo), stator_kit::memory::Budget::default(), owner);
     address
 }
 
@@ -126,7 +126,7 @@ async fn a_broken_connection_is_made_again() {
     let call = || client.call(NodeId(1), Service::Data, "ping".into(), soon());
     assert!(call().await.is_err());
     let listener = TcpListener::bind(&address).await.unwrap();
-    serve(listener, None, Arc::new(Echo), &owner);
+    serve(listener, None, Arc::new(Echo), stator_kit::memory::Budget::default(), &owner);
     // The first call may still meet the old connection; then a new one is made.
     let deadline = soon();
     while call().await.is_err() {

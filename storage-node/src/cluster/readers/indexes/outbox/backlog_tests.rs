@@ -40,6 +40,7 @@ pub(super) async fn start() -> Node {
         admin_listen: None,
         ops_listen: Some(([127, 0, 0, 1], 0).into()),
         cache_metrics: Vec::new(),
+        request_memory_bytes: None,
         read_leases: true,
         throttling: Throttling::Off,
         unbacked: UnbackedSettings::Store,
