@@ -41,6 +41,27 @@ pub enum StartError {
     Raft { group: GroupId, reason: String },
 }
 
+impl StartError {
+    /// What the volume has lost, if that is the cause.
+    #[must_use]
+    pub fn loss(&self) -> Option<String> {
+        use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
+        match self {
+            Self::Log(cause) if cause.kind() == InvalidData => Some(cause.to_string()),
+            Self::State { group, source }
+                if matches!(source.kind(), InvalidData | NotFound | UnexpectedEof) =>
+            {
+                Some(format!(
+                    "the file log/{:010}-*.snapshot cannot be installed: {source}",
+                    group.0
+                ))
+            }
+            Self::Engine(cause @ crate::engine::EngineError::Damaged(_)) => Some(cause.to_string()),
+            _ => None,
+        }
+    }
+}
+
 /// Why a group has no members yet.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -118,6 +139,38 @@ impl Replication {
             }
             Err(RaftError::Fatal(error)) => Err(InitializeError::Stopped(error.to_string())),
         }
+    }
+
+    /// Whether this node is one of the configured voters of `group`, and has not received the group's first entry.
+    #[must_use]
+    pub fn lacks_first_entry(&self, group: GroupId) -> bool {
+        let Some(replica) = self.groups.get(group) else { return false };
+        replica.config.voters.contains(&self.starter.resources.node)
+            && replica.server.log.is_empty()
+    }
+
+    /// Restarts a replica that [lacks the first entry](Self::lacks_first_entry), with that entry. Returns its new handle.
+    ///
+    /// Unlike [`Self::initialize_group`], this works after the replica has voted. It is safe at any time: every log of the group begins
+    /// with this entry, so the replica is then a follower that lags.
+    ///
+    /// # Errors
+    /// [`StartError`]. The replica has stopped then, and [`Self::open_group`] starts it again.
+    pub async fn write_first_entry(
+        &self,
+        group: GroupId,
+    ) -> Result<Option<GroupHandle>, StartError> {
+        let Some(replica) = self.groups.get(group) else { return Ok(None) };
+        let (log, voters) = (replica.server.log.clone(), replica.config.voters.clone());
+        let is_voter = voters.contains(&self.starter.resources.node);
+        drop(replica);
+        let while_stopped = async move {
+            if is_voter && let Err(error) = log.begin(voters).await {
+                tracing::warn!(%group, %error, "the first entry of a group was not written");
+            }
+            false
+        };
+        self.close_group(group, while_stopped).await
     }
 
     /// Answers a call of another node's replication.

@@ -10,6 +10,9 @@
 //! log is. If the group may count on the replica after all, it starts again. A group that has ended counts on nobody
 //! ([`super::ending`]).
 //!
+//! One node begins each data group of the founding plan. If that node is lost before the others have the group's first entry, they do
+//! not know the members and cannot elect a leader. So each voter writes that entry itself when it is overdue.
+//!
 //! The leader of the meta group does not give a group to a node that still holds a replica or remains of one
 //! (`NodeReport::holds`). So what is not wanted here stays unwanted until it is gone.
 
@@ -32,12 +35,16 @@ use crate::replication::{GroupConfig, GroupHandle, GroupId};
 const NOT_YET: Duration = Duration::from_secs(1);
 /// Pause after the storage has failed.
 const FAILED: Duration = Duration::from_secs(30);
+/// How long after the founding of the cluster a voter waits for the first entry of a group.
+const FIRST_ENTRY_WITHIN: Duration = Duration::from_secs(3);
 
 /// What this node does with its replica of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Move {
     Open,
     Close,
+    /// Makes sure that a replica of the founding plan gets its first entry.
+    Begin,
 }
 
 impl Cluster {
@@ -49,9 +56,17 @@ impl Cluster {
         let mut running = FuturesUnordered::new();
         loop {
             let state = self.catalog.current();
-            let open = self.groups.all().keys().copied().collect();
+            let open: BTreeSet<GroupId> = self.groups.all().keys().copied().collect();
             let held = self.replication.held_groups();
-            for (group, next) in moves(&state, self.node_id().0, &open, &held) {
+            let unbegun = open.iter().filter(|group| {
+                state.cluster.is_some()
+                    && **group != GroupId::META
+                    && self.replication.lacks_first_entry(**group)
+            });
+            let unbegun = unbegun.map(|group| (*group, Move::Begin));
+            for (group, next) in
+                moves(&state, self.node_id().0, &open, &held).into_iter().chain(unbegun)
+            {
                 // Each by itself: removing the data of a large group takes long.
                 if under_way.insert(group) {
                     running.push(async move {
@@ -74,6 +89,7 @@ impl Cluster {
         let taken = match next {
             Move::Open => self.open_replica(group).await,
             Move::Close => self.close_replica(group).await,
+            Move::Begin => self.begin_replica(group).await,
         };
         let pause = match taken {
             Ok(()) => return,
@@ -97,6 +113,30 @@ impl Cluster {
         Ok(())
     }
 
+    async fn begin_replica(self: &Arc<Self>, group: GroupId) -> Result<(), Refusal> {
+        sleep(FIRST_ENTRY_WITHIN).await;
+        if !self.replication.lacks_first_entry(group) {
+            return Ok(());
+        }
+        tracing::info!(%group, "the first entry of a group has not arrived; this node writes it");
+        self.stop_serving(group).await;
+        let restarted = self.replication.write_first_entry(group).await.map_err(|problem| {
+            tracing::error!(%group, %problem, "the replica of a group did not restart");
+            Refusal::StorageFailed
+        });
+        self.take_part(restarted?.ok_or(Refusal::NotExecuted)?);
+        Ok(())
+    }
+
+    /// From here on, requests for `group` go to other nodes.
+    async fn stop_serving(&self, group: GroupId) {
+        if let Some(local) = self.groups.get(group) {
+            self.groups.remove(group);
+            local.tasks.end().await;
+            self.archive.not_led(group, self.now_millis());
+        }
+    }
+
     /// Serves requests with a replica that has started, and does the group's work when it leads.
     fn take_part(self: &Arc<Self>, replica: GroupHandle) {
         let local = self.host(replica);
@@ -104,15 +144,10 @@ impl Cluster {
     }
 
     async fn close_replica(self: &Arc<Self>, group: GroupId) -> Result<(), Refusal> {
-        if let Some(local) = self.groups.get(group) {
-            if !self.is_left_out(group).await? {
-                return Err(Refusal::NotExecuted);
-            }
-            // From here on, requests go to other nodes.
-            self.groups.remove(group);
-            local.tasks.end().await;
-            self.archive.not_led(group, self.now_millis());
+        if self.groups.get(group).is_some() && !self.is_left_out(group).await? {
+            return Err(Refusal::NotExecuted);
         }
+        self.stop_serving(group).await;
         let node = Arc::clone(self);
         // While nobody can say, the replica stays.
         let is_left_out = Box::pin(async move { node.is_left_out(group).await.unwrap_or(false) });

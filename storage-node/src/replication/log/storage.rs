@@ -11,12 +11,12 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::super::checkpoint::Checkpoint;
-use super::super::ids::GroupId;
+use super::super::ids::{GroupId, NodeId};
 use super::super::raft::{
     RaftEntry, RaftLogId, RaftVote, Types, from_entry, from_log_id, from_vote, to_entry, to_log_id,
     to_vote,
 };
-use super::entry::{LogEntry, LogPosition, Vote};
+use super::entry::{LogEntry, LogPosition, Members, Payload, Vote};
 use super::group_log::GroupLog;
 use super::segments::OpenSegments;
 use super::writer::{LogHandle, Request, Work};
@@ -73,6 +73,26 @@ impl GroupLogStorage {
             Ok(())
         };
         self.submit_and_wait(Work::End(floor), change).await
+    }
+
+    pub(in crate::replication) fn is_empty(&self) -> bool {
+        self.log.lock().last().is_none()
+    }
+
+    /// Writes the entry with which Raft initializes a group of these `voters`, unless the log has begun. Raft must have stopped.
+    ///
+    /// # Errors
+    /// A log that has failed.
+    pub(in crate::replication) async fn begin(&self, mut voters: Vec<NodeId>) -> io::Result<()> {
+        if !self.is_empty() {
+            return Ok(());
+        }
+        voters.sort_unstable();
+        let entry = LogEntry {
+            position: LogPosition { term: 0, log_index: 0 },
+            payload: Payload::Members(Members { voters: vec![voters.clone()], nodes: voters }),
+        };
+        self.submit_and_wait(Work::Append(vec![entry.clone()]), |log, _| log.append(&entry)).await
     }
 
     /// Whether this node may vote for a candidate whose log ends at `last`.

@@ -199,3 +199,36 @@ fn a_replica_that_has_stopped_starts_again_while_nobody_can_say_that_it_is_left_
         nodes.stop().await;
     });
 }
+
+/// The founder is lost when the catalog has begun, and some data group has not. Returns whether the history came to that.
+async fn lose_the_founder(seed: u64) -> bool {
+    let (surroundings, level) = (Surroundings::default(), FormatLevel::NEWEST);
+    let nodes = TestNodes::found_in(surroundings, level, seed, Upkeep::default()).await;
+    let (founder, others) = nodes.nodes.split_first().unwrap();
+    let is_unknown =
+        |group: GroupId| others.iter().all(|node| node.replication.lacks_first_entry(group));
+    while is_unknown(GroupId::META) {
+        sleep(Duration::from_millis(1)).await;
+    }
+    // Messages that are on their way get lost, too.
+    nodes.cut_off(0, true);
+    nodes.crash(&[founder.node_id()]).await;
+    sleep(Duration::from_secs(1)).await;
+    let is_stranded = GROUPS.into_iter().any(is_unknown);
+    if is_stranded {
+        let successor = nodes.lose_volume(founder.node_id()).await;
+        let is_replaced = || {
+            let state = successor.catalog.current();
+            state.replacements.values().any(|row| row.is_finished)
+        };
+        nodes.eventually("replaced", is_replaced).await;
+    }
+    nodes.stop().await;
+    is_stranded
+}
+
+#[test]
+fn a_founder_that_is_lost_in_the_first_moments_is_replaced() {
+    let stranded = (0..5).filter(|seed| simulate(lose_the_founder(*seed))).count();
+    assert!(stranded > 0, "in every history all groups had begun");
+}
