@@ -16,6 +16,7 @@ mod fjall;
 mod memory;
 
 use std::ops::Bound;
+use std::path::PathBuf;
 
 use bytes::Bytes;
 
@@ -283,6 +284,9 @@ pub enum EngineError {
     /// Stored bytes are not what was written.
     #[error("a file of the engine is damaged: {0}")]
     Damaged(#[source] Box<dyn std::error::Error + Send + Sync>),
+    /// A file is missing, truncated or outdated, so the engine lacks rows that it had persisted.
+    #[error("the file {path} {problem}")]
+    Incomplete { path: PathBuf, problem: &'static str },
     /// The store failed to read or write.
     #[error("engine: {0}")]
     Io(#[source] Box<dyn std::error::Error + Send + Sync>),

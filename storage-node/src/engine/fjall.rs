@@ -18,14 +18,18 @@
 //! - Fjall syncs a table file only when it is complete, and removes obsolete files while it holds its locks. Either can keep
 //!   reads and writes waiting for a second. [`trickle`] syncs files while they grow, and [`trash`] removes them.
 //! - Fjall cannot open a store whose creation was interrupted. [`creation`] removes it.
+//! - Fjall opens a store that has lost files, and deletes more. [`completeness`] refuses it first, with the help of [`manifest`].
 
+mod completeness;
 mod creation;
 mod journal;
 mod keeper;
+mod manifest;
 mod pace;
 mod reclaim;
 mod seal;
 mod trash;
+mod tree_files;
 mod trickle;
 mod verify;
 mod watch;
@@ -87,10 +91,10 @@ pub struct FjallEngine {
     /// The owners of threads come first, so that these have ended when the database closes.
     keeper: Keeper,
     reclaimer: Reclaimer,
-    _watches: [Watch; 2],
+    _watches: [Watch; 3],
     deletions: Arc<Deletions>,
     /// A writer holds this from its look at the memtables until its batch is in them.
-    writing: Mutex<Sealer>,
+    writing: Arc<Mutex<Sealer>>,
     memtable_size_bytes_max: u64,
     keyspaces: Keyspaces,
     database: Database,
@@ -117,13 +121,10 @@ impl FjallEngine {
     /// Opens the store in `directory`, and makes it when it is missing. After a crash, this recovers it.
     ///
     /// # Errors
+    /// [`EngineError::Incomplete`] when the store has lost a file or a part of one; the files then stay as they are.
     /// [`EngineError::Io`] when the directory cannot be read or written, or another process has it open.
     pub fn open(directory: &Path, options: &FjallOptions) -> Result<Self, EngineError> {
-        creation::undo_if_interrupted(directory).map_err(|cause| error(cause.into()))?;
-        if let Ok(journal) = newest_journal(directory) {
-            let cut = journal::cut_interrupted_end(&directory.join("lock"), &journal);
-            cut.map_err(|cause| error(cause.into()))?;
-        }
+        prepare(directory)?;
         Self::open_whole(directory, options).map_err(error)
     }
 
@@ -150,19 +151,22 @@ impl FjallEngine {
             open("changes")?,
         ]);
         let deletions = Arc::<Deletions>::default();
+        let writing = Arc::<Mutex<Sealer>>::default();
         Ok(Self {
             keeper: Keeper::start(database.clone(), keyspaces.clone())?,
             reclaimer: Reclaimer::start(
                 database.clone(),
                 keyspaces.clone(),
                 Arc::clone(&deletions),
+                Arc::clone(&writing),
             )?,
             _watches: [
                 trash::start(keyspaces.clone(), directory.to_owned())?,
                 trickle::start(keyspaces.clone())?,
+                manifest::start(database.clone(), keyspaces.clone(), directory.to_owned())?,
             ],
             deletions,
-            writing: Mutex::default(),
+            writing,
             memtable_size_bytes_max: options.memtable_size_bytes_max,
             keyspaces,
             database,
@@ -205,6 +209,25 @@ impl FjallEngine {
         }
         Ok(())
     }
+}
+
+/// Checks an existing store, and removes what a crash has left in it.
+fn prepare(directory: &Path) -> Result<(), EngineError> {
+    let failed = |cause: io::Error| error(cause.into());
+    let entries = creation::if_found(std::fs::read_dir(directory)).map_err(failed)?;
+    if entries.is_none_or(|mut entries| entries.next().is_none()) {
+        return Ok(());
+    }
+    // Fjall does not open a store without this file, which has no contents.
+    let lock = File::options().append(true).create(true).open(directory.join("lock"));
+    let lock = lock.map_err(failed)?;
+    lock.try_lock().map_err(|cause| failed(cause.into()))?;
+    match completeness::check(directory)? {
+        Some((path, summary)) => journal::cut_interrupted_end(&path, &summary),
+        None => creation::undo_if_interrupted(directory),
+    }
+    .and_then(|()| lock.unlock())
+    .map_err(failed)
 }
 
 /// The most bytes that a batch adds to the memtable of each keyspace.
@@ -341,7 +364,7 @@ impl Engine for FjallEngine {
         }
         self.keeper.wait_until_flushed(keyspace)?;
         reclaim::drop_files(self.keyspaces.of(keyspace), lower, upper)?;
-        reclaim::settle(&self.database, &self.keyspaces)
+        reclaim::settle(&self.database, &self.keyspaces, &self.writing)
     }
 
     fn set_short_of_room(&self, is_short: bool) {

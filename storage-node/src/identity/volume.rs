@@ -10,6 +10,9 @@
 //! The node reads this file before anything else of the volume, so a program that does not know the level stops here.
 //! To change it, the node writes a temporary file, syncs it, renames it, and syncs the directory. So a crash leaves the old
 //! identity or the new one.
+//!
+//! `identity.copy` has the same format. It replaces an identity that is missing, damaged or outdated. The node creates it once it has a
+//! log, so the copy also proves that the volume must have one (ADR 0034).
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -54,6 +57,12 @@ impl VolumeIdentity {
         }
         self
     }
+
+    /// On one volume, the node's id and the level only grow, and a founding stays complete.
+    fn is_later_than(&self, other: &Self) -> bool {
+        let age = |identity: &Self| (identity.node_id, identity.level, identity.complete);
+        self.founding.cluster_id == other.founding.cluster_id && age(self) > age(other)
+    }
 }
 
 /// How a cluster begins: the same bytes on every founder's volume.
@@ -96,12 +105,10 @@ pub enum IdentityError {
     )]
     NewerLevel { path: PathBuf, found: FormatLevel, known: FormatLevel },
     /// The file is damaged, or no identity file.
-    #[error("{path} is damaged ({what}): restore the volume, or wipe it whole")]
+    #[error("{path} is damaged ({what}): put the file back, or wipe the whole volume")]
     Damaged { path: PathBuf, what: &'static str },
     /// The volume holds data but no identity.
-    #[error(
-        "{path} holds data but no identity file: it is not an empty volume and not a node's volume"
-    )]
+    #[error("{path} holds data but no identity file: put the file back, or wipe the whole volume")]
     DataWithoutIdentity { path: PathBuf },
     /// The volume belongs to another node or cluster than the flags name.
     #[error("the volume belongs to {found}, but this node is configured as {configured}")]
@@ -119,6 +126,7 @@ pub const LOG: &str = "log";
 
 /// The file that says why the node of a volume takes no part any more.
 const RETIRED: &str = "retired";
+const COPY: &str = "identity.copy";
 
 pub fn path_in(data_dir: &Path) -> PathBuf {
     data_dir.join("identity")
@@ -131,20 +139,60 @@ pub fn path_in(data_dir: &Path) -> PathBuf {
 /// [`IdentityError`]. A directory with data and no identity is an error, so that a volume that was half restored never counts
 /// as empty.
 pub fn read(data_dir: &Path, newest: FormatLevel) -> Result<Option<VolumeIdentity>, IdentityError> {
-    let path = path_in(data_dir);
+    match (read_file(path_in(data_dir), newest), read_copy(data_dir, newest)?) {
+        (Ok(Some(found)), Some(copy)) if copy.is_later_than(&found) => Ok(Some(copy)),
+        (Ok(None) | Err(IdentityError::Damaged { .. }), Some(copy)) => Ok(Some(copy)),
+        (Ok(None), None) => match holds_data(data_dir) {
+            Ok(false) => Ok(None),
+            Ok(true) => Err(IdentityError::DataWithoutIdentity { path: data_dir.to_owned() }),
+            Err(source) => Err(IdentityError::Io { path: data_dir.to_owned(), source }),
+        },
+        (found, _) => found,
+    }
+}
+
+/// Whether the node `node_id` has had a log on this volume.
+///
+/// # Errors
+/// [`IdentityError`].
+pub fn has_started(data_dir: &Path, node_id: u64) -> Result<bool, IdentityError> {
+    Ok(read_copy(data_dir, FormatLevel::NEWEST)?.is_some_and(|copy| copy.node_id == node_id))
+}
+
+/// Records that the volume's node has a durable log. Restores the identity or its copy if they differ.
+///
+/// # Errors
+/// [`IdentityError`].
+pub fn record_start(data_dir: &Path) -> Result<(), IdentityError> {
+    let Some(identity) = read(data_dir, FormatLevel::NEWEST)? else { return Ok(()) };
+    let bytes = encode(&identity);
+    for path in [path_in(data_dir), data_dir.join(COPY)] {
+        if fs::read(&path).ok().as_ref() != Some(&bytes) {
+            write_file(data_dir, path, &bytes)?;
+        }
+    }
+    Ok(())
+}
+
+/// A damaged copy counts as none.
+fn read_copy(
+    data_dir: &Path,
+    newest: FormatLevel,
+) -> Result<Option<VolumeIdentity>, IdentityError> {
+    match read_file(data_dir.join(COPY), newest) {
+        Err(IdentityError::Damaged { .. }) => Ok(None),
+        read => read,
+    }
+}
+
+fn read_file(path: PathBuf, newest: FormatLevel) -> Result<Option<VolumeIdentity>, IdentityError> {
     let io_error = |source| IdentityError::Io { path: path.clone(), source };
     match fs::metadata(&path) {
         Ok(metadata) if metadata.len() > FILE_SIZE_BYTES_MAX => {
             return Err(IdentityError::Damaged { path, what: "too long" });
         }
         Ok(_) => {}
-        Err(e) if e.kind() == io::ErrorKind::NotFound => {
-            return if holds_data(data_dir).map_err(io_error)? {
-                Err(IdentityError::DataWithoutIdentity { path: data_dir.to_owned() })
-            } else {
-                Ok(None)
-            };
-        }
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(e) => return Err(io_error(e)),
     }
     let bytes = fs::read(&path).map_err(io_error)?;
@@ -177,7 +225,12 @@ fn holds_data(data_dir: &Path) -> io::Result<bool> {
 /// # Errors
 /// [`IdentityError::Io`].
 pub fn write(data_dir: &Path, identity: &VolumeIdentity) -> Result<(), IdentityError> {
-    write_file(data_dir, path_in(data_dir), &encode(identity))
+    let bytes = encode(identity);
+    write_file(data_dir, path_in(data_dir), &bytes)?;
+    if has_started(data_dir, identity.node_id)? {
+        write_file(data_dir, data_dir.join(COPY), &bytes)?;
+    }
+    Ok(())
 }
 
 /// Writes why the node of this volume takes no part any more, durably.
@@ -206,9 +259,14 @@ pub(super) fn reinstate(data_dir: &Path) -> Result<(), IdentityError> {
     remove(data_dir, RETIRED, |path| fs::remove_file(path))
 }
 
-/// Removes the engine and the log, durably.
+/// Removes the engine and the log, and the record that the volume must have them, durably.
 pub(super) fn remove_data(data_dir: &Path) -> Result<(), IdentityError> {
-    [ENGINE, LOG].iter().try_for_each(|name| remove(data_dir, name, empty_directory))
+    [ENGINE, LOG].iter().try_for_each(|name| remove(data_dir, name, empty_directory))?;
+    // The copy may be the only intact identity.
+    if let Some(identity) = read(data_dir, FormatLevel::NEWEST)? {
+        write(data_dir, &identity)?;
+    }
+    remove(data_dir, COPY, |path| fs::remove_file(path))
 }
 
 /// The directory itself stays: it may be a link to another disk, or the mount point of one.
@@ -341,6 +399,33 @@ mod tests {
         assert_eq!(read(dir.path(), FormatLevel::NEWEST).unwrap(), None);
         write(dir.path(), &identity()).unwrap();
         assert_eq!(read(dir.path(), FormatLevel::NEWEST).unwrap(), Some(identity()));
+    }
+
+    #[test]
+    fn the_later_of_the_identity_and_its_copy_counts() {
+        let dir = tempfile::tempdir().unwrap();
+        let (dir, path) = (dir.path(), path_in(dir.path()));
+        let found = || read(dir, FormatLevel::NEWEST).unwrap().unwrap();
+        write(dir, &identity()).unwrap();
+        assert!(!has_started(dir, 1).unwrap());
+        record_start(dir).unwrap();
+        let raised = VolumeIdentity { level: SECOND, ..identity() };
+        write(dir, &raised).unwrap();
+        for harmed in [Some(encode(&identity())), Some(Vec::new()), None] {
+            harmed.map_or_else(|| fs::remove_file(&path), |bytes| fs::write(&path, bytes)).unwrap();
+            assert_eq!(found(), raised);
+            record_start(dir).unwrap();
+            assert_eq!(fs::read(&path).unwrap(), encode(&raised));
+        }
+        // After a repair the volume has another node, which has no log yet.
+        let renewed = VolumeIdentity { node_id: 4, ..raised };
+        write(dir, &renewed).unwrap();
+        assert_eq!(found(), renewed);
+        assert!(!has_started(dir, 4).unwrap());
+        record_start(dir).unwrap();
+        fs::remove_file(&path).unwrap();
+        remove_data(dir).unwrap();
+        assert_eq!((found(), has_started(dir, 4).unwrap()), (renewed, false));
     }
 
     #[test]

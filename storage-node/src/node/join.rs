@@ -21,6 +21,7 @@ use crate::cluster::{Cluster, ClusterMetrics, ClusterOptions};
 use crate::disk::Disk;
 use crate::engine::Engine;
 use crate::error::StartError;
+use crate::identity::volume::record_start;
 use crate::identity::{Bootstrap, IdentityError, VolumeIdentity, node_id_at};
 use crate::replication::{
     Execution, GroupConfig, GroupHandle, GroupId, NodeId, Replication, ReplicationMetrics,
@@ -80,10 +81,14 @@ impl Joining {
         let identity = self.bootstrap.run(&*self.transport, &*self.seams.random).await?;
         self.find_founders(&identity);
         let disk_size_bytes = self.wait_for_disk().await?;
-        let engine = self.volume.engine().inspect_err(|e| self.repair.note_failed_open(e))?;
+        let refuse = |problem| self.repair.refuse_start(problem, self.volume.path());
+        let engine = self.volume.engine().map_err(refuse)?;
         self.engine.get_or_init(|| Arc::clone(&engine));
         self.disk.watch(Arc::clone(&engine), &self.tasks);
-        let replication = self.start_groups(&identity, &engine, disk_size_bytes).await?;
+        let replication =
+            self.start_groups(&identity, &engine, disk_size_bytes).await.map_err(refuse)?;
+        record_start(self.volume.path())?;
+        self.repair.note_start();
         let cluster = self.open_cluster(&identity, engine, &replication)?;
         self.check_place(&identity, &cluster)?;
         self.follow_seats(&cluster);
@@ -207,7 +212,7 @@ impl Joining {
             groups: group_configs(identity),
             engine: Arc::clone(engine),
             data: Arc::new(GroupRanges),
-            log: self.volume.log()?,
+            log: self.volume.log(identity.node_id)?,
             transport: Arc::clone(&self.transport),
             clock: Arc::<CheckedClock>::clone(&self.clock),
             seed: self.seams.random.next_u64(),

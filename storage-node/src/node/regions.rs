@@ -252,11 +252,21 @@ fn run(
             tell.send_replace(Some(Ok(cluster)));
             std::future::pending::<()>().await;
         };
-        tokio::select! {
+        let failure = tokio::select! {
             biased;
-            () = token.cancelled() => {}
-            failure = node.failed() => owner.report_failure("region", &failure.to_string()),
-            () = until_told => {}
+            () = token.cancelled() => None,
+            failure = node.failed() => Some(failure.to_string()),
+            () = until_told => None,
+        };
+        if let Some(problem) = failure {
+            if node.cluster().is_none() {
+                // Its volume does not open. The other Regions go on, and the next request for this one tries again.
+                tracing::error!(region, problem, "the database of another Region cannot start");
+                node.shutdown().await;
+                tell.send_replace(Some(Err(problem)));
+                return;
+            }
+            owner.report_failure("region", &problem);
         }
         // Takes the handle back, because the node waits until nobody has one.
         tell.send_replace(Some(Err(STOPPED.to_owned())));

@@ -1,5 +1,10 @@
 //! Damage at the start and at the end of a node, when its scrub does not run (ADR 0031).
+//!
+//! A node whose volume is incomplete never serves or votes (ADR 0034). It notes the damage and restarts, and asks for a repair before it
+//! opens the volume again. While the others refuse, it repeats these steps.
 
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use stator_kit::clock::WallClock;
@@ -9,6 +14,7 @@ use crate::cluster::Scrub;
 use crate::engine::{Engine, EngineError, FileState};
 use crate::error::StartError;
 use crate::identity::Bootstrap;
+use crate::replication;
 use crate::rpc::Transport;
 
 /// What a node needs to note damage, and to get rid of it.
@@ -46,11 +52,29 @@ impl Repair {
         Ok(())
     }
 
-    /// Notes damage that keeps the engine from opening.
-    pub(super) fn note_failed_open(&self, problem: &StartError) {
-        if let StartError::Engine(problem @ EngineError::Damaged(_)) = problem {
-            self.note(format!("the engine does not open: {problem}"));
-        }
+    /// If the volume at `path` does not open because it has lost data, notes that, and adds to the error what to do.
+    pub(super) fn refuse_start(&self, problem: StartError, path: &Path) -> StartError {
+        let Some((loss, node_id)) = loss(&problem).zip(self.bootstrap.node_id()) else {
+            return problem;
+        };
+        let description = format!("the volume does not open: {loss}");
+        let remedy = if self.is_possible() {
+            self.scrub.note_failed_start(node_id, &description, self.clock.now_unix_millis());
+            "The node asks its peers for a repair"
+        } else if self.bootstrap.has_peers() {
+            "Put the file back, or start the node with --scrub-repair=true"
+        } else {
+            "Put the file back. If it is lost, keep this volume and start with an empty one. Then restore the tables with \
+             `stator recover`, or run `storage-node replace-node` if the cluster has other nodes"
+        };
+        let message = format!("{description}. {remedy}; see docs/how-to/replace-a-node.md");
+        StartError::DataDir { path: path.to_owned(), source: io::Error::other(message) }
+    }
+
+    /// Withdraws what [`Self::refuse_start`] has noted in an earlier process: somebody has put the file back.
+    pub(super) fn note_start(&self) {
+        self.scrub.note_start();
+        self.scrub.save();
     }
 
     /// Looks for a damaged file after the node has failed. A compaction that meets one ends the node after every start, before any
@@ -81,5 +105,15 @@ impl Repair {
         if let Some(node_id) = self.bootstrap.node_id() {
             self.scrub.note_damage(node_id, description, None, self.clock.now_unix_millis());
         }
+    }
+}
+
+fn loss(problem: &StartError) -> Option<String> {
+    match problem {
+        StartError::Engine(cause @ (EngineError::Damaged(_) | EngineError::Incomplete { .. })) => {
+            Some(cause.to_string())
+        }
+        StartError::Replication(cause) => cause.downcast_ref::<replication::StartError>()?.loss(),
+        _ => None,
     }
 }

@@ -1,6 +1,7 @@
 //! A node's data directory: identity, engine, log, and the lock that keeps a second process out.
 
 use std::fs::{self, File};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,8 +10,8 @@ use super::DataDir;
 use crate::disk::{Disk, DiskMetrics};
 use crate::engine::{Engine, FjallEngine, FjallOptions, MemoryEngine};
 use crate::error::StartError;
-use crate::identity::volume::{ENGINE, LOG};
-use crate::replication::{DiskDirectory, LogDirectory, Timing};
+use crate::identity::volume::{ENGINE, LOG, has_started};
+use crate::replication::{self, DiskDirectory, LogDirectory, Timing};
 
 /// An open data directory. Another process may open it once this is dropped.
 pub(super) struct Volume {
@@ -61,10 +62,17 @@ impl Volume {
         Ok(Arc::new(FjallEngine::open(&self.path.join(ENGINE), &options)?))
     }
 
-    pub(super) fn log(&self) -> Result<Arc<dyn LogDirectory>, StartError> {
+    /// Refuses an empty directory if the node has had a log. Otherwise a node without its engine and its log would vote like a new one.
+    pub(super) fn log(&self, node_id: u64) -> Result<Arc<dyn LogDirectory>, StartError> {
         let path = self.path.join(LOG);
-        let directory =
-            DiskDirectory::open(&path).map_err(|source| StartError::DataDir { path, source })?;
+        let failed = |source| StartError::DataDir { path: path.clone(), source };
+        let directory = DiskDirectory::open(&path).map_err(failed)?;
+        let has_segments = directory.list().map_err(failed)?.iter().any(|it| it.ends_with(".log"));
+        if !has_segments && has_started(&self.path, node_id)? {
+            let lost = "the directory log is missing or has no segments";
+            let lost = io::Error::new(io::ErrorKind::InvalidData, lost);
+            return Err(StartError::Replication(Box::new(replication::StartError::Log(lost))));
+        }
         Ok(Arc::new(directory))
     }
 }

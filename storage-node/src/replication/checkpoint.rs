@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use super::ids::GroupId;
 use super::metrics::ReplicationMetrics;
 use super::rows::AppliedState;
-use crate::engine::{Engine, EngineError};
+use crate::engine::{Engine, EngineError, EngineSnapshot};
 
 /// The persisted state of all groups of a node.
 pub(super) struct Checkpoint {
@@ -39,6 +39,11 @@ impl Checkpoint {
     /// Forgets a group that has left this node.
     pub(super) fn remove(&self, group: GroupId) {
         self.groups.lock().remove(&group);
+    }
+
+    /// The groups that live on this node, and a view of their engine.
+    pub(super) fn groups_and_view(&self) -> (Vec<GroupId>, Box<dyn EngineSnapshot>) {
+        (self.groups.lock().keys().copied().collect(), self.engine.snapshot())
     }
 
     /// Persists the engine and notes what that covers. Blocks on disk.
@@ -122,9 +127,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::engine::{
-        Direction, EngineSnapshot, Keyspace, MemoryEngine, ScanIterator, WriteBatch,
-    };
+    use crate::engine::{Direction, Keyspace, MemoryEngine, ScanIterator, WriteBatch};
     use crate::replication::log::LogPosition;
 
     const GROUP: GroupId = GroupId(3);

@@ -10,11 +10,13 @@
 //! - Every segment begins with the votes, purge points and floors of all groups, so any number of the oldest segments can go.
 //! - A segment goes when nobody needs an entry of it. If a group still needs entries of an old segment, the writer writes
 //!   them again in the newest. So a group without a majority holds nothing up, nor does one that this node no longer serves.
+//! - The [`watermark`] names only synced batches. Recovery refuses a log that lacks one of them.
 //! - After a failed sync the writer writes nothing more until the log is opened again: the page cache no longer shows what
 //!   is on disk (Rebello and others, "Can Applications Recover from fsync Failures?", 2020).
 //!
 //! Byte format in `docs/internals/formats.md`, section "Log segments".
 
+mod cross_check;
 mod directory;
 mod entry;
 mod format;
@@ -26,6 +28,7 @@ mod recovery;
 mod segments;
 mod storage;
 mod sync_times;
+mod watermark;
 mod writer;
 
 use std::collections::BTreeMap;
@@ -46,13 +49,13 @@ pub(super) use self::storage::GroupLogStorage;
 
 use self::group_log::GroupLog;
 pub(super) use self::keeper::Keeper;
-use self::recovery::recover;
+use self::recovery::{Recovered, recover};
 use self::segments::{RunAside, Segments};
 pub(super) use self::segments::{SEGMENT_SIZE, SegmentContents};
 use self::writer::Writer;
 use super::Execution;
 use super::checkpoint::Checkpoint;
-use super::ids::GroupId;
+use super::ids::{GroupId, NodeId};
 use super::metrics::LogMetrics;
 
 /// The logs of all groups, shared with the writer.
@@ -84,6 +87,7 @@ pub fn inspect_log(directory: &dyn LogDirectory) -> io::Result<BTreeMap<GroupId,
 
 /// What [`open_log`] needs.
 pub(super) struct LogOptions<'o> {
+    pub(super) node: NodeId,
     pub(super) directory: Arc<dyn LogDirectory>,
     /// A random number for a new log. A log that exists keeps its own.
     pub(super) salt: u64,
@@ -95,14 +99,21 @@ pub(super) struct LogOptions<'o> {
     pub(super) owner: &'o TaskOwner,
 }
 
-/// Recovers the log and starts its writer.
+/// Recovers the log, compares it with the engine, and starts its writer.
 ///
 /// # Errors
-/// [`io::ErrorKind::InvalidData`] when the log is damaged or of a newer version, else any error of the file system.
+/// [`io::ErrorKind::InvalidData`] when the log or the engine has lost durable state, [`io::ErrorKind::Unsupported`] when the log is
+/// of a newer version, else any error of the file system.
 pub(super) fn open_log(options: LogOptions<'_>) -> io::Result<Keeper> {
-    let LogOptions { directory, salt, segment_size, checkpoint, metrics, execution, owner } =
+    let recovered = recover(&*options.directory)?;
+    let (here, engine) = options.checkpoint.groups_and_view();
+    cross_check::check(options.node, here, &recovered.groups, &*engine)?;
+    start_writer(options, recovered)
+}
+
+fn start_writer(options: LogOptions<'_>, recovered: Recovered) -> io::Result<Keeper> {
+    let LogOptions { directory, salt, segment_size, checkpoint, metrics, execution, owner, .. } =
         options;
-    let recovered = recover(&*directory)?;
     let open = Arc::new(RwLock::new(recovered.open));
     let salt = recovered.salt.unwrap_or(salt);
     let run_aside: RunAside = match execution {
@@ -114,7 +125,7 @@ pub(super) fn open_log(options: LogOptions<'_>) -> io::Result<Keeper> {
     };
     let contents = Arc::new(Mutex::new(recovered.contents));
     let segments =
-        Segments::new(directory, open.clone(), contents.clone(), run_aside, salt, segment_size);
+        Segments::new(directory, open.clone(), contents.clone(), run_aside, salt, segment_size)?;
     let logs = recovered.groups.into_iter();
     let logs = logs.map(|(group, log)| (group, Arc::new(Mutex::new(log))));
     let logs: GroupLogs = Arc::new(RwLock::new(logs.collect()));

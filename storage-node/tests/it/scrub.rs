@@ -76,7 +76,7 @@ fn flip(path: &Path, offset: fn(u64) -> u64) {
 }
 
 /// Runs `storage-node scrub`. Returns whether it has ended well, and what it has said.
-async fn scrub(admin_port: u16) -> (bool, String) {
+pub(crate) async fn scrub(admin_port: u16) -> (bool, String) {
     let mut command = Command::new(PROGRAM);
     command.args(["scrub", &format!("--admin=http://{}", loopback(admin_port))]).env_clear();
     command.envs([("AWS_ACCESS_KEY_ID", KEY_ID), ("AWS_SECRET_ACCESS_KEY", SECRET)]);

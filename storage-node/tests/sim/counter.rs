@@ -50,6 +50,8 @@ pub(crate) enum Bug {
     ForgottenFloor,
     /// Invariant 4: one node's engine forgets a write now and then.
     ForgetfulEngine,
+    /// Invariant 9: the log does not record which segments it must have.
+    NoWatermark,
 }
 
 #[derive(Copy, Clone, Debug, Eq, PartialEq)]

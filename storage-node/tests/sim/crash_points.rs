@@ -142,7 +142,7 @@ fn nothing_acknowledged_is_lost_and_nothing_counts_twice_at_any_crash_point() {
     // The kinds that lose the most at every point, and the others at some points.
     let kinds = [(Loss::All, 1), (Loss::Random, 1), (Loss::TornLastWrite, 3), (Loss::Nothing, 5)];
     for (loss, step) in kinds {
-        for budget in (0..160).step_by(step) {
+        for budget in (0..250).step_by(step) {
             match crash_at(budget, loss, false) {
                 Ok(outcome) => {
                     most = most.max(outcome.acknowledged);

@@ -21,6 +21,7 @@ use stator_storage_node::replication::{
 use stator_storage_node::rpc::Transport;
 
 use crate::counter::{AllItems, Bug, GROUP};
+use crate::invariants::complete_volume::LostFile;
 use crate::invariants::replicas_are_equal::BALLAST;
 use crate::network::{SimTransport, listen, spawn};
 use crate::software::Software;
@@ -206,8 +207,10 @@ impl Machine {
 
     /// The software of the node, from its start to its crash.
     pub(crate) async fn run(self: Arc<Self>, world: Arc<World>) -> turmoil::Result {
+        let mut lost = None;
         if self.crashed.swap(false, Ordering::SeqCst) {
             self.lose_what_was_not_synced(&world);
+            lost = world.loses_files.load(Ordering::SeqCst).then(|| LostFile::take(&self, &world));
         }
         let engine: Arc<dyn Engine> = match world.bug {
             Bug::ForgetfulEngine if self.id == NodeId(3) => {
@@ -215,17 +218,30 @@ impl Machine {
             }
             _ => self.engine.clone(),
         };
-        let (replication, _owner) = start_node(
-            self.id,
-            world.first_members.clone(),
-            &self.disk,
-            engine.clone(),
-            Arc::new(SimTransport),
-            Arc::new(SimClock),
-            self.metrics.clone(),
-            self.timing.clone(),
-        )
-        .await?;
+        let start = || {
+            start_node(
+                self.id,
+                world.first_members.clone(),
+                &self.disk,
+                engine.clone(),
+                Arc::new(SimTransport),
+                Arc::new(SimClock),
+                self.metrics.clone(),
+                self.timing.clone(),
+            )
+        };
+        let (replication, _owner) = match (start().await, lost) {
+            (Ok(started), Some(lost)) => {
+                lost.check(&world);
+                started
+            }
+            (Err(refusal), Some(lost)) => {
+                world.trace(&format!("node {} refuses its volume: {refusal}", self.id));
+                lost.put_back();
+                start().await?
+            }
+            (started, None) => started?,
+        };
         let node = Software { machine: self, world, engine, replication, serving: Arc::default() };
         Ok(listen(node.begin()).await?)
     }

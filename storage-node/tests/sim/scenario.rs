@@ -1,5 +1,5 @@
 //! One simulation: clients work while a leader is cut off, a node crashes, replies get lost and all nodes crash. A leader loses its
-//! followers one by one while it has a lease. Then the faults end.
+//! followers one by one while it has a lease. Each crash also takes a file. Then the faults end.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -104,6 +104,8 @@ pub(crate) fn simulation<'a>(seed: u64) -> turmoil::Sim<'a> {
 fn run(seed: u64, bug: Bug) -> Report {
     let mut random = StdRng::seed_from_u64(seed);
     let world = World::new(seed, bug, NODES.map(|node| Machine::new(node, bug)).into());
+    // A disk that lies may have no file to lose.
+    world.loses_files.store(bug != Bug::LyingDisks, Ordering::SeqCst);
     let mut sim = simulation(seed);
     for machine in world.machines.values() {
         let (machine, world) = (machine.clone(), world.clone());
@@ -276,7 +278,7 @@ fn seeds() -> Vec<u64> {
 
 #[test]
 fn three_nodes_keep_their_promises_under_faults() {
-    let (mut snapshots, mut compared) = (0, 0);
+    let (mut snapshots, mut compared, mut refusals) = (0, 0, 0);
     for seed in seeds() {
         let report = run(seed, Bug::None);
         println!(
@@ -302,9 +304,11 @@ fn three_nodes_keep_their_promises_under_faults() {
         );
         snapshots += report.snapshots;
         compared += report.compared;
+        refusals += report.trace.iter().filter(|line| line.contains("refuses its volume")).count();
     }
     // The simulation proves little if the events that it is for never happened.
     assert!(snapshots > 0 || seeds().len() == 1, "no node caught up by snapshot");
+    assert!(refusals > 0 || seeds().len() == 1, "no node lost a file that it needs");
     assert!(compared > 50, "only {compared} states were compared");
 }
 
@@ -342,7 +346,7 @@ fn a_lease_that_is_longer_than_that_of_the_followers_is_caught() {
 
 #[test]
 fn a_node_that_votes_for_anybody_after_a_restart_is_caught() {
-    caught(Bug::ForgottenPromise, "invariant 2", 0);
+    caught(Bug::ForgottenPromise, "invariant 2", 1);
 }
 
 #[test]
@@ -353,4 +357,9 @@ fn a_retry_as_a_new_request_is_caught() {
 #[test]
 fn a_replica_that_differs_is_caught() {
     caught(Bug::ForgetfulEngine, "invariant 4", 0);
+}
+
+#[test]
+fn a_log_without_a_watermark_is_caught() {
+    caught(Bug::NoWatermark, "invariant 9", 1);
 }

@@ -30,6 +30,8 @@ pub(crate) struct World {
     pub(crate) dropped_replies: Mutex<u8>,
     /// Set for the leader to hand the group over, once.
     pub(crate) transfer: AtomicBool,
+    /// Whether each crash also takes a file of the log.
+    pub(crate) loses_files: AtomicBool,
     random: Mutex<StdRng>,
     trace: Mutex<Vec<String>>,
     violations: Mutex<Vec<String>>,
@@ -59,6 +61,7 @@ impl World {
             digests: Mutex::default(),
             dropped_replies: Mutex::new(0),
             transfer: AtomicBool::new(false),
+            loses_files: AtomicBool::new(false),
             random: Mutex::new(StdRng::seed_from_u64(seed)),
             trace: Mutex::default(),
             violations: Mutex::default(),

@@ -116,6 +116,23 @@ impl Scrub {
         }
     }
 
+    /// Notes damage that keeps the volume from opening. It is always news: without a repair the node has nothing to start with.
+    pub fn note_failed_start(&self, node_id: u64, description: &str, now: u64) {
+        let is_only_damage = self.change(|record| record.damage.is_none() || record.prevents_start);
+        self.note_damage(node_id, description.to_owned(), None, now);
+        self.change(|record| record.prevents_start = is_only_damage);
+        self.is_news.store(true, Ordering::Relaxed);
+    }
+
+    /// Notes that the volume has opened, which disproves a failed start.
+    pub fn note_start(&self) {
+        self.change(|record| {
+            if std::mem::take(&mut record.prevents_start) {
+                record.damage = None;
+            }
+        });
+    }
+
     /// Notes that the volume has none of the damaged data any more.
     pub fn note_repair(&self, now: u64) {
         self.change(|record| record.note_repair(now));

@@ -11,23 +11,18 @@ const FIRST_JOURNAL: &str = "0.jnl";
 /// The keyspace in which fjall lists the others.
 const OWN_KEYSPACE: &str = "0";
 
-/// Does nothing if the store may have data, or while another process has it open.
+/// Does nothing if the store may have data. The caller holds fjall's lock.
 ///
 /// # Errors
 /// Any error of the file system.
 pub(super) fn undo_if_interrupted(directory: &Path) -> io::Result<()> {
-    // The lock is the first file that fjall creates.
-    let Some(lock) = if_found(File::open(directory.join("lock")))? else { return Ok(()) };
-    if lock.try_lock().is_err() {
-        return Ok(());
-    }
     if !may_have_data(directory)? {
         tracing::warn!(directory = %directory.display(), "creating the engine again after an interrupted start");
         if_found(fs::remove_file(directory.join("version")))?;
         if_found(fs::remove_file(directory.join(FIRST_JOURNAL)))?;
         if_found(fs::remove_dir_all(directory.join("keyspaces")))?;
     }
-    lock.unlock()
+    Ok(())
 }
 
 /// Whether there is a keyspace for data, a later journal, or a write in the first journal.
@@ -57,7 +52,7 @@ fn may_have_data(directory: &Path) -> io::Result<bool> {
     }
 }
 
-fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+pub(super) fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         other => other.map(Some),
@@ -115,7 +110,7 @@ mod tests {
         let directory = directory_with(&[("lock", b""), ("0.jnl", b"")]);
         let lock = File::open(directory.path().join("lock")).unwrap();
         lock.lock().unwrap();
-        undo_if_interrupted(directory.path()).unwrap();
+        assert!(FjallEngine::open(directory.path(), &FjallOptions::default()).is_err());
         assert!(directory.path().join("0.jnl").exists());
     }
 }

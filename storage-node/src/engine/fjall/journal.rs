@@ -1,17 +1,20 @@
-//! Mends the newest journal of a fjall store after a loss of power.
+//! Reads the journals of a fjall store, and repairs the newest one after a loss of power.
 //!
 //! Any part of what was written since the last persist may have reached the disk: a page can be missing although later pages
 //! are there. Fjall ends a journal before a batch that it cannot read, but it refuses to open a journal that has a batch with
 //! the wrong contents. So this cuts the journal before such a batch. The Raft log has everything that follows; where it does
 //! not, replication refuses to start.
 //!
-//! Fjall synced the other journals when it sealed them. So damage there is no interrupted write, and this leaves it alone.
+//! Fjall synced the other journals when it sealed them. So damage there is no interrupted write, and
+//! [`super::completeness`] refuses it.
 //!
 //! The format is that of fjall 3: a batch is a start, its items, and an end with their checksum (XXH3-64). Numbers are
 //! little-endian.
 
+use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
-use std::io::{self, BufReader, Read, Seek as _, SeekFrom};
+use std::io::{self, BufReader, Read};
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use xxhash_rust::xxh3::Xxh3;
@@ -20,64 +23,94 @@ const START: u8 = 1;
 const ITEM: u8 = 2;
 const END: u8 = 3;
 const CLEAR: u8 = 4;
-const TRAILER: &[u8; 4] = b"FJL\x03";
+pub(super) const TRAILER: &[u8; 4] = b"FJL\x03";
+
+/// Fjall seals a journal only when it is longer than this.
+pub(super) const SEALED_LENGTH_MIN: u64 = 64_000_000;
+/// Fjall fills a new journal with so many zeros.
+const PREALLOCATED: u64 = 64 << 20;
 
 /// The bytes of an item before its key: kind, value type, compression, keyspace (8), length of the key (2), of the value (4),
 /// and of the value as the journal has it (4).
 const ITEM_HEADER: usize = 21;
 
-/// Cuts the journal at `path` behind its last whole batch. Does nothing while another process holds `lock`, fjall's own.
+/// The batches of a journal, up to the first one that is not intact.
+#[derive(Debug, Default)]
+pub(super) struct Summary {
+    pub(super) length: u64,
+    /// Whether a broken batch follows.
+    pub(super) is_torn: bool,
+    pub(super) first_seqno: Option<u64>,
+    pub(super) last_seqno: Option<u64>,
+    /// Fjall's ids of the keyspaces that the batches write to.
+    pub(super) keyspaces: BTreeSet<u64>,
+}
+
+pub(super) fn summarize(path: &Path) -> io::Result<Summary> {
+    let file = File::open(path)?;
+    let mut journal = BufReader::with_capacity(1 << 16, &file);
+    let (mut summary, mut keyspaces) = (Summary::default(), Vec::new());
+    loop {
+        let (length, seqno) = match batch(&mut journal, &mut keyspaces) {
+            Ok(Some(batch)) => batch,
+            Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(error),
+            Ok(None) | Err(_) => break,
+        };
+        summary.length += length;
+        summary.first_seqno.get_or_insert(seqno);
+        summary.last_seqno = Some(seqno);
+        summary.keyspaces.extend(keyspaces.drain(..));
+    }
+    let mut next = [0];
+    summary.is_torn = file.read_at(&mut next, summary.length)? == 1 && next != [0];
+    Ok(summary)
+}
+
+/// The [`Summary::length`] of an intact sealed journal, without reading all of it.
+pub(super) fn sealed_length(path: &Path) -> io::Result<u64> {
+    let file = File::open(path)?;
+    let length = file.metadata()?.len();
+    if length != PREALLOCATED {
+        return Ok(length);
+    }
+    let mut end = vec![0; usize::try_from(length - SEALED_LENGTH_MIN).map_err(io::Error::other)?];
+    file.read_exact_at(&mut end, SEALED_LENGTH_MIN)?;
+    let zeros = end.iter().rev().take_while(|byte| **byte == 0).count();
+    Ok(length - zeros as u64)
+}
+
+/// Cuts the journal at `path` behind its last intact batch. The caller holds fjall's lock.
 ///
 /// # Errors
 /// Any error of the file system.
-pub(super) fn cut_interrupted_end(lock: &Path, path: &Path) -> io::Result<()> {
-    let lock = File::open(lock)?;
-    if lock.try_lock().is_err() {
-        return Ok(());
+pub(super) fn cut_interrupted_end(path: &Path, summary: &Summary) -> io::Result<()> {
+    let file = OpenOptions::new().write(true).open(path)?;
+    if summary.is_torn {
+        let (path, length) = (path.display(), summary.length);
+        tracing::warn!(%path, length, "cutting an interrupted write off the end of the engine's journal");
     }
-    let mut file = OpenOptions::new().read(true).write(true).open(path)?;
-    let whole = whole_length(&mut BufReader::new(&file))?;
-    if whole < file.metadata()?.len() {
-        // Fjall fills a new journal with zeros, so there is nearly always something behind the last batch.
-        file.seek(SeekFrom::Start(whole))?;
-        let mut next = [0; 1];
-        if file.read(&mut next)? == 1 && next != [0] {
-            let path = path.display();
-            tracing::warn!(%path, whole, "cutting an interrupted write off the end of the engine's journal");
-        }
-        file.set_len(whole)?;
+    if summary.length < file.metadata()?.len() {
+        file.set_len(summary.length)?;
         file.sync_all()?;
     }
-    lock.unlock()
+    Ok(())
 }
 
-/// The end of the last batch before the first that is not whole.
-fn whole_length(journal: &mut impl Read) -> io::Result<u64> {
-    let mut whole = 0;
-    loop {
-        match batch_length(journal) {
-            Ok(Some(length)) => whole += length,
-            Ok(None) => return Ok(whole),
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(whole),
-            Err(error) => return Err(error),
-        }
-    }
-}
-
-/// Reads one batch and returns its length; `None` for anything else.
-fn batch_length(journal: &mut impl Read) -> io::Result<Option<u64>> {
-    let [START, count @ .., _, _, _, _, _, _, _, _] = array::<13>(journal)? else {
+/// Reads one batch, and returns its length and its sequence number; `None` for anything else. Adds its keyspaces to `keyspaces`.
+fn batch(journal: &mut impl Read, keyspaces: &mut Vec<u64>) -> io::Result<Option<(u64, u64)>> {
+    let [START, c0, c1, c2, c3, seqno @ ..] = array::<13>(journal)? else {
         return Ok(None);
     };
     let (mut length, mut checksum) = (13, Xxh3::new());
-    for _ in 0..u32::from_le_bytes(count) {
+    for _ in 0..u32::from_le_bytes([c0, c1, c2, c3]) {
         let [kind] = array(journal)?;
         let size = match kind {
             ITEM => {
                 let header: [u8; ITEM_HEADER - 1] = array(journal)?;
                 checksum.update(&[kind]);
                 checksum.update(&header);
-                let [.., k0, k1, _, _, _, _, v0, v1, v2, v3] = header;
+                let [_, _, keyspace @ .., k0, k1, _, _, _, _, v0, v1, v2, v3] = header;
+                keyspaces.push(u64::from_le_bytes(keyspace));
                 let key = u64::from(u16::from_le_bytes([k0, k1]));
                 let body = key + u64::from(u32::from_le_bytes([v0, v1, v2, v3]));
                 if !read_into(journal, body, &mut checksum)? {
@@ -99,7 +132,7 @@ fn batch_length(journal: &mut impl Read) -> io::Result<Option<u64>> {
     };
     let is_whole =
         [t0, t1, t2, t3] == *TRAILER && u64::from_le_bytes(expected) == checksum.digest();
-    Ok(is_whole.then_some(length + 13))
+    Ok(is_whole.then_some((length + 13, u64::from_le_bytes(seqno))))
 }
 
 /// Adds `length` bytes to a checksum.

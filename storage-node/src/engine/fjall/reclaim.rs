@@ -18,6 +18,7 @@ use fjall::{AbstractTree as _, Database, PersistMode};
 use parking_lot::{Condvar, Mutex};
 
 use super::super::{EngineError, Keyspace};
+use super::seal::Sealer;
 use super::{Keyspaces, error};
 
 /// Fewer tombstones than this are not worth a compaction. While the disk has room, this is what a scan passes over within
@@ -113,6 +114,8 @@ struct Shared {
     database: Database,
     keyspaces: Keyspaces,
     deletions: Arc<Deletions>,
+    /// The lock of the engine's writers.
+    writing: Arc<Mutex<Sealer>>,
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -128,11 +131,13 @@ impl Reclaimer {
         database: Database,
         keyspaces: Keyspaces,
         deletions: Arc<Deletions>,
+        writing: Arc<Mutex<Sealer>>,
     ) -> io::Result<Self> {
         let shared = Arc::new(Shared {
             database,
             keyspaces,
             deletions,
+            writing,
             state: Mutex::default(),
             changed: Condvar::new(),
         });
@@ -233,8 +238,10 @@ impl Shared {
     fn compact(&self, keyspace: Keyspace) -> Result<(), EngineError> {
         self.deletions.sealed(keyspace);
         let keyspace = self.keyspaces.of(keyspace);
-        self.database.persist(PersistMode::SyncAll).map_err(error)?;
-        keyspace.rotate_memtable().map_err(error)?;
+        {
+            let _writing = self.writing.lock();
+            sync_and_seal(&self.database, keyspace)?;
+        }
         for _ in 0..FLUSH_LOOKS_MAX {
             let mut state = self.state.lock();
             if state.stopping || keyspace.tree.sealed_memtable_count() == 0 {
@@ -242,11 +249,11 @@ impl Shared {
             }
             self.changed.wait_for(&mut state, FLUSH_LOOK_EVERY);
         }
-        settle(&self.database, &self.keyspaces)?;
+        settle(&self.database, &self.keyspaces, &self.writing)?;
         if keyspace.disk_space() <= LEVEL_SIZE_BYTES {
             // One compaction of everything needs no more room than fjall's own compactions, and leaves no tombstone.
             keyspace.major_compact().map_err(error)?;
-            return settle(&self.database, &self.keyspaces);
+            return settle(&self.database, &self.keyspaces, &self.writing);
         }
         // With no room in any level but the last, every level is worth compacting into the one below.
         let strategy = Arc::new(Leveled::default().with_l0_threshold(0));
@@ -260,20 +267,30 @@ impl Shared {
                 break;
             }
         }
-        settle(&self.database, &self.keyspaces)
+        settle(&self.database, &self.keyspaces, &self.writing)
     }
 }
 
 /// Frees files that only old versions of a keyspace still hold, which nobody can read any more.
 ///
 /// Fjall frees them when it seals a memtable, for versions before the newest write. So this writes and seals.
-pub(super) fn settle(database: &Database, keyspaces: &Keyspaces) -> Result<(), EngineError> {
+pub(super) fn settle(
+    database: &Database,
+    keyspaces: &Keyspaces,
+    writing: &Mutex<Sealer>,
+) -> Result<(), EngineError> {
+    let _writing = writing.lock();
     let system = keyspaces.of(Keyspace::System);
     let mut write = database.batch();
     write.remove(system, NO_ROW);
     write.commit().map_err(error)?;
+    sync_and_seal(database, system)
+}
+
+/// The caller holds the lock of the writers. Otherwise a table could get a batch that a crash takes from the journal.
+fn sync_and_seal(database: &Database, keyspace: &fjall::Keyspace) -> Result<(), EngineError> {
     database.persist(PersistMode::SyncAll).map_err(error)?;
-    system.rotate_memtable().map_err(error)?;
+    keyspace.rotate_memtable().map_err(error)?;
     Ok(())
 }
 

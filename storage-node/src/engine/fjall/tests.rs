@@ -53,7 +53,7 @@ fn files_size_bytes(directory: &Path) -> u64 {
     sum
 }
 
-fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
+pub(super) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + SOON;
     while !condition() {
         assert!(Instant::now() < deadline, "not {what} within {SOON:?}");
@@ -300,12 +300,12 @@ fn a_whole_journal_loses_nothing_but_zeros_and_only_when_it_is_free() {
     batch.delete(Keyspace::Catalog, "other");
     engine.write(batch).unwrap();
     engine.persist().unwrap();
-    let (lock, path) = (directory.path().join("lock"), newest_journal(directory.path()).unwrap());
+    let path = newest_journal(directory.path()).unwrap();
     let before = std::fs::read(&path).unwrap();
-    journal::cut_interrupted_end(&lock, &path).unwrap();
+    assert!(prepare(directory.path()).is_err());
     assert!(std::fs::read(&path).unwrap() == before, "it is in use");
     drop(engine);
     let written = written(&path);
-    journal::cut_interrupted_end(&lock, &path).unwrap();
+    prepare(directory.path()).unwrap();
     assert!(std::fs::read(&path).unwrap() == before[..written]);
 }

@@ -51,7 +51,7 @@ pub(super) fn error(cause: fjall::Error) -> EngineError {
 }
 
 /// Whether an error says that bytes are gone. Others, such as too many open files, say nothing about the data.
-fn is_loss(error: &io::Error) -> bool {
+pub(super) fn is_loss(error: &io::Error) -> bool {
     // File systems with checksums of their own answer `BADMSG`.
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof)
         || matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG))

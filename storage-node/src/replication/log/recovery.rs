@@ -1,4 +1,5 @@
 //! Reads a log at a start: replays every batch, cuts off an interrupted last write, and refuses damage anywhere else.
+//! A log that is refused stays as it is.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,6 +17,9 @@ use super::format::{
 use super::group_log::GroupLog;
 use super::record::{Marks, Record};
 use super::segments::SegmentContents;
+use super::watermark::Watermark;
+
+const TRUNCATED: &str = "is truncated, damaged or outdated";
 
 /// What a log held.
 pub(super) struct Recovered {
@@ -41,47 +45,65 @@ struct GroupReplay {
 /// Reads the log in `directory`, and cuts its last segment behind the last whole batch.
 ///
 /// # Errors
-/// [`io::ErrorKind::InvalidData`] for damage that no interrupted write explains, and for a newer format version.
+/// [`io::ErrorKind::InvalidData`] for damage that no interrupted write explains, [`io::ErrorKind::Unsupported`] for a newer format
+/// version.
 pub(super) fn recover(directory: &dyn LogDirectory) -> io::Result<Recovered> {
     let mut segments: Vec<u64> =
         directory.list()?.iter().filter_map(|name| segment_of_name(name)).collect();
     segments.sort_unstable();
-    drop_unborn_segment(directory, &mut segments)?;
+    let unborn = match segments.last() {
+        Some(last) if is_unborn(directory, *last)? => segments.pop(),
+        _ => None,
+    };
+    let watermark = Watermark::read(directory)?;
+    if let Some(segment) = missing_segment(&segments, watermark) {
+        let problem = if Some(segment) == unborn { "is empty" } else { "is missing" };
+        return Err(invalid(segment, problem));
+    }
 
-    let mut replay = Replay::default();
+    let mut replay = Replay { watermark, salt: watermark.map(|it| it.salt), ..Replay::default() };
     let last = segments.last().copied();
-    for (position, segment) in segments.iter().copied().enumerate() {
-        if let Some(before) = position.checked_sub(1).and_then(|before| segments.get(before))
-            && before + 1 != segment
-        {
-            return Err(damaged(segment, 0, "a segment before it is missing"));
-        }
+    for segment in segments {
         replay.segment(directory, segment, Some(segment) == last)?;
     }
-    replay.finish()
+    let recovered = replay.finish()?;
+    if let Some(segment) = unborn {
+        tracing::debug!(segment, "removing a log segment that was not begun");
+        directory.remove(&segment_name(segment))?;
+        directory.sync()?;
+    }
+    Ok(recovered)
 }
 
-/// Removes a last segment that the writer had made ahead, or had not made to the end. Its header never became whole, so
-/// nothing was ever written behind it.
-fn drop_unborn_segment(directory: &dyn LogDirectory, segments: &mut Vec<u64>) -> io::Result<()> {
-    let Some(last) = segments.last().copied() else {
-        return Ok(());
-    };
-    let name = segment_name(last);
-    let file = directory.open(&name)?;
+/// Whether the writer had made this last segment ahead, or had not made it to the end. Its header never became whole, so nothing was
+/// ever written behind it.
+fn is_unborn(directory: &dyn LogDirectory, last: u64) -> io::Result<bool> {
+    let file = directory.open(&segment_name(last))?;
     let bytes = read(&*file, 0, file.length()?)?;
     if !matches!(SegmentHeader::decode(&bytes), Err(FormatError::Damaged)) {
-        return Ok(());
+        return Ok(false);
     }
     let behind = bytes.get(SEGMENT_HEADER_SIZE..).unwrap_or_default();
     if behind.iter().any(|byte| *byte != 0) {
         return Err(damaged(last, 0, "its header is damaged"));
     }
-    tracing::debug!(segment = last, "removing a log segment that was not begun");
-    directory.remove(&name)?;
-    directory.sync()?;
-    segments.pop();
-    Ok(())
+    Ok(true)
+}
+
+/// A segment that the log needs, and that is not among the sorted `segments`.
+fn missing_segment(segments: &[u64], watermark: Option<Watermark>) -> Option<u64> {
+    let (first, last) = (segments.first().copied(), segments.last().copied());
+    if let Some(Watermark { first_segment, last_segment, .. }) = watermark {
+        if last < Some(last_segment) {
+            return Some(last_segment);
+        }
+        // A release that ignores the watermark may have removed segments since. It has then begun a later one, too.
+        if last == Some(last_segment) && first > Some(first_segment) {
+            return Some(first_segment);
+        }
+    }
+    let mut expected = (first?..).zip(segments);
+    expected.find(|(expected, found)| expected != *found).map(|(expected, _)| expected)
 }
 
 #[derive(Default)]
@@ -92,6 +114,7 @@ struct Replay {
     open: BTreeMap<u64, Arc<dyn LogFile>>,
     next_batch: Option<u64>,
     salt: Option<u64>,
+    watermark: Option<Watermark>,
 }
 
 impl Replay {
@@ -115,7 +138,7 @@ impl Replay {
             return Err(damaged(segment, 0, "it belongs to another log"));
         }
         if self.next_batch.is_some_and(|next| next != header.first_batch) {
-            return Err(damaged(segment, 0, "batches before it are missing"));
+            return Err(invalid(segment.saturating_sub(1), TRUNCATED));
         }
         self.salt = Some(header.salt);
         self.next_batch = Some(header.first_batch);
@@ -127,11 +150,14 @@ impl Replay {
                 None if !is_last => {
                     return Err(damaged(segment, offset, "it is not the last segment"));
                 }
-                None => {
-                    self.cut(&*file, segment, &bytes, offset, header.salt)?;
-                    break;
-                }
+                None => break,
             }
+        }
+        if is_last && self.watermark.is_some_and(|it| self.next_batch <= Some(it.last_batch)) {
+            return Err(invalid(segment, TRUNCATED));
+        }
+        if offset < bytes.len() {
+            self.cut(&*file, segment, &bytes, offset, header.salt)?;
         }
         let contents = SegmentContents {
             last_index: BTreeMap::new(),
@@ -278,12 +304,14 @@ fn read(file: &dyn LogFile, offset: u64, length: u64) -> io::Result<Vec<u8>> {
 }
 
 fn newer(segment: u64, error: &FormatError) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("log segment {segment}: {error}"))
+    io::Error::new(io::ErrorKind::Unsupported, format!("log segment {segment}: {error}"))
 }
 
 fn damaged(segment: u64, offset: usize, reason: &str) -> io::Error {
-    io::Error::new(
-        io::ErrorKind::InvalidData,
-        format!("log segment {segment} is damaged at byte {offset}: {reason}"),
-    )
+    invalid(segment, &format!("is damaged at byte {offset}: {reason}"))
+}
+
+fn invalid(segment: u64, problem: &str) -> io::Error {
+    let message = format!("the file log/{} {problem}", segment_name(segment));
+    io::Error::new(io::ErrorKind::InvalidData, message)
 }

@@ -10,6 +10,7 @@ use super::super::ids::GroupId;
 use super::directory::{LogDirectory, LogFile};
 use super::format::{SEGMENT_HEADER_SIZE, SegmentHeader, segment_name};
 use super::record::Marks;
+use super::watermark::Watermark;
 
 /// Bytes of a new segment. Few enough to fill it with zeros in some tens of milliseconds, and enough to make one rarely: at
 /// 10,000 writes of 1 KB a second, once in 1.6 s.
@@ -44,6 +45,8 @@ pub(super) struct Segments {
     run_aside: RunAside,
     pub(super) salt: u64,
     segment_size: u64,
+    watermark: Watermark,
+    watermark_file: Arc<dyn LogFile>,
 }
 
 struct Current {
@@ -61,8 +64,20 @@ impl Segments {
         run_aside: RunAside,
         salt: u64,
         segment_size: u64,
-    ) -> Self {
-        Self { directory, open, contents, current: None, next: None, run_aside, salt, segment_size }
+    ) -> io::Result<Self> {
+        let first_segment = contents.lock().keys().next().copied().unwrap_or(1);
+        Ok(Self {
+            watermark: Watermark { salt, first_segment, last_segment: 0, last_batch: 0 },
+            watermark_file: Watermark::open(&*directory)?,
+            directory,
+            open,
+            contents,
+            current: None,
+            next: None,
+            run_aside,
+            salt,
+            segment_size,
+        })
     }
 
     pub(super) fn has_room(&self, length: u64) -> bool {
@@ -78,8 +93,19 @@ impl Segments {
         Ok((current.segment, offset))
     }
 
-    pub(super) fn sync(&self) -> io::Result<()> {
-        self.current.as_ref().ok_or_else(no_segment)?.file.sync()
+    /// Makes the batch that was written last durable, and raises the watermark to its number.
+    pub(super) fn sync(&mut self, batch: u64) -> io::Result<()> {
+        let current = self.current.as_ref().ok_or_else(no_segment)?;
+        current.file.sync()?;
+        let is_first_of_segment = self.watermark.last_segment != current.segment;
+        (self.watermark.last_segment, self.watermark.last_batch) = (current.segment, batch);
+        self.watermark.write(&*self.watermark_file)?;
+        // So a lost segment shows even after a power loss.
+        if is_first_of_segment { self.sync_watermark() } else { Ok(()) }
+    }
+
+    pub(super) fn sync_watermark(&self) -> io::Result<()> {
+        self.watermark_file.sync()
     }
 
     /// Cuts the current segment to its length and begins the next one. The next one's first batch has the number
@@ -162,7 +188,7 @@ impl Segments {
 
     /// Removes the oldest segments that hold nothing above any group's purge point. Call it once the purge points are
     /// durable. A crash in between leaves segments, which the next call removes.
-    pub(super) fn drop_purged(&self, marks: &Marks) -> io::Result<()> {
+    pub(super) fn drop_purged(&mut self, marks: &Marks) -> io::Result<()> {
         loop {
             let segment = {
                 let contents = self.contents.lock();
@@ -177,6 +203,9 @@ impl Segments {
                 }
                 *segment
             };
+            self.watermark.first_segment = segment + 1;
+            self.watermark.write(&*self.watermark_file)?;
+            self.sync_watermark()?;
             self.directory.remove(&segment_name(segment))?;
             // One by one, so that a crash never leaves a hole among the names.
             self.directory.sync()?;

@@ -1,6 +1,7 @@
 //! The log against crashes, damage and failing disks.
 
 mod ended;
+mod harmed;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +12,6 @@ use openraft::type_config::TypeConfigExt as _;
 use rand::rngs::StdRng;
 use rand::{Rng as _, RngExt as _, SeedableRng as _};
 
-use super::super::ids::NodeId;
 use super::super::metrics::ReplicationMetrics;
 use super::super::raft::{Types, to_entry, to_log_id, to_vote};
 use super::super::rows::AppliedState;
@@ -43,7 +43,8 @@ fn open_groups(directory: &LossyDirectory, groups: &[GroupId]) -> io::Result<Log
     let owner = TaskOwner::new("test");
     let execution =
         Execution::Simulated { sync_time: Duration::ZERO, persist_time: Duration::ZERO };
-    let keeper = open_log(LogOptions {
+    let options = LogOptions {
+        node: NodeId(1),
         directory: Arc::new(directory.clone()),
         salt: 7,
         segment_size: SEGMENT,
@@ -51,7 +52,9 @@ fn open_groups(directory: &LossyDirectory, groups: &[GroupId]) -> io::Result<Log
         metrics: metrics.log.clone(),
         execution,
         owner: &owner,
-    })?;
+    };
+    // The engine is a new one each time, so it cannot be compared with the log.
+    let keeper = start_writer(options, recover(directory)?)?;
     let open = |group: &GroupId| {
         checkpoint.add(*group);
         (*group, keeper.group(*group))
@@ -399,7 +402,7 @@ fn a_failed_sync_refuses_everything_until_restarted() {
 /// The names of the segments without the one that is made ahead.
 fn begun(directory: &LossyDirectory) -> Vec<String> {
     let mut names = directory.list().unwrap();
-    names.retain(|name| directory.contents(name).iter().any(|byte| *byte != 0));
+    names.retain(|name| directory.contents(name).starts_with(b"STATORLG"));
     names
 }
 
@@ -466,6 +469,8 @@ fn an_interrupted_last_write_is_cut() {
         let directory = three_batches().await;
         let (name, offsets) = batches(&directory);
         directory.flip_bit(&name, offsets[3] + 700);
+        assert!(open(&directory).is_err(), "the watermark says that the batch was synced");
+        directory.crash(Loss::All, &mut no_coins);
         let mut log = open(&directory).unwrap();
         assert_eq!(log.entries(GROUPS[0]), [entry(1, 0, 2000), entry(1, 1, 2000)]);
         // And the log goes on from there, also after another start.
@@ -514,7 +519,7 @@ struct Model {
 fn nothing_reported_as_durable_is_lost_at_any_crash_point() {
     let losses = [Loss::All, Loss::TornLastWrite, Loss::Random, Loss::Nothing];
     for loss in losses {
-        for budget in 0..60 {
+        for budget in 0..90 {
             run(check_crash(loss, budget, false)).unwrap_or_else(|error| {
                 panic!("{loss:?} after {budget} operations: {error}");
             });

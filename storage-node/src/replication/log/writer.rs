@@ -291,20 +291,23 @@ impl Writer {
         let marks = encoder.finish(self.next_batch, self.segments.salt);
         self.segments.rotate(self.next_batch, marks.len() as u64 + room)?;
         self.segments.write(marks)?;
-        self.sync()?;
         self.next_batch += 1;
+        self.sync()?;
         self.note_size();
         Ok(())
     }
 
-    fn sync(&self) -> io::Result<()> {
+    fn sync(&mut self) -> io::Result<()> {
         self.metrics.fsyncs.inc();
-        self.segments.sync()
+        self.segments.sync(self.next_batch - 1)
     }
 
     fn sync_and_complete(&mut self, batch: Vec<Request>, written: io::Result<Unsynced>) {
         let result = written.and_then(|written| {
             self.sync()?;
+            if closes(&batch) {
+                self.segments.sync_watermark()?;
+            }
             self.metrics.appends.inc_by(written.entries.len() as u64);
             // Truncations first: later entries of the same batch took the place of the void ones.
             for (group, last) in written.truncated {
@@ -346,7 +349,7 @@ impl Writer {
         }
     }
 
-    fn drop_purged(&self) -> io::Result<()> {
+    fn drop_purged(&mut self) -> io::Result<()> {
         self.segments.drop_purged(&self.marks)?;
         self.note_size();
         Ok(())

@@ -26,6 +26,8 @@ pub(in crate::cluster) struct Record {
     pub(in crate::cluster) damage: Option<Damage>,
     /// The id under which the volume has found `damage`.
     pub(super) damaged_node: u64,
+    /// Whether the only known damage is that the volume did not open.
+    pub(super) prevents_start: bool,
     pub(super) repaired: Option<Damage>,
     pub(super) findings: Findings,
 }

@@ -153,7 +153,7 @@ fn an_ended_group_is_not_carried_over() {
 fn a_crash_leaves_the_old_log_or_the_next_one_and_never_a_mixture() {
     let (mut old, mut empty, mut next) = (0, 0, 0);
     for loss in [Loss::All, Loss::TornLastWrite, Loss::Random, Loss::Nothing] {
-        for budget in 0..40 {
+        for budget in 0..64 {
             run(async {
                 let directory = LossyDirectory::new();
                 let mut log = with_history(&directory).await;

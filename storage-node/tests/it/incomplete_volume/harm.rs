@@ -1,0 +1,94 @@
+//! What may happen to the files of a volume while its node is down.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use stator_kit::rng::{RandomSource as _, SeededRandom};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Missing,
+    Empty,
+    Truncated,
+    Outdated,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Harm {
+    /// A file or a directory, relative to the volume.
+    pub(super) path: PathBuf,
+    pub(super) kind: Kind,
+}
+
+fn remove(path: &Path) {
+    drop(if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) });
+}
+
+/// Replaces the file or directory `to`.
+pub(super) fn copy(from: &Path, to: &Path) {
+    remove(to);
+    let copied = Command::new("cp").args(["-a", "--sparse=always"]).args([from, to]).status();
+    assert!(copied.unwrap().success());
+}
+
+/// All files and directories below `directory`, sorted.
+pub(super) fn entries(directory: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        found.extend(entries(&entry.path()));
+        found.push(entry.path());
+    }
+    found.sort();
+    found
+}
+
+impl Harm {
+    pub(super) fn of(path: impl Into<PathBuf>, kind: Kind) -> Self {
+        Self { path: path.into(), kind }
+    }
+
+    /// Every harm that changes `volume`. `earlier` is an earlier copy of it.
+    pub(super) fn all(volume: &Path, earlier: &Path) -> Vec<Self> {
+        let mut harms = Vec::new();
+        for entry in entries(volume) {
+            let path = entry.strip_prefix(volume).unwrap();
+            if ["backups", "regions", "spare"].iter().any(|other| path.starts_with(other)) {
+                continue;
+            }
+            harms.push(Self::of(path, Kind::Missing));
+            let (now, before) = (fs::read(&entry).ok(), earlier.join(path));
+            if now.as_ref().is_some_and(|bytes| !bytes.is_empty()) {
+                harms.extend([Kind::Empty, Kind::Truncated].map(|kind| Self::of(path, kind)));
+            }
+            if before.is_dir() || before.exists() && fs::read(before).ok() != now {
+                harms.push(Self::of(path, Kind::Outdated));
+            }
+        }
+        harms
+    }
+
+    /// Picks `count` of the harms by a seed, unless `STATOR_VOLUME_HARMS` names another number.
+    pub(super) fn some(mut all: Vec<Self>, count: usize, seed: u64) -> Vec<Self> {
+        let count = std::env::var("STATOR_VOLUME_HARMS").map_or(count, |it| it.parse().unwrap());
+        let random = SeededRandom::new(seed);
+        let count = count.min(all.len());
+        let pick = |_| all.swap_remove(usize::try_from(random.below(all.len() as u64)).unwrap());
+        (0..count).map(pick).collect()
+    }
+
+    pub(super) fn apply(&self, volume: &Path, earlier: &Path) {
+        let path = volume.join(&self.path);
+        match self.kind {
+            Kind::Missing => remove(&path),
+            Kind::Empty => fs::write(path, []).unwrap(),
+            Kind::Truncated => {
+                // Segments and journals end in preallocated zeros.
+                let bytes = fs::read(&path).unwrap();
+                let used = bytes.chunks(4096).take_while(|page| **page != [0; 4096]).count() * 4096;
+                fs::write(path, &bytes[..used.min(bytes.len()) / 2]).unwrap();
+            }
+            Kind::Outdated => copy(&earlier.join(&self.path), &path),
+        }
+    }
+}
