@@ -112,6 +112,24 @@ impl TestNodes {
         seed: u64,
         upkeep: Upkeep,
     ) -> Self {
+        let nodes = Self::found_in(surroundings, level, seed, upkeep).await;
+        nodes
+            .eventually("led", || {
+                let mut groups = [GroupId::META].into_iter().chain(GROUPS);
+                let are_led = groups.all(|group| nodes.leader_of(group).is_some());
+                are_led && nodes.nodes[0].catalog.current().cluster.is_some()
+            })
+            .await;
+        nodes
+    }
+
+    /// Returns before any group has a leader.
+    pub(in crate::cluster) async fn found_in(
+        surroundings: Surroundings,
+        level: FormatLevel,
+        seed: u64,
+        upkeep: Upkeep,
+    ) -> Self {
         seed_randomness_of_this_thread(seed);
         let founding = founding(if surroundings.has_spare { 4 } else { 3 });
         let mut nodes = Self {
@@ -124,13 +142,6 @@ impl TestNodes {
             site: Site::new(surroundings, level, upkeep, founding),
         };
         nodes.nodes = nodes.start_founders().await;
-        nodes
-            .eventually("led", || {
-                let mut groups = [GroupId::META].into_iter().chain(GROUPS);
-                let are_led = groups.all(|group| nodes.leader_of(group).is_some());
-                are_led && nodes.nodes[0].catalog.current().cluster.is_some()
-            })
-            .await;
         nodes
     }
 

@@ -290,6 +290,7 @@ pub(super) struct SnapshotReader {
     file: Arc<dyn LogFile>,
     offset: u64,
     length: u64,
+    is_ended: bool,
 }
 
 impl SnapshotReader {
@@ -298,7 +299,7 @@ impl SnapshotReader {
     pub(super) fn open(directory: &dyn LogDirectory, name: &str) -> io::Result<Self> {
         let file = directory.open(name)?;
         let length = file.length()?;
-        Ok(Self { file, offset: 0, length })
+        Ok(Self { file, offset: 0, length, is_ended: false })
     }
 
     /// The next block, or `None` after the last.
@@ -307,7 +308,7 @@ impl SnapshotReader {
     /// [`io::ErrorKind::InvalidData`] for a damaged block, or any error of the file system.
     pub(super) fn next(&mut self) -> io::Result<Option<Block>> {
         if self.offset == self.length {
-            return Ok(None);
+            return if self.is_ended { Ok(None) } else { Err(invalid("the snapshot has no end")) };
         }
         let mut prefix = [0; BLOCK_PREFIX];
         self.file.read_at(self.offset, &mut prefix)?;
@@ -319,6 +320,7 @@ impl SnapshotReader {
         self.file.read_at(self.offset, &mut framed)?;
         self.offset += length;
         let block = Block::decode(&framed.into());
+        self.is_ended = matches!(block, Some(Block::End { .. }));
         block.map(Some).ok_or_else(|| invalid("a block of the snapshot is damaged"))
     }
 }

@@ -95,6 +95,7 @@ impl GroupState {
 /// Recovers the log and starts its writer.
 fn recover_log(resources: &Resources, seed: u64) -> Result<Keeper, StartError> {
     let options = LogOptions {
+        node: resources.node,
         directory: resources.directory.clone(),
         salt: seed,
         segment_size: resources.timing.segment_size_bytes,

@@ -20,6 +20,7 @@ mod formats_of_dev;
 mod growing;
 mod harness;
 mod histories;
+mod incomplete_volume;
 mod indexes;
 mod lost_volume;
 mod noise;

@@ -78,6 +78,11 @@ impl Bootstrap {
             found_at_millis,
         });
         let mut until = Instant::now() + PATIENCE;
+        let waits = |why: &str| {
+            let reason = format!("the data of this node is damaged, and its repair waits: {why}");
+            self.set_outcome(Outcome::Waiting(reason));
+        };
+        waits("no other node has agreed yet");
         loop {
             let mut why = "no other node answers".to_owned();
             for (peer, _) in self.others() {
@@ -99,11 +104,10 @@ impl Bootstrap {
                 && !self.is_retired.load(Ordering::Relaxed)
                 && !matches!(self.tenure(transport).await, Tenure::Over(_))
             {
-                tracing::warn!(why, "this node starts with its damaged data");
+                tracing::warn!(why, "the repair of this node is refused for now");
                 return Ok(false);
             }
-            let reason = format!("the data of this node is damaged, and its repair waits: {why}");
-            self.set_outcome(Outcome::Waiting(reason));
+            waits(&why);
             sleep(ASK_EVERY).await;
         }
     }
