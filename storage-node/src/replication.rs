@@ -21,6 +21,7 @@ mod command;
 mod cut;
 mod digest;
 mod engine_writer;
+mod gate;
 mod group;
 mod groups;
 mod ids;
@@ -44,6 +45,7 @@ mod removal;
 mod resources;
 mod rows;
 mod runtime;
+mod screen;
 mod serve;
 mod sleeps;
 mod snapshot;
@@ -63,6 +65,7 @@ pub use self::command::{
     LogCommand, SYSTEM_KEY_MIN,
 };
 pub use self::digest::{Piece, PieceStart, Sight};
+pub use self::gate::{Gate, LogEnd, LogFinding, TermAndIndex};
 pub use self::group::GroupHandle;
 pub use self::ids::{GroupId, NodeId, PartitionId, RequestId};
 pub use self::log::{
@@ -277,4 +280,6 @@ pub struct VoterStatus {
     pub matched: Option<u64>,
     /// The number of entries that it lacks; `None` where this node is not the leader.
     pub lag_entries: Option<u64>,
+    /// Whether it has answered this leader lately. If not, `matched` is only a memory.
+    pub is_heard: bool,
 }

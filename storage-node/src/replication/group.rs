@@ -15,19 +15,22 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::storage::RaftLogStorage as _;
 use openraft::{Instant as _, ServerState};
 use stator_kit::clock::WallClock;
 use stator_kit::task::TaskOwner;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::gate::Gate;
 use super::ids::{GroupId, NodeId, RequestId};
-use super::log::GroupLogStorage;
+use super::log::{GroupLogStorage, LogPosition};
 use super::meetings::Meetings;
 use super::metrics::ReplicationMetrics;
 use super::progress::Progress;
-use super::raft::Types;
+use super::raft::{Types, from_log_id};
 use super::read_index::ReadIndex;
 use super::read_lease::Lease;
 use super::remembered::outcome_at;
@@ -39,6 +42,13 @@ use crate::engine::Engine;
 use crate::hlc::Hlc;
 
 pub(super) type Raft = openraft::Raft<Types, StateMachine>;
+
+/// The last entry of a log, or its purge point.
+pub(super) fn last_in(log: &GroupLogStorage) -> Option<LogPosition> {
+    // The state is in memory, so the future is ready.
+    let state = log.clone().get_log_state().now_or_never()?.ok()?;
+    state.last_log_id.as_ref().map(from_log_id)
+}
 
 /// A handle to one group of this node. Clones are the same group.
 #[derive(Clone)]
@@ -58,6 +68,7 @@ struct Inner {
     transfers: Arc<Transfers>,
     read_index: ReadIndex,
     lease: Arc<Lease>,
+    gate: Arc<Gate>,
     clock: Arc<dyn WallClock>,
     owner: TaskOwner,
     metrics: ReplicationMetrics,
@@ -97,6 +108,7 @@ impl GroupHandle {
             log,
             transfers,
             lease,
+            gate: resources.gate.clone(),
             clock: resources.clock.clone(),
             owner,
             metrics: resources.metrics.clone(),
@@ -137,7 +149,7 @@ impl GroupHandle {
         } else {
             self.inner.progress.hears_leader(self.inner.silence_max)
         };
-        is_known.then_some(leader)
+        (is_known && !self.inner.gate.is_closed()).then_some(leader)
     }
 
     /// Whether the group has a leader who can decide. If that is this node, a majority must have followed it lately.
@@ -157,13 +169,15 @@ impl GroupHandle {
         followed.is_some_and(|at| at.elapsed() <= self.inner.silence_max)
     }
 
-    /// Whether this node's storage of the group has failed, so that it serves nothing until restarted. A replica that has ended has
+    /// Whether this node's storage of the group or a task of Raft has failed, so that it serves nothing until restarted. A replica that has ended has
     /// not failed.
     #[must_use]
     pub fn has_failed(&self) -> bool {
         let metrics = self.inner.raft.metrics();
         let has_stopped = metrics.borrow_watched().running_state.is_err();
-        has_stopped && !self.inner.progress.has_ended() || self.inner.log.has_failed()
+        has_stopped && !self.inner.progress.has_ended()
+            || self.inner.log.has_failed()
+            || self.inner.progress.has_panicked()
     }
 
     /// Whether this node votes in the group, and does not only follow it.
@@ -196,7 +210,8 @@ impl GroupHandle {
         let metrics = metrics.borrow_watched();
         let is_leader = metrics.state == ServerState::Leader && metrics.vote.committed;
         let is_kept = self.inner.held_back.load(Ordering::Acquire)
-            || self.inner.has_forgotten.load(Ordering::Acquire);
+            || self.inner.has_forgotten.load(Ordering::Acquire)
+            || self.inner.gate.is_closed();
         if !is_leader || is_kept || self.inner.progress.has_ended() {
             return None;
         }
@@ -232,7 +247,7 @@ impl GroupHandle {
         if self.inner.log.has_failed() {
             return Err(ReadError::StorageFailed);
         }
-        if self.inner.progress.has_ended() {
+        if self.inner.progress.has_ended() || self.inner.gate.is_closed() {
             return Err(ReadError::NotLeader { hint: None });
         }
         if self.leads_alone() {
@@ -361,7 +376,9 @@ impl GroupHandle {
     /// Ask again after the read: it counts only if the data was readable to its end.
     #[must_use]
     pub fn is_readable(&self) -> bool {
-        self.inner.progress.is_readable() && !self.inner.distrusted.load(Ordering::Acquire)
+        self.inner.progress.is_readable()
+            && !self.inner.distrusted.load(Ordering::Acquire)
+            && !self.inner.gate.is_closed()
     }
 
     /// Asks this leader to hand the group over to `to`. Returns once it was asked; watch [`GroupHandle::leader`].
@@ -382,7 +399,7 @@ impl GroupHandle {
     /// # Errors
     /// [`ReadError::StorageFailed`] when the group has stopped.
     pub async fn elect(&self) -> Result<(), ReadError> {
-        if !self.inner.lease.promise.may_stand(Instant::now()) || !self.inner.log.may_stand() {
+        if !self.inner.lease.promise.may_stand(Instant::now()) || !self.has_all_entries() {
             return Ok(());
         }
         self.inner.raft.trigger().elect(true).await.map_err(|_| ReadError::StorageFailed)
@@ -418,7 +435,10 @@ impl GroupHandle {
                 } else {
                     None
                 };
-                VoterStatus { node: NodeId(voter), matched, lag_entries }
+                let heard = metrics.heartbeat.as_ref().and_then(|heard| *heard.get(&voter)?);
+                let is_heard = voter == self.inner.node.0
+                    || heard.is_some_and(|heard| heard.elapsed() <= self.inner.silence_max);
+                VoterStatus { node: NodeId(voter), matched, lag_entries, is_heard }
             })
             .collect();
         GroupStatus {

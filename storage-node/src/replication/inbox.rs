@@ -18,8 +18,9 @@ use super::Execution;
 use super::group::Raft;
 use super::ids::GroupId;
 use super::log::LogDirectory;
-use super::raft::{RaftSnapshot, RaftVote};
+use super::raft::{RaftSnapshot, RaftVote, from_vote, to_vote};
 use super::resources::Resources;
+use super::screen::{Rejected, Screen};
 use super::snapshot::{Receiving, SnapshotData};
 use super::state_machine::StateMachine;
 
@@ -31,6 +32,7 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(120);
 pub(super) struct Inbox {
     group: GroupId,
     raft: Raft,
+    screen: Screen,
     directory: Arc<dyn LogDirectory>,
     execution: Execution,
     owner: TaskOwner,
@@ -54,10 +56,10 @@ struct Install {
 }
 
 impl Inbox {
-    pub(super) fn new(group: GroupId, raft: Raft, resources: &Resources) -> Self {
+    pub(super) fn new(group: GroupId, raft: Raft, screen: Screen, resources: &Resources) -> Self {
         let directory = resources.directory.clone();
         let (execution, owner) = (resources.execution, resources.owner.clone());
-        Self { group, raft, directory, execution, owner, state: Arc::default() }
+        Self { group, raft, screen, directory, execution, owner, state: Arc::default() }
     }
 
     /// Runs work on the disk off the threads that carry heartbeats.
@@ -197,6 +199,15 @@ impl Inbox {
         };
         let finished = self.run_blocking("sync snapshot", finish).await;
         let (state, name) = finished.map_err(|error| error.to_string())?;
+        if let Err(rejected) =
+            self.screen.check(from_vote(&vote), state.applied.as_slice(), state.applied).await
+        {
+            self.directory.remove(&name).map_err(|error| error.to_string())?;
+            return match rejected {
+                Rejected::Deposed(higher) => Ok(to_vote(higher)),
+                Rejected::Invalid(reason) => Err(reason.to_owned()),
+            };
+        }
         let is_accepted = Arc::new(AtomicBool::new(false));
         let snapshot = RaftSnapshot {
             meta: StateMachine::meta(&state).map_err(|error| error.to_string())?,

@@ -18,14 +18,16 @@ use stator_kit::task::TaskOwner;
 use tokio::time::Instant;
 
 use super::Execution;
+use super::gate::Gate;
 use super::ids::{GroupId, NodeId};
-use super::log::LogPosition;
+use super::log::{LogPosition, Vote};
 use super::metrics::ReplicationMetrics;
 use super::raft::{
     RaftLogId, RaftSnapshot, RaftVote, Types, from_entry, from_log_id, from_vote, to_log_id,
     to_vote,
 };
 use super::read_lease::Lease;
+use super::screen::is_answer;
 use super::snapshot::{SnapshotData, SnapshotView};
 use super::transfers::Transfers;
 use super::wire::{self, Answer, Ask, Request, WireEntry, WirePosition, WireVote};
@@ -44,6 +46,7 @@ const INSTALL_TIMEOUT: Duration = Duration::from_secs(600);
 pub(super) struct Network {
     pub(super) group: GroupId,
     pub(super) transport: Arc<dyn Transport>,
+    pub(super) gate: Arc<Gate>,
     /// Numbers the transfers of snapshots from this process, from a random number on.
     pub(super) transfer_numbers: Arc<AtomicU64>,
     pub(super) transfers: Arc<Transfers>,
@@ -87,12 +90,24 @@ fn unexpected(answer: &Answer) -> RPCError<Types> {
     match answer {
         // Raft waits before it tries an unreachable node again.
         Answer::Unavailable(reason) => RPCError::Unreachable(Unreachable::from_string(reason)),
-        _ => RPCError::Unreachable(Unreachable::from_string("an answer to another question")),
+        _ => RPCError::Unreachable(Unreachable::from_string(
+            "an answer that does not fit the question",
+        )),
     }
 }
 
 impl Peer {
+    fn pass_gate(&self) -> Result<(), RPCError<Types>> {
+        if self.network.gate.admits(self.target) {
+            return Ok(());
+        }
+        Err(RPCError::Unreachable(Unreachable::from_string(
+            "the volumes are not confirmed to be current",
+        )))
+    }
+
     async fn ask(&self, ask: Ask, timeout: Duration) -> Result<Answer, RPCError<Types>> {
+        self.pass_gate()?;
         let request = Request { group: self.network.group.0, ask };
         let payload =
             wire::encode(&request).map_err(|error| RPCError::Network(NetworkError::new(&error)))?;
@@ -107,6 +122,7 @@ impl Peer {
                 Err(TransportError::Lost { to: self.target, reason })
             }
         };
+        self.pass_gate()?;
         match answer {
             Ok(answer) => wire::decode(answer)
                 .map_err(|error| RPCError::Unreachable(Unreachable::new(&error))),
@@ -132,7 +148,13 @@ impl Peer {
             Ask::Vote { vote, last, transfer }
         };
         match self.ask(ask, timeout).await? {
-            Answer::Vote { vote, granted, last } => {
+            // Raft takes only the term from this vote, also if it names this node.
+            Answer::Vote { vote, granted, last }
+                if is_answer(
+                    Vote { committed: false, ..vote.into() },
+                    from_vote(&request.vote),
+                ) =>
+            {
                 Ok(VoteResponse::new(raft_vote(vote), raft_log_id(last), granted))
             }
             other => Err(unexpected(&other)),
@@ -184,7 +206,9 @@ impl Peer {
         let answer = self.ask(ask, INSTALL_TIMEOUT).await?;
         transfers.end(to);
         match answer {
-            Answer::Installed { vote } => Ok(SnapshotResponse::new(raft_vote(vote))),
+            Answer::Installed { vote: theirs } if is_answer(theirs.into(), from_vote(vote)) => {
+                Ok(SnapshotResponse::new(raft_vote(theirs)))
+            }
             other => Err(unexpected(&other).into()),
         }
     }
@@ -208,6 +232,7 @@ impl RaftNetworkV2<Types> for Peer {
             self.network.lease.tell(committed.index);
         }
         let timeout = if request.entries.is_empty() { option.soft_ttl() } else { APPEND_TIMEOUT };
+        let (sent, previous) = (from_vote(&request.vote), request.prev_log_id);
         let ask = Ask::Append {
             vote: wire_vote(&request.vote),
             previous: wire_position(request.prev_log_id.as_ref()),
@@ -220,11 +245,11 @@ impl RaftNetworkV2<Types> for Peer {
         };
         match self.ask(ask, timeout).await? {
             Answer::Appended => Ok(AppendEntriesResponse::Success),
-            Answer::AppendedUpTo(position) => {
-                Ok(AppendEntriesResponse::PartialSuccess(raft_log_id(position)))
+            // No log conflicts with the empty one. `AppendedUpTo` is refused, because no release takes only a part of the entries.
+            Answer::Conflict if previous.is_some() => Ok(AppendEntriesResponse::Conflict),
+            Answer::HigherVote(vote) if is_answer(vote.into(), sent) => {
+                Ok(AppendEntriesResponse::HigherVote(raft_vote(vote)))
             }
-            Answer::Conflict => Ok(AppendEntriesResponse::Conflict),
-            Answer::HigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(raft_vote(vote))),
             other => Err(unexpected(&other)),
         }
     }

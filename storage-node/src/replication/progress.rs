@@ -36,6 +36,8 @@ pub(super) struct Progress {
     leader_heard: Mutex<Option<Instant>>,
     /// Whether the replica ends. Nobody may read its data any more.
     ended: AtomicBool,
+    /// Whether a task of Raft has panicked.
+    panicked: AtomicBool,
     /// Counts who writes to the group's data: the state machine, and an install beside it.
     writers: TaskTracker,
 }
@@ -54,6 +56,7 @@ impl Progress {
             appended_some: Notify::new(),
             leader_heard: Mutex::new(None),
             ended: AtomicBool::new(false),
+            panicked: AtomicBool::new(false),
             writers: TaskTracker::new(),
         }
     }
@@ -64,6 +67,14 @@ impl Progress {
 
     pub(super) fn has_ended(&self) -> bool {
         self.ended.load(Ordering::Acquire)
+    }
+
+    pub(super) fn set_panicked(&self) {
+        self.panicked.store(true, Ordering::Release);
+    }
+
+    pub(super) fn has_panicked(&self) -> bool {
+        self.panicked.load(Ordering::Acquire)
     }
 
     /// Whoever writes to the group's data holds such a token.

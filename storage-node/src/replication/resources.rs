@@ -7,6 +7,7 @@ use stator_kit::task::TaskOwner;
 
 use super::checkpoint::Checkpoint;
 use super::engine_writer::EngineWriter;
+use super::gate::Gate;
 use super::ids::NodeId;
 use super::log::LogDirectory;
 use super::metrics::ReplicationMetrics;
@@ -26,6 +27,7 @@ pub(super) struct Resources {
     /// Holds the log, and the snapshots that the node receives.
     pub(super) directory: Arc<dyn LogDirectory>,
     pub(super) transport: Arc<dyn Transport>,
+    pub(super) gate: Arc<Gate>,
     pub(super) clock: Arc<dyn WallClock>,
     pub(super) owner: TaskOwner,
     pub(super) metrics: ReplicationMetrics,
@@ -35,7 +37,10 @@ pub(super) struct Resources {
 
 impl Resources {
     /// Takes the options apart and starts the thread that writes to the engine. The groups of a new volume and the seed come back.
-    pub(super) fn start(options: ReplicationOptions) -> (Self, Vec<GroupConfig>, u64) {
+    pub(super) fn start(
+        options: ReplicationOptions,
+        gate: Arc<Gate>,
+    ) -> (Self, Vec<GroupConfig>, u64) {
         let ReplicationOptions {
             node_id,
             groups,
@@ -57,6 +62,7 @@ impl Resources {
             engine,
             data,
             directory: log,
+            gate,
             transport,
             clock,
             owner,

@@ -1,13 +1,16 @@
 //! The runtime that openraft runs on: tokio, with random numbers that a simulation can seed.
 //!
-//! Everything but the random numbers is openraft's own tokio runtime. On a thread with a seed, random numbers follow from the
+//! Openraft does not report a panic in one of its tasks, so [`supervise`] does. Everything else but the random numbers is openraft's own tokio runtime. On a thread with a seed, random numbers follow from the
 //! seed, so that election timeouts repeat in a simulation.
 
 use std::cell::RefCell;
 use std::convert::Infallible;
 use std::future::Future;
+use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use openraft::type_config::AsyncRuntime;
 use openraft::{OptionalSend, TokioRuntime};
 use rand::rngs::StdRng;
@@ -15,6 +18,20 @@ use rand::{SeedableRng as _, TryRng};
 
 thread_local! {
     static SEEDED: RefCell<Option<StdRng>> = const { RefCell::new(None) };
+}
+
+type OnPanic = Arc<dyn Fn() + Send + Sync>;
+
+tokio::task_local! {
+    static ON_PANIC: OnPanic;
+}
+
+/// Runs `start`. Calls `on_panic` when a task panics that openraft spawns from there, directly or through other tasks.
+pub(super) async fn supervise<T>(
+    on_panic: impl Fn() + Send + Sync + 'static,
+    start: impl Future<Output = T>,
+) -> T {
+    ON_PANIC.scope(Arc::new(on_panic), start).await
 }
 
 /// Makes Raft's random timeouts on this thread follow from `seed`. For simulations, which run on one thread.
@@ -81,7 +98,14 @@ impl AsyncRuntime for RaftRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        Tokio::spawn(future)
+        let Ok(on_panic) = ON_PANIC.try_with(Arc::clone) else { return Tokio::spawn(future) };
+        let task = AssertUnwindSafe(Box::pin(future)).catch_unwind().map(|ended| {
+            ended.unwrap_or_else(|panic| {
+                ON_PANIC.with(|on_panic| on_panic());
+                resume_unwind(panic)
+            })
+        });
+        Tokio::spawn(ON_PANIC.scope(on_panic, task))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

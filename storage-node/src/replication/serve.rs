@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use openraft::EntryPayload;
 use openraft::errors::Fatal;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
@@ -9,17 +10,26 @@ use openraft::raft::{
 };
 use tokio::time::Instant;
 
-use super::group::Raft;
+use super::command::LogCommand;
+use super::gate::{Gate, LogFinding};
+use super::group::{Raft, last_in};
+use super::ids::{GroupId, NodeId};
 use super::inbox::Inbox;
-use super::log::{GroupLogStorage, LogEntry, Vote};
+use super::log::{GroupLogStorage, LogEntry, LogPosition, Vote};
 use super::network::{raft_log_id, raft_vote};
 use super::progress::Progress;
-use super::raft::{RaftEntry, RaftVote, Types, from_log_id, from_vote, to_entry};
+use super::raft::{
+    RaftEntry, RaftVote, Types, from_log_id, from_vote, to_entry, to_log_id, to_vote,
+};
 use super::read_lease::Lease;
+use super::screen::{Rejected, Screen, is_candidacy};
 use super::wire::{Answer, Ask, WireEntry, WireVote};
 
 /// Answers the calls to one group.
 pub(super) struct GroupServer {
+    pub(super) group: GroupId,
+    pub(super) gate: Arc<Gate>,
+    pub(super) screen: Screen,
     pub(super) raft: Raft,
     pub(super) inbox: Inbox,
     pub(super) progress: Arc<Progress>,
@@ -33,26 +43,21 @@ fn fatal(error: &Fatal<Types>) -> Answer {
 
 impl GroupServer {
     pub(super) async fn answer(&self, ask: Ask) -> Answer {
+        if self.gate.is_closed() || ask.sender().is_some_and(|sender| self.gate.is_blocked(sender))
+        {
+            return Answer::Unavailable(
+                "the volume of this node is not confirmed to be current".to_owned(),
+            );
+        }
         let answered = match ask {
             Ask::Append { vote, previous, entries, committed } => {
-                let Some(entries) = raft_entries(entries) else {
-                    return Answer::Unavailable("damaged entries".to_owned());
-                };
-                let request = AppendEntriesRequest {
-                    vote: raft_vote(vote),
-                    prev_log_id: raft_log_id(previous),
+                self.append(
+                    vote.into(),
+                    previous.map(Into::into),
                     entries,
-                    leader_commit: raft_log_id(committed),
-                };
-                match self.raft.append_entries(request).await {
-                    Ok(response) => {
-                        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-                            self.progress.heard_leader();
-                        }
-                        Ok(append_answer(response))
-                    }
-                    Err(error) => Ok(Answer::Unavailable(error.to_string())),
-                }
+                    committed.map(Into::into),
+                )
+                .await
             }
             Ask::Vote { vote, last, transfer } => {
                 self.vote(vote_request(vote, last, transfer), false).await
@@ -60,10 +65,11 @@ impl GroupServer {
             Ask::PreVote { vote, last, transfer } => {
                 self.vote(vote_request(vote, last, transfer), true).await
             }
-            Ask::TransferLeader { to, .. }
-                if to == *self.raft.node_id() && !self.log.may_stand() =>
-            {
+            Ask::TransferLeader { to, .. } if to == *self.raft.node_id() && !self.may_stand() => {
                 Err("the node lacks entries that it had".to_owned())
+            }
+            Ask::TransferLeader { from, .. } if Vote::from(from).node == self.node() => {
+                Err("a node does not hand a group over to itself".to_owned())
             }
             Ask::TransferLeader { from, to, last } => {
                 let request = TransferLeaderRequest::new(raft_vote(from), to, raft_log_id(last));
@@ -96,14 +102,65 @@ impl GroupServer {
         answered.unwrap_or_else(Answer::Unavailable)
     }
 
+    fn node(&self) -> NodeId {
+        NodeId(*self.raft.node_id())
+    }
+
+    fn may_stand(&self) -> bool {
+        self.log.may_stand() && self.gate.allows_candidate(self.group, last_in(&self.log))
+    }
+
+    async fn append(
+        &self,
+        vote: Vote,
+        previous: Option<LogPosition>,
+        entries: Vec<WireEntry>,
+        committed: Option<LogPosition>,
+    ) -> Result<Answer, String> {
+        let entries = raft_entries(entries).ok_or("damaged entries")?;
+        if previous.is_none() && entries.first().is_some_and(|first| first.log_id.index != 0) {
+            return Err("entries without a predecessor".to_owned());
+        }
+        let positions =
+            previous.into_iter().chain(entries.iter().map(|entry| from_log_id(&entry.log_id)));
+        let positions: Vec<LogPosition> = positions.collect();
+        match self.screen.check(vote, &positions, committed).await {
+            Ok(()) => {}
+            Err(Rejected::Deposed(higher)) => return Ok(Answer::HigherVote(higher.into())),
+            Err(Rejected::Invalid(reason)) => return Err(reason.to_owned()),
+        }
+        // A message without entries names the last entry that this node has acknowledged. A replica that has ended here and come back
+        // may lack that entry until it reaches its floor.
+        let is_acknowledged = entries.is_empty() && self.log.may_stand();
+        let request = AppendEntriesRequest {
+            vote: to_vote(vote),
+            prev_log_id: previous.map(to_log_id),
+            entries,
+            leader_commit: committed.map(to_log_id),
+        };
+        let response =
+            self.raft.append_entries(request).await.map_err(|error| error.to_string())?;
+        if is_acknowledged && matches!(response, AppendEntriesResponse::Conflict) {
+            self.gate.report(LogFinding::Reverted { group: self.group, leader: vote.node });
+        }
+        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+            self.progress.heard_leader();
+        }
+        Ok(append_answer(response))
+    }
+
     /// Answers whether this node votes for a candidate. A pre-vote only asks.
     async fn vote(&self, request: VoteRequest<Types>, is_pre: bool) -> Result<Answer, String> {
         let Vote { term, node: candidate, .. } = from_vote(&request.vote);
+        if !is_candidacy(from_vote(&request.vote), self.node()) {
+            return Err("no candidate sends such a vote".to_owned());
+        }
         // The leader itself has asked for a transfer, and has given up its lease before.
         let is_free =
             request.leadership_transfer || self.lease.promise.allows(candidate, Instant::now());
         let last = request.last_log_id.as_ref().map(from_log_id);
-        let is_free = is_free && self.log.allows_vote(last);
+        let is_free =
+            is_free && self.log.allows_vote(last) && self.gate.allows_candidate(self.group, last);
         let response = if is_free && !is_pre {
             self.raft.vote(request).await
         } else {
@@ -125,23 +182,26 @@ impl GroupServer {
     /// when the snapshot was installed. So this node looks at its vote once more, as for a heartbeat.
     async fn install(&self, vote: RaftVote, transfer: u64, length: u64) -> Result<Answer, String> {
         let installed = self.inbox.install(vote, transfer, length).await?;
-        let heartbeat = AppendEntriesRequest {
-            vote,
-            prev_log_id: None,
-            entries: Vec::new(),
-            leader_commit: None,
+        let vote = match self.append(from_vote(&vote), None, Vec::new(), None).await? {
+            Answer::HigherVote(higher) => higher,
+            _ => from_vote(&installed).into(),
         };
-        let heard = self.raft.append_entries(heartbeat).await.map_err(|error| error.to_string())?;
-        let vote = match heard {
-            AppendEntriesResponse::HigherVote(higher) => higher,
-            _ => installed,
-        };
-        Ok(Answer::Installed { vote: from_vote(&vote).into() })
+        Ok(Answer::Installed { vote })
     }
 }
 
+/// `None` if an entry would stop the group when it takes effect.
 fn raft_entries(entries: Vec<WireEntry>) -> Option<Vec<RaftEntry>> {
-    entries.into_iter().map(|entry| to_entry(LogEntry::try_from(entry).ok()?).ok()).collect()
+    let is_usable = |entry: &RaftEntry| match &entry.payload {
+        EntryPayload::Membership(members) => {
+            let sets = members.get_joint_config();
+            !sets.is_empty() && sets.iter().all(|voters| !voters.is_empty())
+        }
+        EntryPayload::Normal(command) => LogCommand::decode(&command.0).is_ok(),
+        EntryPayload::Blank => true,
+    };
+    let convert = |entry| to_entry(LogEntry::try_from(entry).ok()?).ok().filter(is_usable);
+    entries.into_iter().map(convert).collect()
 }
 
 fn append_answer(response: AppendEntriesResponse<Types>) -> Answer {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use openraft::{Config, SnapshotPolicy};
 use tokio::time::Instant;
 
+use super::gate::Gate;
 use super::group::{GroupHandle, Raft};
 use super::groups::{Group, Groups};
 use super::ids::GroupId;
@@ -20,6 +21,8 @@ use super::presence::{Presence, groups_here};
 use super::progress::Progress;
 use super::read_lease::{Lease, Promise};
 use super::resources::Resources;
+use super::runtime::supervise;
+use super::screen::Screen;
 use super::serve::GroupServer;
 use super::state_machine::StateMachine;
 use super::transfers::Transfers;
@@ -33,9 +36,20 @@ impl Replication {
     /// # Errors
     /// [`StartError`]; nothing runs then.
     pub async fn start(options: ReplicationOptions) -> Result<Self, StartError> {
+        Self::start_behind(options, Arc::default()).await
+    }
+
+    /// The same for a node that takes part only as far as `gate` allows.
+    ///
+    /// # Errors
+    /// [`StartError`]; nothing runs then.
+    pub async fn start_behind(
+        options: ReplicationOptions,
+        gate: Arc<Gate>,
+    ) -> Result<Self, StartError> {
         let started = Instant::now();
         let raft_config = Arc::new(raft_config(&options.timing)?);
-        let (resources, first, seed) = Resources::start(options);
+        let (resources, first, seed) = Resources::start(options, gate);
         let known = Presence::read_all(&*resources.engine.snapshot())?;
         let configs = groups_here(first, &known);
         for config in &configs {
@@ -70,6 +84,11 @@ impl Replication {
         let replication = Self::new(groups, starter);
         replication.remove_remains();
         Ok(replication)
+    }
+
+    #[cfg(test)]
+    pub(super) fn gate(&self) -> &Gate {
+        &self.starter.resources.gate
     }
 }
 
@@ -134,6 +153,7 @@ impl Starter {
         let network = Network {
             group: id,
             transport: resources.transport.clone(),
+            gate: resources.gate.clone(),
             transfer_numbers: self.transfer_numbers.clone(),
             transfers: transfers.clone(),
             lease: lease.clone(),
@@ -142,14 +162,27 @@ impl Starter {
             owner: resources.owner.clone(),
         };
         let raft_config = self.raft_config.clone();
-        let raft: Raft = Raft::new(resources.node.0, raft_config, network, log.clone(), machine)
+        let (owner, panicked) = (resources.owner.clone(), progress.clone());
+        let on_panic = move || {
+            // While the node stops, tasks of Raft may find each other gone.
+            if !owner.token().is_cancelled() {
+                panicked.set_panicked();
+                owner.report_failure("raft", &format!("a task of group {id} panicked"));
+            }
+        };
+        let raft = Raft::new(resources.node.0, raft_config, network, log.clone(), machine);
+        let raft: Raft = supervise(on_panic, Box::pin(raft))
             .await
             .map_err(|error| StartError::Raft { group: id, reason: error.to_string() })?;
         watch::watch_group(id, &raft, &log, resources);
         watch::watch_start(&raft, &progress, &resources.owner);
         learners::admit(id, &raft, config.learners.clone(), &resources.owner);
+        let screen = Screen::new(id, raft.clone(), resources.gate.clone());
         let server = GroupServer {
-            inbox: Inbox::new(id, raft.clone(), resources),
+            group: id,
+            gate: resources.gate.clone(),
+            inbox: Inbox::new(id, raft.clone(), screen.clone(), resources),
+            screen,
             raft: raft.clone(),
             progress: progress.clone(),
             lease: lease.clone(),
@@ -194,6 +227,8 @@ fn raft_config(timing: &Timing) -> Result<Config, StartError> {
         enable_elect: false,
         // A leader that restarts and goes on in its old term has entries that it has not applied: it must not evaluate.
         enable_leader_restore: Some(false),
+        // Otherwise a leader keeps counting a follower that has lost entries as caught up, or panics.
+        allow_log_reversion: Some(true),
         // `upkeep.rs` asks for purges.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,

@@ -75,6 +75,20 @@ pub(super) enum Ask {
     },
 }
 
+impl Ask {
+    /// The leader or candidate that has sent this. A block of a snapshot names none, and has no effect by itself.
+    pub(super) fn sender(&self) -> Option<NodeId> {
+        match self {
+            Self::Append { vote, .. }
+            | Self::Vote { vote, .. }
+            | Self::PreVote { vote, .. }
+            | Self::TransferLeader { from: vote, .. }
+            | Self::SnapshotEnd { vote, .. } => Some(NodeId(vote.node)),
+            Self::SnapshotBlock { .. } => None,
+        }
+    }
+}
+
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub(super) enum Answer {
     Appended,

@@ -58,7 +58,8 @@ impl GroupHandle {
         start: &PieceStart,
     ) -> Result<Sight, EngineError> {
         let inner = &self.inner;
-        if Installing::read(view, inner.group)?.is_some() {
+        // A replica that may be from another history must not outvote a right one.
+        if inner.gate.is_closed() || Installing::read(view, inner.group)?.is_some() {
             return Ok(Sight::Missed);
         }
         if self.applied_in(view)? != Some(log_index) {

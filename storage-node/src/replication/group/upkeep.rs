@@ -6,9 +6,10 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::{Instant as _, ServerState};
 use tokio::time::{Instant, sleep_until};
 
+use super::super::gate::LogEnd;
 use super::super::ids::NodeId;
 use super::super::transfers::Transfers;
-use super::GroupHandle;
+use super::{GroupHandle, last_in};
 
 /// Another member of a group, as its leader sees it.
 pub(in super::super) struct Member {
@@ -66,11 +67,35 @@ impl GroupHandle {
 
     /// This node may stand for election, unless
     /// - it has promised its vote to somebody else,
-    /// - it has come back to the group and lacks entries that it had, or
+    /// - it lacks entries that a leader must have, or
     /// - it fills its engine from a snapshot: it would lead long before it could serve. It votes all the same.
     pub(super) fn is_free(&self) -> bool {
         let is_bound = Instant::now() < self.inner.lease.promise.stands_from();
-        !is_bound && self.inner.log.may_stand() && !self.inner.progress.is_installing()
+        !is_bound && self.has_all_entries() && !self.inner.progress.is_installing()
+    }
+
+    /// Whether the log reaches those of earlier replicas on this node, and the state that was chosen after a rollback.
+    pub(super) fn has_all_entries(&self) -> bool {
+        let inner = &self.inner;
+        inner.log.may_stand() && inner.gate.allows_candidate(inner.group, last_in(&inner.log))
+    }
+
+    /// `None` while the replica is empty.
+    #[must_use]
+    pub fn log_end(&self) -> Option<LogEnd> {
+        let last = last_in(&self.inner.log)?;
+        let servers = self.inner.raft.server_metrics();
+        let voters = servers.borrow_watched().membership_config.voter_ids().collect();
+        let term = self.inner.log.vote().map_or(0, |vote| vote.term);
+        Some(LogEnd { term, last: (last.term, last.log_index), voters })
+    }
+
+    /// Waits until everything in the log is durable.
+    ///
+    /// # Errors
+    /// A log that has failed.
+    pub async fn sync_log(&self) -> std::io::Result<()> {
+        self.inner.log.sync().await
     }
 
     /// Keeps this node from standing for election until the promise from before its start is over.
