@@ -9,7 +9,8 @@
 //!
 //! `POST /v1/nodes/{name}/replace` answers [`ReplaceNodeResponse`]. `POST /v1/nodes/{name}/remove` and `POST
 //! /v1/nodes/{name}/keep` answer [`RemoveNodeResponse`]. `GET /v1/metrics` answers [`MetricsResponse`].
-//! `POST /v1/scrub` answers [`ScrubResponse`].
+//! `POST /v1/scrub` answers [`ScrubResponse`]. `POST /v1/choose-state` takes [`ChooseStateRequest`] and answers
+//! [`ChooseStateResponse`].
 //!
 //! Requests are signed with SigV4 for the service `stator-admin`. New releases only add members, and readers ignore
 //! members that they do not know.
@@ -20,6 +21,7 @@ mod backup_copy;
 mod metrics;
 mod restore;
 mod restored;
+mod rollback;
 mod scrub;
 
 pub use backup_copy::BackupCopyResponse;
@@ -30,6 +32,7 @@ pub use restore::{
     RestoredTable,
 };
 pub use restored::{RestoreState, RestoredResponse, TableContents};
+pub use rollback::{ChooseStateRequest, ChooseStateResponse, Rollback};
 pub use scrub::{Damage, DamageKind, ScrubBegun, ScrubPass, ScrubResponse, ScrubStatus};
 
 /// The service name in the signature of an admin request.
@@ -51,6 +54,10 @@ pub struct ClusterStatus {
     pub groups: Vec<GroupStatus>,
     /// How many groups lack a caught-up copy.
     pub under_replicated_groups: u32,
+    /// How many groups have no leader; 0 from a release that does not report it.
+    pub leaderless_groups: u32,
+    /// Whether volumes were rolled back in a way that only `POST /v1/choose-state` resolves.
+    pub needs_state_choice: bool,
     /// The level of the formats that the cluster writes; 0 from a release that does not report it.
     pub format_level: u8,
     /// The object store for backups. Absent if the nodes were given none, and from a release that does not report it.
@@ -124,6 +131,9 @@ pub struct NodeStatus {
     /// The checks of the node's data; absent while the node starts, and from a release that does not check.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scrub: Option<ScrubStatus>,
+    /// Present while the node stays out because a volume was rolled back, or may have been.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rollback: Option<Rollback>,
 }
 
 /// The disk of a storage node.
@@ -145,7 +155,7 @@ pub struct DiskStatus {
 pub enum NodeState {
     /// The node votes and serves requests.
     Ready,
-    /// The node waits for its peers to form the cluster.
+    /// The node waits for its peers, or cannot serve for another reason.
     Bootstrapping,
     /// The node's volume is empty, or that of a node that was replaced or has left. `POST /v1/nodes/{name}/replace` makes a node
     /// with an empty volume a new member.

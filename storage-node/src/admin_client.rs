@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, Request, StatusCode};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use stator_kit::clock::WallClock;
 use stator_kit::http::{ClientOptions, HttpClient};
@@ -61,12 +62,32 @@ impl<'c> AdminClient<'c> {
         method: Method,
         path: &str,
     ) -> Result<T, AdminError> {
+        self.send(method, path, Bytes::new()).await
+    }
+
+    /// # Errors
+    /// [`AdminError`].
+    pub(crate) async fn post<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<T, AdminError> {
+        self.send(Method::POST, path, serde_json::to_vec(body).unwrap_or_default().into()).await
+    }
+
+    async fn send<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        body: Bytes,
+    ) -> Result<T, AdminError> {
         let unreachable =
             |reason: String| AdminError::Unreachable { endpoint: self.endpoint.clone(), reason };
         let request = Request::builder()
             .method(method)
             .uri(format!("{}{path}", self.endpoint))
-            .body(Bytes::new())
+            .header(http::header::CONTENT_TYPE, "application/json")
+            .body(body)
             .map_err(|error| unreachable(error.to_string()))?;
         let (mut parts, body) = request.into_parts();
         if let Some(signer) = &self.signer {

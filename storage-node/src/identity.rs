@@ -11,7 +11,8 @@
 //! 4. An empty volume under a name that an existing cluster knows does not vote, and says why. On request it becomes a new node
 //!    of that name.
 //! 5. The volume of a node that was replaced or has left stays out.
-//! 6. A node whose data is damaged becomes a new node of its name, when the others have whole copies (ADR 0031).
+//! 6. A node whose data is damaged becomes a new node of its name, when the others have whole copies (ADR 0031). So does one
+//!    whose volume was rolled back (ADR 0035).
 
 pub mod bootstrap;
 mod plan;

@@ -55,6 +55,9 @@ fn run(cli: Cli) -> anyhow::Result<()> {
         Command::ReplaceNode(args) => {
             return say(stator_storage_node::replace_node::run(args, &SystemWallClock));
         }
+        Command::ChooseState(args) => {
+            return say(stator_storage_node::choose_state::run(args, &SystemWallClock));
+        }
         Command::RemoveNode(args) => {
             return say(remove_node::remove(args, &SystemWallClock, tell));
         }
@@ -103,6 +106,7 @@ async fn until_stopped(options: NodeOptions, seams: Seams) -> anyhow::Result<()>
             None
         }
         failure = node.failed() => Some(failure),
+        () = node.has_left() => None,
         () = node.repair_is_due() => {
             repairs = true;
             None

@@ -89,6 +89,19 @@ pub enum TransportError {
     Lost { to: NodeId, reason: String },
 }
 
+impl TransportError {
+    /// Why the TLS handshake has failed, if that is the cause. No retry and no restart of the peer helps then.
+    #[must_use]
+    pub fn tls_problem(&self) -> Option<&str> {
+        match self {
+            Self::NotSent { reason, .. } if reason.starts_with(TLS_PROBLEM) => Some(reason),
+            Self::NotSent { .. } | Self::Lost { .. } => None,
+        }
+    }
+}
+
+const TLS_PROBLEM: &str = "the TLS handshake fails";
+
 /// Names the node that a call is meant for. A node that was replaced and its successor have one address, and an answer of
 /// the one must never count as an answer of the other.
 const NODE_HEADER: &str = "stator-node-id";

@@ -2,7 +2,7 @@
 //!
 //! The routes are `GET /v1/cluster`, `GET /v1/node`, `GET /v1/metrics`, `POST /v1/nodes/{name}/drain-leaders`, `POST
 //! /v1/nodes/{name}/replace`, `POST /v1/nodes/{name}/remove`, `POST /v1/nodes/{name}/keep`, `POST /v1/format-level/{level}`,
-//! `POST /v1/scrub` and those of [`restore`] and [`backup_store`]; the types of the answers are in `stator_model::admin`.
+//! `POST /v1/scrub`, `POST /v1/choose-state` and those of [`restore`] and [`backup_store`]; the types of the answers are in `stator_model::admin`.
 //! The API answers even before the node is part of a cluster, so that a node which does not vote can say why.
 //!
 //! `serve` has a port for it. `dev` answers it at the port of the DynamoDB API, and without a credentials file unsigned, too.
@@ -28,7 +28,9 @@ use hyper::body::Incoming;
 use serde::Serialize;
 use stator_kit::access::Principal;
 use stator_kit::clock::WallClock;
-use stator_model::admin::{ClusterStatus, DrainLeadersResponse, NodeState, NodeStatus};
+use stator_model::admin::{
+    ChooseStateRequest, ClusterStatus, DrainLeadersResponse, NodeState, NodeStatus,
+};
 use stator_model::error::{ApiError, ErrorCode};
 use tokio::time::Instant;
 use tower::ServiceExt as _;
@@ -82,6 +84,7 @@ impl Admin {
             .route("/v1/nodes/{name}/remove", post(remove_node))
             .route("/v1/nodes/{name}/keep", post(keep_node))
             .route("/v1/format-level/{level}", post(raise_formats))
+            .route("/v1/choose-state", post(choose_state))
             .route("/v1/scrub", post(scrub))
             .route("/v1/tables/{name}/partitions", get(partitions))
             .route("/v1/restore-table", post(restore::restore_table))
@@ -155,6 +158,7 @@ async fn verify(State(admin): State<Arc<Admin>>, request: Request, next: Next) -
         _ if parts.uri.path().ends_with("/replace") => "stator-admin:ReplaceNode",
         _ if parts.uri.path().ends_with("/remove") => "stator-admin:RemoveNode",
         _ if parts.uri.path().ends_with("/keep") => "stator-admin:RemoveNode",
+        _ if parts.uri.path() == "/v1/choose-state" => "stator-admin:ChooseState",
         _ if parts.uri.path() == "/v1/scrub" => "stator-admin:Scrub",
         _ => "stator-admin:DrainLeaders",
     };
@@ -217,6 +221,21 @@ async fn remove_node(State(admin): State<Arc<Admin>>, Path(name): Path<String>) 
 async fn keep_node(State(admin): State<Arc<Admin>>, Path(name): Path<String>) -> Response {
     let Some(cluster) = admin.cluster.get() else { return ask_another() };
     answer_with(cluster.keep_node(&name, Instant::now() + NODES_TIMEOUT).await)
+}
+
+async fn choose_state(State(admin): State<Arc<Admin>>, body: Bytes) -> Response {
+    let Some(cluster) = admin.cluster.get() else { return ask_another() };
+    let request = if body.is_empty() {
+        Ok(ChooseStateRequest::default())
+    } else {
+        serde_json::from_slice(&body)
+    };
+    match request {
+        Ok(request) => answer_with(cluster.choose_state(&request).await),
+        Err(problem) => {
+            refuse(&ApiError::validation(format!("The body cannot be read: {problem}")))
+        }
+    }
 }
 
 async fn scrub(State(admin): State<Arc<Admin>>) -> Response {

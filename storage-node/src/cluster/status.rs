@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use stator_model::admin::{
-    BackupStoreStatus, ClusterStatus, GroupStatus, NodeState, NodeStatus, VoterStatus,
+    BackupStoreStatus, ClusterStatus, GroupStatus, NodeState, NodeStatus, Rollback, VoterStatus,
 };
 use tokio::time::Instant;
 
@@ -15,13 +15,18 @@ use crate::cluster::handle::backups::StoreReport;
 use crate::cluster::handle::fitness::judge::Vitals;
 pub use crate::cluster::handle::obstacle::{Extent, Obstacle};
 use crate::cluster::message::{DataAnswer, DataRequest};
-use crate::identity::bootstrap::{Standing, hex_id, standing_of};
+use crate::identity::bootstrap::{Standing, hex_id, standing_or_problem};
 use crate::replication::{GroupId, NodeId};
 
 /// How long another node may take to report.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 /// A follower that lacks no more entries than this has caught up: they are in flight.
 const CAUGHT_UP_ENTRIES_MAX: u64 = 64;
+/// The replicas that placement gives to each group, once the cluster has as many nodes.
+const COPIES: usize = 3;
+
+/// What a node without a report says of itself. If it does not answer at all: what is wrong with TLS, if anything.
+type Unreported = Result<Standing, Option<String>>;
 
 /// What a node reports to another about itself and the groups that it leads, as JSON.
 ///
@@ -36,6 +41,8 @@ pub(super) struct NodeReport {
     pub(super) voters: BTreeMap<u32, BTreeSet<u64>>,
     /// The groups of which it has a replica, or remains of one. Since format level 2.
     pub(super) holds: BTreeSet<u32>,
+    /// The groups whose committed entries it does not apply. Older versions do not report them.
+    stalled: BTreeSet<u32>,
     /// The node's clock in milliseconds since 1970. Older versions do not report it.
     pub(super) clock_millis: Option<u64>,
     /// Older versions do not report them.
@@ -73,6 +80,7 @@ impl Cluster {
                 .get(&self.identity.node_id)
                 .is_some_and(|row| row.extras.is_leaving),
             scrub: self.scrub.get().map(|scrub| scrub.status()),
+            rollback: self.rollback().map(|(rollback, _)| rollback),
             replicas: replicas_of(
                 self.identity.node_id,
                 &self.voters_of_groups(),
@@ -93,10 +101,13 @@ impl Cluster {
         let ids = |status: &crate::replication::GroupStatus| {
             status.voters.iter().map(|voter| voter.node.0).collect()
         };
+        let stalled = self.metrics.surveyed.stalled();
+        let own = stalled.iter().filter(|(_, node)| *node == self.node_id());
         NodeReport {
+            stalled: own.map(|(group, _)| group.0).collect(),
             node: self.node_status(),
             voters: led.iter().map(|status| (status.id.0, ids(status))).collect(),
-            led: led.iter().map(|status| self.group_status(status)).collect(),
+            led: led.iter().map(|status| self.group_status(status, &stalled)).collect(),
             holds: self.replication.held_groups().into_iter().map(|group| group.0).collect(),
             clock_millis: Some(self.clock.wall_millis()),
             vitals: Some(self.fitness.lock().vitals()),
@@ -105,15 +116,26 @@ impl Cluster {
         }
     }
 
-    fn group_status(&self, status: &crate::replication::GroupStatus) -> GroupStatus {
+    /// The fewest voters with which a group has all its copies. A growing cluster gives them to one group after the other.
+    pub(super) fn copies_min(&self) -> usize {
+        let staying = self.nodes().iter().filter(|node| !node.extras.is_leaving).count();
+        if staying >= COPIES { COPIES } else { 1 }
+    }
+
+    fn group_status(
+        &self,
+        status: &crate::replication::GroupStatus,
+        stalled: &BTreeSet<(GroupId, NodeId)>,
+    ) -> GroupStatus {
         let voters: Vec<VoterStatus> = status
             .voters
             .iter()
             .map(|voter| {
                 let lag = voter.lag_entries;
+                let advances = voter.is_heard && !stalled.contains(&(status.id, voter.node));
                 VoterStatus {
                     name: self.name_of(voter.node),
-                    caught_up: lag.is_some_and(|lag| lag <= CAUGHT_UP_ENTRIES_MAX),
+                    caught_up: advances && lag.is_some_and(|lag| lag <= CAUGHT_UP_ENTRIES_MAX),
                     lag_entries: lag.unwrap_or(u64::MAX),
                 }
             })
@@ -140,9 +162,14 @@ impl Cluster {
         let mut voters = BTreeMap::new();
         let mut nodes = Vec::new();
         let mut silent = Vec::new();
+        let mut stalled = BTreeSet::new();
         for (node, report) in known.iter().zip(reports) {
             match report {
                 Ok(report) => {
+                    if report.node.rollback.is_some() {
+                        silent.push(node.name.as_str());
+                    }
+                    stalled.extend(report.stalled.iter().map(|group| (*group, node.name.as_str())));
                     nodes.push(report.node);
                     let led = report.led.into_iter().map(|group| (group.group_id, group));
                     groups.extend(led.filter(|(id, _)| !state.has_ended(GroupId(*id))));
@@ -166,11 +193,15 @@ impl Cluster {
             status.replicas = replicas_of(node.node_id, &wanted, &voters);
         }
         // A leader knows how far a follower was when it last answered. A node that answers nobody, or came back with an
-        // empty volume, has not caught up however short the log is.
+        // empty or old volume, has not caught up however short the log is.
+        let copies_min = self.copies_min();
         for group in groups.values_mut() {
             for voter in &mut group.voters {
-                voter.caught_up &= !silent.contains(&voter.name.as_str());
+                let name = voter.name.as_str();
+                voter.caught_up &=
+                    !silent.contains(&name) && !stalled.contains(&(group.group_id, name));
             }
+            group.under_replicated |= group.voters.len() < copies_min;
             group.under_replicated |= group.voters.iter().any(|voter| !voter.caught_up);
         }
         // While the members of a group change, it may lack a copy that it should have.
@@ -183,12 +214,16 @@ impl Cluster {
             }
         }
         let under_replicated = groups.values().filter(|group| group.under_replicated).count();
+        let leaderless = groups.values().filter(|group| group.leader.is_none()).count();
+        let groups: Vec<GroupStatus> = groups.into_values().collect();
         ClusterStatus {
+            needs_state_choice: needs_state_choice(&nodes, &groups),
+            leaderless_groups: u32::try_from(leaderless).unwrap_or(u32::MAX),
             cluster_id: hex_id(founding.cluster_id),
             region: founding.region.clone(),
             account_id: founding.account_id.clone(),
             nodes,
-            groups: groups.into_values().collect(),
+            groups,
             format_level: self.format_level().number(),
             // See `Cluster::backup_store_status`.
             backup_store: None,
@@ -208,11 +243,11 @@ impl Cluster {
     }
 
     /// The report of a node. One that is no member now has at least a [`Standing`], if it runs.
-    async fn report_or_standing(&self, node: NodeId) -> Result<NodeReport, Option<Standing>> {
+    async fn report_or_standing(&self, node: NodeId) -> Result<NodeReport, Unreported> {
         let deadline = Instant::now() + ASK_TIMEOUT;
         match self.report_of(node).await {
             Some(report) => Ok(report),
-            None => Err(standing_of(&*self.transport, node, deadline).await),
+            None => Err(standing_or_problem(&*self.transport, node, deadline).await),
         }
     }
 
@@ -246,11 +281,29 @@ fn replicas_of(
     u32::try_from(wanted.iter().filter(votes).count()).unwrap_or(u32::MAX)
 }
 
-/// The status of a node that does not report. `standing` is what it says of itself instead, if it answers at all.
-fn without_report(status: NodeStatus, standing: Option<Standing>) -> NodeStatus {
-    let Some(Standing { is_out, reason, version, newest_level, .. }) = standing else {
-        let reason = Some("no answer".to_owned());
-        return NodeStatus { state: NodeState::Unreachable, reason, ..status };
+/// Whether the cluster has two histories, or an outdated volume that cannot be refilled: that takes two other current replicas in each
+/// of its groups.
+fn needs_state_choice(nodes: &[NodeStatus], groups: &[GroupStatus]) -> bool {
+    let is_outdated = |voter: &&VoterStatus| {
+        nodes
+            .iter()
+            .any(|node| node.name == voter.name && node.rollback == Some(Rollback::Outdated))
+    };
+    let lacks_sources = |group: &GroupStatus| {
+        let outdated = group.voters.iter().filter(is_outdated).count();
+        outdated > 0 && group.voters.len() - outdated < 2
+    };
+    nodes.iter().any(|node| matches!(node.rollback, Some(Rollback::Diverged | Rollback::Paused)))
+        || groups.iter().any(lacks_sources)
+}
+
+fn without_report(status: NodeStatus, unreported: Unreported) -> NodeStatus {
+    let Standing { is_out, reason, version, newest_level, .. } = match unreported {
+        Ok(standing) => standing,
+        Err(problem) => {
+            let reason = Some(problem.unwrap_or_else(|| "no answer".to_owned()));
+            return NodeStatus { state: NodeState::Unreachable, reason, ..status };
+        }
     };
     NodeStatus {
         state: if is_out { NodeState::NotVoting } else { NodeState::Bootstrapping },

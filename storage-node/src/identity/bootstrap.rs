@@ -12,6 +12,7 @@
 
 mod founding;
 mod joining;
+mod lineage;
 mod peers;
 mod renewal;
 mod seats;
@@ -26,11 +27,13 @@ use parking_lot::Mutex;
 use stator_kit::rng::RandomSource;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 pub use self::joining::{Admission, Applicant, applicant_in, lost_volume};
+pub use self::lineage::{LineageAnswer, ask_lineage, lineage_question_in};
 use self::peers::{Answer, Ask};
 pub use self::renewal::{Renewal, renewal_in};
-pub use self::seats::{Seat, Seats, Standing, Tenure, standing_of};
+pub use self::seats::{Seat, Seats, Standing, Tenure, has_left, standing_of, standing_or_problem};
 use super::plan::{contact_at, node_id_at};
 use super::volume::{self, Founding, IdentityError, VolumeIdentity};
 use crate::formats::FormatLevel;
@@ -100,6 +103,7 @@ pub struct Bootstrap {
     token: OnceLock<u128>,
     /// `None` until this node has the catalog.
     seats: Mutex<Option<Seats>>,
+    departure: CancellationToken,
 }
 
 impl Bootstrap {
@@ -136,6 +140,7 @@ impl Bootstrap {
             outcome: watch::channel(outcome).0,
             token: OnceLock::new(),
             seats: Mutex::default(),
+            departure: CancellationToken::new(),
         }))
     }
 
@@ -168,6 +173,7 @@ impl Bootstrap {
             }
             Ok(Ask::Renew(_)) => Answer::Refused(format!("{} is starting", self.options.name)),
             Ok(Ask::Address(node)) => self.answer_address(NodeId(node)),
+            Ok(Ask::Lineage(_)) => self.answer_lineage(),
             Err(problem) => Answer::Refused(problem.to_string()),
         };
         encode(&answer)
@@ -226,6 +232,11 @@ impl Bootstrap {
     /// [`BootstrapError`] when the volume cannot be written.
     pub fn retire(&self, reason: &str) -> Result<(), BootstrapError> {
         Ok(volume::retire(&self.options.data_dir, reason)?)
+    }
+
+    /// Cancelled when this process learns that its node has left the cluster, as it was asked to.
+    pub fn departure(&self) -> &CancellationToken {
+        &self.departure
     }
 
     /// Records that the cluster has begun, and this node's part in that is done.

@@ -17,7 +17,7 @@ use super::volume::{Volume, timing};
 use super::{NodeOptions, Seams, first_elections, ready};
 use crate::checked_clock::CheckedClock;
 use crate::cluster::group_state::GroupRanges;
-use crate::cluster::{Cluster, ClusterMetrics, ClusterOptions};
+use crate::cluster::{Cluster, ClusterMetrics, ClusterOptions, RollbackGuard};
 use crate::disk::Disk;
 use crate::engine::Engine;
 use crate::error::StartError;
@@ -80,13 +80,14 @@ impl Joining {
         self.repair.before_start(&*self.transport, &*self.seams.random).await?;
         let identity = self.bootstrap.run(&*self.transport, &*self.seams.random).await?;
         self.find_founders(&identity);
+        let guard = self.open_rollback_guard(&identity)?;
         let disk_size_bytes = self.wait_for_disk().await?;
         let refuse = |problem| self.repair.refuse_start(problem, self.volume.path());
         let engine = self.volume.engine().map_err(refuse)?;
         self.engine.get_or_init(|| Arc::clone(&engine));
         self.disk.watch(Arc::clone(&engine), &self.tasks);
         let replication =
-            self.start_groups(&identity, &engine, disk_size_bytes).await.map_err(refuse)?;
+            self.start_groups(&identity, &engine, &guard, disk_size_bytes).await.map_err(refuse)?;
         record_start(self.volume.path())?;
         self.repair.note_start();
         let cluster = self.open_cluster(&identity, engine, &replication)?;
@@ -94,7 +95,10 @@ impl Joining {
         self.follow_seats(&cluster);
         cluster.start_scrub(Arc::clone(&self.repair.scrub), self.bootstrap.has_peers());
         self.rpc.begin(replication.clone(), Arc::clone(&cluster));
-        begin_groups(&identity, &replication, &cluster, &self.tasks).await?;
+        cluster.start_rollback_guard(Arc::clone(&guard), self.bootstrap.has_peers());
+        if !guard.follows_choice() {
+            begin_groups(&identity, &replication, &cluster, &self.tasks).await?;
+        }
         self.take_name(&identity, &cluster).await?;
         cluster.start();
         self.update_own_row(&cluster);
@@ -104,6 +108,24 @@ impl Joining {
         let Self { bootstrap, readiness, stopping, tasks, .. } = self;
         ready::watch(cluster, bootstrap, readiness, stopping, &tasks);
         Ok(())
+    }
+
+    /// Also removes the data of the volume, if `choose-state` has given it up.
+    fn open_rollback_guard(
+        &self,
+        identity: &VolumeIdentity,
+    ) -> Result<Arc<RollbackGuard>, StartError> {
+        let path = self.volume.path();
+        let unusable = |source| StartError::DataDir { path: path.to_owned(), source };
+        let (run, restart) =
+            (self.seams.random.next_u64(), self.repair.scrub.repair_is_due.clone());
+        let guard = RollbackGuard::open(path, identity.node_id, run, restart).map_err(unusable)?;
+        if guard.must_discard() {
+            tracing::warn!("removing the data of this volume, which does not fit the chosen state");
+            self.bootstrap.discard_data()?;
+            guard.note_discarded().map_err(unusable)?;
+        }
+        Ok(guard)
     }
 
     /// Notes where the founders are, for the time until this node has the catalog.
@@ -205,9 +227,10 @@ impl Joining {
         &self,
         identity: &VolumeIdentity,
         engine: &Arc<dyn Engine>,
+        guard: &RollbackGuard,
         disk_size_bytes: Option<u64>,
     ) -> Result<Replication, StartError> {
-        let started = Replication::start(ReplicationOptions {
+        let options = ReplicationOptions {
             node_id: NodeId(identity.node_id),
             groups: group_configs(identity),
             engine: Arc::clone(engine),
@@ -220,7 +243,8 @@ impl Joining {
             metrics: self.metrics.clone(),
             timing: timing(disk_size_bytes, self.options.read_leases),
             execution: Execution::Threads,
-        });
+        };
+        let started = Replication::start_behind(options, Arc::clone(guard.gate()));
         started.await.map_err(|e| StartError::Replication(Box::new(e)))
     }
 

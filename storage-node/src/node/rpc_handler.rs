@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use parking_lot::RwLock;
 
 use crate::cluster::Cluster;
-use crate::identity::bootstrap::{applicant_in, renewal_in};
+use crate::identity::bootstrap::{applicant_in, lineage_question_in, renewal_in};
 use crate::identity::{Bootstrap, VolumeIdentity};
 use crate::replication::Replication;
 use crate::rpc::{NodeId, RpcError, RpcHandler, Service};
@@ -62,6 +62,11 @@ impl RpcHandler for NodeRpc {
                 return Box::pin(
                     async move { Ok(cluster.renew_node(&renewal).await.into_bytes()) },
                 );
+            }
+            if let Some(Serving { cluster, .. }) = serving.clone()
+                && let Some(question) = lineage_question_in(&payload)
+            {
+                return Box::pin(async move { Ok(cluster.answer_about_volumes(&question).await) });
             }
             if let Some(serving) = serving
                 && let Some(applicant) = applicant_in(&payload)

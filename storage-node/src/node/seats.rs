@@ -7,17 +7,25 @@ use std::time::Duration;
 use stator_kit::task::TaskOwner;
 use tokio::time::sleep;
 
+use super::Node;
 use crate::cluster::Cluster;
 use crate::cluster::catalog::CatalogState;
 use crate::config::Peer;
 use crate::identity::Bootstrap;
-use crate::identity::bootstrap::{Seat, Seats, Tenure};
+use crate::identity::bootstrap::{Seat, Seats, Tenure, has_left};
 use crate::rpc::{AddressBook, NodeId, Transport};
 
 /// The pause before other nodes are asked again whether this one still has its place. Right after a start of all nodes, none knows.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(5);
 /// The pause before other nodes are asked again where they reach a node.
 const FIND_AGAIN_AFTER: Duration = Duration::from_secs(1);
+
+impl Node {
+    /// Resolves when the node was removed from its cluster, so that the process can end without an error.
+    pub async fn has_left(&self) {
+        self.repair.bootstrap.departure().cancelled().await;
+    }
+}
 
 /// What follows the seats.
 #[derive(Clone)]
@@ -30,7 +38,7 @@ pub(super) struct Follower {
 }
 
 impl Follower {
-    /// Takes over what the node's catalog has, and follows it until the node stops. The node fails when it has lost its place: at its
+    /// Takes over what the node's catalog has, and follows it until the node stops. The node stops when it has lost its place: at its
     /// next start it takes no part.
     pub(super) fn begin(self, tasks: &TaskOwner) {
         // Before anything calls another node.
@@ -57,7 +65,12 @@ impl Follower {
         if let Err(problem) = self.bootstrap.retire(reason) {
             tracing::error!(%problem, "the next start has to ask the other nodes again");
         }
-        owner.report_failure("join", reason);
+        if reason == has_left(self.cluster.identity()) {
+            tracing::info!(reason, "this node has left its cluster");
+            self.bootstrap.departure().cancel();
+        } else {
+            owner.report_failure("join", reason);
+        }
     }
 
     /// Asks other nodes until one knows, and again whenever they may know more than this node: a node that has left hears nothing

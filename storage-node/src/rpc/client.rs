@@ -4,7 +4,7 @@
 //! connection, and the first call after a break makes a new one. Connecting is a separate step: when it fails, the
 //! call was surely not sent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -27,8 +27,8 @@ use tonic::{Code, Status};
 
 use super::codec::RawCodec;
 use super::{
-    AddressBook, CLUSTER_HEADER, MESSAGE_SIZE_BYTES_MAX, NODE_HEADER, NodeId, Service, Transport,
-    TransportError,
+    AddressBook, CLUSTER_HEADER, MESSAGE_SIZE_BYTES_MAX, NODE_HEADER, NodeId, Service, TLS_PROBLEM,
+    Transport, TransportError,
 };
 
 /// The longest time to resolve a name, connect and shake hands.
@@ -56,6 +56,8 @@ struct Inner {
     owner: TaskOwner,
     /// By address and whether the connection is for Raft: two for each other node.
     slots: Mutex<BTreeMap<(String, bool), Arc<Slot>>>,
+    /// The addresses whose problem with TLS was logged.
+    tls_problems: Mutex<BTreeSet<String>>,
 }
 
 /// A connection, or none yet. Whoever makes it holds the lock meanwhile, so that callers share the attempt.
@@ -69,8 +71,8 @@ impl RpcClient {
         tls: Option<ReloadingClientConfig>,
         owner: TaskOwner,
     ) -> Self {
-        let (cluster, slots) = (OnceLock::new(), Mutex::default());
-        Self { inner: Arc::new(Inner { addresses, cluster, tls, owner, slots }) }
+        let (cluster, slots, tls_problems) = Default::default();
+        Self { inner: Arc::new(Inner { addresses, cluster, tls, owner, slots, tls_problems }) }
     }
 
     /// Calls a node by its address, for the time before its id is known. A node that has replaced another one answers only
@@ -192,7 +194,22 @@ impl Inner {
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let name = ServerName::try_from(host.to_owned()).map_err(|error| error.to_string())?;
         let stream = tls.connector().connect(name, stream).await;
-        self.handshake(stream.map_err(|error| error.to_string())?).await
+        let stream = stream.map_err(|error| self.explain_tls_failure(address, &error))?;
+        self.tls_problems.lock().remove(address);
+        self.handshake(stream).await
+    }
+
+    /// Logs a problem with a certificate or the protocol once. A connection that only broke is none.
+    fn explain_tls_failure(&self, address: &str, error: &std::io::Error) -> String {
+        if !error.get_ref().is_some_and(|cause| cause.is::<rustls::Error>()) {
+            return error.to_string();
+        }
+        // The text about an expired certificate has the present time, so only the first problem is logged.
+        let problem = format!("{TLS_PROBLEM} with {address}: {error}");
+        if self.tls_problems.lock().insert(address.to_owned()) {
+            tracing::warn!(problem, "another node cannot be called; check the certificates");
+        }
+        problem
     }
 
     async fn handshake<S>(&self, stream: S) -> Result<http2::SendRequest<Body>, String>

@@ -155,7 +155,9 @@ async fn a_node_that_has_left_stays_out_with_its_volume_and_joins_again_with_an_
     assert!(cluster.seen(&client, 1, "node-0").await.is_null());
     assert_eq!(client.count_items(cluster.nodes[new].api, "orders").await, 20);
 
-    // Its process ends when it hears of that. A supervisor starts it again.
+    // Its process ends when it hears of that. A supervisor may start it again.
+    assert_eq!(cluster.nodes[0].wait(), Some(0));
+    cluster.nodes[0].start();
     let deadline = Instant::now() + SOON;
     let is_out = |ready: Result<(), String>| {
         ready.is_err_and(|reason| reason.contains("which has left the cluster"))

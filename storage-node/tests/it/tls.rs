@@ -110,6 +110,10 @@ async fn a_member_with_a_foreign_certificate_stays_out_until_its_files_are_put_r
     client.put_item(cluster.nodes[0].api, "orders", &pk("a")).await;
     let status = client.admin(cluster.nodes[0].admin, "GET", "/v1/cluster").await.unwrap();
     assert_ne!(status["underReplicatedGroups"], 0, "{status}");
+    assert!(
+        status["nodes"][2]["reason"].to_string().contains("invalid peer certificate"),
+        "{status}"
+    );
     assert!(cluster.nodes[2].ready(&client).await.is_err());
 
     write_certificates(&directory(2), &ours, ours.certificate_pem());

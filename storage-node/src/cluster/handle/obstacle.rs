@@ -1,4 +1,4 @@
-//! What keeps a node from serving: a failed disk, groups without a leader, a wrong clock.
+//! What keeps a node from serving: a failed disk, groups without a leader, a wrong clock, a volume that was rolled back.
 
 use crate::cluster::handle::Cluster;
 use crate::replication::GroupId;
@@ -84,7 +84,9 @@ impl Cluster {
         let has_catalog = state.cluster.is_some();
         let of_groups = obstacle_of(&groups, has_catalog, hears_others);
         // Of two that weigh the same, the later one in the list.
-        let obstacles = [self.clocks.obstacle(), of_groups, self.hanging_disk()];
+        let rollback =
+            self.rollback().map(|(_, reason)| Obstacle { reason, extent: Extent::Final });
+        let obstacles = [self.clocks.obstacle(), rollback, of_groups, self.hanging_disk()];
         let obstacles = obstacles.into_iter().flatten();
         obstacles.max_by_key(|obstacle| obstacle.extent)
     }

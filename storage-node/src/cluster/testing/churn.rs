@@ -1,8 +1,9 @@
-//! Nodes crash, lose their volumes, join, are drained and leave, and groups begin and end: at random, and without waiting for
+//! Nodes crash, lose their volumes or get old ones back, join, are drained and leave, and groups begin and end: at random, and without waiting for
 //! the cluster to recover in between.
 //!
 //! Meanwhile [`Churn::watch`] checks invariant 5 as far as it is the store's: no replica goes while its group counts on it, and a
-//! group exchanges one voter at a time.
+//! group exchanges one voter at a time. It also checks the second half of invariant 9: a node serves nothing from a volume that
+//! was rolled back, and no other node is taken for such a one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -47,6 +48,8 @@ struct Seen {
     left: BTreeSet<NodeId>,
     /// The successor of the last node that has lost its volume.
     successor: Option<NodeId>,
+    /// Nodes whose volumes were rolled back. Their successors have other ids.
+    rolled_back: BTreeSet<NodeId>,
 }
 
 impl<'a> Churn<'a> {
@@ -114,6 +117,7 @@ impl<'a> Churn<'a> {
                 Some("lost volumes")
             }
             12 => (victim.drain_leaders().await > 0).then_some("hand-overs of all leaderships"),
+            13 if self.lack().is_none() => self.roll_back(id).await,
             _ => self.change_groups(deadline).await,
         };
         if let Some(done) = done {
@@ -128,6 +132,34 @@ impl<'a> Churn<'a> {
             self.nodes.restart(*victim).await;
         }
         Some(what)
+    }
+
+    /// Gives a node a snapshot of its volume back once a peer has heard of a later state, and waits for its refill.
+    async fn roll_back(&self, victim: NodeId) -> Option<&'static str> {
+        let (nodes, snapshot) = (self.nodes, self.nodes.snapshot(victim));
+        sleep(self.millis(500, 2_000)).await;
+        let mut peers =
+            nodes.running().into_iter().map(|node| node.node_id()).filter(|node| *node != victim);
+        // No refill begins while a replica is on its way to the node.
+        if !peers.any(|peer| nodes.has_seen_past(peer, &snapshot)) || self.lack().is_some() {
+            return None;
+        }
+        nodes.roll_back(snapshot).await;
+        {
+            let mut seen = self.seen.lock();
+            seen.rolled_back.insert(victim);
+            seen.held.retain(|(_, node)| *node != victim);
+        }
+        let (process, began) = (nodes.restart(victim).await, Instant::now());
+        while began.elapsed() < RECOVER_WITHIN {
+            sleep(Duration::from_millis(100)).await;
+            if let Some(successor) = nodes.restart_if_asked(&process).await {
+                self.seen.lock().successor = Some(successor.node_id());
+                return Some("rollbacks");
+            }
+        }
+        self.seen.lock().violations.insert(format!("no refill: {:?}", process.rollback()));
+        None
     }
 
     /// Cuts a node off from all others, or only its calls to one.
@@ -246,7 +278,15 @@ impl Seen {
         let holds: BTreeMap<NodeId, BTreeSet<GroupId>> =
             running.iter().map(|node| (node.node_id(), node.replication.held_groups())).collect();
         for node in running {
+            let (id, is_old) = (node.node_id(), self.rolled_back.contains(&node.node_id()));
+            if let Some((_, reason)) = node.rollback().filter(|_| !is_old) {
+                self.violations.insert(format!("false alarm on node {id}: {reason}"));
+            }
             for (group, local) in &*node.groups.all() {
+                if is_old && (local.replica.is_readable() || local.replica.leads()) {
+                    self.violations
+                        .insert(format!("node {id} serves group {group} from an old volume"));
+                }
                 // One that was deposed may not know it, and has old members.
                 let newest = self.groups.get(group).map_or(0, |(term, _)| *term);
                 let Some(leader) = local.lead().ok().filter(|leader| leader.term() >= newest)

@@ -9,11 +9,13 @@ use std::time::{Duration, SystemTime};
 use futures::FutureExt as _;
 use parking_lot::Mutex;
 use stator_kit::clock::WallClock;
-use stator_kit::rng::RandomSource as _;
+use stator_kit::rng::{RandomSource as _, SeededRandom};
 use stator_kit::task::TaskOwner;
 use stator_model::admin::ReplaceNodeResponse;
+use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
+use super::rollbacks::{Guarding, StoredRecord};
 use super::wires::Wire;
 use super::{GROUPS, SOON, Surroundings, TestNodes};
 use crate::checked_clock::CheckedClock;
@@ -22,7 +24,8 @@ use crate::cluster::group_state::GroupRanges;
 use crate::cluster::message::{ControlOperation, encode};
 use crate::cluster::routing::REQUEST_TIMEOUT;
 use crate::cluster::{
-    Cluster, ClusterMetrics, ClusterOptions, SecondStoreOptions, UnbackedSettings, Upkeep,
+    Cluster, ClusterMetrics, ClusterOptions, RollbackGuard, Scrub, SecondStoreOptions,
+    UnbackedSettings, Upkeep,
 };
 use crate::disk::{Disk, DiskMetrics};
 use crate::engine::recording::{RecordingEngine, Written};
@@ -45,17 +48,32 @@ pub(super) struct Site {
     founding: Founding,
     began: Instant,
     /// By the id of the node whose volume each has.
-    machines: Mutex<BTreeMap<NodeId, Machine>>,
+    pub(super) machines: Mutex<BTreeMap<NodeId, Machine>>,
     /// Of all processes that have ever run.
     metrics: Mutex<Vec<ReplicationMetrics>>,
+    /// For the file `scrub` of each process.
+    directories: Mutex<Vec<TempDir>>,
 }
 
 #[derive(Clone)]
-struct Machine {
-    identity: VolumeIdentity,
+pub(super) struct Machine {
+    pub(super) identity: VolumeIdentity,
     rack: String,
     engine: Arc<RecordingEngine>,
     log: LossyDirectory,
+    pub(super) record: Arc<StoredRecord>,
+}
+
+impl Machine {
+    /// A copy with what was synced, and a random part of the engine's other writes.
+    pub(super) fn after_crash(&self, random: &SeededRandom) -> Self {
+        Self {
+            log: self.log.durable_copy(),
+            engine: Arc::new(self.engine.after_crash(|all| random.below(all + 1))),
+            record: self.record.copy(),
+            ..self.clone()
+        }
+    }
 }
 
 /// The wall clock follows the simulated time.
@@ -78,8 +96,17 @@ impl Site {
         upkeep: Upkeep,
         founding: Founding,
     ) -> Self {
-        let (machines, metrics) = Default::default();
-        Self { surroundings, level, upkeep, founding, began: Instant::now(), machines, metrics }
+        let (machines, metrics, directories) = Default::default();
+        Self {
+            surroundings,
+            level,
+            upkeep,
+            founding,
+            began: Instant::now(),
+            machines,
+            metrics,
+            directories,
+        }
     }
 
     /// The same machines, with copies of what their volumes have synced.
@@ -152,8 +179,7 @@ impl TestNodes {
             // The next process gets copies, so this one cannot touch them while it ends.
             let mut machines = self.site.machines.lock();
             let machine = machines.get_mut(node).unwrap();
-            machine.log = machine.log.durable_copy();
-            machine.engine = Arc::new(machine.engine.after_crash(|all| self.random.below(all + 1)));
+            *machine = machine.after_crash(&self.random);
             dead.push(process);
         }
         for process in dead {
@@ -231,7 +257,13 @@ impl TestNodes {
         founders
     }
 
-    fn give_volume(&self, name: &str, rack: &str, node_id: u64, incarnation: u64) -> NodeId {
+    pub(super) fn give_volume(
+        &self,
+        name: &str,
+        rack: &str,
+        node_id: u64,
+        incarnation: u64,
+    ) -> NodeId {
         let Site { founding, level, .. } = &self.site;
         let identity = VolumeIdentity {
             name: name.to_owned(),
@@ -242,15 +274,39 @@ impl TestNodes {
             level: *level,
         };
         let (engine, log) = (Arc::new(RecordingEngine::new(&self.written)), LossyDirectory::new());
-        let machine = Machine { identity, rack: rack.to_owned(), engine, log };
+        let machine =
+            Machine { identity, rack: rack.to_owned(), engine, log, record: Arc::default() };
         self.site.machines.lock().insert(NodeId(node_id), machine);
         NodeId(node_id)
+    }
+
+    /// What a process reads before it opens its engine, if the nodes guard against rollbacks.
+    fn open_guard(&self, node: NodeId) -> Option<(Arc<RollbackGuard>, Arc<Scrub>)> {
+        let mut machines = self.site.machines.lock();
+        let machine = machines.get_mut(&node).unwrap();
+        match self.site.surroundings.guarding {
+            Guarding::Off => return None,
+            Guarding::On => {}
+            Guarding::Forgetful => machine.record.forget_peers(),
+        }
+        let directory = tempfile::tempdir().unwrap();
+        let scrub = Scrub::open(directory.path(), self.site.upkeep.scrub, &mut Default::default());
+        self.site.directories.lock().push(directory);
+        let (run, restart) = (self.random.next_u64(), scrub.repair_is_due.clone());
+        let guard = RollbackGuard::of(machine.record.clone(), node.0, run, restart).unwrap();
+        if guard.must_discard() {
+            machine.engine = Arc::new(RecordingEngine::new(&self.written));
+            machine.log = LossyDirectory::new();
+            guard.note_discarded().unwrap();
+        }
+        Some((guard, scrub))
     }
 
     /// Starts a process that answers other nodes, and does no work of its own yet.
     async fn open(&self, node_id: NodeId) -> Arc<Cluster> {
         let (site, owner) = (&self.site, TaskOwner::new("node"));
-        let Machine { identity, rack, engine, log } = site.machines.lock()[&node_id].clone();
+        let guard = self.open_guard(node_id);
+        let Machine { identity, rack, engine, log, .. } = site.machines.lock()[&node_id].clone();
         let (clock, metrics) = (site.clock(node_id), ReplicationMetrics::default());
         site.metrics.lock().push(metrics.clone());
         let transport: Arc<dyn Transport> = Arc::new(Wire {
@@ -260,7 +316,7 @@ impl TestNodes {
             random: Arc::clone(&self.random),
             ended: owner.token(),
         });
-        let started = Replication::start(ReplicationOptions {
+        let options = ReplicationOptions {
             node_id,
             groups: group_configs(&identity),
             engine: engine.clone(),
@@ -276,7 +332,9 @@ impl TestNodes {
                 sync_time: Duration::from_millis(1),
                 persist_time: Duration::from_millis(5),
             },
-        });
+        };
+        let gate = guard.as_ref().map(|(guard, _)| Arc::clone(guard.gate()));
+        let started = Replication::start_behind(options, gate.unwrap_or_default());
         let opened = Cluster::open(ClusterOptions {
             identity,
             rack,
@@ -304,6 +362,10 @@ impl TestNodes {
             registry: Arc::default(),
         });
         let process = opened.unwrap();
+        if let Some((guard, scrub)) = guard {
+            process.start_scrub(scrub, true);
+            process.start_rollback_guard(guard, true);
+        }
         self.wires.serving.lock().insert(node_id, Arc::clone(&process));
         process
     }

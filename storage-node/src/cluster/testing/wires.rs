@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::simulation::record;
 use crate::cluster::Cluster;
+use crate::identity::bootstrap::lineage_question_in;
 use crate::replication::NodeId;
 use crate::rpc::{RpcError, Service, Transport, TransportError};
 
@@ -90,7 +91,11 @@ impl Transport for Wire {
                 let answer = owner.spawn_with_result("call", async move {
                     match service {
                         Service::Raft => node.replication.handle_rpc(payload).await,
-                        _ => node.handle(payload).await,
+                        Service::Data => node.handle(payload).await,
+                        Service::Bootstrap => match lineage_question_in(&payload) {
+                            Some(question) => Ok(node.answer_about_volumes(&question).await),
+                            None => Err(RpcError::Refused("not simulated".to_owned())),
+                        },
                     }
                 });
                 let answer = answer.await.ok().filter(|_| !owner.token().is_cancelled());

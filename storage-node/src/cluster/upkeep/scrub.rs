@@ -14,6 +14,7 @@ use stator_model::admin::{ScrubBegun, ScrubResponse};
 use tokio::time::{Instant, sleep};
 
 use self::compare::{Comparer, Verdict};
+pub(super) use self::repair::RUNS_FOR_MIN;
 use crate::cluster::handle::Cluster;
 use crate::cluster::handle::scrub::Scrub;
 use crate::cluster::handle::scrub::record::{Record, Running};
@@ -236,7 +237,7 @@ impl Cluster {
         }
     }
 
-    async fn save_scrub(&self, scrub: &Arc<Scrub>) -> bool {
+    pub(super) async fn save_scrub(&self, scrub: &Arc<Scrub>) -> bool {
         if scrub.is_saved() {
             return true;
         }

@@ -4,7 +4,7 @@
 
 mod ages;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,6 +27,8 @@ const CURRENT_WITHIN: Duration = Duration::from_secs(5);
 struct Memory {
     led: BTreeMap<GroupId, Led>,
     leaderless_since: BTreeMap<GroupId, Instant>,
+    /// For each replica here that has committed entries to apply: its applied index, and since when that has not changed.
+    unapplied: BTreeMap<GroupId, (u64, Instant)>,
 }
 
 /// A group that this node leads.
@@ -62,6 +64,12 @@ impl Cluster {
         let mut survey = Survey { catalog: self.catalog.current(), ..Survey::default() };
         let wanted: BTreeMap<_, _> = self.voters_of_groups().into_iter().collect();
         *memory = self.look_at_groups(std::mem::take(memory), &wanted, now);
+        let is_stuck =
+            |(_, (_, since)): &(&GroupId, &(u64, Instant))| now - *since > CURRENT_WITHIN;
+        survey.stalled.extend(
+            memory.unapplied.iter().filter(is_stuck).map(|(group, _)| (*group, self.node_id())),
+        );
+        survey.is_rolled_back = self.rollback().is_some();
         survey.groups.all = wanted.len();
         survey.groups.led = memory.led.len();
         survey.groups.leaderless = memory.leaderless_since.len();
@@ -70,9 +78,11 @@ impl Cluster {
 
         let peer = |node| PeerLag { is_silent: self.reach.is_silent(node), lag: Lag::default() };
         let mut peers: BTreeMap<_, _> = self.other_nodes().map(|node| (node, peer(node))).collect();
+        let copies_min = self.copies_min();
         for (group, led) in &mut memory.led {
-            let copies = 1 + current_followers(led, &mut peers, now);
-            let lacks_one = wanted.get(group).is_some_and(|voters| copies < voters.len());
+            let copies = 1 + current_followers(led, &mut peers, &mut survey.stalled, now);
+            let lacks_one =
+                wanted.get(group).is_some_and(|voters| copies < voters.len().max(copies_min));
             survey.groups.under_replicated += usize::from(lacks_one);
         }
         survey.peers = peers.into_iter().map(|(node, peer)| (self.name_of(node), peer)).collect();
@@ -106,6 +116,12 @@ impl Cluster {
     ) -> Memory {
         let mut memory = Memory::default();
         for (group, local) in self.groups.all().iter() {
+            let status = local.replica.status();
+            if status.applied < status.committed {
+                let earlier =
+                    before.unapplied.get(group).filter(|(applied, _)| *applied == status.applied);
+                memory.unapplied.insert(*group, earlier.copied().unwrap_or((status.applied, now)));
+            }
             if !local.replica.is_led() {
                 // A replica that comes to this node or leaves it may well hear nobody.
                 let is_here = wanted.get(group).is_some_and(|ids| ids.contains(&self.node_id().0));
@@ -114,7 +130,6 @@ impl Cluster {
                     memory.leaderless_since.insert(*group, since);
                 }
             } else if local.replica.leads() {
-                let status = local.replica.status();
                 let earlier = before.led.remove(group).filter(|led| led.status.term == status.term);
                 let mut ages = earlier.map(|led| led.ages).unwrap_or_default();
                 ages.note(status.last_log, now);
@@ -143,14 +158,22 @@ impl Cluster {
 }
 
 /// Adds what each follower lacks to its node. Returns how many followers answer and are current.
-fn current_followers(led: &mut Led, peers: &mut BTreeMap<NodeId, PeerLag>, now: Instant) -> usize {
+fn current_followers(
+    led: &mut Led,
+    peers: &mut BTreeMap<NodeId, PeerLag>,
+    stalled: &mut BTreeSet<(GroupId, NodeId)>,
+    now: Instant,
+) -> usize {
     let mut current = 0;
     for voter in led.status.voters.clone() {
         let Some(peer) = peers.get_mut(&voter.node) else { continue };
         let lacking = voter.lag_entries.unwrap_or(0);
         let lag = led.lag(lacking, voter.matched.map_or(0, |matched| matched + 1), now);
         peer.lag.add(lag);
-        current += usize::from(!peer.is_silent && lag.age <= CURRENT_WITHIN);
+        if lag.age > CURRENT_WITHIN {
+            stalled.insert((led.status.id, voter.node));
+        }
+        current += usize::from(voter.is_heard && !peer.is_silent && lag.age <= CURRENT_WITHIN);
     }
     current
 }

@@ -5,7 +5,7 @@ use stator_kit::rng::RandomSource;
 use super::super::plan::{contact_at, identity_in, node_id_at, place_groups};
 use super::super::volume::{self, Founding, FoundingNode, VolumeIdentity};
 use super::joining::{Request, lost_volume};
-use super::peers::{Answer, Ask, Report, Step, ask, common_level, next_step};
+use super::peers::{Answer, Ask, Report, Step, ask, ask_or_problem, common_level, next_step};
 use super::{Bootstrap, BootstrapError, Outcome, check, hex_id};
 use crate::formats::FormatLevel;
 use crate::rpc::Transport;
@@ -69,13 +69,14 @@ impl Bootstrap {
                 reports.push(mine.clone());
                 continue;
             }
-            match ask(transport, contact_at(at), &Ask::Report).await {
-                Some(Answer::Report(report)) if report.name == *peer => {
+            match ask_or_problem(transport, contact_at(at), &Ask::Report).await {
+                Ok(Answer::Report(report)) if report.name == *peer => {
                     if report.is_member() {
                         members.push(contact_at(at));
                     }
                     reports.push(report);
                 }
+                Err(Some(problem)) => silent.push(format!("{peer} ({problem})")),
                 _ => silent.push(peer.clone()),
             }
         }

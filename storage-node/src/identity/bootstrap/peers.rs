@@ -12,7 +12,7 @@ use super::renewal::Renewal;
 use super::seats::{Seat, Standing};
 use crate::formats::FormatLevel;
 use crate::formats::message::{decode, encode};
-use crate::rpc::{NodeId, Service, Transport};
+use crate::rpc::{NodeId, Service, Transport, TransportError};
 
 /// How long one question to a peer may take.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -37,6 +37,8 @@ pub(super) enum Ask {
     Address(u64),
     /// Let me give up my damaged data and become a new node, or tell why not. Answered like `Join`.
     Renew(Renewal),
+    /// A question about the versions of volumes, in JSON.
+    Lineage(String),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -60,6 +62,8 @@ pub(super) enum Answer {
     },
     /// To `Address`: `host:port`.
     Address(String),
+    /// To `Lineage`, in JSON.
+    Lineage(String),
 }
 
 /// What a node tells its peers about itself, before it is part of a cluster and afterwards.
@@ -199,13 +203,30 @@ pub(super) async fn ask_until(
     question: &Ask,
     deadline: Instant,
 ) -> Option<Answer> {
-    match transport.call(to, Service::Bootstrap, encode(question), deadline).await {
-        Ok(bytes) => decode(&bytes).ok(),
-        Err(problem) => {
-            tracing::debug!(%problem, "peer not reached");
-            None
-        }
-    }
+    try_ask(transport, to, question, deadline).await.ok()
+}
+
+/// The same as [`ask`], but the error says what is wrong with TLS, if that is the cause.
+pub(super) async fn ask_or_problem(
+    transport: &dyn Transport,
+    to: NodeId,
+    question: &Ask,
+) -> Result<Answer, Option<String>> {
+    try_ask(transport, to, question, Instant::now() + ASK_TIMEOUT).await
+}
+
+pub(super) async fn try_ask(
+    transport: &dyn Transport,
+    to: NodeId,
+    question: &Ask,
+    deadline: Instant,
+) -> Result<Answer, Option<String>> {
+    let answer = transport.call(to, Service::Bootstrap, encode(question), deadline).await;
+    let answer = answer.map_err(|problem: TransportError| {
+        tracing::debug!(%problem, "peer not reached");
+        problem.tls_problem().map(str::to_owned)
+    })?;
+    decode(&answer).map_err(|_| None)
 }
 
 #[cfg(test)]

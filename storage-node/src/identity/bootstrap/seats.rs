@@ -16,7 +16,7 @@ use futures::stream::FuturesUnordered;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::peers::{Answer, Ask, ask, ask_until};
+use super::peers::{Answer, Ask, ask, try_ask};
 use super::{Bootstrap, Outcome, hex_id};
 use crate::formats::FormatLevel;
 use crate::identity::volume::VolumeIdentity;
@@ -95,9 +95,21 @@ pub async fn standing_of(
     node: NodeId,
     deadline: Instant,
 ) -> Option<Standing> {
-    match ask_until(transport, node, &Ask::Standing, deadline).await {
-        Some(Answer::Standing(standing)) => Some(standing),
-        _ => None,
+    standing_or_problem(transport, node, deadline).await.ok()
+}
+
+/// The same as [`standing_of`].
+///
+/// # Errors
+/// What is wrong with TLS, if that is why no answer came.
+pub async fn standing_or_problem(
+    transport: &dyn Transport,
+    node: NodeId,
+    deadline: Instant,
+) -> Result<Standing, Option<String>> {
+    match try_ask(transport, node, &Ask::Standing, deadline).await? {
+        Answer::Standing(standing) => Ok(standing),
+        _ => Err(None),
     }
 }
 
@@ -205,7 +217,7 @@ fn succeeded(identity: &VolumeIdentity, successor: u64) -> String {
 }
 
 /// Why the volume of a node that has left takes no part any more.
-fn has_left(identity: &VolumeIdentity) -> String {
+pub fn has_left(identity: &VolumeIdentity) -> String {
     let VolumeIdentity { name, node_id, founding, .. } = identity;
     format!(
         "this volume is that of {name}, node {node_id} of cluster {}, which has left the cluster. The volume is not needed any more. \

@@ -3,7 +3,7 @@
 //! `upkeep/survey.rs` replaces the whole [`Survey`] every second. So no request pays for these gauges, and a series ends with
 //! the table or the node that it describes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,12 +14,17 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeGaugeValue, EncodeLab
 use prometheus_client::metrics::MetricType;
 
 use crate::cluster::catalog::CatalogState;
+use crate::replication::{GroupId, NodeId};
 
 /// What a node found when it last looked at itself.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Survey {
     pub(in crate::cluster) catalog: Arc<CatalogState>,
     pub(in crate::cluster) groups: GroupCounts,
+    /// Replicas that have had entries to take or to apply for some seconds: those of this node, and the followers of the groups that it
+    /// leads.
+    pub(in crate::cluster) stalled: BTreeSet<(GroupId, NodeId)>,
+    pub(in crate::cluster) is_rolled_back: bool,
     /// The other nodes, by name.
     pub(in crate::cluster) peers: BTreeMap<String, PeerLag>,
     /// The tables that have global indexes, by name.
@@ -71,6 +76,10 @@ impl Surveyed {
     pub(in crate::cluster) fn replace(&self, survey: Survey) {
         *self.0.lock() = Some(Arc::new(survey));
     }
+
+    pub(in crate::cluster) fn stalled(&self) -> BTreeSet<(GroupId, NodeId)> {
+        self.0.lock().as_ref().map(|survey| survey.stalled.clone()).unwrap_or_default()
+    }
 }
 
 impl Collector for Surveyed {
@@ -106,6 +115,8 @@ impl Survey {
         for (name, help, count) in counts {
             gauge(encoder, name, help, count)?;
         }
+        let help = "1 if this node stays out because a volume was rolled back, or may have been";
+        gauge(encoder, "volume_rolled_back", help, i64::from(self.is_rolled_back))?;
         let help = "The longest time for which this node has heard no leader in one of its groups";
         gauge(encoder, "leaderless_seconds", help, leaderless_for.as_secs_f64())
     }

@@ -1,4 +1,4 @@
-//! Invariants 1 to 5 and 7 in one history: clients write while nodes crash, lose their volumes, join and leave, groups begin and
+//! Invariants 1 to 5, 7 and 9 in one history: clients write while nodes crash, lose their volumes or get old ones back, join and leave, groups begin and
 //! end, and partitions split, move and merge. Leaders read by their leases.
 //!
 //! Source: ARCHITECTURE.md, "Invariants". `STATOR_CHURN_SEEDS=n` runs n histories, from `STATOR_CHURN_FIRST_SEED` on.
@@ -14,7 +14,7 @@ use super::history::{History, number_in};
 use crate::cluster::backups::tests::moments::{check_moments, restorable, switch_recovery_on};
 use crate::cluster::group::close::faults::{self, Fault};
 use crate::cluster::testing::churn::{Churn, Counts};
-use crate::cluster::testing::{TestNodes, assert_repeats, simulate};
+use crate::cluster::testing::{Guarding, Surroundings, TestNodes, assert_repeats, simulate};
 use crate::cluster::{PartitionLimits, Upkeep};
 use crate::formats::FormatLevel;
 use crate::hlc::Hlc;
@@ -32,7 +32,8 @@ async fn run(seed: u64, fault: Option<Fault>) -> (Vec<String>, Counts) {
     let partitions = PartitionLimits { window: Duration::from_secs(2), ..Default::default() };
     let upkeep =
         Upkeep { archive_every: Duration::from_millis(500), partitions, ..Upkeep::default() };
-    let nodes = TestNodes::start_at(FormatLevel::RESHAPES, seed, upkeep).await;
+    let surroundings = Surroundings { guarding: Guarding::On, ..Surroundings::default() };
+    let nodes = TestNodes::start_in(surroundings, FormatLevel::RESHAPES, seed, upkeep).await;
     let mut history = History::begin(nodes, seed).await;
     let mut first_moment = None;
     if seed & 1 != 0 {
@@ -74,7 +75,8 @@ fn the_invariants_hold_while_nodes_groups_and_partitions_come_and_go() {
         counts.into_iter().for_each(|(what, count)| *all.entry(what).or_default() += count);
     }
     println!("{all:#?}");
-    for what in ["acknowledged writes", "reads by lease", "crashes", "joins", "moves"] {
+    for what in ["acknowledged writes", "reads by lease", "crashes", "joins", "moves", "rollbacks"]
+    {
         assert!(all.get(what) > Some(&0) || first > 0, "no {what}: {all:?}");
     }
 }

@@ -25,7 +25,7 @@ use crate::replication::{GroupId, NodeId};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// How long a node runs whose start has not repaired it, before it starts anew for that again.
-const RUNS_FOR_MIN: Duration = Duration::from_secs(30);
+pub(in crate::cluster::upkeep) const RUNS_FOR_MIN: Duration = Duration::from_secs(30);
 const NO_COPY: &str = "restore its tables from a backup";
 
 /// Why a node may not give up its data now.
@@ -127,6 +127,26 @@ impl Cluster {
             Ok(Err(problem)) => Admission::Refused(format!("unreadable answer: {problem}")),
             Err(refused) => Admission::Refused(refused.to_string()),
         }
+    }
+
+    /// Whether [`Cluster::renew_node`] would let `name` give up a volume that was rolled back, or why not.
+    pub(in crate::cluster::upkeep) async fn may_refill(
+        &self,
+        name: &str,
+        since: u64,
+    ) -> Result<(), String> {
+        let is_current = self.barrier(Instant::now() + REQUEST_TIMEOUT / 2).await.is_ok();
+        let status = self.cluster_status().await;
+        if status.needs_state_choice {
+            return Err("the other nodes may lack data; nothing was erased, and `choose-state` continues the cluster".to_owned());
+        }
+        if !is_current {
+            return Err("the catalog has no leader".to_owned());
+        }
+        if status.nodes.iter().any(|node| node.name == name && node.state == NodeState::Ready) {
+            return Err(format!("another process serves as {name}"));
+        }
+        self.may_renew(&status, name, since).await.map_err(|wait| wait.in_words())
     }
 
     /// Whether the others have whole copies of all that `name` has. Asks them for the checks that are missing.

@@ -1,0 +1,21 @@
+//! The command `storage-node choose-state`: asks a running node to continue its cluster after volumes were rolled back.
+
+use stator_kit::clock::WallClock;
+use stator_kit::task::TaskOwner;
+use stator_model::admin::{ChooseStateRequest, ChooseStateResponse};
+
+use crate::admin_client::{AdminClient, AdminError};
+use crate::config::ChooseStateArgs;
+
+/// Returns a line for people that says what has happened.
+///
+/// # Errors
+/// [`AdminError`].
+pub async fn run(args: ChooseStateArgs, clock: &dyn WallClock) -> Result<String, AdminError> {
+    let ChooseStateArgs { admin, node, discard } = args;
+    let tasks = TaskOwner::new("choose state");
+    let admin = AdminClient::new(admin, &tasks, clock);
+    let request = ChooseStateRequest { node, discard };
+    let chosen: ChooseStateResponse = admin.post("/v1/choose-state", &request).await?;
+    Ok(chosen.to_string())
+}
