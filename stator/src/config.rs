@@ -13,7 +13,8 @@ use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, V
 use jiff::Timestamp;
 
 pub use self::cluster::{
-    ConsoleOptions, DrainOptions, LogsOptions, ReportOptions, StatusOptions, TablesOptions,
+    ChooseStateOptions, ConsoleOptions, DrainOptions, LogsOptions, ReportOptions, StatusOptions,
+    TablesOptions,
 };
 pub use self::connection::{Connection, DEFAULT_ENDPOINT, Invocation, KubernetesOptions};
 pub use self::items::{
@@ -58,6 +59,8 @@ pub enum Command {
     Logs(LogsOptions),
     /// Move the leaderships off a storage node, or also its data.
     Drain(DrainOptions),
+    /// Continue a cluster after several volumes were rolled back to snapshots or copies. All nodes restart.
+    ChooseState(ChooseStateOptions),
     /// Write a file for whoever helps you: status, metrics and logs, without Secrets, keys or items.
     Report(ReportOptions),
     /// Turn item sizes and request rates into capacity units and nodes.

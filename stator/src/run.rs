@@ -15,7 +15,10 @@ use crate::client::{CallError, Patience, advice};
 use crate::config::{Cli, Command, Invocation};
 use crate::output::say;
 use crate::target::Target;
-use crate::{console, drain, export, import, items, logs, plan, recover, report, status, tables};
+use crate::{
+    choose_state, console, drain, export, import, items, logs, plan, recover, report, status,
+    tables,
+};
 
 /// The exit code of a command that has worked, and whose answer is no.
 pub(crate) const NO: u8 = 3;
@@ -72,6 +75,7 @@ async fn command(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
         Command::Console(options) => console::run(&target, options).await,
         Command::Logs(options) => logs::run(&target, options).await,
         Command::Drain(options) => drain::run(&target, options).await,
+        Command::ChooseState(options) => choose_state::run(&target, options).await,
         Command::Report(options) => report::run(&target, options).await,
         Command::Plan(options) => plan::run(&options).await,
         Command::Import(options) => {

@@ -72,6 +72,8 @@ CASES = [
     # All nodes of two groups are gone. If they answer the others, only Prometheus misses them.
     Case("StatorGroupWithoutLeader", "Replica groups without a leader: 2",
          {**LEADERLESS, "stator_peer_silent": "1x20"}, {"stator_peer_silent": "0x20"}),
+    gauge("StatorVolumeRolledBack", "Storage node a-0 neither votes nor serves, because a volume was rolled back",
+          "stator_volume_rolled_back", NODE, 1, 0),
     gauge("StatorGroupLacksCopy", "Replica groups that lack a current copy: 3",
           "stator_under_replicated_groups", {}, 3, 0),
     Case("StatorReplicaLag", "Storage node b-0 is 45s behind its leaders",

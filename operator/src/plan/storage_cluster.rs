@@ -103,6 +103,16 @@ pub struct NodeView {
     pub disk: Option<DiskView>,
     /// What is damaged in its data and not repaired yet, and what the repair waits for.
     pub damage: Option<String>,
+    pub rollback: Option<RollbackView>,
+}
+
+/// What a node needs that stays out because a volume was rolled back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RollbackView {
+    /// The other nodes, to confirm or refill its volume.
+    Waits,
+    /// A person, to choose the state from which the cluster continues.
+    NeedsChoice,
 }
 
 /// The disk of a storage node.
@@ -285,7 +295,8 @@ fn health(observed: &StorageObservation, rollout: &RolloutStep, unwell: &[Unwell
     let available = !cluster.groups.is_empty()
         && leaderless == 0
         && observed.pods.iter().any(|pod| pod.is_ready);
-    let first_things = replacement::health(observed, available)
+    let first_things = rollback(observed, cluster, available)
+        .or_else(|| replacement::health(observed, available))
         .or_else(|| resize::under_way(observed, unwell, available))
         .or_else(|| kube_nodes::health(observed, available));
     if let Some(health) = first_things {
@@ -306,7 +317,9 @@ fn health(observed: &StorageObservation, rollout: &RolloutStep, unwell: &[Unwell
     }
     let behind = cluster.groups.iter().filter(|group| lacks_a_copy(group, cluster)).count();
     let (trouble, message) = if !unwell.is_empty() {
-        ("NodeNotReady", first(unwell))
+        let groups =
+            (leaderless > 0).then(|| format!("; {leaderless} replica groups have no leader"));
+        ("NodeNotReady", first(unwell) + &groups.unwrap_or_default())
     } else if leaderless > 0 {
         ("NoLeader", format!("{leaderless} replica groups have no leader"))
     } else if behind > 0 {
@@ -321,6 +334,25 @@ fn health(observed: &StorageObservation, rollout: &RolloutStep, unwell: &[Unwell
         None if bootstrapped_before => Health::Recoverable { available, reason: trouble, message },
         None => Health::Progressing { available, reason: STARTING, message },
     }
+}
+
+fn rollback(
+    observed: &StorageObservation,
+    cluster: &ClusterView,
+    available: bool,
+) -> Option<Health> {
+    let (node, rollback) = cluster.nodes.iter().find_map(|node| Some((node, node.rollback?)))?;
+    let why = node.reason.as_deref().unwrap_or("a volume was rolled back");
+    let mut message = format!("storage node {} neither votes nor serves: {why}", node.name);
+    if rollback == RollbackView::NeedsChoice {
+        let metadata = &observed.object.metadata;
+        let [namespace, name] =
+            [&metadata.namespace, &metadata.name].map(|text| text.as_deref().unwrap_or_default());
+        message += &format!(
+            ". Keep all volumes, and run: kubectl stator choose-state --namespace={namespace} --cluster={name}"
+        );
+    }
+    Some(Health::Recoverable { available, reason: "VolumeRolledBack", message })
 }
 
 /// A node with damaged data stays ready, and repairs itself if it can.

@@ -12,7 +12,7 @@ use super::{AdminService, ServiceError, dynamodb::timestamp, signed::SignedClien
 use crate::plan::{
     backup::BackupCopy,
     restore::{Contents, RestoreReport, RestoreState},
-    storage_cluster::{ClusterView, DiskView, GroupView, NodeView, ReturningTable},
+    storage_cluster::{ClusterView, DiskView, GroupView, NodeView, ReturningTable, RollbackView},
 };
 
 pub(super) struct AdminClient {
@@ -249,6 +249,13 @@ fn view(status: ClusterStatus) -> ClusterView {
                 is_leaving: node.is_leaving,
                 replicas: node.replicas,
                 damage: None,
+                rollback: node.rollback.map(|_| {
+                    if status.needs_state_choice {
+                        RollbackView::NeedsChoice
+                    } else {
+                        RollbackView::Waits
+                    }
+                }),
                 disk: node.disk.map(|disk| DiskView {
                     size_bytes: disk.size_bytes,
                     usable_bytes: disk.free_bytes.saturating_sub(disk.reserved_bytes),

@@ -75,6 +75,15 @@ pub struct DrainOptions {
 }
 
 #[derive(Debug, Args)]
+pub struct ChooseStateOptions {
+    /// The node whose history continues. Required only if the cluster has two histories.
+    pub node: Option<String>,
+    /// Erase the data of nodes that have another history or do not answer. They are refilled.
+    #[arg(long)]
+    pub discard: bool,
+}
+
+#[derive(Debug, Args)]
 pub struct ReportOptions {
     /// The file; `-` is standard output. Without it: stator-report-TIME.tar.gz.
     #[arg(long, short, value_name = "FILE")]

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
-use stator_model::admin::{ClusterStatus, NodeState, NodeStatus};
+use stator_model::admin::{ClusterStatus, NodeState, NodeStatus, Rollback};
 
 use super::{Seen, objects};
 use crate::output::{counted, shell_word, size};
@@ -41,9 +41,18 @@ pub(super) fn of(seen: &Seen, commands: &Commands) -> Vec<Finding> {
             found.extend(cluster.nodes.iter().map(outside));
         }
         Some(cluster) => {
+            found.extend(cluster.needs_state_choice.then(|| {
+                Severity::Error.finding(
+                    "volumes were rolled back, and the nodes cannot tell which state to continue from; nothing was erased",
+                    format!("start all nodes, and run: {} choose-state", commands.stator),
+                )
+            }));
             found.extend(of_groups(cluster));
             for node in &cluster.nodes {
-                found.extend(of_state(node, cluster.nodes.len(), commands));
+                found.extend(
+                    of_rollback(node, cluster, commands)
+                        .or_else(|| of_state(node, cluster, commands)),
+                );
                 found.extend(of_disk(node, commands));
                 found.extend(of_data(node, seen, commands));
             }
@@ -80,8 +89,10 @@ fn outside(node: &NodeStatus) -> Finding {
 
 fn of_groups(cluster: &ClusterStatus) -> Vec<Finding> {
     let is_away = |name: &str| {
-        let state = cluster.nodes.iter().find(|node| node.name == name).map(|node| node.state);
-        matches!(state, Some(NodeState::Unreachable | NodeState::NotVoting))
+        cluster.nodes.iter().filter(|node| node.name == name).any(|node| {
+            node.rollback.is_some()
+                || matches!(node.state, NodeState::Unreachable | NodeState::NotVoting)
+        })
     };
     let (led, leaderless): (Vec<_>, Vec<_>) =
         cluster.groups.iter().partition(|group| group.leader.is_some());
@@ -101,7 +112,9 @@ fn of_groups(cluster: &ClusterStatus) -> Vec<Finding> {
             counted(ids.len(), "replica group"),
             ids.join(", ")
         );
-        let remedy = if has_lost_majority {
+        let remedy = if cluster.needs_state_choice {
+            "choose a state first".to_owned()
+        } else if has_lost_majority {
             let needed = Vec::from_iter(needed).join(" or ");
             format!("a majority is missing: bring back {needed} with its volume")
         } else {
@@ -135,19 +148,47 @@ fn of_groups(cluster: &ClusterStatus) -> Vec<Finding> {
     found
 }
 
-fn of_state(node: &NodeStatus, nodes: usize, commands: &Commands) -> Option<Finding> {
+fn of_rollback(node: &NodeStatus, cluster: &ClusterStatus, commands: &Commands) -> Option<Finding> {
+    let remedy = match node.rollback? {
+        _ if cluster.needs_state_choice => "keep its volume, and choose a state".to_owned(),
+        Rollback::Outdated => {
+            "it is refilled once the other nodes are ready; stop none of them".to_owned()
+        }
+        Rollback::Unconfirmed => {
+            format!(
+                "start the other nodes. If one is gone for good: {} choose-state",
+                commands.stator
+            )
+        }
+        Rollback::Diverged | Rollback::Paused | Rollback::Other => {
+            "keep its volume, and read its log".to_owned()
+        }
+    };
+    let reason = node.reason.as_deref().unwrap_or("a volume was rolled back");
+    Some(
+        Severity::Warning
+            .finding(format!("{} neither votes nor serves: {reason}", node.name), remedy),
+    )
+}
+
+fn of_state(node: &NodeStatus, cluster: &ClusterStatus, commands: &Commands) -> Option<Finding> {
     let Commands { stator, kubectl, admin_flag } = commands;
+    let (nodes, region) = (cluster.nodes.len(), shell_word(&cluster.region));
     let (name, word) = (&node.name, shell_word(&node.name));
     let reason = node.reason.as_deref().unwrap_or("it gives no reason");
     let (what, remedy) = match (node.state, kubectl) {
         (NodeState::Ready, _) if node.reason.is_none() => return None,
+        (NodeState::Unreachable, _) if reason.contains("TLS") => (
+            format!("{name} cannot be called: {reason}"),
+            "give it a certificate of the cluster's authority that names the host of its address; keep its volume".to_owned(),
+        ),
         (NodeState::Unreachable, Some(kubectl)) => {
             (format!("{name} does not answer"), format!("{kubectl} describe pod {word}"))
         }
         // No node can leave a cluster of three.
         (NodeState::Unreachable, None) if nodes <= 3 => (
             format!("{name} does not answer"),
-            "start it with its volume, and it catches up. If that is lost, start it with an empty one"
+            "start it with its volume, and it catches up. If it runs, check the network. Only if its volume is lost, start it with an empty one"
                 .to_owned(),
         ),
         (NodeState::Unreachable, None) => (
@@ -162,7 +203,7 @@ fn of_state(node: &NodeStatus, nodes: usize, commands: &Commands) -> Option<Find
         ),
         (NodeState::NotVoting, None) => (
             format!("{name} does not vote: {reason}"),
-            format!("with an empty volume in place: storage-node replace-node {word} {admin_flag}"),
+            format!("with an empty volume in place: storage-node replace-node {word} {admin_flag} --region {region}"),
         ),
         // The finding about the groups has this, with the nodes that they need.
         _ if reason.ends_with("no leader") => return None,
@@ -264,7 +305,10 @@ fn of_the_whole(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
             Some(_) => "through a port-forward to port 7001",
             None => &commands.admin_flag,
         };
-        let remedy = format!("once you need no way back: storage-node raise-formats {flag}");
+        let region = shell_word(&cluster.region);
+        let remedy = format!(
+            "once you need no way back: storage-node raise-formats {flag} --region {region}"
+        );
         found.push(Severity::Note.finding(what, remedy));
     }
     found

@@ -62,14 +62,25 @@ fn summary(seen: &Seen) -> String {
     if let Some(cluster) = seen.cluster.as_ref().filter(|cluster| !cluster.cluster_id.is_empty()) {
         let ready = cluster.nodes.iter().filter(|node| node.state == NodeState::Ready).count();
         let whole = cluster.groups.iter().filter(|group| !group.under_replicated).count();
+        let leaderless = cluster.groups.iter().filter(|group| group.leader.is_none());
+        let has_catalog_leader = !leaderless.clone().any(|group| group.group_id == 0);
+        let leaderless = match leaderless.count() {
+            0 => String::new(),
+            count => format!(", {count} without a leader"),
+        };
         let backups = match &cluster.backup_store {
+            // Only the leader of the catalog knows.
+            None if !has_catalog_leader => "unknown".to_owned(),
             None => "no store".to_owned(),
             Some(store) => backups(store),
         };
         facts.extend([
             ("Cluster", format!("{} in {}", cluster.cluster_id, cluster.region)),
             ("Nodes", format!("{ready} of {} ready", cluster.nodes.len())),
-            ("Groups", format!("{whole} of {} with all their copies", cluster.groups.len())),
+            (
+                "Groups",
+                format!("{whole} of {} with all their copies{leaderless}", cluster.groups.len()),
+            ),
             ("Backups", backups),
         ]);
         let location = cluster.backup_store.as_ref().and_then(|store| store.location.clone());
@@ -80,6 +91,7 @@ fn summary(seen: &Seen) -> String {
 
 fn node_row(node: &NodeStatus, cluster: &ClusterStatus) -> [String; 7] {
     let state = match node.state {
+        _ if node.rollback.is_some() => "stays out",
         NodeState::Ready if node.is_leaving => "leaving",
         NodeState::Ready => "ready",
         NodeState::Bootstrapping => "not ready",

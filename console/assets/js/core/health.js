@@ -13,10 +13,17 @@ export const NODE_STATES = {
 };
 
 /** Each is `{level, what, advice}`, the worst first. The levels are `bad`, `warn` and `info`. */
-export function findings({ nodes = [], groups = [], backupStore, formatLevel }) {
+export function findings({ nodes = [], groups = [], backupStore, formatLevel, needsStateChoice }) {
   const found = nodes.flatMap(nodeFindings);
   const add = (level, what, advice) => found.push({ level, what, advice });
 
+  if (needsStateChoice) {
+    found.unshift({
+      level: "bad",
+      what: "Volumes were rolled back, and the nodes cannot tell which state to continue from.",
+      advice: "Nothing was erased. Start all nodes, and run: stator choose-state",
+    });
+  }
   const leaderless = groups.filter(({ leader }) => !leader).length;
   if (leaderless > 0) {
     add(
@@ -53,11 +60,14 @@ export function findings({ nodes = [], groups = [], backupStore, formatLevel }) 
   return found.sort((left, right) => rank(left) - rank(right));
 }
 
-function nodeFindings({ name, state, reason, disk, isLeaving, unfitToLead, scrub }) {
+function nodeFindings({ name, state, reason, disk, isLeaving, unfitToLead, scrub, rollback }) {
   const found = [];
   const add = (level, what, advice) => found.push({ level, what: `${name} ${what}`, advice });
   const why = reason ? `: ${reason}` : ".";
-  if (state === "Unreachable")
+  if (rollback) add("bad", `neither votes nor serves${why}`, "Keep its volume, and start all other nodes.");
+  else if (state === "Unreachable" && reason?.includes("TLS"))
+    add("bad", `cannot be called${why}`, "Its certificate has to name the host of its address. Keep its volume.");
+  else if (state === "Unreachable")
     add(
       "bad",
       "does not answer.",

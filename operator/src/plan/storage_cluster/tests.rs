@@ -119,6 +119,17 @@ fn damaged_data_is_reported_although_its_node_is_ready() {
 }
 
 #[test]
+fn a_volume_that_was_rolled_back_is_named_before_other_trouble() {
+    let roll_back = |observed: &mut StorageObservation| {
+        let cluster = observed.cluster.as_mut().unwrap();
+        cluster.nodes[1].state = "Bootstrapping".to_owned();
+        cluster.nodes[1].rollback = Some(RollbackView::NeedsChoice);
+        cluster.groups[0].leader = None;
+    };
+    check(roll_back, "VolumeRolledBack");
+}
+
+#[test]
 fn a_new_cluster_starts() {
     check(
         |observed| {

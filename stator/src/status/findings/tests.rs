@@ -13,7 +13,7 @@ fn seen(changes: &[(&str, Value)]) -> Seen {
     let node = |name| {
         json!({
             "name": name, "state": "Ready", "reason": null, "version": "1", "newestFormatLevel": 2,
-            "isLeaving": false, "replicas": 2, "scrub": null, "unfitToLead": null,
+            "isLeaving": false, "replicas": 2, "scrub": null, "unfitToLead": null, "rollback": null,
             "disk": {"sizeBytes": 1000, "freeBytes": 500, "reservedBytes": 60, "isShort": false},
         })
     };
@@ -21,7 +21,7 @@ fn seen(changes: &[(&str, Value)]) -> Seen {
     let group =
         |id| json!({"groupId": id, "leader": "a", "voters": voters, "underReplicated": false});
     let mut answer = json!({
-        "clusterId": "c1", "formatLevel": 2, "backupStore": null,
+        "clusterId": "c1", "formatLevel": 2, "backupStore": null, "region": "berlin-1", "needsStateChoice": false,
         "nodes": names.map(node), "groups": [group(0), group(1)],
     });
     for (pointer, value) in changes {
@@ -209,4 +209,30 @@ fn a_cluster_that_hibernates_is_not_called_broken() {
     let kubernetes = Some(Objects { cluster, ..Objects::default() });
     let seen = Seen { kubernetes, silence: Some("no pod runs".to_owned()), ..Seen::default() };
     check(&seen, &[(Warning, "hibernates", "stator.dev/hibernation-")]);
+}
+
+#[test]
+fn a_rollback_says_whether_somebody_has_to_choose() {
+    let mut changes = vec![
+        ("/nodes/2/state", json!("Bootstrapping")),
+        ("/nodes/2/rollback", json!("Outdated")),
+        ("/nodes/2/reason", json!("rolled back; its refill waits: the catalog has no leader")),
+        ("/groups/1/voters/2/caughtUp", json!(false)),
+    ];
+    check(&seen(&changes), &[(Warning, "c neither votes nor serves: rolled back", "is refilled")]);
+    changes.push(("/needsStateChoice", json!(true)));
+    let expected = [
+        (Error, "nothing was erased", "stator choose-state"),
+        (Warning, "c neither", "keep its volume"),
+    ];
+    check(&seen(&changes), &expected);
+}
+
+#[test]
+fn a_wrong_certificate_costs_no_volume_and_commands_name_the_region() {
+    let tls = json!("the TLS handshake fails with c:7000: invalid peer certificate");
+    let changes = [("/nodes/2/state", json!("Unreachable")), ("/nodes/2/reason", tls)];
+    check(&seen(&changes), &[(Warning, "invalid peer certificate", "keep its volume")]);
+    let empty = seen(&[("/nodes/2/state", json!("NotVoting"))]);
+    check(&empty, &[(Warning, "c does not vote", "replace-node c --admin URL --region berlin-1")]);
 }
