@@ -52,6 +52,7 @@ pub use self::control::tables::PARTITIONS_DEFAULT;
 pub use self::group::state as group_state;
 pub use self::handle::load::PartitionLimits;
 pub use self::handle::metrics::ClusterMetrics;
+pub use self::handle::rollback::RollbackGuard;
 pub use self::handle::scrub::{Scrub, ScrubOptions};
 pub use self::handle::second_store::SecondStoreOptions;
 pub use self::handle::unbacked::UnbackedSettings;

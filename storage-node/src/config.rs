@@ -52,6 +52,8 @@ pub enum Command {
     /// Replace a node that has lost its volume. It must run with an empty one, and gets copies of all its data from the other
     /// nodes.
     ReplaceNode(ReplaceNodeArgs),
+    /// Continue a cluster after several volumes were rolled back to snapshots or copies. All nodes restart.
+    ChooseState(ChooseStateArgs),
     /// Remove a node from its cluster. Its data goes to other nodes first. Waits until the node has left.
     RemoveNode(RemoveNodeArgs),
     /// Let a node stay that is being removed.
@@ -93,6 +95,18 @@ pub struct RaiseFormatsArgs {
 pub struct ReplaceNodeArgs {
     /// Name of the node that has lost its volume, as in `--peers`.
     pub name: String,
+    #[command(flatten)]
+    pub admin: AdminArgs,
+}
+
+/// Flags of `choose-state`.
+#[derive(Debug, Args)]
+pub struct ChooseStateArgs {
+    /// The node whose history continues. Required only if the cluster has two histories.
+    pub node: Option<String>,
+    /// Erase the data of nodes that have another history or do not answer. They are refilled.
+    #[arg(long)]
+    pub discard: bool,
     #[command(flatten)]
     pub admin: AdminArgs,
 }

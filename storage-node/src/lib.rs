@@ -35,6 +35,7 @@ pub mod node;
 pub mod admin_client;
 pub mod adopt_copy;
 pub mod backup_store;
+pub mod choose_state;
 pub mod raise_formats;
 pub mod remove_node;
 pub mod replace_node;

@@ -80,6 +80,15 @@ groups:
           description: >-
             Writes and strongly consistent reads of their items fail. A group needs a majority of its nodes,
             so bring the missing nodes back with their volumes. GET /v1/cluster on the admin port names the groups and their nodes.
+      - alert: StatorVolumeRolledBack
+        expr: stator_volume_rolled_back == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Storage node {{ $labels.instance }} neither votes nor serves, because a volume was rolled back"
+          description: >-
+            Keep all volumes, and start all nodes. `stator status` says whether the node is refilled by itself,
+            or `stator choose-state` has to select the state to continue from.
       - alert: StatorGroupLacksCopy
         expr: sum by (namespace, stator_cluster) (stator_under_replicated_groups) > 0
         for: 15m

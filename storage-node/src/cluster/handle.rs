@@ -9,6 +9,7 @@ pub mod load;
 pub mod metrics;
 pub mod nodes;
 pub mod obstacle;
+pub mod rollback;
 pub mod scrub;
 pub mod second_store;
 pub mod store_work;
@@ -43,6 +44,7 @@ use self::groups::Groups;
 use self::load::{Loads, PartitionLimits};
 use self::metrics::ClusterMetrics;
 use self::reach::Reach;
+use self::rollback::RollbackGuard;
 use self::running::Running;
 use self::scrub::{Scrub, ScrubOptions};
 use self::second_store::{SecondStore, SecondStoreOptions};
@@ -180,6 +182,8 @@ pub struct Cluster {
     pub(super) second: SecondStore,
     /// Empty until [`Cluster::start_scrub`].
     pub(super) scrub: OnceLock<Arc<Scrub>>,
+    /// Empty until [`Cluster::start_rollback_guard`].
+    pub(super) rollback: OnceLock<Arc<RollbackGuard>>,
     /// Days of recovery for tables that never set it.
     pub(super) recovery_days: Option<u32>,
     /// A directory for data that does not fit into memory for a while.
@@ -261,6 +265,7 @@ impl Cluster {
             store_work: StoreWork::default(),
             second: SecondStore::new(second_store),
             scrub: OnceLock::new(),
+            rollback: OnceLock::new(),
             recovery_days,
             scratch,
             sizes: parking_lot::Mutex::default(),

@@ -2,11 +2,12 @@
 //!
 //! Use it inside [`simulate`]. Every call between nodes takes some milliseconds, and a node can be cut off: its clients still
 //! reach it, so it may believe for a while that it leads. The clocks of the nodes are a little apart.
-//! [`machines`] lets nodes crash, join and lose their volumes, and [`churn`] does all that at random.
+//! [`machines`] lets nodes crash, join and lose their volumes, [`rollbacks`] gives them old ones, and [`churn`] does all that at random.
 
 pub(in crate::cluster) mod churn;
 mod copies;
 mod machines;
+mod rollbacks;
 mod simulation;
 mod wires;
 
@@ -20,6 +21,7 @@ use stator_model::value::{AttributeValue, Item};
 use tokio::time::{Instant, sleep};
 
 use self::machines::Site;
+pub(in crate::cluster) use self::rollbacks::Guarding;
 pub(in crate::cluster) use self::simulation::{assert_repeats, simulate};
 use self::wires::Wires;
 use super::catalog::rows::{ArchiveReaderRow, GroupRow, LastChange, group_key, table_key};
@@ -52,12 +54,20 @@ pub(in crate::cluster) struct Surroundings {
     pub(in crate::cluster) has_spare: bool,
     /// Whether heartbeats and elections take as long as in production, whatever `heartbeat` says.
     pub(in crate::cluster) has_real_timing: bool,
+    pub(in crate::cluster) guarding: Guarding,
 }
 
 impl Default for Surroundings {
     fn default() -> Self {
         let (travel, heartbeat) = (Duration::from_millis(1), Duration::from_millis(100));
-        Self { travel, heartbeat, clocks_differ: true, has_spare: false, has_real_timing: false }
+        Self {
+            travel,
+            heartbeat,
+            clocks_differ: true,
+            has_spare: false,
+            has_real_timing: false,
+            guarding: Guarding::Off,
+        }
     }
 }
 

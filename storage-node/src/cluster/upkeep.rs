@@ -20,6 +20,7 @@ mod members;
 mod placement;
 mod removal;
 mod replacement;
+mod rollback;
 mod scrub;
 mod sizes;
 mod survey;

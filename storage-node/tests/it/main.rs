@@ -26,6 +26,7 @@ mod lost_volume;
 mod noise;
 mod removal;
 mod restart;
+mod rollback;
 mod scrub;
 mod small_disk;
 mod streams;
