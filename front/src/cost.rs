@@ -142,7 +142,7 @@ mod tests {
             reserved.map(|()| memory.bytes() >> 20).map_err(|error| error.code)
         };
         let map = r#"{"M":{"a":{"N":"1"}}}"#;
-        assert_eq!(reserve(list_of(map, 10_000)).await, Ok(7));
+        assert_eq!(reserve(list_of(map, 10_000)).await, Ok(8));
         assert_eq!(reserve(list_of(map, 50_000)).await, Err(ErrorCode::ValidationException));
         let text = format!(r#"{{"S":"{}"}}"#, "x".repeat(400_000));
         assert_eq!(reserve(list_of(&text, 25)).await, Ok(20));

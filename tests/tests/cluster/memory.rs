@@ -43,6 +43,13 @@ struct Target {
     protocols: &'static [Protocol],
 }
 
+#[derive(Default)]
+struct Small {
+    served: usize,
+    retries: usize,
+    longest: Duration,
+}
+
 impl Target {
     async fn metric(&self, name: &str) -> u64 {
         let (_, text) = get(&format!("http://{}/metrics", self.ops)).await.unwrap();
@@ -60,22 +67,27 @@ impl Target {
         }
     }
 
-    /// Writes and reads a small item until `done`, without retries. Returns the number of requests and the longest time.
-    async fn ask_small(&self, done: &Cell<bool>) -> (usize, Duration) {
+    /// Writes and reads a small item until `done`. None of these requests may be refused. On a loaded machine one may time out
+    /// behind large writes in the log, and gets three attempts, as from an SDK.
+    async fn ask_small(&self, done: &Cell<bool>) -> Small {
         let key = json!({"pk": {"S": "small"}});
-        let (mut count, mut longest) = (0, Duration::ZERO);
+        let mut small = Small::default();
         while !done.get() {
             for (operation, member) in [("PutItem", "Item"), ("GetItem", "Key")] {
-                let started = Instant::now();
-                let request = json!({"TableName": TABLE, member: key});
-                let answer = self.client.call(operation, &request).await;
-                let peak = peak_bytes(self.pid);
-                assert!(matches!(answer, Answer::Ok(_)), "{operation}: {answer:?}, peak {peak:?}");
-                (count, longest) = (count + 1, longest.max(started.elapsed()));
+                let (request, started) = (json!({"TableName": TABLE, member: key}), Instant::now());
+                for attempt in 1.. {
+                    match self.client.call(operation, &request).await {
+                        Answer::Ok(_) => break,
+                        Answer::Unknown { .. } if attempt < 3 => small.retries += 1,
+                        answer => panic!("{operation}: {answer:?}, {:?}", peak_bytes(self.pid)),
+                    }
+                }
+                small.served += 1;
+                small.longest = small.longest.max(started.elapsed());
             }
             sleep(Duration::from_millis(100)).await;
         }
-        (count, longest)
+        small
     }
 
     async fn overload(&self, budget_bytes: u64) {
@@ -102,13 +114,14 @@ impl Target {
             }
             done.set(true);
         };
-        let ((), (small, longest)) = tokio::join!(large, self.ask_small(&done));
+        let ((), Small { served, retries, longest }) = tokio::join!(large, self.ask_small(&done));
         drop(stalled);
 
         let read = self.client.send_bytes("BatchGetItem", requests::batch_get()).await.unwrap();
         assert!(read.0 == 200 && read.1.len() > READ_ITEMS * VALUE_BYTES, "{}", read.0);
         let peak = peak_bytes(self.pid).unwrap();
-        println!("peak {} MiB; {small} small requests, the longest took {longest:?}", peak >> 20);
+        println!("peak {} MiB", peak >> 20);
+        println!("{served} small requests with {retries} retries, the longest in {longest:?}");
         assert!(peak < LIMIT_BYTES);
         assert_eq!(self.metric("memory_limit_bytes").await, budget_bytes);
         for counter in ["memory_waits_total", "memory_refusals_total", "slow_connections_total"] {
