@@ -41,9 +41,6 @@ impl FormatLevel {
     /// Partitions split, move and merge from this level on, and a cluster gets more groups.
     pub const RESHAPES: Self = Self(2);
 
-    /// From this level on a volume records what it must contain, and peers remember how far it had come.
-    pub const VOLUME_CHECKS: Self = Self(3);
-
     /// From this level on a cluster can leave its folder in the backup store for a new one, and a deleted table gives up its name
     /// before its last backup is complete.
     pub const HISTORIES: Self = Self(3);

@@ -87,6 +87,8 @@ impl FakeDatabase {
             under_replicated_groups: 0,
             format_level: 2,
             store_problem: None,
+            store_location: None,
+            store_warnings: Vec::new(),
         };
         self.state.lock().cluster = Some(cluster);
     }

@@ -325,14 +325,12 @@ pub(super) fn lacks_default(table: &Table, state: &CatalogState, default: Option
 /// Whether somebody may read what the store has of a table: a backup that is being made, a running job, or a later restore.
 pub(super) fn needs_archive_files(state: &CatalogState, archive: &ArchiveRow) -> bool {
     let id = archive.table_id;
-    if state.is_recorded_for_backup(id) || state.cuts_of(id).next().is_some() {
-        return true;
-    }
     let table = state.tables.get(archive.table_name.as_str());
-    let table = table.filter(|table| table.row.table_id == archive.table_id);
-    table.is_some_and(|table| {
+    let has_recovery = table.filter(|table| table.row.table_id == id).is_some_and(|table| {
         table.row.status != TableStatusRow::Deleting && state.recovery_of(table).is_some()
-    })
+    });
+    // In this order, because the other two go through all backups and jobs.
+    has_recovery || state.is_recorded_for_backup(id) || state.cuts_of(id).next().is_some()
 }
 
 /// The copies to which a table can be restored that has had recovery since `since_millis`.
