@@ -27,7 +27,7 @@ use super::raft::{
     to_vote,
 };
 use super::read_lease::Lease;
-use super::screen::is_answer;
+use super::screen::answered_vote;
 use super::snapshot::{SnapshotData, SnapshotView};
 use super::transfers::Transfers;
 use super::wire::{self, Answer, Ask, Request, WireEntry, WirePosition, WireVote};
@@ -106,6 +106,11 @@ impl Peer {
         )))
     }
 
+    fn screened(&self, answered: WireVote, own: Vote) -> Result<RaftVote, RPCError<Types>> {
+        let vote = answered_vote(answered.into(), own, self.target).map(to_vote);
+        vote.ok_or_else(|| RPCError::Unreachable(Unreachable::from_string("an impossible term")))
+    }
+
     async fn ask(&self, ask: Ask, timeout: Duration) -> Result<Answer, RPCError<Types>> {
         self.pass_gate()?;
         let request = Request { group: self.network.group.0, ask };
@@ -148,14 +153,11 @@ impl Peer {
             Ask::Vote { vote, last, transfer }
         };
         match self.ask(ask, timeout).await? {
-            // Raft takes only the term from this vote, also if it names this node.
-            Answer::Vote { vote, granted, last }
-                if is_answer(
-                    Vote { committed: false, ..vote.into() },
-                    from_vote(&request.vote),
-                ) =>
-            {
-                Ok(VoteResponse::new(raft_vote(vote), raft_log_id(last), granted))
+            Answer::Vote { vote, granted, last } => {
+                // A pre-vote names the term after this node's.
+                let sent = from_vote(&request.vote);
+                let own = Vote { term: sent.term.saturating_sub(u64::from(pre)), ..sent };
+                Ok(VoteResponse::new(self.screened(vote, own)?, raft_log_id(last), granted))
             }
             other => Err(unexpected(&other)),
         }
@@ -206,8 +208,8 @@ impl Peer {
         let answer = self.ask(ask, INSTALL_TIMEOUT).await?;
         transfers.end(to);
         match answer {
-            Answer::Installed { vote: theirs } if is_answer(theirs.into(), from_vote(vote)) => {
-                Ok(SnapshotResponse::new(raft_vote(theirs)))
+            Answer::Installed { vote: theirs } => {
+                Ok(SnapshotResponse::new(self.screened(theirs, from_vote(vote))?))
             }
             other => Err(unexpected(&other).into()),
         }
@@ -247,8 +249,8 @@ impl RaftNetworkV2<Types> for Peer {
             Answer::Appended => Ok(AppendEntriesResponse::Success),
             // No log conflicts with the empty one. `AppendedUpTo` is refused, because no release takes only a part of the entries.
             Answer::Conflict if previous.is_some() => Ok(AppendEntriesResponse::Conflict),
-            Answer::HigherVote(vote) if is_answer(vote.into(), sent) => {
-                Ok(AppendEntriesResponse::HigherVote(raft_vote(vote)))
+            Answer::HigherVote(vote) => {
+                Ok(AppendEntriesResponse::HigherVote(self.screened(vote, sent)?))
             }
             other => Err(unexpected(&other)),
         }

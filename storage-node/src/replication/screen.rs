@@ -99,13 +99,14 @@ pub(super) fn is_candidacy(vote: Vote, me: NodeId) -> bool {
     !vote.committed && vote.node != me && vote.term <= NUMBER_MAX
 }
 
-/// Whether a peer may answer with `answered` to a message that `sent` has signed.
+/// The vote that openraft may see, if `peer` has answered with `answered` to a node whose vote is `own`.
 ///
-/// A peer may know a later vote for the sender itself, from before a rollback. Openraft would then lead in that term, without the
-/// entries that it had.
-pub(super) fn is_answer(answered: Vote, sent: Vote) -> bool {
-    let is_own_future = answered.node == sent.node && answered.term > sent.term;
-    answered.term <= NUMBER_MAX && !(is_own_future && answered.committed)
+/// A peer may know a later vote for this very node, from before a rollback. Openraft would lead in that term without the entries that
+/// it had. So the node learns only the term.
+pub(super) fn answered_vote(answered: Vote, own: Vote, peer: NodeId) -> Option<Vote> {
+    let is_own_future = answered.node == own.node && answered.term > own.term;
+    let only_term = Vote { term: answered.term, node: peer, committed: false };
+    (answered.term <= NUMBER_MAX).then_some(if is_own_future { only_term } else { answered })
 }
 
 fn is_well_formed(

@@ -196,8 +196,8 @@ fn no_message_or_answer_of_a_peer_stops_a_group() {
             let (group, peers) =
                 (replication.group(GROUP).unwrap(), Peers(SeededRandom::new(!seed)));
             for step in 0..150 {
-                let end = group.log_end().unwrap();
-                let ask = peers.ask(end.term, end.last);
+                let (term, last) = group.log_end().map_or((1, (0, 0)), |end| (end.term, end.last));
+                let ask = peers.ask(term, last);
                 let answer = send(&replication, ask.clone()).await;
                 sleep(Duration::from_millis(if peers.one_in(30) { 3_000 } else { 2 })).await;
                 if let Some(failure) = owner.failed().now_or_never() {
