@@ -57,6 +57,18 @@ async fn wait_out(cluster: &Cluster, client: &Client, at: usize, reason: &str) {
     .await;
 }
 
+fn choose_state(cluster: &Cluster, args: &[&str]) -> Result<String, String> {
+    let ended = Command::new(PROGRAM)
+        .args(["choose-state", &format!("--admin=http://{}", loopback(cluster.nodes[0].admin))])
+        .args(args)
+        .env_clear()
+        .envs([("AWS_ACCESS_KEY_ID", KEY_ID), ("AWS_SECRET_ACCESS_KEY", SECRET)])
+        .output()
+        .unwrap();
+    let said = String::from_utf8([ended.stdout, ended.stderr].concat()).unwrap();
+    if ended.status.success() { Ok(said) } else { Err(said) }
+}
+
 /// Waits until node 2 is refilled, and checks that it makes a majority with node 1.
 async fn check_refill(mut cluster: Cluster, client: &Client, items: u32) {
     eventually("refilled", || async {
@@ -126,15 +138,44 @@ async fn copies_of_all_volumes_wait_for_one_command() {
     let status = client.admin(cluster.nodes[0].admin, "GET", "/v1/cluster").await.unwrap();
     assert!(status["needsStateChoice"] == true && status["leaderlessGroups"] != 0, "{status}");
 
-    let ended = Command::new(PROGRAM)
-        .args(["choose-state", &format!("--admin=http://{}", loopback(cluster.nodes[0].admin))])
-        .env_clear()
-        .envs([("AWS_ACCESS_KEY_ID", KEY_ID), ("AWS_SECRET_ACCESS_KEY", SECRET)])
-        .output()
-        .unwrap();
-    let said = String::from_utf8([ended.stdout, ended.stderr].concat()).unwrap();
-    assert!(ended.status.success() && said.contains("on node-0, node-1, node-2."), "{said}");
+    let said = choose_state(&cluster, &[]).unwrap();
+    assert!(said.contains("on node-0, node-1, node-2."), "{said}");
     cluster.wait_ready(&client).await;
     cluster.wait_replicated(&client, 0).await;
     assert_eq!(client.count_items(cluster.nodes[0].api, "orders").await, 20);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_only_witness_returns_too_late_and_the_others_give_up_their_history() {
+    let (mut cluster, client) = Cluster::with_orders().await;
+    put(&cluster, &client, 0..5, (1, 2)).await;
+    cluster.nodes[1].kill();
+    cluster.nodes[2].kill();
+    let old = copy(&cluster, 2, false);
+    // As in a snapshot of the block device, nothing shows that this is a copy.
+    let lineage = old.join("lineage");
+    let mut file: Value = serde_json::from_slice(&std::fs::read(&lineage).unwrap()).unwrap();
+    file["created"].take();
+    std::fs::write(lineage, file.to_string()).unwrap();
+    cluster.nodes[2].start();
+    put(&cluster, &client, 5..10, (0, 2)).await;
+    cluster.nodes[0].kill();
+    put_back(&mut cluster, 2, old);
+    let before = generation(&cluster, 2, 2);
+    cluster.nodes[1].start();
+    cluster.nodes[2].start();
+    cluster.nodes[1].wait_ready(&client).await;
+    eventually("known", || async { generation(&cluster, 1, 2) > before }).await;
+
+    cluster.nodes[0].start();
+    for at in 0..3 {
+        wait_out(&cluster, &client, at, "have different histories").await;
+    }
+    let said = choose_state(&cluster, &["node-0"]).unwrap_err();
+    assert!(said.contains("The data of node-1, node-2 does not fit"), "{said}");
+    choose_state(&cluster, &["node-0", "--discard"]).unwrap();
+    cluster.wait_ready(&client).await;
+    cluster.wait_replicated(&client, 0).await;
+    cluster.nodes[0].kill();
+    assert_eq!(client.count_items(cluster.nodes[1].api, "orders").await, 10);
 }

@@ -168,30 +168,28 @@ impl Cluster {
         }
     }
 
-    /// Compares knowledge with `peers`. Returns whether one of them is serving.
-    async fn exchange(&self, guard: &RollbackGuard, peers: Vec<NodeId>) -> bool {
+    /// Compares knowledge with `peers`. Returns those that have answered, and whether each is serving.
+    async fn exchange(&self, guard: &RollbackGuard, peers: Vec<NodeId>) -> BTreeMap<NodeId, bool> {
         let ours = &guard.knowledge();
         let exchanges = peers.into_iter().map(|peer| async move {
-            match self
-                .ask_about_volumes(peer, Question::Exchange(ours.clone()), ANSWER_WITHIN)
-                .await
-            {
+            let question = Question::Exchange(ours.clone());
+            match self.ask_about_volumes(peer, question, ANSWER_WITHIN).await {
                 Ok(Reply::Exchange { knowledge, is_serving }) => {
                     self.meet(guard, &knowledge);
                     if knowledge.node_id != peer.0 {
                         // Its successor has answered.
                         guard.gate().unblock(peer);
                     }
-                    return is_serving;
+                    Some((peer, is_serving))
                 }
                 Err(LineageAnswer::NoVolume | LineageAnswer::OlderRelease) => {
-                    guard.gate().unblock(peer)
+                    guard.gate().unblock(peer);
+                    Some((peer, false))
                 }
-                Ok(_) | Err(_) => {}
+                Ok(_) | Err(_) => None,
             }
-            false
         });
-        join_all(exchanges).await.contains(&true)
+        join_all(exchanges).await.into_iter().flatten().collect()
     }
 
     fn blocked_peers(&self, guard: &RollbackGuard) -> Vec<NodeId> {
@@ -201,8 +199,11 @@ impl Cluster {
     /// Asks all peers once. A volume that is known to be a copy waits for all of them, unless the cluster serves without it.
     async fn check_at_start(&self, guard: &RollbackGuard) {
         loop {
-            let is_served = self.exchange(guard, self.other_nodes().collect()).await;
-            let silent = self.blocked_peers(guard);
+            let answers = self.exchange(guard, self.other_nodes().collect()).await;
+            let is_served = answers.values().any(|is_serving| *is_serving);
+            let mut silent = self.blocked_peers(guard);
+            // A peer whose own volume is outdated stays blocked, although it has answered.
+            silent.retain(|peer| !answers.contains_key(peer));
             let is_in_doubt =
                 guard.with_record(|record| record.is_unconfirmed && !record.stays_out());
             if !is_in_doubt || is_served || silent.is_empty() {
