@@ -25,11 +25,20 @@ fn remove(path: &Path) {
     drop(if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) });
 }
 
+fn replace(path: &Path, bytes: &[u8]) {
+    remove(path);
+    fs::write(path, bytes).unwrap();
+}
+
 /// Replaces the file or directory `to`.
 pub(super) fn copy(from: &Path, to: &Path) {
     remove(to);
     let copied = Command::new("cp").args(["-a", "--sparse=always"]).args([from, to]).status();
     assert!(copied.unwrap().success());
+    // A node recognises a copy by the creation time of this file, and would then wait for all peers. It never writes the file in place.
+    if fs::remove_file(to.join("lineage")).is_ok() {
+        fs::hard_link(from.join("lineage"), to.join("lineage")).unwrap();
+    }
 }
 
 /// All files and directories below `directory`, sorted.
@@ -81,12 +90,12 @@ impl Harm {
         let path = volume.join(&self.path);
         match self.kind {
             Kind::Missing => remove(&path),
-            Kind::Empty => fs::write(path, []).unwrap(),
+            Kind::Empty => replace(&path, &[]),
             Kind::Truncated => {
                 // Segments and journals end in preallocated zeros.
                 let bytes = fs::read(&path).unwrap();
                 let used = bytes.chunks(4096).take_while(|page| **page != [0; 4096]).count() * 4096;
-                fs::write(path, &bytes[..used.min(bytes.len()) / 2]).unwrap();
+                replace(&path, &bytes[..used.min(bytes.len()) / 2]);
             }
             Kind::Outdated => copy(&earlier.join(&self.path), &path),
         }

@@ -1,6 +1,7 @@
 //! Files of the log are lost, truncated or outdated after a kill.
 
 use super::*;
+use crate::replication::snapshot::{BlockCursor, SnapshotReader, SnapshotView};
 
 /// Three segments. The oldest has all entries of the second group. Also returns the log as it was one batch earlier.
 async fn three_segments() -> (LossyDirectory, LossyDirectory) {
@@ -77,4 +78,34 @@ fn the_watermark_costs_no_sync_for_each_batch() {
         }
         assert_eq!(directory.syncs() - before, 10);
     });
+}
+
+struct NoData;
+
+impl crate::replication::GroupData for NoData {
+    fn ranges(
+        &self,
+        _: &dyn crate::engine::EngineSnapshot,
+        _: GroupId,
+    ) -> Result<Vec<crate::replication::OwnedRange>, crate::engine::EngineError> {
+        Ok(Vec::new())
+    }
+}
+
+#[test]
+fn a_received_snapshot_that_is_truncated_anywhere_is_refused() {
+    let (engine, mut batch) = (MemoryEngine::new(), WriteBatch::new());
+    batch.put(Keyspace::System, AppliedState::key(GROUPS[0]), AppliedState::default().encode());
+    engine.write(batch).unwrap();
+    let view = SnapshotView::take(engine.snapshot(), &NoData, GROUPS[0]).unwrap().unwrap();
+    let mut cursor = BlockCursor::default();
+    let bytes: Vec<u8> =
+        std::iter::from_fn(|| view.block(&mut cursor).unwrap()).flatten().collect();
+    for length in 0..=bytes.len() {
+        let directory = LossyDirectory::new();
+        replace(&directory, "snapshot", Some(&bytes[..length]));
+        let mut reader = SnapshotReader::open(&directory, "snapshot").unwrap();
+        let is_read = std::iter::from_fn(|| reader.next().transpose()).all(|block| block.is_ok());
+        assert_eq!(is_read, length == bytes.len(), "{length} bytes");
+    }
 }
