@@ -90,6 +90,12 @@ spec:
                   Where the cluster keeps backups and the changes for point-in-time recovery. Absent: it refuses both. A change restarts one
                   node at a time.
                 properties:
+                  archiveIntervalSeconds:
+                    description: 'Seconds between two uploads of a table''s changes. A lost cluster loses about this much, and each upload costs requests. Absent: 10.'
+                    format: int64
+                    maximum: 3600.0
+                    minimum: 1.0
+                    type: integer
                   certificateAuthority:
                     description: The authority that has signed the service's certificate, if it is one of your own.
                     properties:
@@ -168,7 +174,9 @@ spec:
                         description: Further options of the storage nodes' `--backup-copy-option`. They are no secrets.
                         type: object
                       pathStyle:
-                        description: '`true`, the default: the bucket is in the path of URLs. `false`: it is in the host name, and also in that of `endpoint`.'
+                        description: |-
+                          `true`: the bucket is in the path of URLs. `false`: it is in the host name, and also in that of `endpoint`. Absent: `true` with
+                          an `endpoint` or a dot in the name of the bucket, otherwise `false`.
                         type: boolean
                       region:
                         description: Region of the bucket.
@@ -228,7 +236,9 @@ spec:
                     description: Further options of the storage nodes' `--backup-option`. They are no secrets.
                     type: object
                   pathStyle:
-                    description: '`true`, the default: the bucket is in the path of URLs. `false`: it is in the host name, and also in that of `endpoint`.'
+                    description: |-
+                      `true`: the bucket is in the path of URLs. `false`: it is in the host name, and also in that of `endpoint`. Absent: `true` with
+                      an `endpoint` or a dot in the name of the bucket, otherwise `false`.
                     type: boolean
                   recoveryPeriodInDays:
                     description: |-
@@ -599,7 +609,7 @@ spec:
                     format: date-time
                     type: string
                   fromBackups:
-                    description: The tables without point-in-time recovery, which return to their last backup, up to 100 of them.
+                    description: The tables that return to a backup, because they have no point-in-time recovery or the backup is newer. Up to 100 of them.
                     items:
                       description: A table that returns to its last backup.
                       properties:

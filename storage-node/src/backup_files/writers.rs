@@ -113,7 +113,15 @@ impl OwnMarkers {
     /// [`StoreError`].
     pub async fn look(&self, store: &BackupStore) -> Result<Sighting, StoreError> {
         let after = format!("{FOLDER}/{:020}", self.floor);
-        Ok(self.judge(&store.list_after(FOLDER, &after, LISTED_MAX).await?))
+        let sighting = self.judge(&store.list_after(FOLDER, &after, LISTED_MAX).await?);
+        // The error page of a gateway can parse as an empty listing.
+        if let Some(marker) = self.confirmed.filter(|_| sighting == Sighting::Missing)
+            && marker.is_in(store).await?
+        {
+            let reason = format!("it has {marker}, but does not list it");
+            return Err(StoreError::Unavailable { store: store.to_string(), reason });
+        }
+        Ok(sighting)
     }
 
     fn judge(&self, listed: &[StoredFile]) -> Sighting {

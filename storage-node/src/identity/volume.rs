@@ -127,6 +127,8 @@ pub const LOG: &str = "log";
 /// The file that says why the node of a volume takes no part any more.
 const RETIRED: &str = "retired";
 const COPY: &str = "identity.copy";
+/// For reads after the first one, which has checked that the program knows the level of the volume.
+const ANY_LEVEL: FormatLevel = FormatLevel::of(u8::MAX).expect("255 is a level");
 
 pub fn path_in(data_dir: &Path) -> PathBuf {
     data_dir.join("identity")
@@ -156,7 +158,7 @@ pub fn read(data_dir: &Path, newest: FormatLevel) -> Result<Option<VolumeIdentit
 /// # Errors
 /// [`IdentityError`].
 pub fn has_started(data_dir: &Path, node_id: u64) -> Result<bool, IdentityError> {
-    Ok(read_copy(data_dir, FormatLevel::NEWEST)?.is_some_and(|copy| copy.node_id == node_id))
+    Ok(read_copy(data_dir, ANY_LEVEL)?.is_some_and(|copy| copy.node_id == node_id))
 }
 
 /// Records that the volume's node has a durable log. Restores the identity or its copy if they differ.
@@ -164,7 +166,7 @@ pub fn has_started(data_dir: &Path, node_id: u64) -> Result<bool, IdentityError>
 /// # Errors
 /// [`IdentityError`].
 pub fn record_start(data_dir: &Path) -> Result<(), IdentityError> {
-    let Some(identity) = read(data_dir, FormatLevel::NEWEST)? else { return Ok(()) };
+    let Some(identity) = read(data_dir, ANY_LEVEL)? else { return Ok(()) };
     let bytes = encode(&identity);
     for path in [path_in(data_dir), data_dir.join(COPY)] {
         if fs::read(&path).ok().as_ref() != Some(&bytes) {
@@ -263,7 +265,7 @@ pub(super) fn reinstate(data_dir: &Path) -> Result<(), IdentityError> {
 pub(super) fn remove_data(data_dir: &Path) -> Result<(), IdentityError> {
     [ENGINE, LOG].iter().try_for_each(|name| remove(data_dir, name, empty_directory))?;
     // The copy may be the only intact identity.
-    if let Some(identity) = read(data_dir, FormatLevel::NEWEST)? {
+    if let Some(identity) = read(data_dir, ANY_LEVEL)? {
         write(data_dir, &identity)?;
     }
     remove(data_dir, COPY, |path| fs::remove_file(path))

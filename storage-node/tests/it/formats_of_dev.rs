@@ -58,10 +58,10 @@ async fn the_command_raises_the_tables_of_every_region() {
     let (raised, said) = raise_by_command(node.api, &[]);
     assert!(raised && said.contains("writes formats of level 3"), "{said}");
     let levels = [volume_level(dir.path()), level_of("eu-west-1"), level_of("sa-east-1")];
-    assert_eq!(levels, [2, 2, 2]);
+    assert_eq!(levels, [3, 3, 3]);
     // Nobody has used this Region since the node started.
     assert_eq!(level_of("ap-south-1"), 1);
     assert_eq!(tables("ap-south-1").await, json!(["ap-south-1"]));
-    assert_eq!(level_of("ap-south-1"), 2);
+    assert_eq!(level_of("ap-south-1"), 3);
     assert_eq!(tables("us-east-1").await, json!(["us-east-1"]));
 }

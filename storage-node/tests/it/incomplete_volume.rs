@@ -1,6 +1,7 @@
 //! Invariant 9 on real processes: files of a volume are missing, empty, truncated or outdated.
 //!
 //! The default run tries some harms. `STATOR_VOLUME_HARMS=1000` tries each harm on each file.
+#![expect(clippy::print_stdout, reason = "the output of a failed test names its case")]
 
 mod harm;
 

@@ -72,7 +72,9 @@ pub(super) fn seeds() -> Result<()> {
 
 pub(super) fn endurance() -> Result<()> {
     let mut tests = nextest::command(&junit::file("endurance"))?;
-    run(tests.args(["--profile=long", "--filterset", ENDURANCE_TESTS]).envs(ENDURANCE.iter().copied()))?;
+    run(tests
+        .args(["--profile=long", "--filterset", ENDURANCE_TESTS])
+        .envs(ENDURANCE.iter().copied()))?;
     let mut away = pytest("dax", "api-server-away")?;
     run(away.args(["-k", "without_the_api_server"]).env("STATOR_API_AWAY_SECONDS", "60"))
 }

@@ -130,7 +130,7 @@ proptest! {
         };
         let (served, elapsed) = runtime.unwrap().block_on(async {
             let started = Instant::now();
-            (join_all(requests.iter().map(|steps| run(steps))).await, started.elapsed())
+            (join_all(requests.iter().map(&run)).await, started.elapsed())
         });
         prop_assert!(elapsed < WAIT_MAX);
         prop_assert!(served.contains(&true));

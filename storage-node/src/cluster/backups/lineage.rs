@@ -68,7 +68,11 @@ impl Lineage {
         let newest = copy.iter().map(|files| files.partition).max().unwrap_or(u64::MAX);
         let known: BTreeSet<u64> =
             copy.iter().flat_map(|files| self.family(files).into_keys()).collect();
-        match self.with_changes().find(|id| *id > newest && !known.contains(id)).filter(|_| !faults::has(Fault::SuccessorsIgnored)) {
+        match self
+            .with_changes()
+            .find(|id| *id > newest && !known.contains(id))
+            .filter(|_| !faults::has(Fault::SuccessorsIgnored))
+        {
             Some(id) => Err(Obstacle::Final(format!(
                 "a file in {} that leads to partition {id} is missing in the backup store",
                 names::lineage(&self.span)

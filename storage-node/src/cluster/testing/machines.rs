@@ -115,7 +115,10 @@ impl Site {
         for (node, machine) in self.machines.lock().iter() {
             let (engine, log) =
                 (Arc::new(machine.engine.copy(written)), machine.log.durable_copy());
-            copy.machines.lock().insert(*node, Machine { engine, log, record: machine.record.copy(), ..machine.clone() });
+            copy.machines.lock().insert(
+                *node,
+                Machine { engine, log, record: machine.record.copy(), ..machine.clone() },
+            );
         }
         Self { began: self.began, ..copy }
     }

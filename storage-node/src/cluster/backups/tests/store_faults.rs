@@ -314,7 +314,7 @@ async fn find_splices(nodes: &TestNodes, table: &Table, models: &[Versions]) -> 
 async fn run(seed: u64, fault: Option<Fault>) -> Vec<String> {
     let event = EVENTS[usize::try_from(seed).unwrap() % EVENTS.len()];
     let turn = seed / EVENTS.len() as u64;
-    let level = if turn % 2 == 0 { FormatLevel::HISTORIES } else { FormatLevel::BACKUPS };
+    let level = if turn.is_multiple_of(2) { FormatLevel::HISTORIES } else { FormatLevel::BACKUPS };
     println!("seed {seed}: {event:?} on level {level}");
     let nodes = start(level, seed).await;
     let table = nodes.create_table("orders").await;
