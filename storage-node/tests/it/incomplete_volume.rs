@@ -1,6 +1,7 @@
 //! Invariant 9 on real processes: files of a volume are missing, empty, truncated or outdated.
 //!
-//! The default run tries some harms. `STATOR_VOLUME_HARMS=1000` tries each harm on each file.
+//! The default run tries some harms. `STATOR_VOLUME_HARMS=1000` tries each harm on each file of a single node, and
+//! `STATOR_CLUSTER_HARMS=1000` does so on one of three nodes, which takes about an hour.
 #![expect(clippy::print_stdout, reason = "the output of a failed test names its case")]
 
 mod harm;
@@ -119,7 +120,7 @@ async fn harm_a_single_node(stop: Stop) {
     let refused =
         [Harm::of(MARKER, Kind::Missing), Harm::of(newest_segment(volume), Kind::Outdated)];
     let recovered = [Harm::of("identity", Kind::Missing), Harm::of("engine", Kind::Missing)];
-    let others = Harm::some(Harm::all(&intact, &earlier), 3, stop as u64);
+    let others = Harm::some(Harm::all(&intact, &earlier), "STATOR_VOLUME_HARMS", 3, stop as u64);
     for harm in refused.iter().chain(&recovered).chain(&others) {
         copy(&intact, volume);
         harm.apply(volume, &earlier);
@@ -173,7 +174,8 @@ async fn harm_one_of_three(stop: Stop) {
     let mut all = Harm::all(&volume, &earlier);
     // The whole log has its own watermark, so only peers can notice that it is outdated.
     all.retain(|harm| *harm != Harm::of("log", Kind::Outdated));
-    for harm in [repaired.clone()].into_iter().chain(Harm::some(all, 0, stop as u64)) {
+    let others = Harm::some(all, "STATOR_CLUSTER_HARMS", 0, stop as u64);
+    for harm in [repaired.clone()].into_iter().chain(others) {
         for at in 0..3 {
             cluster.nodes[at].kill();
             copy(&intact(at), &cluster.data_dir(at));

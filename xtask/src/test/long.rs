@@ -27,6 +27,7 @@ const SEEDED_TESTS: &str = "test(/_caught$/) | test(three_nodes_keep_their_promi
 const ENDURANCE: &[(&str, &str)] = &[
     ("STATOR_RECOVERED_TABLES", "2000"),
     ("STATOR_VOLUME_HARMS", "1000"),
+    ("STATOR_CLUSTER_HARMS", "10"),
     ("STATOR_SEQUENCE_STEPS", "5000"),
     ("STATOR_KILLS", "10"),
     ("STATOR_MEMORY_CLIENTS", "200"),

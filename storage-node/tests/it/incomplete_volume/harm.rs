@@ -77,9 +77,9 @@ impl Harm {
         harms
     }
 
-    /// Picks `count` of the harms by a seed, unless `STATOR_VOLUME_HARMS` names another number.
-    pub(super) fn some(mut all: Vec<Self>, count: usize, seed: u64) -> Vec<Self> {
-        let count = std::env::var("STATOR_VOLUME_HARMS").map_or(count, |it| it.parse().unwrap());
+    /// Picks `count` of the harms by a seed, unless the environment's `variable` names another number.
+    pub(super) fn some(mut all: Vec<Self>, variable: &str, count: usize, seed: u64) -> Vec<Self> {
+        let count = std::env::var(variable).map_or(count, |it| it.parse().unwrap());
         let random = SeededRandom::new(seed);
         let count = count.min(all.len());
         let pick = |_| all.swap_remove(usize::try_from(random.below(all.len() as u64)).unwrap());
