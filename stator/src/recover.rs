@@ -29,21 +29,24 @@ pub async fn run(client: &Client, options: RecoverOptions) -> Result<ExitCode> {
         let found: RecoverableResponse =
             client.ask(Method::GET, &path, Vec::new(), ANSWER_MAX).await?;
         print_rows(found.tables.iter().map(recoverable).collect(), &location).await?;
-        warn_of_later_states(&found.continued_in);
+        warn(&found.continued_in, &found.warnings);
         return Ok(ExitCode::SUCCESS);
     }
     let request = RestoreClusterRequest { location: location.clone(), restore_date_time: at };
     let request = serde_json::to_vec(&request).context("the request cannot be written")?;
-    let RestoreClusterResponse { tables, continued_in } =
+    let RestoreClusterResponse { tables, continued_in, warnings } =
         client.ask(Method::POST, "/v1/restore-cluster", request, ANSWER_MAX).await?;
     let complete = tables.iter().all(|table| table.source != RestoreSource::Nothing);
     print_rows(tables.iter().map(restored).collect(), &location).await?;
-    warn_of_later_states(&continued_in);
+    warn(&continued_in, &warnings);
     Ok(if complete { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn warn_of_later_states(locations: &[String]) {
-    for location in locations {
+fn warn(continued_in: &[String], warnings: &[String]) {
+    for warning in warnings {
+        say(warning);
+    }
+    for location in continued_in {
         say(&format!(
             "This history is closed. A cluster that wrote it has continued in {location}, which has its later backups"
         ));

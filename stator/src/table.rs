@@ -129,6 +129,9 @@ pub(crate) async fn describe(client: &Client, name: &str) -> Result<Value, CallE
 pub(crate) async fn describe_or_explain(client: &Client, name: &str) -> Result<Value> {
     match describe(client, name).await {
         Err(error) if error.has_code(ErrorCode::ResourceNotFoundException) => {
+            if let Some((_, reason)) = error.to_string().split_once("It could not be restored: ") {
+                bail!("table {name:?} could not be restored: {reason}");
+            }
             let Ok(mut others) = names(client).await else { return Err(error.into()) };
             if others.is_empty() {
                 bail!("there is no table {name:?}, nor any other. Is the Region right?");

@@ -56,6 +56,9 @@ pub struct RecoverableResponse {
     /// If the folder is a closed history: the URLs of the folders with the later states of its writers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub continued_in: Vec<String>,
+    /// Sentences for the operator: about missing files, earlier recovery windows, and other histories of the cluster.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// A table that can be restored.
@@ -111,6 +114,9 @@ pub struct RestoreClusterResponse {
     /// If the folder is a closed history: the URLs of the folders with the later states of its writers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub continued_in: Vec<String>,
+    /// Sentences for the operator: about missing files, earlier recovery windows, and other histories of the cluster.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// What becomes of one table when all are restored.
@@ -180,7 +186,7 @@ mod tests {
         assert_eq!(
             serde_json::to_string(&RestoreClusterResponse {
                 tables: vec![table],
-                continued_in: Vec::new()
+                ..RestoreClusterResponse::default()
             })
             .unwrap(),
             r#"{"tables":[{"tableName":"orders","source":"Nothing","reason":"there is no complete backup"}]}"#

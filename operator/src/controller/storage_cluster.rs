@@ -266,11 +266,11 @@ async fn bring_back(
     let (available, reason) = (true, "RestoreRefused");
     plan.again = Some(LATER);
     match admin.restore_cluster(&restore.location, time).await {
-        Ok(tables) if unfinished(&tables).is_some() => {
+        Ok((tables, _)) if unfinished(&tables).is_some() => {
             let message = unfinished(&tables).unwrap_or_default();
             plan.health = Health::Recoverable { available, reason, message };
         }
-        Ok(tables) => {
+        Ok((tables, warnings)) => {
             plan.status.restore = Some(accepted(restore, &tables, observed.now));
             // From now on this is the cluster, and not the lost one.
             plan.status.cluster_id = Some(view.cluster_id.clone());
@@ -286,6 +286,10 @@ async fn bring_back(
                 ),
             };
             context.kubernetes.publish(&observed.object.object_ref(&()), &event).await;
+            if !warnings.is_empty() {
+                let event = EventDraft::warning("RestoreWarnings", warnings.join("; "));
+                context.kubernetes.publish(&observed.object.object_ref(&()), &event).await;
+            }
         }
         Err(ServiceError::Refused { message, .. }) => {
             plan.health = Health::Terminal { available, reason, message };

@@ -96,13 +96,13 @@ impl AdminService for AdminClient {
         &'a self,
         location: &'a str,
         time: Option<Timestamp>,
-    ) -> BoxFuture<'a, Result<Vec<ReturningTable>, ServiceError>> {
+    ) -> BoxFuture<'a, Result<(Vec<ReturningTable>, Vec<String>), ServiceError>> {
         Box::pin(async move {
             let request = Bytes::from(location_request(location, time).to_string());
             let body =
                 self.client.send(Method::POST, "/v1/restore-cluster", &JSON, request).await?;
             let answer: RestoredCluster = read(&body)?;
-            Ok(answer.tables.into_iter().map(RestoredTable::into).collect())
+            Ok((answer.tables.into_iter().map(RestoredTable::into).collect(), answer.warnings))
         })
     }
 
@@ -157,6 +157,7 @@ struct StoreState {
 #[serde(default)]
 struct RestoredCluster {
     tables: Vec<RestoredTable>,
+    warnings: Vec<String>,
 }
 
 #[derive(Default, Deserialize)]

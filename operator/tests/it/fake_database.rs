@@ -434,16 +434,17 @@ impl AdminService for FakeDatabase {
         &'a self,
         location: &'a str,
         _: Option<Timestamp>,
-    ) -> BoxFuture<'a, Result<Vec<ReturningTable>, ServiceError>> {
+    ) -> BoxFuture<'a, Result<(Vec<ReturningTable>, Vec<String>), ServiceError>> {
         Box::pin(async move {
             self.carry_out(|state| {
                 drop(state.restore(location, "orders"));
-                vec![ReturningTable {
+                let table = ReturningTable {
                     table_name: "orders".to_owned(),
                     time: Some(Timestamp::UNIX_EPOCH),
                     is_from_backup: true,
                     problem: None,
-                }]
+                };
+                (vec![table], Vec::new())
             })
         })
     }

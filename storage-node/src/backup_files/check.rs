@@ -71,6 +71,19 @@ pub async fn contents(
 /// As [`files`], also for the manifest.
 pub async fn backup(store: &BackupStore, folder: &str, depth: Depth) -> Result<(), FileError> {
     let manifest: BackupManifest = load(store, &names::within(folder, "backup.json")).await?;
+    files_of(store, folder, &manifest, depth).await
+}
+
+/// Checks the files that the manifest of the backup in `folder` names.
+///
+/// # Errors
+/// As [`files`].
+pub async fn files_of(
+    store: &BackupStore,
+    folder: &str,
+    manifest: &BackupManifest,
+    depth: Depth,
+) -> Result<(), FileError> {
     let entries =
         manifest.partitions.iter().flat_map(|part| part.items.iter().chain(&part.changes));
     files(store, folder, &Vec::from_iter(entries), depth).await

@@ -286,14 +286,23 @@ impl Client {
 
     /// A call of the admin API with a body, which must succeed.
     pub(crate) async fn post_admin(&self, port: u16, path: &str, body: &Value) -> Value {
+        let (status, answer) = self.try_post_admin(port, path, body).await;
+        assert_eq!(status, StatusCode::OK, "{path}: {answer}");
+        answer
+    }
+
+    pub(crate) async fn try_post_admin(
+        &self,
+        port: u16,
+        path: &str,
+        body: &Value,
+    ) -> (StatusCode, Value) {
         let request = Request::post(format!("http://127.0.0.1:{port}{path}"))
             .header("content-type", "application/json");
         let body = Bytes::from(serde_json::to_vec(body).unwrap());
         let sent = self.send(self.admin_signer.as_ref(), request, body, Duration::from_secs(60));
         let (status, answer) = sent.await.unwrap();
-        let answer = serde_json::from_slice(&answer).unwrap_or(Value::Null);
-        assert_eq!(status, StatusCode::OK, "{path}: {answer}");
-        answer
+        (status, serde_json::from_slice(&answer).unwrap_or(Value::Null))
     }
 
     /// One operation; `None` when no answer came.

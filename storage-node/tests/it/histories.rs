@@ -195,3 +195,41 @@ async fn an_adopted_copy_leaves_the_history_of_its_original_alone() {
     assert_ne!(original["location"], staged["location"]);
     assert_eq!([&original["warnings"], &staged["warnings"]], [&Value::Null; 2]);
 }
+
+#[tokio::test]
+async fn a_recovery_after_a_rollback_names_the_other_history() {
+    let mut setup = Setup::new().await;
+    let (port, snapshot) = (setup.node.api, setup.stores.path().join("snapshot"));
+    let copy = |from: &Path, to: &Path| {
+        assert!(Command::new("cp").arg("-aT").arg(from).arg(to).status().unwrap().success());
+    };
+    let location = async |setup: &Setup| {
+        setup.store_status(port).await["location"].as_str().unwrap_or_default().to_owned()
+    };
+    let closed = location(&setup).await;
+    setup.node.kill();
+    copy(setup.dir.path(), &snapshot);
+    setup.restart_with_store("a").await;
+    for key in ["undone", "undone too"] {
+        setup.client.put_item(port, "orders", &pk(key)).await;
+        wait_for_backup(&setup.client, port, &back_up(&setup.client, port, "orders").await).await;
+    }
+    setup.node.kill();
+    std::fs::remove_dir_all(setup.dir.path()).unwrap();
+    copy(&snapshot, setup.dir.path());
+    setup.restart_with_store("a").await;
+    eventually("a new history", || async { location(&setup).await.len() > closed.len() }).await;
+    wait_for_backup(&setup.client, port, &back_up(&setup.client, port, "orders").await).await;
+    let (client, current) = (&setup.client, location(&setup).await);
+
+    let list = |location: &str| format!("/v1/recoverable?location={location}");
+    let found = client.admin(port, "GET", &list(&current)).await.unwrap();
+    let other = format!("{closed} is another history");
+    assert!(found["warnings"].to_string().contains(&other), "{found}");
+    let found = client.admin(port, "GET", &list(&closed)).await.unwrap();
+    assert_eq!(found["continuedIn"], json!([current]));
+    let order = json!({"location": closed});
+    let (status, said) = client.try_post_admin(port, "/v1/restore-cluster", &order).await;
+    assert_eq!(status, 400, "{said}");
+    assert!(said.to_string().contains(&format!("have continued in {current}.")), "{said}");
+}

@@ -14,6 +14,7 @@ use stator_model::operations::JobId;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use self::growth::Growth;
+pub(super) use self::span::SpanFiles;
 use super::disaster::TablesManifest;
 use super::driver::Done;
 use super::patience::{Later, Obstacle};

@@ -3,6 +3,8 @@
 //! Tables with recovery return to one common second. A table returns from its newest backup if that is newer, or if it has no recovery.
 //! `tables.json` says which tables there were, so deleted ones stay deleted.
 
+mod verify;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -13,13 +15,17 @@ use stator_model::admin::{
     RestoreClusterResponse, RestoreSource, RestoredTable,
 };
 use stator_model::error::ApiError;
+use stator_model::operations::stream_label;
 use tokio::time::Instant;
 
+use self::verify::restorable_parts;
+use super::check::damage;
 use super::driver::Done;
 use super::patience::{Later, Obstacle};
 use super::request::told;
-use super::source::{ClosedStamps, Span, last_of, spans};
+use super::source::{ClosedStamps, GroupFiles, Span, last_of, spans};
 use super::window::second_at;
+use crate::backup_files::check::{self, Depth};
 use crate::backup_files::manifest::{
     BackupManifest, ClusterManifest, Manifest, TableRecord, load, write,
 };
@@ -77,6 +83,8 @@ struct Found {
     spans: Vec<Span>,
     /// The folder of the backup that [`Self::consider`] has chosen, and its manifest without the list of files.
     backup: Option<(String, BackupManifest)>,
+    /// Why a backup or a part of the archive was left out.
+    defects: Vec<String>,
 }
 
 /// The state to which a table returns.
@@ -106,11 +114,16 @@ impl Found {
         }
     }
 
-    /// The first and the last stamp to which the archive can be restored.
-    fn window(&self) -> Option<(Hlc, Hlc)> {
-        let earliest = self.spans.iter().filter_map(Span::earliest).min()?;
-        let through = self.spans.iter().filter(|span| span.earliest().is_some());
-        Some((earliest, through.map(|span| span.through).max()?))
+    /// The first and the last second of each recovery window, in milliseconds, oldest first.
+    fn windows(&self) -> Vec<(u64, u64)> {
+        let window = |span: &Span| {
+            Some((span.earliest()?.millis().div_ceil(1_000) * 1_000, whole(span.through)))
+        };
+        self.spans.iter().filter_map(window).collect()
+    }
+
+    fn warnings(&self) -> impl Iterator<Item = String> {
+        self.defects.iter().map(|defect| format!("Table {}: {defect}", self.name))
     }
 
     /// The last stamp at or before `wanted` to which the archive can be restored.
@@ -146,8 +159,18 @@ impl Cluster {
     pub async fn recoverable(&self, location: &str) -> Result<RecoverableResponse, ApiError> {
         let store = self.cluster_at(location).await.map_err(told)?;
         let found = find_tables(&store, LATEST).await.map_err(told)?;
+        let continued_in = continued_in(&store).await.map_err(told)?;
+        let mut warnings = self.other_histories(&store, &continued_in).await;
         let tables = found.into_iter().map(|(table_id, found)| {
-            let window = found.window();
+            let mut windows = found.windows();
+            let window = windows.pop();
+            warnings.extend(found.warnings());
+            for (first, last) in windows.into_iter().filter(|(first, last)| first <= last) {
+                let (name, first, last) = (&found.name, stream_label(first), stream_label(last));
+                warnings.push(format!(
+                    "Table {name} has an earlier recovery window, from {first} to {last} UTC"
+                ));
+            }
             let newest_backup = found.backup.as_ref().map(|(folder, backup)| RecoverableBackup {
                 backup_arn: backup.backup_arn.clone(),
                 backup_name: backup.backup_name.clone(),
@@ -157,15 +180,14 @@ impl Cluster {
             RecoverableTable {
                 table_name: found.name,
                 table_id,
-                earliest_restorable_date_time: window
-                    .map(|(earliest, _)| seconds(earliest.millis().div_ceil(1_000) * 1_000)),
-                latest_restorable_date_time: window.map(|(_, through)| seconds(whole(through))),
+                earliest_restorable_date_time: window.map(|(first, _)| seconds(first)),
+                latest_restorable_date_time: window.map(|(_, last)| seconds(last)),
                 newest_backup,
             }
         });
         let mut tables: Vec<RecoverableTable> = tables.collect();
         tables.sort_by(|one, other| one.table_name.cmp(&other.table_name));
-        Ok(RecoverableResponse { tables, continued_in: continued_in(&store).await.map_err(told)? })
+        Ok(RecoverableResponse { tables, continued_in, warnings })
     }
 
     /// Makes all tables of a cluster again, under their names and with all their settings. The work goes on if the future is dropped.
@@ -194,6 +216,14 @@ impl Cluster {
         let store = self.cluster_at(&request.location).await.map_err(told)?;
         let continued_in = continued_in(&store).await.map_err(told)?;
         let wanted = request.restore_date_time.map(second_at);
+        if wanted.is_none() && !continued_in.is_empty() {
+            let successors = continued_in.join(" and in ");
+            return Err(ApiError::validation(format!(
+                "{store} is a closed history, and its last writer may have been a copy of the cluster. Its writers have continued \
+                 in {successors}. Restore from the location that the cluster's status showed last, or name a time"
+            )));
+        }
+        let mut warnings = self.other_histories(&store, &continued_in).await;
         let limit = wanted.unwrap_or(LATEST);
         let found = find_tables(&store, limit).await.map_err(told)?;
         let common = wanted.unwrap_or_else(|| common_moment(found.values()));
@@ -202,9 +232,33 @@ impl Cluster {
             let choice = found.choose(common, limit);
             let restored = self.restore_one_of_all(&store, table_id, &found.name, choice, common);
             tables.push(restored.await);
+            warnings.extend(found.warnings());
+        }
+        for warning in &warnings {
+            tracing::warn!(%store, warning, "a cluster is restored");
         }
         tables.sort_by(|one, other| one.table_name.cmp(&other.table_name));
-        Ok(RestoreClusterResponse { tables, continued_in })
+        Ok(RestoreClusterResponse { tables, continued_in, warnings })
+    }
+
+    /// Names the folders beside `store` with the same cluster id, except its successors. A restore takes nothing from them, because
+    /// they may have the writes of a copy, or those that a rollback has undone.
+    async fn other_histories(&self, store: &BackupStore, successors: &[String]) -> Vec<String> {
+        let url = store.to_string();
+        let Some((around, own)) = url.rsplit_once('/') else { return Vec::new() };
+        // The key may not reach beyond the folder.
+        let Ok(parent) = self.store_at(around) else { return Vec::new() };
+        let names = parent.folders("").await.unwrap_or_default().into_iter();
+        names
+            .filter(|name| name != own && name.split('.').next() == own.split('.').next())
+            .map(|name| format!("{around}/{name}"))
+            .filter(|other| !successors.contains(other))
+            .map(|other| {
+                format!(
+                    "{other} is another history of this cluster. It may have backups and times that this one lacks"
+                )
+            })
+            .collect()
     }
 
     async fn restore_one_of_all(
@@ -227,7 +281,8 @@ impl Cluster {
                 (&manifest.table, format!("{store}/{folder}"), manifest.cut)
             }
             None => {
-                told.reason = Some("it had neither recovery nor a backup".to_owned());
+                told.reason =
+                    Some("this history has no complete backup or archive of it".to_owned());
                 return told;
             }
         };
@@ -357,6 +412,21 @@ async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<BTreeMap<String,
     let archives: Vec<_> = archives.collect();
     let archives = futures::stream::iter(archives).buffered(READ_AT_ONCE);
     let archives: Vec<(String, Vec<Span>)> = archives.try_collect().await?;
+    // Only now, so that the files of the groups reach at least as far as every span.
+    let groups = &GroupFiles::default();
+    let archives = archives.into_iter().map(|(id, spans)| async move {
+        let mut table = Found::default();
+        for span in spans {
+            table.name = name_of(&span.manifest.table);
+            let (parts, defect) = restorable_parts(store, span, groups).await?;
+            table.spans.extend(parts);
+            table.defects.extend(defect.map(|defect| format!("its archive has a gap: {defect}")));
+        }
+        Ok::<_, Obstacle>((id, table))
+    });
+    let archives: Vec<_> = archives.collect();
+    let archives = futures::stream::iter(archives).buffered(READ_AT_ONCE);
+    let archives: Vec<(String, Found)> = archives.try_collect().await?;
     // One writer of a closed history may have deleted a backup that the other still had.
     let is_closed = !successors(store).await?.is_empty();
     let backups = store.folders("backups").await?.into_iter().map(|id| async move {
@@ -365,7 +435,11 @@ async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<BTreeMap<String,
             return Ok(None);
         }
         match load::<BackupManifest>(store, &names::within(&folder, "backup.json")).await {
-            Ok(manifest) => Ok(Some((folder, manifest))),
+            Ok(manifest) => {
+                let defect =
+                    damage(check::files_of(store, &folder, &manifest, Depth::Listing).await)?;
+                Ok(Some((folder, manifest, defect)))
+            }
             // It is not complete.
             Err(FileError::Store(StoreError::Missing { .. })) => Ok(None),
             Err(problem) => Err(Obstacle::from(problem)),
@@ -373,21 +447,21 @@ async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<BTreeMap<String,
     });
     let backups: Vec<_> = backups.collect();
     let mut backups = futures::stream::iter(backups).buffered(READ_AT_ONCE);
-    for (id, spans) in archives {
-        let name = spans.last().map(|span| name_of(&span.manifest.table));
-        let table = found.entry(id).or_default();
-        table.name = name.unwrap_or_else(|| table.name.clone());
-        table.spans = spans;
-    }
+    found.extend(archives.into_iter().filter(|(_, table)| !table.name.is_empty()));
     while let Some(backup) = backups.try_next().await? {
-        let Some((folder, backup)) = backup else { continue };
+        let Some((folder, backup, defect)) = backup else { continue };
         let id = backup.table.table_id.clone();
         if living.is_some() && !found.contains_key(&id) {
             continue;
         }
         let table = found.entry(id).or_default();
         table.name = name_of(&backup.table);
-        table.consider(folder, backup, limit);
+        match defect {
+            None => table.consider(folder, backup, limit),
+            Some(defect) => table
+                .defects
+                .push(format!("its backup {} cannot be restored: {defect}", backup.backup_name)),
+        }
     }
     found.retain(|_, table| !table.name.is_empty());
     Ok(found)

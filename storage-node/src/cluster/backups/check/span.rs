@@ -74,11 +74,11 @@ impl Cluster {
     }
 }
 
-struct SpanFiles<'a> {
-    store: &'a BackupStore,
-    folder: &'a str,
-    marks: &'a [GroupManifest],
-    depth: Depth,
+pub(in crate::cluster::backups) struct SpanFiles<'a> {
+    pub(in crate::cluster::backups) store: &'a BackupStore,
+    pub(in crate::cluster::backups) folder: &'a str,
+    pub(in crate::cluster::backups) marks: &'a [GroupManifest],
+    pub(in crate::cluster::backups) depth: Depth,
 }
 
 impl SpanFiles<'_> {
@@ -112,7 +112,12 @@ impl SpanFiles<'_> {
     }
 
     /// Returns the bytes of the changes that a restore to `cut` reads beside the copy.
-    async fn check_copy(&self, lineage: &Lineage, folder: &str, cut: Hlc) -> Result<u64, Obstacle> {
+    pub(in crate::cluster::backups) async fn check_copy(
+        &self,
+        lineage: &Lineage,
+        folder: &str,
+        cut: Hlc,
+    ) -> Result<u64, Obstacle> {
         let copy: CopyManifest = load(self.store, &names::within(folder, "copy.json")).await?;
         let items = Vec::from_iter(copy.partitions.iter().flat_map(|files| &files.items));
         check::files(self.store, folder, &items, self.depth).await?;

@@ -2,9 +2,11 @@ use bytes::Bytes;
 use stator_model::operations::CreateTableRequest;
 
 use super::*;
+use crate::backup_files::FileEntry;
 use crate::backup_files::manifest::{
     CopyManifest, GroupManifest, PartitionFiles, PartitionMark, TableManifest,
 };
+use crate::backup_files::names::ChangeFile;
 use crate::backup_files::store::mock::{MockS3, Quirk, Work};
 use crate::table::change_log::ChangePosition;
 
@@ -23,6 +25,11 @@ fn record(table: u64) -> TableRecord {
     }"#;
     let arn = format!("arn:aws:dynamodb:us-east-1:000000000000:table/t{table:04}");
     TableRecord::new(format!("{table:04}"), arn, 1, &CreateTableRequest::parse(request).unwrap())
+}
+
+fn entry(first: Hlc, last: Hlc) -> FileEntry {
+    let (path, sha256) = ("items/1".to_owned(), "0".repeat(64));
+    FileEntry { path, size_bytes: 1, sha256, items: 1, first, last }
 }
 
 impl Lost {
@@ -65,7 +72,25 @@ impl Lost {
         self.put(&names::group(1), write(&group));
     }
 
+    /// Files with the changes of the first table in the ten seconds up to each of `ends`.
+    fn add_changes(&self, ends: &[u64]) {
+        let folder = names::changes(&names::span(&record(0).table_id, 1), 0);
+        let place =
+            |second: u64| ChangePosition { log_index: second - 10, ..ChangePosition::FIRST };
+        for end in ends {
+            let entry = entry(at(end - 9), at(*end));
+            let file = ChangeFile::new(&folder, place(end - 10), place(*end), entry);
+            self.put(&file.entry.path, Bytes::from_static(b"x"));
+        }
+    }
+
     fn add_backup(&self, table: u64, cut: u64) {
+        self.add_backup_of(table, cut, Vec::new());
+    }
+
+    /// Puts only the manifest.
+    fn add_backup_of(&self, table: u64, cut: u64, items: Vec<FileEntry>) {
+        let (from, began, ended, changes) = (ChangePosition::FIRST, at(cut), at(cut), Vec::new());
         let backup = BackupManifest {
             backup_arn: "arn".to_owned(),
             backup_name: "b".to_owned(),
@@ -75,7 +100,7 @@ impl Lost {
             cut: at(cut),
             size_bytes: 0,
             item_count: 0,
-            partitions: Vec::new(),
+            partitions: vec![PartitionFiles { partition: 0, from, began, ended, items, changes }],
         };
         self.put(&format!("backups/{table}-{cut}/backup.json"), write(&backup));
     }
@@ -107,6 +132,32 @@ async fn a_table_returns_to_its_newest_state_up_to_the_requested_time() {
     assert_eq!(lost.choices(None).await, [backup(60), archive(50), backup(40)]);
     assert_eq!(lost.choices(Some(30)).await, [archive(30), archive(30), backup(20)]);
     assert_eq!(lost.choices(Some(7)).await, [backup(5), backup(40), backup(20)]);
+}
+
+#[tokio::test]
+async fn only_the_table_with_a_missing_file_returns_to_an_earlier_state() {
+    let lost = Lost::new().await;
+    lost.add_archives(2, 70);
+    lost.add_changes(&[20, 30, 40, 60, 70]);
+    lost.add_backup(2, 20);
+    lost.add_backup_of(2, 40, vec![entry(at(1), at(1))]);
+    let archive = |cut| (RestoreSource::Archive, at(cut));
+    let backup = |cut| (RestoreSource::Backup, at(cut));
+    // From second 31 on, a restore needs the file before the gap, and nothing proves that it does not need the missing one.
+    assert_eq!(lost.choices(None).await, [archive(30), archive(70), backup(20)]);
+    assert_eq!(lost.choices(Some(45)).await, [archive(30), archive(45), backup(20)]);
+    let store = find_cluster(lost.0.store(), "own").await.unwrap();
+    let found = find_tables(&store, LATEST).await.unwrap();
+    assert_eq!(found["0000"].windows(), [(11_000, 29_000)]);
+    let warnings: Vec<String> = found.values().flat_map(Found::warnings).collect();
+    let [gap, damaged] = warnings.as_slice() else { panic!("{warnings:?}") };
+    assert!(gap.starts_with("Table t0000: its archive has a gap"), "{gap}");
+    assert!(damaged.contains("t0002") && damaged.contains("backups/2-40/items/1"), "{damaged}");
+
+    lost.add_backup(0, 55);
+    assert_eq!(lost.choices(None).await[0], backup(55));
+    lost.add_changes(&[50]);
+    assert_eq!(lost.choices(None).await[0], archive(70));
 }
 
 #[tokio::test]
@@ -144,7 +195,7 @@ async fn the_work_of_the_store_grows_in_step_with_the_number_of_tables() {
     let work = lost.0.work();
     let Work { requests, listed_entries, read_bytes } = work;
     // The tables that are read first each read the file of the group, and their own manifest again.
-    assert!(requests <= 7 * count + 2 * READ_AT_ONCE + 10, "{work:?}");
-    assert!(listed_entries <= 4 * count + 10, "{work:?}");
-    assert!(read_bytes <= 4_000 * count, "{work:?}");
+    assert!(requests <= 11 * count + 2 * READ_AT_ONCE + 10, "{work:?}");
+    assert!(listed_entries <= 6 * count + 10, "{work:?}");
+    assert!(read_bytes <= 5_000 * count, "{work:?}");
 }
