@@ -86,8 +86,11 @@ def test_a_backup_in_s3_is_restored_and_deleted(on_s3, source):
     client.restore_table_from_backup(TargetTableName="restored", BackupArn=arn)
     active(client, "restored")
     assert items_of(client, "restored") == items_of(client, source)
+    kept = files()
     client.delete_backup(BackupArn=arn)
-    until("its files deleted", lambda: not files())
+    until("its deletion noted", lambda: [key for key in files() if key.endswith("/deleted.json")])
+    # The files go a day after the note.
+    assert set(kept) < set(files())
 
 
 def test_the_store_passes_the_check_of_a_second_store_and_gives_back_a_lost_cluster(on_s3, tmp_path):

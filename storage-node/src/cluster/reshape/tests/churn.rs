@@ -19,7 +19,8 @@ use crate::cluster::{PartitionLimits, Upkeep};
 use crate::formats::FormatLevel;
 use crate::hlc::Hlc;
 
-const SEEDS: u64 = 4;
+/// The first history with a rollback is that of seed 6.
+const SEEDS: u64 = 7;
 const SEEDS_WITH_BUG: u64 = 48;
 const CLIENTS: usize = 3;
 const HISTORY: Duration = Duration::from_secs(12);

@@ -220,7 +220,8 @@ async fn run(seed: u64, fault: Option<Fault>) -> Vec<String> {
     let violations = history.violations(&claims, &all);
     let through: BTreeSet<Hlc> = claims.iter().map(|claim| claim.through).collect();
     println!("seed {seed}, {fault:?}: {} changes, {} stamps", all.len(), through.len());
-    assert!(all.len() > 100 && through.len() > 20, "too little has happened");
+    // A quiet history with a planted bug only makes the search go on.
+    assert!(fault.is_some() || all.len() > 100 && through.len() > 20, "too little has happened");
     history.nodes.stop().await;
     violations
 }
