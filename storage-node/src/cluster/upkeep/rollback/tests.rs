@@ -233,16 +233,24 @@ fn a_leader_finds_a_rollback_between_two_versions() {
     simulate(async {
         let world = World::begin(Guarding::On).await;
         world.node(THREE).drain_leaders().await;
-        sleep(A_WHILE).await;
-        let snapshot = world.nodes.snapshot(THREE);
-        let put = write(&world.table, "10", Some(&[]));
-        world.node(ONE).write(&put, Instant::now() + A_WHILE).await.unwrap();
-        sleep(Duration::from_millis(30)).await;
-        assert!(!world.nodes.has_seen_past(THREE, &snapshot), "choose another moment");
+        let mut items = 10;
+        // A version may be published just after the write. Each attempt is at another point of that interval.
+        let snapshot = loop {
+            sleep(A_WHILE + Duration::from_millis(70)).await;
+            let snapshot = world.nodes.snapshot(THREE);
+            let put = write(&world.table, &items.to_string(), Some(&[]));
+            world.node(ONE).write(&put, Instant::now() + A_WHILE).await.unwrap();
+            sleep(Duration::from_millis(30)).await;
+            items += 1;
+            if !world.nodes.has_seen_past(THREE, &snapshot) {
+                break snapshot;
+            }
+            assert!(items < 30, "no write falls between two versions");
+        };
         world.nodes.roll_back(snapshot).await;
         world.nodes.restart(THREE).await;
         world.nodes.eventually("found", || world.rollbacks()[2] == Some(Rollback::Outdated)).await;
-        world.recovers_with(0..11).await;
+        world.recovers_with(0..items).await;
     });
 }
 
