@@ -16,7 +16,7 @@ use crate::{
     plan::{
         backup::{BackupCopy, ServiceBackup},
         restore::RestoreReport,
-        storage_cluster::{ClusterView, ReturningTable},
+        storage_cluster::{ClusterView, ReturningCluster},
         table_changes::{ServiceTable, TableChange},
     },
 };
@@ -126,12 +126,12 @@ pub trait AdminService: Send + Sync {
         time: Option<Timestamp>,
         table: &'a str,
     ) -> BoxFuture<'a, Result<(), ServiceError>>;
-    /// Restores all tables of a lost cluster, and returns them with the warnings of the nodes. Asked again, it answers the same.
+    /// Restores all tables of a lost cluster. Asked again, it answers the same.
     fn restore_cluster<'a>(
         &'a self,
         location: &'a str,
         time: Option<Timestamp>,
-    ) -> BoxFuture<'a, Result<(Vec<ReturningTable>, Vec<String>), ServiceError>>;
+    ) -> BoxFuture<'a, Result<ReturningCluster, ServiceError>>;
     /// What the restore of this table has done; nothing when the storage nodes do not know it. With `compare` they also read the new
     /// table, which takes a while.
     fn restored<'a>(

@@ -29,8 +29,8 @@ use crate::{
         EventDraft, Health,
         absence::{SERVED_SPEC_ANNOTATION, mismatch},
         storage_cluster::{
-            ClusterView, PodView, StatefulSetView, StorageObservation, StoragePlan, accepted,
-            location, plan, unfinished, was_restored,
+            ClusterView, PodView, ReturningCluster, StatefulSetView, StorageObservation,
+            StoragePlan, accepted, location, plan, unfinished, was_restored,
         },
         table::LATER,
         volumes::class_trouble,
@@ -266,11 +266,11 @@ async fn bring_back(
     let (available, reason) = (true, "RestoreRefused");
     plan.again = Some(LATER);
     match admin.restore_cluster(&restore.location, time).await {
-        Ok((tables, _)) if unfinished(&tables).is_some() => {
+        Ok(ReturningCluster { tables, .. }) if unfinished(&tables).is_some() => {
             let message = unfinished(&tables).unwrap_or_default();
             plan.health = Health::Recoverable { available, reason, message };
         }
-        Ok((tables, warnings)) => {
+        Ok(ReturningCluster { tables, warnings }) => {
             plan.status.restore = Some(accepted(restore, &tables, observed.now));
             // From now on this is the cluster, and not the lost one.
             plan.status.cluster_id = Some(view.cluster_id.clone());

@@ -28,7 +28,9 @@ use crate::{
     size::Size,
 };
 
-pub use self::store::{ReturningTable, accepted, due_restore, location, unfinished, was_restored};
+pub use self::store::{
+    ReturningCluster, ReturningTable, accepted, due_restore, location, unfinished, was_restored,
+};
 
 /// The reason of a cluster whose volumes belong to another one than before.
 pub const IDENTITY_CHANGED: &str = "ClusterIdentityChanged";

@@ -12,7 +12,9 @@ use super::{AdminService, ServiceError, dynamodb::timestamp, signed::SignedClien
 use crate::plan::{
     backup::BackupCopy,
     restore::{Contents, RestoreReport, RestoreState},
-    storage_cluster::{ClusterView, DiskView, GroupView, NodeView, ReturningTable, RollbackView},
+    storage_cluster::{
+        ClusterView, DiskView, GroupView, NodeView, ReturningCluster, ReturningTable, RollbackView,
+    },
 };
 
 pub(super) struct AdminClient {
@@ -96,13 +98,14 @@ impl AdminService for AdminClient {
         &'a self,
         location: &'a str,
         time: Option<Timestamp>,
-    ) -> BoxFuture<'a, Result<(Vec<ReturningTable>, Vec<String>), ServiceError>> {
+    ) -> BoxFuture<'a, Result<ReturningCluster, ServiceError>> {
         Box::pin(async move {
             let request = Bytes::from(location_request(location, time).to_string());
             let body =
                 self.client.send(Method::POST, "/v1/restore-cluster", &JSON, request).await?;
             let answer: RestoredCluster = read(&body)?;
-            Ok((answer.tables.into_iter().map(RestoredTable::into).collect(), answer.warnings))
+            let tables = answer.tables.into_iter().map(RestoredTable::into).collect();
+            Ok(ReturningCluster { tables, warnings: answer.warnings })
         })
     }
 

@@ -11,7 +11,7 @@ use stator_operator::{
     plan::{
         backup::{BackupCopy, ServiceBackup},
         restore::{Contents, RestoreReport, RestoreState},
-        storage_cluster::{ClusterView, GroupView, NodeView, ReturningTable},
+        storage_cluster::{ClusterView, GroupView, NodeView, ReturningCluster, ReturningTable},
         table_changes::{ServiceTable, TableChange},
     },
     service::{AdminService, BackupService, Clients, ServiceError, TableService},
@@ -434,7 +434,7 @@ impl AdminService for FakeDatabase {
         &'a self,
         location: &'a str,
         _: Option<Timestamp>,
-    ) -> BoxFuture<'a, Result<(Vec<ReturningTable>, Vec<String>), ServiceError>> {
+    ) -> BoxFuture<'a, Result<ReturningCluster, ServiceError>> {
         Box::pin(async move {
             self.carry_out(|state| {
                 drop(state.restore(location, "orders"));
@@ -444,7 +444,7 @@ impl AdminService for FakeDatabase {
                     is_from_backup: true,
                     problem: None,
                 };
-                (vec![table], Vec::new())
+                ReturningCluster { tables: vec![table], warnings: Vec::new() }
             })
         })
     }

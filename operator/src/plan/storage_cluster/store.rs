@@ -13,6 +13,14 @@ use crate::plan::restore::split_history;
 /// Longest list of tables in the status.
 const TABLES_MAX: usize = 100;
 
+/// The answer of the storage nodes to the restore of a lost cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReturningCluster {
+    pub tables: Vec<ReturningTable>,
+    /// About missing files, and other histories of the cluster.
+    pub warnings: Vec<String>,
+}
+
 /// A table of a lost cluster that comes back.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReturningTable {
