@@ -31,7 +31,7 @@ pub(super) async fn restorable_parts(
         defect = Some(reason);
         let restorable = last_restorable(&files, &lineage, &copy.folder, (first, last)).await?;
         part.copies.extend(restorable.map(|_| copy.clone()));
-        part.through = restorable.unwrap_or(Hlc(first.0.saturating_sub(1)));
+        part.through = restorable.unwrap_or_else(|| Hlc(first.0.saturating_sub(1)));
         // An ended span does not hold the other tables back to its last moment.
         part.manifest.ended_millis = Some(part.through.millis());
         parts.push(std::mem::replace(&mut part, span.clone()));
