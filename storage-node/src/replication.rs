@@ -268,6 +268,8 @@ pub struct GroupStatus {
     pub purged: u64,
     /// The voters. Only a leader knows their progress.
     pub voters: Vec<VoterStatus>,
+    /// The voters are changing, so an election may still need a majority of the old ones.
+    pub is_joint: bool,
     /// Whether this node's storage has failed, so that it serves nothing until restarted.
     pub storage_failed: bool,
 }

@@ -143,7 +143,7 @@ impl Cluster {
         GroupStatus {
             group_id: status.id.0,
             leader: status.leader.map(|node| self.name_of(node)),
-            under_replicated: voters.iter().any(|voter| !voter.caught_up),
+            under_replicated: status.is_joint || voters.iter().any(|voter| !voter.caught_up),
             voters,
         }
     }

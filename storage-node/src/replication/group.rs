@@ -451,6 +451,9 @@ impl GroupHandle {
             applied: self.inner.progress.position().map_or(0, |applied| applied.log_index),
             purged: metrics.purged.as_ref().map_or(0, |log_id| log_id.index),
             voters,
+            is_joint: [&metrics.membership_config, &metrics.committed_membership_config]
+                .iter()
+                .any(|members| members.membership().get_joint_config().len() > 1),
             storage_failed,
         }
     }
