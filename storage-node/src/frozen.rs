@@ -66,7 +66,7 @@ pub(crate) fn hold_row_of_level_2<R: Row>() {
     hold_of_level_2::<R>(&kind, |row| row.encode().to_vec(), |bytes| R::decode(bytes).ok());
 }
 
-/// Compares a row that begins with level 3.
+/// Compares a row that format level 3 has introduced.
 pub(crate) fn hold_row_of_level_3<R: Row>() {
     let kind = format!("{} row, version {}", R::KIND, R::VERSION);
     let held =

@@ -87,7 +87,7 @@ pub struct ClusterView {
     pub store_problem: Option<String>,
     /// URL of the folder that the cluster writes.
     pub store_location: Option<String>,
-    /// What cannot be restored any more, and the like.
+    /// The warnings of the storage nodes about backups and recovery windows.
     pub store_warnings: Vec<String>,
 }
 

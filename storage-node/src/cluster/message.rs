@@ -128,7 +128,7 @@ pub enum DataRequest {
     Scrub(ScrubRequest),
     /// Something about partitions that split, move or merge. Since format level 2.
     Reshape(ReshapeMessage),
-    /// Something about the backup store, as the leader of the meta group. Release 0.2 refuses it.
+    /// A request about the backup store, for the leader of the meta group. Release 0.2 refuses it.
     Store(store::StoreMessage),
 }
 

@@ -22,7 +22,7 @@ pub(super) struct Connection {
 struct State {
     /// The client, or why there has never been one.
     client: Result<Arc<Client>, String>,
-    /// What the client was built with.
+    /// The secret with which the client was built.
     secret: Option<Secret>,
     read_at: Instant,
 }

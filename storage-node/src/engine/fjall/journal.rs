@@ -27,7 +27,7 @@ pub(super) const TRAILER: &[u8; 4] = b"FJL\x03";
 
 /// Fjall seals a journal only when it is longer than this.
 pub(super) const SEALED_LENGTH_MIN: u64 = 64_000_000;
-/// Fjall fills a new journal with so many zeros.
+/// The bytes that fjall preallocates for a new journal. They read as zeros.
 const PREALLOCATED: u64 = 64 << 20;
 
 /// The bytes of an item before its key: kind, value type, compression, keyspace (8), length of the key (2), of the value (4),

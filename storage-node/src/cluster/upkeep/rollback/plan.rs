@@ -46,7 +46,7 @@ impl Survey {
 /// The choice with this `id`, for the nodes that have answered.
 ///
 /// # Errors
-/// Why there is none, for people.
+/// A sentence for the operator that says why no plan exists.
 pub(super) fn plan(
     surveys: &[Survey],
     request: &ChooseStateRequest,
