@@ -41,8 +41,11 @@ async fn make_ledger(database: &Database) {
 }
 
 /// Waits until the store has everything that the ledger has now.
-async fn ledger_is_in_the_store(location: &str) {
+async fn ledger_is_in_the_store(database: &Database, location: &str) {
     let now = SystemWallClock.now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();
+    // An idle cluster writes nothing to the store, so the window there only passes its last change.
+    let later = json!({"pk": {"S": "later"}});
+    database.ask("PutItem", json!({"TableName": LEDGER, "Item": later})).await;
     let endpoint = endpoints::storage_pod("default-storage-a-0", 7001);
     let admin = Client::new(&endpoint.url, Some(key()));
     let location = location.replace(':', "%3A").replace('/', "%2F");
@@ -93,7 +96,7 @@ async fn all_tables_come_back_with_their_settings_after_the_loss_of_all_volumes(
     database.ask("PutItem", json!({"TableName": "orders", "Item": order})).await;
     back_up("orders");
     let before = get(&["storagecluster", "default"])["status"].clone();
-    ledger_is_in_the_store(before["backupLocation"].as_str().unwrap()).await;
+    ledger_is_in_the_store(&database, before["backupLocation"].as_str().unwrap()).await;
 
     lose_all_volumes();
     let (_, message) = wait_for("the operator to see the loss", LIMIT, || {
