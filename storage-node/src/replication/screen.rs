@@ -12,17 +12,19 @@ use parking_lot::Mutex;
 use super::gate::{Gate, LogFinding};
 use super::group::Raft;
 use super::ids::{GroupId, NodeId};
-use super::log::{LogPosition, Vote};
+use super::log::{GroupLogStorage, LogPosition, Vote};
 use super::raft::{from_log_id, from_vote};
 
 /// No cluster reaches this term or index, and openraft can add to it without an overflow.
 const NUMBER_MAX: u64 = 1 << 62;
+const STOPPED: Rejected = Rejected::Invalid("the group has stopped");
 
 /// Screens the messages that leaders send to one replica. Clones share what they have seen.
 #[derive(Clone)]
 pub(super) struct Screen {
     group: GroupId,
     raft: Raft,
+    log: GroupLogStorage,
     gate: Arc<Gate>,
     latest: Arc<Mutex<Option<LeaderLog>>>,
 }
@@ -33,6 +35,8 @@ struct LeaderLog {
     vote: Vote,
     /// The last position that it has sent as part of its log.
     sent: Option<LogPosition>,
+    /// The last position that this replica has accepted from it. Both logs are equal up to there.
+    accepted: Option<LogPosition>,
     committed: Option<LogPosition>,
 }
 
@@ -44,8 +48,8 @@ pub(super) enum Rejected {
 }
 
 impl Screen {
-    pub(super) fn new(group: GroupId, raft: Raft, gate: Arc<Gate>) -> Self {
-        Self { group, raft, gate, latest: Arc::default() }
+    pub(super) fn new(group: GroupId, raft: Raft, log: GroupLogStorage, gate: Arc<Gate>) -> Self {
+        Self { group, raft, log, gate, latest: Arc::default() }
     }
 
     /// Checks a message with consecutive `positions` of the leader's log.
@@ -59,20 +63,19 @@ impl Screen {
         if !is_well_formed(vote, me, positions, committed) {
             return Err(Rejected::Invalid("no leader sends such a message"));
         }
+        let all = || positions.iter().chain(&committed).copied();
         let agrees_with = |known: Option<LogPosition>| {
-            let mut all = positions.iter().chain(&committed);
-            known.is_none_or(|known| all.all(|position| fit_one_log(*position, known)))
+            known.is_none_or(|known| all().all(|position| fit_one_log(position, known)))
         };
-        let local = self.raft.metrics().borrow_watched().local_committed;
-        if !agrees_with(local.as_ref().map(from_log_id)) {
-            // A deposed leader may well lack committed entries. The metrics may not show yet that it is deposed.
-            let own = self.raft.with_raft_state(|state| from_vote(state.vote_ref())).await;
-            let own = own.map_err(|_| Rejected::Invalid("the group has stopped"))?;
-            if own.term > vote.term {
-                return Err(Rejected::Deposed(own));
-            }
+        let local = self.last_committed();
+        if !agrees_with(local) || self.conflicts_up_to(local, all()).await? {
+            self.refuse_if_deposed(vote).await?;
             self.gate.report(LogFinding::Diverged { group: self.group, leader: vote.node });
             return Err(Rejected::Invalid("the leader's log contradicts committed entries"));
+        }
+        if self.conflicts_up_to(self.last_shared(vote, positions.first()), all()).await? {
+            self.refuse_if_deposed(vote).await?;
+            return Err(Rejected::Invalid("the leader contradicts entries that both logs have"));
         }
         let mut latest = self.latest.lock();
         let known = match *latest {
@@ -80,7 +83,7 @@ impl Screen {
                 return Err(Rejected::Deposed(known.vote));
             }
             Some(known) if known.vote.term == vote.term => known,
-            _ => LeaderLog { vote, sent: None, committed: None },
+            _ => LeaderLog { vote, sent: None, accepted: None, committed: None },
         };
         if known.vote != vote {
             return Err(Rejected::Invalid("the term has another leader"));
@@ -89,8 +92,55 @@ impl Screen {
             return Err(Rejected::Invalid("the leader contradicts its earlier messages"));
         }
         let sent = known.sent.max(positions.last().copied());
-        *latest = Some(LeaderLog { vote, sent, committed: known.committed.max(committed) });
+        *latest = Some(LeaderLog { sent, committed: known.committed.max(committed), ..known });
         Ok(())
+    }
+
+    /// Notes that the log matches that of the leader with `vote` up to `last`.
+    pub(super) fn note_accepted(&self, vote: Vote, last: Option<LogPosition>) {
+        if let Some(known) = self.latest.lock().as_mut().filter(|known| known.vote == vote) {
+            known.accepted = known.accepted.max(last);
+        }
+    }
+
+    /// The last entry of the log that is known to be committed. A membership is committed once the log has a later one.
+    fn last_committed(&self) -> Option<LogPosition> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let members = metrics.committed_membership_config.log_id();
+        metrics.local_committed.iter().chain(members).map(from_log_id).max()
+    }
+
+    /// The last entry that the log is known to share with the leader that has `vote`, and whose message begins at `first`.
+    fn last_shared(&self, vote: Vote, first: Option<&LogPosition>) -> Option<LogPosition> {
+        let leader = self.latest.lock().filter(|known| known.vote == vote);
+        let first = first.filter(|first| self.log.term_at(first.log_index) == Some(first.term));
+        leader.and_then(|known| known.accepted).max(first.copied())
+    }
+
+    /// Whether the log has another term for one of the `positions` that are not after `end`.
+    async fn conflicts_up_to(
+        &self,
+        end: Option<LogPosition>,
+        mut positions: impl Iterator<Item = LogPosition>,
+    ) -> Result<bool, Rejected> {
+        let Some(suspect) = positions.find(|position| {
+            end.is_some_and(|end| position.log_index <= end.log_index)
+                && self.log.term_at(position.log_index).is_some_and(|term| term != position.term)
+        }) else {
+            return Ok(false);
+        };
+        // The stored log lags while a truncation is queued, so openraft's own state decides.
+        let own = self.raft.with_raft_state(move |state| state.log_ids.get(suspect.log_index));
+        let own = own.await.map_err(|_| STOPPED)?;
+        Ok(own.is_some_and(|own| from_log_id(&own) != suspect))
+    }
+
+    /// A deposed leader may contradict anything. The metrics may not show yet that it is deposed.
+    async fn refuse_if_deposed(&self, vote: Vote) -> Result<(), Rejected> {
+        let own = self.raft.with_raft_state(|state| from_vote(state.vote_ref())).await;
+        let own = own.map_err(|_| STOPPED)?;
+        if own.term > vote.term { Err(Rejected::Deposed(own)) } else { Ok(()) }
     }
 }
 

@@ -143,6 +143,9 @@ impl GroupServer {
         if is_acknowledged && matches!(response, AppendEntriesResponse::Conflict) {
             self.gate.report(LogFinding::Reverted { group: self.group, leader: vote.node });
         }
+        if matches!(response, AppendEntriesResponse::Success) {
+            self.screen.note_accepted(vote, positions.last().copied());
+        }
         if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
             self.progress.heard_leader();
         }

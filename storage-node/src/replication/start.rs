@@ -177,7 +177,7 @@ impl Starter {
         watch::watch_group(id, &raft, &log, resources);
         watch::watch_start(&raft, &progress, &resources.owner);
         learners::admit(id, &raft, config.learners.clone(), &resources.owner);
-        let screen = Screen::new(id, raft.clone(), resources.gate.clone());
+        let screen = Screen::new(id, raft.clone(), log.clone(), resources.gate.clone());
         let server = GroupServer {
             group: id,
             gate: resources.gate.clone(),

@@ -249,6 +249,11 @@ impl GroupLog {
         Ok(found)
     }
 
+    /// The term of the entry at `log_index`, unless that is purged or beyond the end.
+    pub(super) fn term_at(&self, log_index: u64) -> Option<u64> {
+        Some(self.slots.get(self.slot_number(log_index)?)?.term)
+    }
+
     /// The place of the entry at `position`, if it is in force and in a segment.
     pub(super) fn location(&self, position: LogPosition) -> Option<Location> {
         let number = self.slot_number(position.log_index)?;

@@ -109,6 +109,10 @@ impl GroupLogStorage {
         self.allows_vote(None)
     }
 
+    pub(in crate::replication) fn term_at(&self, log_index: u64) -> Option<u64> {
+        self.log.lock().term_at(log_index)
+    }
+
     pub(super) fn read(&self, range: Range<u64>) -> io::Result<Vec<LogEntry>> {
         // Holds the lock to look the entries up, and not to read them from disk.
         let found = self.log.lock().find(range, &self.open)?;

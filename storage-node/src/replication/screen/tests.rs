@@ -183,12 +183,15 @@ fn append(term: u64, previous: Option<(u64, u64)>, entries: &[(u64, u64)]) -> As
     }
 }
 
+/// In these histories, a leader contradicts a committed membership or entries that both logs have.
+const RARE_SEEDS: [u64; 9] = [102, 106, 119, 124, 177, 331, 363, 404, 426];
+
 /// `STATOR_SIM_SEEDS` sets the number of histories.
 #[test]
 fn no_message_or_answer_of_a_peer_stops_a_group() {
     let seeds = std::env::var("STATOR_SIM_SEEDS").map_or(40, |seeds| seeds.parse().unwrap());
     let (mut led, mut applied, mut failures) = (0, 0, Vec::new());
-    for seed in 0..seeds {
+    for seed in (0..seeds).chain(RARE_SEEDS) {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         runtime.enable_time().start_paused(true).build().unwrap().block_on(async {
             let (replication, owner) = start(seed, Gate::default()).await;
