@@ -76,6 +76,15 @@ impl TablesManifest {
     }
 }
 
+/// What the store has of a cluster.
+#[derive(Debug)]
+struct Inventory {
+    /// By table id.
+    tables: BTreeMap<String, Found>,
+    /// Warnings about backups whose manifest is damaged. Their tables are unknown.
+    unreadable: Vec<String>,
+}
+
 /// What the store has of one table.
 #[derive(Debug, Default)]
 struct Found {
@@ -158,9 +167,11 @@ impl Cluster {
     /// The folder has none, or cannot be read.
     pub async fn recoverable(&self, location: &str) -> Result<RecoverableResponse, ApiError> {
         let store = self.cluster_at(location).await.map_err(told)?;
-        let found = find_tables(&store, LATEST).await.map_err(told)?;
+        let Inventory { tables: found, unreadable } =
+            find_tables(&store, LATEST).await.map_err(told)?;
         let continued_in = continued_in(&store).await.map_err(told)?;
         let mut warnings = self.other_histories(&store, &continued_in).await;
+        warnings.extend(unreadable);
         let tables = found.into_iter().map(|(table_id, found)| {
             let mut windows = found.windows();
             let window = windows.pop();
@@ -225,7 +236,9 @@ impl Cluster {
         }
         let mut warnings = self.other_histories(&store, &continued_in).await;
         let limit = wanted.unwrap_or(LATEST);
-        let found = find_tables(&store, limit).await.map_err(told)?;
+        let Inventory { tables: found, unreadable } =
+            find_tables(&store, limit).await.map_err(told)?;
+        warnings.extend(unreadable);
         let common = wanted.unwrap_or_else(|| common_moment(found.values()));
         let mut tables = Vec::new();
         for (table_id, found) in &found {
@@ -393,7 +406,7 @@ async fn cluster_id(store: &BackupStore) -> Result<Option<String>, Obstacle> {
 }
 
 /// All tables that a cluster had in the end, by their ids. Each has the backup that is best for a restore to `limit`.
-async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<BTreeMap<String, Found>, Obstacle> {
+async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<Inventory, Obstacle> {
     let living: Option<TablesManifest> = match load(store, &table_list_path(store).await?).await {
         Ok(tables) => Some(tables),
         Err(FileError::Store(StoreError::Missing { .. })) => None,
@@ -438,18 +451,27 @@ async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<BTreeMap<String,
             Ok(manifest) => {
                 let defect =
                     damage(check::files_of(store, &folder, &manifest, Depth::Listing).await)?;
-                Ok(Some((folder, manifest, defect)))
+                Ok(Some(Ok((folder, manifest, defect))))
             }
             // It is not complete.
             Err(FileError::Store(StoreError::Missing { .. })) => Ok(None),
+            Err(damaged @ FileError::Damaged { .. }) => Ok(Some(Err(damaged))),
             Err(problem) => Err(Obstacle::from(problem)),
         }
     });
     let backups: Vec<_> = backups.collect();
     let mut backups = futures::stream::iter(backups).buffered(READ_AT_ONCE);
     found.extend(archives.into_iter().filter(|(_, table)| !table.name.is_empty()));
+    let mut unreadable = Vec::new();
     while let Some(backup) = backups.try_next().await? {
-        let Some((folder, backup, defect)) = backup else { continue };
+        let (folder, backup, defect) = match backup {
+            Some(Ok(backup)) => backup,
+            Some(Err(damaged)) => {
+                unreadable.push(format!("A backup cannot be restored: {damaged}"));
+                continue;
+            }
+            None => continue,
+        };
         let id = backup.table.table_id.clone();
         if living.is_some() && !found.contains_key(&id) {
             continue;
@@ -464,7 +486,7 @@ async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<BTreeMap<String,
         }
     }
     found.retain(|_, table| !table.name.is_empty());
-    Ok(found)
+    Ok(Inventory { tables: found, unreadable })
 }
 
 fn name_of(record: &TableRecord) -> String {

@@ -109,7 +109,7 @@ impl Lost {
     async fn choices(&self, wanted: Option<u64>) -> Vec<(RestoreSource, Hlc)> {
         let store = find_cluster(self.0.store(), "own").await.unwrap();
         let limit = wanted.map_or(LATEST, at);
-        let found = find_tables(&store, limit).await.unwrap();
+        let found = find_tables(&store, limit).await.unwrap().tables;
         let common = wanted.map_or_else(|| common_moment(found.values()), at);
         let choices = found.values().map(|table| match table.choose(common, limit).unwrap() {
             Choice::Archive { cut, .. } => (RestoreSource::Archive, cut),
@@ -147,7 +147,7 @@ async fn only_the_table_with_a_missing_file_returns_to_an_earlier_state() {
     assert_eq!(lost.choices(None).await, [archive(30), archive(70), backup(20)]);
     assert_eq!(lost.choices(Some(45)).await, [archive(30), archive(45), backup(20)]);
     let store = find_cluster(lost.0.store(), "own").await.unwrap();
-    let found = find_tables(&store, LATEST).await.unwrap();
+    let found = find_tables(&store, LATEST).await.unwrap().tables;
     assert_eq!(found["0000"].windows(), [(11_000, 29_000)]);
     let warnings: Vec<String> = found.values().flat_map(Found::warnings).collect();
     let [gap, damaged] = warnings.as_slice() else { panic!("{warnings:?}") };
@@ -158,6 +158,21 @@ async fn only_the_table_with_a_missing_file_returns_to_an_earlier_state() {
     assert_eq!(lost.choices(None).await[0], backup(55));
     lost.add_changes(&[50]);
     assert_eq!(lost.choices(None).await[0], archive(70));
+}
+
+#[tokio::test]
+async fn a_damaged_backup_manifest_causes_a_warning_and_the_other_backups_are_used() {
+    let lost = Lost::new().await;
+    for (table, cut) in [(0, 20), (0, 40), (1, 30)] {
+        lost.add_backup(table, cut);
+    }
+    lost.put("backups/0-40/backup.json", Bytes::from_static(b"{\"form"));
+    let backup = |cut| (RestoreSource::Backup, at(cut));
+    assert_eq!(lost.choices(None).await, [backup(20), backup(30)]);
+    let store = find_cluster(lost.0.store(), "own").await.unwrap();
+    let warnings = find_tables(&store, LATEST).await.unwrap().unreadable;
+    let [warning] = warnings.as_slice() else { panic!("{warnings:?}") };
+    assert!(warning.contains("backups/0-40/backup.json is damaged"), "{warning}");
 }
 
 #[tokio::test]
@@ -179,7 +194,7 @@ async fn the_newest_list_of_a_store_that_cannot_replace_files_counts() {
         let list = write(&TablesManifest { tables: vec![table] });
         put_table_list(&server.store(), list).await.unwrap();
     }
-    let found = find_tables(&server.store(), LATEST).await.unwrap();
+    let found = find_tables(&server.store(), LATEST).await.unwrap().tables;
     assert_eq!(found.keys().collect::<Vec<_>>(), ["new"]);
 }
 
