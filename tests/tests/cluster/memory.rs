@@ -1,7 +1,7 @@
 //! A node and a cache with 512 MiB live and serve small requests, while some clients ask for 16 MB and never read, and others send
 //! 10 MB each.
 //!
-//! `STATOR_MEMORY_CLIENTS=200` runs 200 and 64 of them, and on three nodes, too.
+//! `STATOR_MEMORY_CLIENTS=200` runs 200 and 64 of them.
 
 mod limit;
 mod requests;
@@ -165,9 +165,7 @@ async fn a_node_lives_and_serves_the_others() {
 
 #[tokio::test]
 async fn three_nodes_live_and_serve_the_others() {
-    if clients().is_some() {
-        overload_nodes(3).await;
-    }
+    overload_nodes(3).await;
 }
 
 #[tokio::test]
