@@ -35,7 +35,7 @@ pub(crate) struct Clients {
     pub(crate) region: String,
     /// One for each request in flight.
     pub(crate) permits: Semaphore,
-    /// For their bytes.
+    /// The memory budget of the requests in flight.
     pub(crate) memory: Budget,
 }
 

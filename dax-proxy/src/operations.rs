@@ -76,7 +76,7 @@ pub(crate) struct Call {
     pub(crate) principal: Arc<Principal>,
     pub(crate) operation: Operation,
     pub(crate) body: Bytes,
-    /// A write that runs on without its client keeps a clone.
+    /// A write that outlives its client keeps a clone of this reservation.
     pub(crate) memory: Reservation,
 }
 

@@ -91,7 +91,7 @@ struct Base {
     tasks: TaskOwner,
     registry: Registry,
     metrics: Arc<Metrics>,
-    /// For the requests in flight on all ports but the ops port.
+    /// The memory budget of the requests in flight, on all ports except the ops port.
     memory: Budget,
 }
 

@@ -27,7 +27,7 @@ use crate::telemetry::LogFilterHandle;
 
 /// Far more than probes, a scraper and a person need.
 const CONNECTIONS_MAX: usize = 64;
-/// For metrics that are being written. The port has a budget of its own, so that it answers while clients have used up theirs.
+/// The memory budget for metrics responses. It is separate, so that the port answers while clients have used up theirs.
 const MEMORY_BYTES: usize = 16 << 20;
 const LOG_FILTER_BYTES_MAX: usize = 4 * 1024;
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);

@@ -27,7 +27,7 @@ pub enum AdoptError {
     Volume(#[from] StartError),
 }
 
-/// Returns a line for people.
+/// Returns the message that the command prints.
 ///
 /// # Errors
 /// [`AdoptError`].

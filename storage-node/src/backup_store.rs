@@ -16,7 +16,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// How long the store may be unusable, or its state unknown, while the command waits for a check.
 const PROBLEM_MAX: Duration = Duration::from_secs(10);
 
-/// Runs a command. Returns its last line for people.
+/// Runs a command. Returns the last line that it prints.
 ///
 /// # Errors
 /// [`AdminError`], also if a check leaves warnings.

@@ -7,7 +7,7 @@ use stator_model::admin::{ChooseStateRequest, ChooseStateResponse};
 use crate::admin_client::{AdminClient, AdminError};
 use crate::config::ChooseStateArgs;
 
-/// Returns a line for people that says what has happened.
+/// Returns the message that the command prints.
 ///
 /// # Errors
 /// [`AdminError`].

@@ -282,6 +282,6 @@ pub struct VoterStatus {
     pub matched: Option<u64>,
     /// The number of entries that it lacks; `None` where this node is not the leader.
     pub lag_entries: Option<u64>,
-    /// Whether it has answered this leader lately. If not, `matched` is only a memory.
+    /// Whether it has answered this leader lately. If not, `matched` may be stale.
     pub is_heard: bool,
 }

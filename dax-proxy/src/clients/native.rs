@@ -40,13 +40,13 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 const READ_BYTES: usize = 16 * 1024;
 
-/// How long the node reads on after it has refused the beginning of a request.
+/// How long the node drains the connection after it has refused a partly received request.
 const DISCARD_PATIENCE: Duration = Duration::from_secs(10);
 
 /// A request that is longer than this is refused at once if its caller is unknown.
 const LARGE_BYTES: usize = 64 * 1024;
 
-/// A request is in memory as it arrived, and then as a request in JSON is.
+/// A request costs its raw bytes, plus what a JSON request of that size costs.
 const FRAME_COPIES: usize = 1 + REQUEST_COPIES;
 
 /// A buffer that has grown beyond this is replaced after its request.
@@ -125,7 +125,7 @@ struct Connection<'s> {
     scanner: Scanner,
     /// Bytes that have arrived and are not answered yet.
     buffer: BytesMut,
-    /// Of the request that is arriving.
+    /// Tracks the transfer rate of the request that is arriving.
     pace: Pace,
     maps: Maps,
     /// From the preamble: see [`crate::native::DataRequest`].
@@ -262,7 +262,7 @@ impl Connection<'_> {
         reserved.map_err(|exhausted| (self.native.refusal(&exhausted.into()), End::NoMemory))
     }
 
-    /// Reads on until the client closes the connection. A client that is still writing would see a reset instead of its answer.
+    /// Drains the connection until the client closes it. A client that is still writing would see a reset instead of its answer.
     async fn discard_rest(&mut self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
         self.buffer = BytesMut::new();
         stream.shutdown().await.ok();

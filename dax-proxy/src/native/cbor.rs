@@ -25,7 +25,7 @@ pub(super) fn unreadable(what: &str) -> Box<ApiError> {
 /// Reads items one after another.
 pub(super) struct Reader<'b> {
     decoder: Decoder<'b>,
-    /// What the containers read so far take in memory.
+    /// The memory used by the containers that were parsed so far.
     parsed_bytes: usize,
 }
 

@@ -79,7 +79,7 @@ pub(super) type Paths = Option<Vec<DocumentPath>>;
 struct Known<'k> {
     schemas: &'k BTreeMap<String, KeySchema>,
     lists: &'k dyn AttributeLists,
-    /// What the parts of a batch or a transaction take so far.
+    /// The memory used so far by the parts of a batch or a transaction.
     parts_bytes: Cell<usize>,
 }
 

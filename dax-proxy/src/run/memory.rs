@@ -5,7 +5,7 @@ use tracing::{info, warn};
 
 use super::CacheOptions;
 
-/// The program and its connections.
+/// The memory that the program and its connections need.
 const PROGRAM_BYTES: usize = 32 << 20;
 
 /// What the caches leave for the program and its requests. The operator requests as much for a cache node.

@@ -83,7 +83,7 @@ where
     Reader { body, limit_bytes, intake: Some(intake), pace: Pace::default() }.read(deadline).await
 }
 
-/// For a client. It discards nothing, because the server does not mind a reset.
+/// The variant for a client. It does not drain a refused body, because a server tolerates a reset.
 pub(super) async fn read_answer<B>(
     body: B,
     limit_bytes: usize,

@@ -26,7 +26,7 @@ use super::metrics::Counters;
 /// Longer than a stalled client keeps its reservation while others wait, and far shorter than the timeouts of SDKs.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Waiters of one class. More could not be served within [`WAIT_MAX`].
+/// The maximum number of waiters in one class. More could not be served within [`WAIT_MAX`].
 const QUEUE_LENGTH_MAX: usize = 1_024;
 
 /// The kernel takes an answer of this size from a client that does not read, so such a client holds no small reservation.
@@ -166,13 +166,13 @@ impl Budget {
 }
 
 impl Reservation {
-    /// The budget that it is part of.
+    /// The budget that this reservation belongs to.
     #[must_use]
     pub fn budget(&self) -> &Budget {
         &self.0.budget
     }
 
-    /// Its present size.
+    /// The current size of the reservation.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.0.bytes.load(Relaxed)

@@ -1,4 +1,4 @@
-//! Gives up a peer that stalls or trickles in the middle of a message.
+//! Disconnects a peer that stalls or trickles in the middle of a message.
 //!
 //! The peer must move [`RATE_BYTES_MIN`] each second. What it moves less adds to its lag, and what it moves more pays the lag back,
 //! but buys no time in advance. A transfer that never has to wait sets no timer.
@@ -32,9 +32,9 @@ pub struct TooSlow;
 /// Watches the progress of one transfer.
 #[derive(Default)]
 pub struct Pace {
-    /// Runs from the first wait on.
+    /// The timer, which starts at the first wait.
     timer: Option<Pin<Box<Sleep>>>,
-    /// Since the last tick.
+    /// Bytes transferred since the last tick.
     moved_bytes: usize,
     lag_bytes: usize,
 }

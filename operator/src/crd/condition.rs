@@ -40,7 +40,7 @@ pub const DEGRADED: &str = "Degraded";
 pub const READY: &str = "Ready";
 /// The storage cluster has no pods, on purpose. Objects have this condition only while it is true.
 pub const HIBERNATED: &str = "Hibernated";
-/// A backup or a part of a recovery window cannot be restored, or the like. A `StorageCluster` has this condition only while it is true.
+/// A backup or a part of a recovery window cannot be restored, or the store needs attention. Present only while it is true.
 pub const BACKUPS_DEGRADED: &str = "BackupsDegraded";
 /// ACK: the service matches the spec.
 pub const ACK_RESOURCE_SYNCED: &str = "ACK.ResourceSynced";

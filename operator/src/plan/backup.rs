@@ -392,7 +392,7 @@ fn creating(message: String) -> Health {
     Health::Progressing { available: false, reason: "Creating", message }
 }
 
-/// Not terminal: the files may come back, and a schedule deletes no backup in doubt.
+/// Not terminal: the files may come back, and a schedule never deletes a backup whose state is unknown.
 fn lacks_files() -> Health {
     let message =
         "the backup store lacks files of the backup; the StorageCluster's conditions say which";

@@ -108,7 +108,7 @@ pub struct NodeView {
     pub rollback: Option<RollbackView>,
 }
 
-/// What a node needs that stays out because a volume was rolled back.
+/// What a node waits for while a rolled-back volume keeps it from serving.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RollbackView {
     /// The other nodes, to confirm or refill its volume.

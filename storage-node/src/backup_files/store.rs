@@ -114,7 +114,7 @@ impl BackupStore {
         Ok(Self { bucket: Arc::clone(&self.bucket), folder })
     }
 
-    /// The folder beside this one whose name goes on with `suffix`.
+    /// The sibling folder whose name is this folder's name plus `suffix`.
     #[must_use]
     pub fn with_suffix(&self, suffix: &str) -> Self {
         Self { bucket: Arc::clone(&self.bucket), folder: format!("{}{suffix}", self.folder) }
@@ -161,7 +161,7 @@ impl BackupStore {
         Place::parse(url).is_ok_and(|place| self.bucket.place.has(&place))
     }
 
-    /// Another place of the same service. Within one bucket the client is shared, because building one parses all CA roots.
+    /// Another location on the same service. Within one bucket the client is shared, because building one parses all CA roots.
     fn sibling(&self, place: Place) -> Result<Self, StoreError> {
         let Bucket { settings, place: own, connection } = &*self.bucket;
         if place.bucket == own.bucket {

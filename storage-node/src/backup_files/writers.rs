@@ -46,12 +46,12 @@ impl Marker {
     }
 
     /// # Errors
-    /// [`StoreError`], if the store does not say.
+    /// [`StoreError`], if the store gives no definite answer.
     pub async fn is_in(self, store: &BackupStore) -> Result<bool, StoreError> {
         exists(store, &self.to_string()).await
     }
 
-    /// Now and then deletes the markers long before this one.
+    /// Periodically deletes markers that are much older than this one.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -71,7 +71,7 @@ impl Marker {
 /// Whether a small file exists.
 ///
 /// # Errors
-/// [`StoreError`], if the store does not say.
+/// [`StoreError`], if the store gives no definite answer.
 pub async fn exists(store: &BackupStore, path: &str) -> Result<bool, StoreError> {
     match store.get(path).await {
         Ok(_) => Ok(true),
@@ -85,9 +85,9 @@ pub async fn exists(store: &BackupStore, path: &str) -> Result<bool, StoreError>
 pub struct OwnMarkers {
     /// Markers with lower sequence numbers are ignored.
     pub floor: u64,
-    /// It was in the store, and no other writer was.
+    /// The last marker that a listing showed without a foreign marker.
     pub confirmed: Option<Marker>,
-    /// It may have been written.
+    /// The next marker, which may already be in the store.
     pub pending: Option<Marker>,
 }
 

@@ -199,7 +199,7 @@ impl Inner {
         self.handshake(stream).await
     }
 
-    /// Logs a problem with a certificate or the protocol once. A connection that only broke is none.
+    /// Logs a problem with a certificate or the protocol once. A dropped connection does not count as one.
     fn explain_tls_failure(&self, address: &str, error: &std::io::Error) -> String {
         if !error.get_ref().is_some_and(|cause| cause.is::<rustls::Error>()) {
             return error.to_string();

@@ -24,7 +24,7 @@ use super::{START_LIMIT, alone, create_table, start};
 const NODE_BUDGET_BYTES: u64 = 128 << 20;
 const CACHE_BUDGET_BYTES: u64 = 80 << 20;
 
-/// The answers of so many clients that never read are more than the limit.
+/// The unread answers of this many clients exceed the memory limit.
 const CLIENTS: usize = 36;
 
 /// For all large writes, with their retries, on a loaded machine.

@@ -17,7 +17,7 @@ const TABLES_MAX: usize = 100;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReturningCluster {
     pub tables: Vec<ReturningTable>,
-    /// About missing files, and other histories of the cluster.
+    /// Warnings about missing files, and about other histories of the cluster.
     pub warnings: Vec<String>,
 }
 

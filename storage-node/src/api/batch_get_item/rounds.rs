@@ -10,7 +10,7 @@ use crate::api::memory::ITEM_COST_BYTES;
 use crate::api::service::Call;
 use crate::table::StoredItem;
 
-/// The largest items of so many keys fit into one message between nodes.
+/// This many items of the maximum size fit into one message between nodes.
 const KEYS_MAX: usize = 50;
 
 /// A round of so many keys is not a large request, so it does not wait behind those.
@@ -25,7 +25,7 @@ pub(super) struct Rounds {
     request_bytes: usize,
     keys: usize,
     keys_read: usize,
-    /// Of the items in the answer, as DynamoDB counts them.
+    /// The size of the items in the answer, as DynamoDB counts it.
     item_bytes: usize,
     json_bytes: usize,
     is_full: bool,
@@ -96,7 +96,7 @@ impl Rounds {
         let round_bytes: usize = items.iter().flatten().map(|item| item.size_bytes).sum();
         let average = (self.item_bytes + round_bytes) / (self.keys_read + items.len()).max(1);
         let expected = (average * self.keys).min(BATCH_GET_SIZE_BYTES_MAX);
-        // A batch that has to wait asks for its later rounds, too: it could not wait again with so much.
+        // A batch that has to wait asks for its later rounds, too: it would hold too much memory to queue again.
         let next_round = KEYS_MIN.min(self.keys) * ITEM_COST_BYTES;
         let cost = self.request_bytes + ANSWER_COPIES * expected;
         if !call.memory.try_reserve(cost) {

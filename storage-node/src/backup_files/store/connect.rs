@@ -102,7 +102,7 @@ pub(super) struct Client {
     pub(super) store: Arc<dyn ObjectStore>,
     /// The same client, if the service lists by any prefix and not only by folder.
     pub(super) pages: Option<Arc<dyn PaginatedListStore>>,
-    /// For its errors.
+    /// Removes secrets from the client's errors.
     pub(super) redaction: Redaction,
 }
 

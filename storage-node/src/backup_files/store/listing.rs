@@ -8,7 +8,7 @@ use super::calls::LIST_TIME;
 use super::place::Service;
 use super::{BackupStore, StoreError};
 
-/// A month of changes in one folder, with a file every three seconds, has fewer.
+/// The limit of one listing. It exceeds a month of change files, at one file every three seconds.
 const FILES_MAX: usize = 1_000_000;
 
 /// A file in the store.

@@ -187,7 +187,7 @@ impl Cluster {
         let groups: BTreeSet<u32> =
             spans.iter().flat_map(|(table, _)| table.groups_for_store()).collect();
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        // Only what the files of the groups say counts, not the time in which they were idle since.
+        // Only the published progress of the groups counts, not their idle time since then.
         let asked =
             groups.iter().map(|group| self.archive_progress(GroupId(*group), Hlc(1), deadline));
         let answers = try_join_all(Vec::from_iter(asked)).await?;

@@ -37,9 +37,9 @@ use crate::hlc::Hlc;
 use crate::replication::GroupId;
 
 const SUBJECTS_AT_ONCE: usize = 8;
-/// A defect counts only if a second look after this pause finds one too.
+/// A defect counts only if a second check after this pause also finds one.
 const CONFIRM_AFTER: Duration = Duration::from_millis(500);
-/// Pauses before a pass goes on with the subjects that it could not check. Each is twice as long as the one before it.
+/// Exponential backoff before a pass retries the subjects that it could not check.
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(3_600);
 const PUBLISH_WITHIN: Duration = Duration::from_secs(30);
@@ -108,7 +108,7 @@ impl Cluster {
         pass.left.is_empty()
     }
 
-    /// Writes the files again that the cluster can make from what it knows: those of the groups, `cluster.json` and `tables.json`.
+    /// Rewrites the files that the cluster can derive from its own state: those of the groups, `cluster.json` and `tables.json`.
     async fn renew_shared_files(&self) -> Result<(), Obstacle> {
         let state = self.catalog.current();
         if state.store_fault() == Some(StoreFaultRow::OtherWriter) {
@@ -237,7 +237,7 @@ impl Cluster {
     }
 }
 
-/// Tells a verdict on the files from a store that does not answer.
+/// Distinguishes missing or damaged files from an unavailable store.
 pub(super) fn damage<T>(
     checked: Result<T, impl Into<Obstacle>>,
 ) -> Result<Option<String>, Obstacle> {

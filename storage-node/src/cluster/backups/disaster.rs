@@ -43,7 +43,7 @@ use crate::hlc::Hlc;
 
 /// Manifests that are read side by side.
 const READ_AT_ONCE: usize = 16;
-/// Later than every stamp.
+/// Later than every timestamp.
 const LATEST: Hlc = Hlc(u64::MAX);
 
 /// `tables.json`: the tables of a cluster, whether they have backups or not.
@@ -259,7 +259,7 @@ impl Cluster {
     async fn other_histories(&self, store: &BackupStore, successors: &[String]) -> Vec<String> {
         let url = store.to_string();
         let Some((around, own)) = url.rsplit_once('/') else { return Vec::new() };
-        // The key may not reach beyond the folder.
+        // The credentials may have no access to the parent folder.
         let Ok(parent) = self.store_at(around) else { return Vec::new() };
         let names = parent.folders("").await.unwrap_or_default().into_iter();
         names
@@ -374,7 +374,7 @@ async fn find_cluster(store: BackupStore, own_id: &str) -> Result<BackupStore, O
     }
 }
 
-/// The URLs of the folders in which the writers of a closed history have gone on.
+/// The URLs of the folders in which the writers of a closed history have continued.
 async fn continued_in(store: &BackupStore) -> Result<Vec<String>, Obstacle> {
     let url = store.to_string();
     let around = url.rsplit_once('/').map_or("", |(around, _)| around);
@@ -425,7 +425,7 @@ async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<Inventory, Obsta
     let archives: Vec<_> = archives.collect();
     let archives = futures::stream::iter(archives).buffered(READ_AT_ONCE);
     let archives: Vec<(String, Vec<Span>)> = archives.try_collect().await?;
-    // Only now, so that the files of the groups reach at least as far as every span.
+    // The files of the groups are read after the spans, so that they reach at least as far as every span.
     let groups = &GroupFiles::default();
     let archives = archives.into_iter().map(|(id, spans)| async move {
         let mut table = Found::default();

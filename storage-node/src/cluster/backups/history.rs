@@ -30,7 +30,7 @@ use crate::cluster::group::close::faults::{self, Fault};
 use crate::cluster::handle::Cluster;
 use crate::cluster::handle::store_work::Demand;
 
-/// Pause between two looks while something is wrong.
+/// The pause between two checks of a store that has a fault.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 impl Cluster {
@@ -109,7 +109,7 @@ impl Cluster {
         }
     }
 
-    /// Takes the first step. With `lists`, it also looks for other writers.
+    /// Checks that the store has the confirmed marker. With `lists`, it also checks for other writers.
     async fn sight(
         &self,
         row: &StoreRow,
@@ -136,7 +136,7 @@ impl Cluster {
         Ok(sighting)
     }
 
-    /// Takes the second and the third step.
+    /// Records the next marker as pending, puts it, and lists the markers.
     async fn put_marker(
         &self,
         mut row: Arc<StoreRow>,

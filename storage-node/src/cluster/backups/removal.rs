@@ -28,7 +28,7 @@ use crate::cluster::handle::Cluster;
 use crate::hlc::Hlc;
 
 const HOUR_MILLIS: u64 = 60 * 60 * 1_000;
-/// Pause while the second store takes no note of a deleted backup.
+/// The pause before a retry to write a deletion note to the second store.
 const SECOND_STORE_AGAIN: Duration = Duration::from_secs(300);
 
 impl Cluster {
@@ -94,7 +94,7 @@ impl Cluster {
         Ok(Done::default())
     }
 
-    /// Notes or deletes a folder. Returns how long the files still have to stay, or `None` when the catalog may forget them.
+    /// Writes a folder's deletion note, or deletes the folder. Returns how long the files still have to stay, or `None` when the catalog may forget them.
     async fn delete_after_note(
         &self,
         state: &CatalogState,
@@ -185,7 +185,7 @@ fn mark_removed(span: &mut SpanRow, now_millis: u64) {
     span.copies.clear();
 }
 
-/// `None` if the row says nothing any more.
+/// `None` if the row is no longer needed.
 fn encode_if_needed(state: &CatalogState, row: &ArchiveRow) -> Option<bytes::Bytes> {
     // The row also says that nobody wants recovery.
     let has_setting =
@@ -229,7 +229,7 @@ async fn delete_before(
             let before = paths.len();
             let gone = files.iter().filter(|file| is_in_copy(&manifest, id, file));
             paths.extend(gone.map(|file| file.entry.path.clone()));
-            // They lie in front.
+            // The expired files sort first.
             paths.len() - before == files.len()
         })
         .await?;

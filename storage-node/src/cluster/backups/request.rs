@@ -242,7 +242,7 @@ impl Cluster {
         }
     }
 
-    /// Has the files checked from which a restore has failed.
+    /// Requests a check of the source files of a failed restore.
     pub(super) fn suspect(&self, source: &SourceRow) {
         let subject = match *source {
             SourceRow::Backup(id) => Some(SubjectRow::Backup(id)),

@@ -30,9 +30,9 @@ use crate::cluster::control::{Change, seconds};
 use crate::cluster::handle::Cluster;
 use crate::formats::FormatLevel;
 
-/// After a failed write to the second store, a node looks at it again within this time. No other write is tried before.
+/// After a failed write to the second store, a node checks it again within this time. No other write is tried before.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
-/// Pause after a look that has not reached the store.
+/// The pause after a check that could not reach the store.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// Pause while this node has not seen the first store yet.
 const SOON: Duration = Duration::from_secs(1);
@@ -151,7 +151,7 @@ impl Cluster {
         .await
     }
 
-    /// Checks the copy of a backup. One that lacks files counts no more, and is made again.
+    /// Checks the copy of a backup. A copy with missing files is invalidated and made again.
     pub(super) async fn check_second_copy(
         &self,
         id: BackupIdRow,

@@ -33,14 +33,14 @@ const COMPARE_SOON: Duration = Duration::from_millis(100);
 /// Pause after a failure.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 const PROBE_AGAIN_AFTER: Duration = Duration::from_secs(60);
-/// An answer about backups rests on a look that is at most this old. Looks into a directory cost nothing.
+/// An answer about backups needs a check of the store that is at most this old. Checks of a directory are free.
 const VIEW_AGE_MAX: Duration = Duration::from_secs(60);
 const DIRECTORY_VIEW_AGE_MAX: Duration = Duration::from_secs(1);
-/// How long such an answer waits for the look.
+/// How long such an answer waits for the check.
 const LOOK_WITHIN: Duration = Duration::from_secs(1);
 
 impl Cluster {
-    /// Looks at the store now and then, on request, and when the catalog says something new about it, until the node stops.
+    /// Checks the store periodically, on request, and when its row in the catalog changes, until the node stops.
     pub(in crate::cluster) async fn watch_backup_store(&self) {
         let news = |state: &CatalogState| {
             let is_marked = state.store.as_ref().map(|row| row.markers.confirmed.is_some());
@@ -74,7 +74,7 @@ impl Cluster {
         self.tasks.token().run_until_cancelled(watch).await;
     }
 
-    /// Looks at the store before an answer about backups, unless this node has just done so.
+    /// Checks the store before an answer about backups, unless this node has just done so.
     pub async fn refresh_store_view(&self) {
         let Ok(store) = self.archive.store() else { return };
         let age = if store.is_directory() { DIRECTORY_VIEW_AGE_MAX } else { VIEW_AGE_MAX };
@@ -97,7 +97,7 @@ impl Cluster {
         failure.is_none()
     }
 
-    /// Returns whether all is well.
+    /// Returns whether the store is healthy.
     async fn look_at_backup_store(&self) -> bool {
         let Ok(store) = self.archive.store() else { return !self.archive.has_store() };
         let mut state = self.catalog.current();
@@ -126,7 +126,7 @@ impl Cluster {
                     (own.sight, own.token, own.history) = (sight, token, state.history_number());
                     own.problem = (sight == Sight::Lacking).then(|| STORE_LACKS_FILES.to_owned());
                 }
-                // A store that was seen once is only away.
+                // A store that was reachable before counts as temporarily unavailable.
                 Err(problem) => own.problem = Some(problem.to_string()),
             }
         });
@@ -193,7 +193,7 @@ impl Cluster {
     pub(super) async fn all_nodes_lack_files(&self) -> Result<(), String> {
         let own = self.archive.store().ok().map(ToString::to_string);
         let mut reports = self.store_reports().await;
-        // Release 0.2 does not say.
+        // Release 0.2 does not report this.
         reports.retain(|(_, report)| {
             report.location.is_some() && (report.location != own || report.sight != Sight::Lacking)
         });

@@ -1,4 +1,4 @@
-//! What people have to know about backups and recovery windows, for the status and the metrics.
+//! Warnings about backups and recovery windows, for the status and the metrics.
 
 use stator_model::operations::stream_label;
 
@@ -8,13 +8,13 @@ use crate::cluster::catalog::store::Files;
 use crate::cluster::handle::Cluster;
 use crate::cluster::handle::archive::metrics::WarningKind;
 
-/// How long the status tells of something that the cluster has dealt with: a weekend.
+/// How long the status keeps a warning about a resolved problem. It outlasts a weekend.
 const TOLD_FOR_MILLIS: u64 = 3 * 24 * 60 * 60 * 1_000;
 /// The last backup of a small table takes seconds, and needs no warning.
 const LAST_BACKUP_MILLIS: u64 = 10_000;
 
 const CHECK_OVERDUE_MILLIS: u64 = 6 * 60 * 60 * 1_000;
-/// The status counts the others.
+/// The status lists at most this many warnings, and counts the rest.
 const TOLD_MAX: usize = 10;
 
 struct Warning {
@@ -38,7 +38,7 @@ impl Cluster {
             });
             let of_checks = self.store_seen.probe_failure.lock().clone().into_iter().chain(overdue);
             found.splice(..0, of_checks.map(|text| Warning { kind: WarningKind::Check, text }));
-            // The status has this one as its problem.
+            // The status already reports this one as the store's problem.
             kinds.extend(state.store_fault().map(|_| WarningKind::Stopped));
         }
         kinds.extend(found.iter().map(|warning| warning.kind));

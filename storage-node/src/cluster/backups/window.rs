@@ -71,7 +71,7 @@ struct Known {
     ended: Option<Hlc>,
 }
 
-/// The windows of a table with recovery, newest first. Gaps and missing files part them.
+/// The windows of a table with recovery, newest first. Gaps and missing files separate them.
 fn known_windows<'a>(
     archive: &ArchiveRow,
     files_of: impl Fn(&SpanRow) -> Files<'a>,
@@ -122,7 +122,7 @@ impl Cluster {
             PointInTimeRecovery { period_in_days: i64::from(days), earliest: None, latest: None };
         let recovery = match known {
             Some(known) => {
-                // The time in which groups were idle counts only while they could tell the store of it.
+                // The idle time of groups counts only while they can publish it to the store.
                 let is_usable =
                     self.store_seen.report().problem.is_none() && state.store_fault().is_none();
                 let through = match known.ended {
@@ -214,7 +214,7 @@ impl Cluster {
             Some(known) if known.ended.is_some() => known.until(Hlc::ZERO),
             Some(known) => {
                 let through = self.archived(table, cut.next()).await?;
-                // An idle table offers a time that the store has yet to learn of.
+                // An idle table offers a time that its groups have not published yet.
                 if wanted.is_some()
                     && through <= cut
                     && self.archived(table, Hlc::ZERO).await? > cut

@@ -18,7 +18,7 @@ impl StoreRow {
 pub enum Files<'a> {
     Complete,
     Defective(&'a DefectRow),
-    /// Nothing shows that the store has them.
+    /// No check has confirmed that the store has the files.
     Unverified,
 }
 

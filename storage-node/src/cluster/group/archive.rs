@@ -23,6 +23,6 @@ pub(in crate::cluster) struct Reached {
     /// The term of this node in which it was found out. No leader's term is 0.
     pub(in crate::cluster) term: u64,
     pub(in crate::cluster) progress: GroupProgress,
-    /// The group has had no change from there up to this timestamp. The store learns that when somebody asks for it.
+    /// The group has had no change between its published progress and this timestamp. It publishes this only on request.
     pub(in crate::cluster) idle_through: Hlc,
 }

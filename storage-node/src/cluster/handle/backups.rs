@@ -35,7 +35,7 @@ pub(in crate::cluster) struct StoreReport {
     pub(in crate::cluster) problem: Option<String>,
     /// URL of the cluster's folder. Release 0.2 reports neither this nor what follows.
     pub(in crate::cluster) location: Option<String>,
-    /// Number of the history that the node has looked at.
+    /// Number of the history that the node has checked.
     pub(in crate::cluster) history: u32,
     pub(in crate::cluster) sight: Sight,
     /// What the check of the store at the node's start has found.
@@ -110,11 +110,11 @@ pub(in crate::cluster) struct StoreKnowledge {
     of_all: watch::Sender<Option<BackupsUnavailable>>,
     /// The first node on which the check at the start has failed, and why. Known like `of_all`.
     pub(in crate::cluster) probe_failure: Mutex<Option<String>>,
-    /// Makes this node look at the store.
+    /// Makes this node check the store.
     pub(in crate::cluster) look: Notify,
-    /// Changes after each look.
+    /// Changes after each check.
     pub(in crate::cluster) looked: watch::Sender<()>,
-    /// When a client last made this node look.
+    /// When a client request last triggered a check.
     asked_at: Mutex<Option<Instant>>,
 }
 
@@ -154,7 +154,7 @@ impl StoreKnowledge {
         self.look.notify_one();
     }
 
-    /// Whether no client has made this node look within `age`. The caller then does.
+    /// Whether no client request has triggered a check within `age`. The caller then triggers one.
     pub(in crate::cluster) fn is_due(&self, age: Duration) -> bool {
         let mut asked_at = self.asked_at.lock();
         let is_due = asked_at.is_none_or(|at| at.elapsed() >= age);

@@ -26,7 +26,7 @@ pub struct RollbackGuard {
     gate: Arc<Gate>,
     store: Arc<dyn RecordStore>,
     record: Mutex<Record>,
-    /// What the store has. Whoever writes to it holds this.
+    /// The last saved record. A writer of the file holds this lock.
     saved: Mutex<Record>,
     /// The random id of this process in the volume's lineage.
     run: u64,
@@ -147,7 +147,7 @@ impl RollbackGuard {
 }
 
 impl Cluster {
-    /// Why this node stays out because of a rollback, with the details for people.
+    /// Why this node stays out because of a rollback, with a message for the operator.
     pub(in crate::cluster) fn rollback(&self) -> Option<(Rollback, String)> {
         let guard = self.rollback.get()?;
         let (cause, is_paused, is_unconfirmed) = guard.with_record(|record| {

@@ -12,12 +12,12 @@ use crate::cluster::catalog::rows::SubjectRow;
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
-/// How long a cluster waits, for its backup store.
+/// The delays and intervals of a cluster's work on its backup store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoreTiming {
     /// Between a note of deletion and the deletion.
     pub deletion_delay: Duration,
-    /// Between two looks of an idle cluster for other writers. It is well below `deletion_delay`.
+    /// Between two checks of an idle cluster for other writers. It is well below `deletion_delay`.
     pub look_every: Duration,
     /// Between two checks of all files.
     pub check_every: Duration,
@@ -106,7 +106,7 @@ pub(in crate::cluster) struct StoreWork {
     pub(in crate::cluster) outcomes: watch::Sender<Result<(), String>>,
     pub(in crate::cluster) checks: Inbox<CheckRequests>,
     pub(in crate::cluster) checked: Mutex<CheckTimes>,
-    /// For the status.
+    /// The current warnings, for the status.
     pub(in crate::cluster) warnings: Mutex<Vec<String>>,
     /// Bytes of the changes since the newest copy, by table, until the driver takes them.
     pub(in crate::cluster) grown: Mutex<BTreeMap<u128, u64>>,

@@ -26,7 +26,7 @@ use crate::cluster::routing::REQUEST_TIMEOUT;
 use crate::identity::bootstrap::{LineageAnswer, ask_lineage};
 use crate::replication::{GroupId, LogFinding, NodeId, TermAndIndex};
 
-/// How often a node looks for something to save.
+/// How often a node checks whether it has new versions to save.
 const SAVE_EVERY: Duration = Duration::from_millis(250);
 /// The shortest time between two versions. Each costs two fsyncs here, and two on each peer.
 const ADVANCE_EVERY: Duration = Duration::from_secs(1);

@@ -20,7 +20,7 @@ use super::{Keyspaces, journal, journal_path, journals};
 const FILE: &str = "manifest";
 const FRESH_FILE: &str = "manifest.new";
 
-/// A look writes only after a flush, a compaction or a new journal.
+/// A periodic check writes the manifest only after a flush, a compaction or a new journal.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]

@@ -1,4 +1,4 @@
-//! Carries the messages by which nodes notice a volume that was rolled back (ADR 0035). Their text is that of `cluster`.
+//! Carries the messages by which nodes notice a volume that was rolled back (ADR 0035). The module `cluster` defines their contents.
 
 use bytes::Bytes;
 use tokio::time::Instant;

@@ -62,7 +62,7 @@ pub(super) enum Answer {
     },
     /// To `Address`: `host:port`.
     Address(String),
-    /// To `Lineage`, in JSON.
+    /// The answer to `Lineage`, in JSON.
     Lineage(String),
 }
 

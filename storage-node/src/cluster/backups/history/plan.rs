@@ -90,7 +90,7 @@ fn next_row(state: &CatalogState, held: &StoreRow, new: &NewHistory) -> StoreRow
     let used = state.subjects().filter_map(|subject| state.history_of(subject));
     let used: BTreeSet<u32> = used.map(|history| history.number).collect();
     let mut earlier = held.earlier.clone();
-    // The first history also stands for times before all others.
+    // The first history also covers all times before the other histories.
     earlier.retain(|history| history.number == 0 || used.contains(&history.number));
     earlier.push(held.history.clone());
     for history in earlier.iter_mut().filter(|history| history.suffix == new.suffix) {

@@ -43,7 +43,7 @@ impl Cluster {
     pub async fn begin_backup_history(&self, deadline: Instant) -> Result<(), ApiError> {
         self.barrier(deadline).await?;
         let after = self.catalog.current().history_number();
-        // A look fails if the files are missing, and the catalog then says so.
+        // The check fails if the files are missing, and the catalog then records that.
         let _looked = self.ask_as_administrator(StoreRequest::Look, deadline).await;
         self.ask_as_administrator(StoreRequest::BeginHistory { after }, deadline).await
     }

@@ -20,7 +20,7 @@ pub const FILES_PREFIX: &[u8] = &[FILES];
 /// A cluster has this row from its first write to the backup store on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreRow {
-    /// A copy of the volumes that was given its own identity has another one.
+    /// The id of the cluster that wrote this row. `adopt-copy` gives a copy another id.
     pub cluster_id: u128,
     /// URL of the cluster's folder in the store that had the confirmed marker. `None` before the first one.
     pub location: Option<String>,
@@ -72,7 +72,7 @@ pub enum StoreFaultRow {
     OtherWriter,
 }
 
-/// What a check looks at.
+/// A backup or a span, as the subject of a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum SubjectRow {
     Backup(BackupIdRow),
@@ -93,7 +93,7 @@ pub struct FilesRow {
 /// What a restore would miss.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DefectRow {
-    /// Names the first file. For people.
+    /// A message that names the first affected file.
     pub reason: String,
     pub found_millis: u64,
     /// The check has read the files, so only another such check can clear the defect.

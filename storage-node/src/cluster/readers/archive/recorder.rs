@@ -29,7 +29,7 @@ use crate::replication::GroupId;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// A group without changes rests for this many rounds.
 const IDLE_ROUNDS: u32 = 3;
-/// But no longer than this, unless one round is longer.
+/// The longest pause of an idle group, unless one round is longer.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 /// A restore ends with a whole second, so idle groups publish their progress until it is this far past the newest change.
 const PAST_CHANGES_MILLIS: u64 = 2_000;

@@ -44,7 +44,7 @@ pub(super) struct Work<'a> {
     /// Records of later entries belong to the next round.
     upto: u64,
     archived: ArchivedRow,
-    /// Whether some of them belong into the store.
+    /// Whether any of the records have to be uploaded.
     pub(super) has_records: bool,
     /// `None` for a round that leaves the store alone.
     pub(super) permit: Option<Result<Permit, StoreError>>,
