@@ -252,10 +252,10 @@ fn a_leader_that_does_not_wait_for_writes_is_caught() {
 
 #[test]
 fn a_leader_that_closes_over_a_transaction_is_caught() {
-    is_caught(Fault::LocksIgnored, 0);
+    is_caught(Fault::LocksIgnored, 1);
 }
 
 #[test]
 fn a_leader_that_tells_its_successors_nothing_is_caught() {
-    is_caught(Fault::NothingLogged, 1);
+    is_caught(Fault::NothingLogged, 0);
 }
