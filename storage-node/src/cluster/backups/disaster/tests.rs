@@ -209,8 +209,10 @@ async fn the_work_of_the_store_grows_in_step_with_the_number_of_tables() {
     assert_eq!(lost.choices(None).await, vec![(RestoreSource::Archive, at(50)); count]);
     let work = lost.0.work();
     let Work { requests, listed_entries, read_bytes } = work;
+    // The listings of tables and of backups have a page for each 1,000 entries.
+    let further_pages = 2 * (count / 1_000);
     // The tables that are read first each read the file of the group, and their own manifest again.
-    assert!(requests <= 11 * count + 2 * READ_AT_ONCE + 10, "{work:?}");
+    assert!(requests <= 11 * count + further_pages + 2 * READ_AT_ONCE + 10, "{work:?}");
     assert!(listed_entries <= 6 * count + 10, "{work:?}");
     assert!(read_bytes <= 5_000 * count, "{work:?}");
 }
