@@ -210,7 +210,7 @@ async fn the_work_of_the_store_grows_in_step_with_the_number_of_tables() {
     let work = lost.0.work();
     let Work { requests, listed_entries, read_bytes } = work;
     // The listings of tables and of backups have a page for each 1,000 entries.
-    let further_pages = 2 * (count / 1_000);
+    let further_pages = 2 * (count.div_ceil(1_000) - 1);
     // The tables that are read first each read the file of the group, and their own manifest again.
     assert!(requests <= 11 * count + further_pages + 2 * READ_AT_ONCE + 10, "{work:?}");
     assert!(listed_entries <= 6 * count + 10, "{work:?}");
