@@ -8,6 +8,7 @@
 pub mod bounds;
 pub mod deleted;
 pub mod groups;
+mod pace;
 pub mod rows;
 pub mod sizes;
 pub mod store;
@@ -155,7 +156,7 @@ impl Catalog {
             LastChange::Rows(keys) if counters.version == held.version + 1 => {
                 with_rows(&held, &*state, keys, counters.version)?
             }
-            _ => whole(&*state, counters.version)?,
+            _ => whole(&held, &*state, counters.version)?,
         };
         *self.current.write() = Arc::new(next);
         self.versions.send_replace(counters.version);
@@ -223,7 +224,7 @@ fn with_rows(
         match std::slice::from_ref(kind) {
             TABLE_PREFIX => match std::str::from_utf8(id) {
                 Ok(name) => next = with_table(&next, state, name, version)?,
-                Err(_) => return whole(state, version),
+                Err(_) => return whole(held, state, version),
             },
             BACKUP_PREFIX => take_row(&mut next.backups, state, key, |row| row.id, backup_key)?,
             ARCHIVE_PREFIX => {
@@ -235,7 +236,7 @@ fn with_rows(
             }
             STORE_KEY => next.store = read(state, key)?.map(Arc::new),
             FILES_PREFIX => take_row(&mut next.files, state, key, |row| row.subject, files_key)?,
-            _ => return whole(state, version),
+            _ => return whole(held, state, version),
         }
     }
     Ok(next)
@@ -268,18 +269,25 @@ fn by_id<K: Ord, R: Row>(
     Ok(Arc::new(rows.into_iter().map(|row| (id(&row), Arc::new(row))).collect()))
 }
 
-fn whole(state: &dyn EngineSnapshot, version: u64) -> Result<CatalogState, CatalogError> {
+fn whole(
+    held: &CatalogState,
+    state: &dyn EngineSnapshot,
+    version: u64,
+) -> Result<CatalogState, CatalogError> {
     let cluster = read::<ClusterRow>(state, CLUSTER_KEY)?.map(Arc::new);
     let tables: Vec<TableRow> = rows_of(state, TABLE_PREFIX)?;
     let nodes: Vec<NodeRow> = rows_of(state, NODE_PREFIX)?;
     let groups: Vec<GroupRow> = rows_of(state, GROUP_PREFIX)?;
     let ending: Vec<EndingRow> = rows_of(state, ENDING_PREFIX)?;
     let replacements: Vec<ReplacementRow> = rows_of(state, REPLACEMENT_PREFIX)?;
+    let table = |row: TableRow, cluster_row| match held.tables.get_key_value(row.name.as_str()) {
+        Some((name, known)) if known.row == row && held.cluster == cluster => {
+            (Arc::clone(name), Arc::clone(known))
+        }
+        _ => (Arc::from(row.name.as_str()), Arc::new(Table::new(row, cluster_row))),
+    };
     let tables = match &cluster {
-        Some(cluster) => tables
-            .into_iter()
-            .map(|row| (Arc::from(row.name.as_str()), Arc::new(Table::new(row, cluster))))
-            .collect(),
+        Some(cluster) => tables.into_iter().map(|row| table(row, cluster)).collect(),
         None => BTreeMap::new(),
     };
     Ok(CatalogState {

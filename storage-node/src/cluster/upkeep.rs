@@ -180,7 +180,7 @@ impl Cluster {
     /// Does one kind of work whenever this node leads the meta group and the catalog changes.
     async fn tend_catalog(&self, chore: Chore) {
         let token = self.tasks.token();
-        let mut versions = self.catalog.versions();
+        let mut versions = self.catalog.paced_versions();
         loop {
             if self.leads_meta() {
                 match chore {
@@ -196,7 +196,7 @@ impl Cluster {
             tokio::select! {
                 biased;
                 () = token.cancelled() => return,
-                changed = versions.changed() => if changed.is_err() { return },
+                () = versions.changed() => {}
                 () = sleep(LOOK_EVERY) => {}
             }
         }

@@ -2,9 +2,12 @@
 //!
 //! The rows of the catalog say what there is to do ([`due`]). A task that is no longer due is stopped, also in the middle. So every
 //! piece of work can begin anew at any time, and the next leader begins with all of them.
+//!
+//! A plan scans the whole catalog, so a large catalog is planned less often. Between two plans, each task that ends makes room for
+//! the next one of its kind.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +22,7 @@ use super::due::copies::uncopied_since;
 use super::due::{Memory, Terms, Work, due};
 use super::patience::Later;
 use super::transfers::due::TRANSFERS;
+use crate::cluster::catalog::CatalogState;
 use crate::cluster::handle::Cluster;
 use crate::cluster::handle::store_work::CheckTimes;
 use crate::cluster::routing::REQUEST_TIMEOUT;
@@ -50,6 +54,8 @@ impl Done {
 struct Driver {
     works: BTreeMap<Work, Doing>,
     ends: FuturesUnordered<BoxFuture<'static, (Work, Option<Done>)>>,
+    /// Work of the last plan that waits for others of its kind: one queue for each kind.
+    queues: Vec<VecDeque<Work>>,
     memory: Memory,
     /// Number of the history for which the work runs.
     history: u32,
@@ -101,12 +107,20 @@ impl Cluster {
             let is_between_histories = driver.history != state.history_number();
             let pause = if is_between_histories { SHORTEST } else { LOOK_EVERY };
             let look_at = driver.next_at().min(Instant::now() + pause);
-            tokio::select! {
-                biased;
-                () = token.cancelled() => return,
-                Some((work, done)) = driver.ends.next() => driver.ended(work, done),
-                changed = versions.changed() => if changed.is_err() { return },
-                () = sleep_until(look_at) => {}
+            let between_plans = async {
+                let plan_at = Instant::now() + state.scan_pause();
+                let has_ended = driver.follow_plan(self, &state, plan_at).await;
+                tokio::select! {
+                    biased;
+                    () = std::future::ready(()), if has_ended => {}
+                    Some((work, done)) = driver.ends.next() => driver.ended(work, done),
+                    // The sender belongs to the catalog, so the channel is open.
+                    _ = versions.changed() => {}
+                    () = sleep_until(look_at) => {}
+                }
+            };
+            if token.run_until_cancelled(between_plans).await.is_none() {
+                return;
             }
         }
     }
@@ -125,6 +139,7 @@ impl Driver {
             }
             Doing::Resting { .. } => false,
         });
+        self.queues.clear();
         // `due` is sorted by kind.
         let mut running: Option<(Work, usize)> = None;
         for work in due {
@@ -139,8 +154,45 @@ impl Driver {
             if may_start && *count < work.side_by_side_max() {
                 *count += 1;
                 self.start(cluster, work);
+            } else if may_start {
+                match self.queues.last_mut().filter(|queue| is_queue_of(queue, work)) {
+                    Some(queue) => queue.push_back(work),
+                    None => self.queues.push(VecDeque::from([work])),
+                }
             }
         }
+    }
+
+    /// Replaces tasks that end with queued work, until it is time for the next plan. Returns whether a task has ended.
+    async fn follow_plan(
+        &mut self,
+        cluster: &Arc<Cluster>,
+        planned: &CatalogState,
+        until: Instant,
+    ) -> bool {
+        let (mut versions, mut has_ended) = (cluster.catalog.versions(), false);
+        // A new history or a fault of the store stops work at once.
+        let terms = |state: &CatalogState| (state.history_number(), state.store_fault());
+        while Instant::now() < until {
+            let (work, done) = tokio::select! {
+                biased;
+                _ = versions.wait_for(|_| terms(&cluster.catalog.current()) != terms(planned)) => break,
+                Some(ended) = self.ends.next() => ended,
+                () = sleep_until(until) => break,
+            };
+            self.ended(work, done);
+            has_ended = true;
+            let (now, queue) = (
+                cluster.catalog.current(),
+                self.queues.iter_mut().find(|queue| is_queue_of(queue, work)),
+            );
+            let mut queued =
+                queue.into_iter().flat_map(|queue| std::iter::from_fn(|| queue.pop_front()));
+            if let Some(next) = queued.find(|next| next.has_same_rows(planned, &now)) {
+                self.start(cluster, next);
+            }
+        }
+        has_ended
     }
 
     /// When the first work has rested that is still due.
@@ -193,6 +245,10 @@ impl Driver {
         }
         self.works.insert(work, Doing::Resting { until: Instant::now() + rest });
     }
+}
+
+fn is_queue_of(queue: &VecDeque<Work>, work: Work) -> bool {
+    queue.front().is_some_and(|first| first.is_like(work))
 }
 
 impl Cluster {

@@ -80,6 +80,36 @@ impl Work {
     pub(super) fn is_like(self, other: Self) -> bool {
         std::mem::discriminant(&self) == std::mem::discriminant(&other)
     }
+
+    /// Whether the rows that made this work due in `planned` are unchanged in `now`.
+    pub(super) fn has_same_rows(self, planned: &CatalogState, now: &CatalogState) -> bool {
+        match self {
+            Work::SwitchArchive(id)
+            | Work::TellSettings(id)
+            | Work::CopyTable(id)
+            | Work::ForgetArchive(id)
+            | Work::RemoveSpan(id, _) => {
+                let row = |state| CatalogState::table_by_id(state, id).map(|table| &table.row);
+                planned.archives.get(&id) == now.archives.get(&id) && row(planned) == row(now)
+            }
+            Work::MakeBackup(id) | Work::RemoveBackup(id) | Work::CopyBackup(Reverse(id)) => {
+                planned.backups.get(&id) == now.backups.get(&id)
+            }
+            Work::RunJob(id) | Work::CompareTable(id) | Work::ForgetJob(id) => {
+                planned.jobs.get(&id) == now.jobs.get(&id)
+            }
+            Work::Export(id) | Work::Import(id) | Work::BulkPut(id) | Work::ForgetTransfer(id) => {
+                planned.transfers.get(&id) == now.transfers.get(&id)
+            }
+            Work::FindGaps
+            | Work::ApplyDefault
+            | Work::ListTables
+            | Work::CompareStores
+            | Work::KeepHistory
+            | Work::CheckStore
+            | Work::TendSecondStore => planned.version == now.version,
+        }
+    }
 }
 
 /// What the leader remembers beside the catalog.
@@ -154,8 +184,10 @@ pub(super) fn due(
         works.insert(Work::CheckStore);
     }
     works.extend(terms.second_store.map(|_| Work::TendSecondStore));
+    let recorded: BTreeSet<u128> = state.recorded_for_backups().collect();
     for table in state.tables.values() {
-        works.extend(of_table(table, state, now_millis, may_begin, memory));
+        let is_needed = state.needs_archive_if(table, recorded.contains(&table.row.table_id));
+        works.extend(of_table(table, state, now_millis, (is_needed, may_begin), memory));
         if may_begin && lacks_default(table, state, terms.recovery_days) {
             works.insert(Work::ApplyDefault);
         }
@@ -167,7 +199,10 @@ pub(super) fn due(
             archive.spans.iter().partition(|span| span.removed_millis.is_some());
         works.extend(removed.iter().map(|span| Work::RemoveSpan(*id, span.began_millis)));
         let is_left_over = removed.is_empty() && !ids.contains(id);
-        if (!kept.is_empty() || is_left_over) && !needs_archive_files(state, archive) {
+        if (!kept.is_empty() || is_left_over)
+            && !recorded.contains(id)
+            && !needs_archive_files(state, archive)
+        {
             works.insert(Work::ForgetArchive(*id));
         }
     }
@@ -206,12 +241,11 @@ fn of_table(
     table: &Arc<Table>,
     state: &CatalogState,
     now_millis: u64,
-    may_begin: bool,
+    (is_needed, may_begin): (bool, bool),
     memory: &mut Memory,
 ) -> Vec<Work> {
     let id = table.row.table_id;
     let archive = state.archives.get(&id);
-    let is_needed = state.needs_archive(table);
     if archive_is_as_needed(table, archive.map(|row| &**row), is_needed) {
         let Some(span) = archive.and_then(|row| row.open_span()) else { return Vec::new() };
         let mut works = Vec::new();
@@ -275,10 +309,14 @@ pub(super) fn archive_is_as_needed(
 impl CatalogState {
     /// Whether somebody needs the changes of a table.
     pub(super) fn needs_archive(&self, table: &Table) -> bool {
+        self.needs_archive_if(table, self.is_recorded_for_backup(table.row.table_id))
+    }
+
+    fn needs_archive_if(&self, table: &Table, is_recorded_for_backup: bool) -> bool {
         let row = &table.row;
         let is_new = row.status == TableStatusRow::Creating || row.extras.loading.is_some();
         !is_new
-            && (self.is_recorded_for_backup(row.table_id) || {
+            && (is_recorded_for_backup || {
                 row.status != TableStatusRow::Deleting && self.recovery_of(table).is_some()
             })
     }
@@ -291,12 +329,14 @@ impl CatalogState {
 
     /// Whether a backup that is being made needs the changes of the table.
     pub(super) fn is_recorded_for_backup(&self, table_id: u128) -> bool {
-        let mut backups = self.backups.values();
-        backups.any(|row| {
-            row.table_id == table_id
-                && row.state == BackupStateRow::Creating
-                && row.recording != RecordingRow::Over
-        })
+        self.recorded_for_backups().any(|id| id == table_id)
+    }
+
+    fn recorded_for_backups(&self) -> impl Iterator<Item = u128> {
+        let recording = self.backups.values().filter(|row| {
+            row.state == BackupStateRow::Creating && row.recording != RecordingRow::Over
+        });
+        recording.map(|row| row.table_id)
     }
 
     /// The moments at which running jobs read a table.

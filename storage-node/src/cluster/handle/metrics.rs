@@ -339,8 +339,14 @@ impl ClusterMetrics {
     /// Drops the counters of tables and global indexes that are gone. Otherwise there would be labels for every table that
     /// ever was. A request that is still under way may bring one back.
     pub(in crate::cluster) fn forget_gone(&self, before: &CatalogState, now: &CatalogState) {
+        // This runs for every version, so it walks both maps in order instead of searching.
+        let mut later = now.tables.iter().peekable();
         for (name, table) in before.tables.iter() {
-            let successor = now.tables.get(name);
+            if later.next_if(|(_, same)| Arc::ptr_eq(same, table)).is_some() {
+                continue;
+            }
+            while later.next_if(|(other, _)| *other < name).is_some() {}
+            let successor = later.next_if(|(other, _)| *other == name).map(|(_, table)| table);
             if successor.is_some_and(|successor| Arc::ptr_eq(successor, table)) {
                 continue;
             }

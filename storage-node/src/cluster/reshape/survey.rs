@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::future::{join, join_all};
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::Reshape;
 use super::drive::End;
@@ -69,7 +69,7 @@ impl Cluster {
     }
 
     async fn drive_reshapes(&self, memory: &Mutex<Memory>, ended: &tokio::sync::Notify) {
-        let mut versions = self.catalog.versions();
+        let mut versions = self.catalog.paced_versions();
         let mut running = futures::stream::FuturesUnordered::new();
         let (mut driven, mut looked_at) = (BTreeSet::new(), None);
         loop {
@@ -95,9 +95,7 @@ impl Cluster {
                         ended.notify_one();
                     }
                 }
-                changed = timeout(LOOK_EVERY, versions.changed()) => if let Ok(Err(_)) = changed {
-                    sleep(LOOK_EVERY).await;
-                },
+                _ = timeout(LOOK_EVERY, versions.changed()) => {}
             }
         }
     }

@@ -32,7 +32,7 @@ impl Cluster {
     /// Works on indexes whenever this node leads the meta group, until it stops.
     pub(super) async fn tend_indexes(&self) {
         let token = self.tasks.token();
-        let mut versions = self.catalog.versions();
+        let mut versions = self.catalog.paced_versions();
         loop {
             let mut unfinished = false;
             if self.leads_meta() {
@@ -46,7 +46,7 @@ impl Cluster {
             tokio::select! {
                 biased;
                 () = token.cancelled() => return,
-                changed = versions.changed() => if changed.is_err() { return },
+                () = versions.changed() => {}
                 () = sleep(pause) => {}
             }
         }

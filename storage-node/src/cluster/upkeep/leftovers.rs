@@ -43,7 +43,7 @@ impl Cluster {
     /// Looks for leftovers at the start, after tables or indexes were deleted, and now and then, until the node stops.
     pub(in crate::cluster) async fn remove_leftovers(&self) {
         let token = self.tasks.token();
-        let mut versions = self.catalog.versions();
+        let mut versions = self.catalog.paced_versions();
         let (mut known, mut copied) = (BTreeSet::new(), BTreeSet::new());
         let (mut due, mut pause) = (Instant::now(), LOOK_AGAIN_MIN);
         loop {
@@ -67,7 +67,7 @@ impl Cluster {
             tokio::select! {
                 biased;
                 () = token.cancelled() => return,
-                changed = versions.changed() => if changed.is_err() { return },
+                () = versions.changed() => {}
                 () = sleep_until(due) => {}
             }
         }

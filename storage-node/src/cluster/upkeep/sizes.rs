@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::PartitionRow;
 use crate::cluster::catalog::sizes::{Size, Sizes};
+use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::handle::Cluster;
 use crate::cluster::message::{DataAnswer, DataRequest, Refusal, TableSize};
 use crate::cluster::reshape::measure::Pace;
@@ -69,19 +69,23 @@ impl Cluster {
     /// Waits. Returns `true` at once when a restore or an import has filled a table, because its user wants to compare the count.
     async fn table_was_filled_within(&self, pause: Duration) -> bool {
         let until = Instant::now() + pause;
-        let mut versions = self.catalog.versions();
+        let mut versions = self.catalog.paced_versions();
         let mut before = self.catalog.current();
-        while let Ok(Ok(())) = timeout_at(until, versions.changed()).await {
+        while timeout_at(until, versions.changed()).await.is_ok() {
             let now = self.catalog.current();
-            let filled =
-                before.tables.iter().filter(|(_, table)| table.row.extras.loading.is_some());
-            let mut filled = filled.filter_map(|(name, _)| now.tables.get(name));
-            if filled.any(|table| table.is_active()) {
+            // A table may have been made and filled between two versions that this loop sees.
+            let is_filled = |(name, table): (&Arc<str>, &Arc<Table>)| {
+                let was_loading = match before.tables.get(name) {
+                    Some(before) => before.row.extras.loading.is_some(),
+                    None => now.jobs.contains_key(&table.row.table_id),
+                };
+                was_loading && table.is_active()
+            };
+            if now.tables.iter().any(is_filled) {
                 return true;
             }
             before = now;
         }
-        sleep_until(until).await;
         false
     }
 
