@@ -134,6 +134,9 @@ pub struct NodeStatus {
     /// Present while the node stays out because a volume was rolled back, or may have been.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollback: Option<Rollback>,
+    /// Whether one of its groups has no leader, and only a node with the state that `choose-state` chose can become one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_chosen_state: bool,
 }
 
 /// The disk of a storage node.

@@ -47,7 +47,7 @@ pub(super) fn of(seen: &Seen, commands: &Commands) -> Vec<Finding> {
                     format!("start all nodes, and run: {} choose-state", commands.stator),
                 )
             }));
-            found.extend(of_groups(cluster));
+            found.extend(of_groups(cluster, commands));
             for node in &cluster.nodes {
                 found.extend(
                     of_rollback(node, cluster, commands)
@@ -87,7 +87,7 @@ fn outside(node: &NodeStatus) -> Finding {
     Severity::Error.finding(format!("{} is not part of a cluster: {reason}", node.name), remedy)
 }
 
-fn of_groups(cluster: &ClusterStatus) -> Vec<Finding> {
+fn of_groups(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
     let is_away = |name: &str| {
         cluster.nodes.iter().filter(|node| node.name == name).any(|node| {
             node.rollback.is_some()
@@ -114,6 +114,13 @@ fn of_groups(cluster: &ClusterStatus) -> Vec<Finding> {
         );
         let remedy = if cluster.needs_state_choice {
             "choose a state first".to_owned()
+        } else if cluster.nodes.iter().any(|node| node.lacks_chosen_state) {
+            format!(
+                "only a node with the chosen state can lead; start all nodes. If a volume is lost, give its data up: {} choose-state --discard",
+                commands.stator
+            )
+        } else if cluster.nodes.iter().any(|node| node.rollback == Some(Rollback::Unconfirmed)) {
+            "copied volumes wait for the other nodes; start them".to_owned()
         } else if has_lost_majority {
             let needed = Vec::from_iter(needed).join(" or ");
             format!("a majority is missing: bring back {needed} with its volume")
@@ -156,7 +163,7 @@ fn of_rollback(node: &NodeStatus, cluster: &ClusterStatus, commands: &Commands) 
         }
         Rollback::Unconfirmed => {
             format!(
-                "start the other nodes. If one is gone for good: {} choose-state",
+                "start the other nodes. If one is gone for good: {} choose-state --discard",
                 commands.stator
             )
         }

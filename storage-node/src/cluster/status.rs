@@ -81,6 +81,7 @@ impl Cluster {
                 .is_some_and(|row| row.extras.is_leaving),
             scrub: self.scrub.get().map(|scrub| scrub.status()),
             rollback: self.rollback().map(|(rollback, _)| rollback),
+            lacks_chosen_state: self.lacks_chosen_state(),
             replicas: replicas_of(
                 self.identity.node_id,
                 &self.voters_of_groups(),

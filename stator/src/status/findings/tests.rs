@@ -107,6 +107,13 @@ fn a_group_with_a_majority_and_no_leader_is_electing() {
 }
 
 #[test]
+fn a_group_that_waits_for_the_chosen_state_names_the_way_on_without_it() {
+    let mut seen = seen(&[("/groups/0/leader", Value::Null)]);
+    seen.cluster.as_mut().unwrap().nodes[0].lacks_chosen_state = true;
+    check(&seen, &[(Error, "without a leader (0)", "stator choose-state --discard")]);
+}
+
+#[test]
 fn copies_that_are_behind_or_on_their_way_are_told_apart() {
     let short = ("/groups/1/underReplicated", json!(true));
     let behind = seen(&[short.clone(), ("/groups/1/voters/1/caughtUp", json!(false))]);

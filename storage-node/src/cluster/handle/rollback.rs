@@ -180,6 +180,17 @@ impl Cluster {
         })
     }
 
+    /// Whether a group without a leader waits for a replica that has the chosen state, which the one on this node lacks.
+    pub(in crate::cluster) fn lacks_chosen_state(&self) -> bool {
+        let Some(guard) = self.rollback.get() else { return false };
+        let floors = guard.record.lock().knowledge.choice.floors.clone();
+        self.replication.groups().iter().any(|group| {
+            let is_behind = |floor| group.log_end().is_none_or(|end| end.last < floor);
+            floors.get(&group.id().0).copied().is_some_and(is_behind)
+                && self.groups.get(group.id()).is_some_and(|local| !local.replica.is_led())
+        })
+    }
+
     pub(in crate::cluster) fn describe_rollback(&self, cause: Cause) -> String {
         let name = |node| self.name_of(NodeId(node));
         match cause {

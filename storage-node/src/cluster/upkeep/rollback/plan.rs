@@ -52,7 +52,7 @@ pub(super) fn plan(
     request: &ChooseStateRequest,
     id: u64,
 ) -> Result<(Choice, ChooseStateResponse), String> {
-    if !surveys.iter().any(|survey| survey.stays_out) {
+    if !surveys.iter().any(|survey| survey.stays_out) && !lacks_chosen_state(surveys) {
         return Err("No node that answers has a rolled-back volume, so there is nothing to choose"
             .to_owned());
     }
@@ -115,6 +115,15 @@ pub(super) fn plan(
         choice,
         ChooseStateResponse { kept: names(&kept), discarded: [names(&others), silent].concat() },
     ))
+}
+
+/// Whether some group can elect no leader among these nodes, because none of them has reached the floor of the last choice.
+fn lacks_chosen_state(surveys: &[Survey]) -> bool {
+    let newest = newest_voters(&Vec::from_iter(surveys));
+    let choices = surveys.iter().map(|survey| &survey.knowledge.choice);
+    let mut floors =
+        choices.max_by_key(|choice| choice.rank()).into_iter().flat_map(|last| &last.floors);
+    floors.any(|(group, floor)| newest.get(group).is_some_and(|replica| replica.last < *floor))
 }
 
 /// The nodes that share the history of `chosen`. Without a name, all nodes that know the latest choice have to share one.
@@ -209,6 +218,19 @@ mod tests {
         assert_eq!(outcome(&surveys, Some("n1"), true), "[(1, 7), (1, 30)] []");
         surveys[0].stays_out = false;
         assert!(outcome(&surveys, None, true).contains("nothing to choose"));
+    }
+
+    #[test]
+    fn a_choice_is_made_again_only_if_no_node_that_answers_has_its_state() {
+        let mut surveys = surveys();
+        for survey in &mut surveys {
+            survey.stays_out = false;
+            survey.knowledge.choice.floors = [(0, (1, 7)), (1, (1, 30))].into();
+        }
+        assert!(outcome(&surveys, None, true).contains("nothing to choose"));
+        surveys.remove(2);
+        assert!(outcome(&surveys, None, false).contains("No answer from n3"));
+        assert_eq!(outcome(&surveys, None, true), r#"[(1, 7), (1, 20)] ["n3"]"#);
     }
 
     #[test]

@@ -150,37 +150,56 @@ fn a_peer_that_forgets_what_it_knew_is_caught() {
     });
 }
 
+/// The snapshots of the nodes have 10, 15 and 20 items. After the choice, only the two older ones run.
+async fn a_choice_and_a_crash_of_the_newest_node() -> World {
+    let world = World::begin(Guarding::On).await;
+    assert!(world.choose(None, true).await.unwrap_err().contains("nothing to choose"));
+    let mut snapshots = Vec::new();
+    for (node, items) in [(ONE, 10..15), (TWO, 15..20), (THREE, 20..30)] {
+        snapshots.push(world.nodes.snapshot(node));
+        world.put(ONE, items).await;
+    }
+    world.nodes.crash(&ALL).await;
+    for snapshot in snapshots {
+        world.nodes.roll_back(snapshot).await;
+    }
+    world.start(&[ONE, TWO]).await;
+    assert!(world.choose(None, false).await.unwrap_err().contains("No answer from node-3"));
+    world.start(&[THREE]).await;
+    sleep(A_WHILE * 2).await;
+    assert_eq!(world.rollbacks(), [Some(Rollback::Outdated), Some(Rollback::Outdated), None]);
+    for node in world.nodes.running() {
+        assert!(node.cluster_status().await.needs_state_choice);
+        assert!(world.nodes.restart_if_asked(&node).await.is_none());
+    }
+    assert_eq!(world.choose(None, false).await, Ok(Vec::new()));
+    // The two older volumes are a majority, and must not elect one of them.
+    sleep(A_WHILE / 4).await;
+    world.nodes.crash(&ALL).await;
+    world.start(&[ONE, TWO]).await;
+    assert_eq!(world.read(ONE, true).await, None);
+    world
+}
+
 #[test]
 fn snapshots_of_all_volumes_erase_nothing_and_continue_from_the_newest() {
     simulate(async {
-        let world = World::begin(Guarding::On).await;
-        assert!(world.choose(None, true).await.unwrap_err().contains("nothing to choose"));
-        let mut snapshots = Vec::new();
-        for (node, items) in [(ONE, 10..15), (TWO, 15..20), (THREE, 20..30)] {
-            snapshots.push(world.nodes.snapshot(node));
-            world.put(ONE, items).await;
-        }
-        world.nodes.crash(&ALL).await;
-        for snapshot in snapshots {
-            world.nodes.roll_back(snapshot).await;
-        }
-        world.start(&[ONE, TWO]).await;
-        assert!(world.choose(None, false).await.unwrap_err().contains("No answer from node-3"));
-        world.start(&[THREE]).await;
-        sleep(A_WHILE * 2).await;
-        assert_eq!(world.rollbacks(), [Some(Rollback::Outdated), Some(Rollback::Outdated), None]);
-        for node in world.nodes.running() {
-            assert!(node.cluster_status().await.needs_state_choice);
-            assert!(world.nodes.restart_if_asked(&node).await.is_none());
-        }
-        assert_eq!(world.choose(None, false).await, Ok(Vec::new()));
-        // The two older volumes are a majority, and must not elect one of them.
-        sleep(A_WHILE / 4).await;
-        world.nodes.crash(&ALL).await;
-        world.start(&[ONE, TWO]).await;
-        assert_eq!(world.read(ONE, true).await, None);
+        let world = a_choice_and_a_crash_of_the_newest_node().await;
         world.start(&[THREE]).await;
         assert_eq!(ids(&world.recovers_with(0..20).await), [1, 2, 3]);
+    });
+}
+
+#[test]
+fn a_cluster_that_loses_the_chosen_state_says_so_and_can_choose_again() {
+    simulate(async {
+        let world = a_choice_and_a_crash_of_the_newest_node().await;
+        assert!(world.node(TWO).node_status().lacks_chosen_state);
+        assert!(world.choose(None, false).await.unwrap_err().contains("--discard"));
+        assert_eq!(world.choose(None, true).await.unwrap(), ["node-3"]);
+        world.start(&[THREE]).await;
+        let status = world.recovers_with(0..15).await;
+        assert!(status.nodes.iter().all(|node| !node.lacks_chosen_state));
     });
 }
 
