@@ -213,7 +213,11 @@ impl Cluster {
         let window = match older.or_else(|| known.first()) {
             Some(known) if known.ended.is_some() => known.until(Hlc::ZERO),
             Some(known) => {
-                let through = self.archived(table, cut.next()).await?;
+                let through = match self.archived(table, cut.next()).await {
+                    Ok(through) => through,
+                    // A leader may have changed during the wait. Its successor tells at once what is published.
+                    Err(_) => self.archived(table, Hlc(1)).await?,
+                };
                 // An idle table offers a time that its groups have not published yet.
                 if wanted.is_some()
                     && through <= cut
