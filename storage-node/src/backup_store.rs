@@ -43,7 +43,7 @@ pub async fn run(
             let path = format!("/v1/backup-store/abandon-last-backup/{table}");
             client(admin).ask::<IgnoredAny>(Method::POST, &path).await?;
             Ok(format!(
-                "the deleted table {table} gets no last backup, and its data is being removed"
+                "each deleted table named {table} gets no last backup, and its data is being removed"
             ))
         }
     }

@@ -27,8 +27,9 @@ impl Cluster {
     pub(super) fn note_warnings(&self, state: &CatalogState) {
         let (mut found, mut kinds, now) = (Vec::new(), Vec::new(), self.now_millis());
         if self.leads_meta() {
-            let location = self.history_store(state).map(|store| store.to_string());
-            found = warnings(state, &location.unwrap_or_default(), now);
+            let store = self.archive.store().ok();
+            let location = |suffix: &str| store.map(|store| store.with_suffix(suffix).to_string());
+            found = warnings(state, |suffix| location(suffix).unwrap_or_default(), now);
             let due = self.store_work.checked.lock().due;
             let overdue = due.filter(|due| due + CHECK_OVERDUE_MILLIS < now).map(|due| {
                 format!(
@@ -51,18 +52,24 @@ impl Cluster {
     }
 }
 
-/// `location` is the URL of the folder that the cluster writes.
-fn warnings(state: &CatalogState, location: &str, now_millis: u64) -> Vec<Warning> {
+/// `location` gives the URL of a history's folder by its suffix.
+fn warnings(
+    state: &CatalogState,
+    location: impl Fn(&str) -> String,
+    now_millis: u64,
+) -> Vec<Warning> {
     let is_recent = |millis: u64| now_millis < millis.saturating_add(TOLD_FOR_MILLIS);
     let mut found = Vec::new();
     let mut warn = |kind, text| found.push(Warning { kind, text });
     if let Some(history) = state.store.as_ref().map(|store| &store.history)
         && let Some(cause) = cause_of(history.cause).filter(|_| is_recent(history.began_millis))
     {
-        let time = stream_label(history.began_millis);
+        let (time, location) = (stream_label(history.began_millis), location(&history.suffix));
         warn(
             WarningKind::NewHistory,
-            format!("{cause} Since {time} UTC, backups go to {location}; record that location"),
+            format!(
+                "{cause} Since {time} UTC, backups go to {location}; record that location. It has no earlier backups, so make new ones"
+            ),
         );
     }
     let is_store_missing = matches!(state.store_fault(), Some(StoreFaultRow::Missing { .. }));
@@ -80,10 +87,11 @@ fn warnings(state: &CatalogState, location: &str, now_millis: u64) -> Vec<Warnin
                     None => "can be restored only from the second store",
                 };
                 let (name, table) = (&row.name, &row.table_name);
+                let folder = location(state.history_of(*subject).map_or("", |own| &own.suffix));
                 warn(
                     WarningKind::Backup,
                     format!(
-                        "Backup {name} of table {table} {outcome}: {reason}. Put its files back, or delete the backup"
+                        "Backup {name} of table {table} {outcome}: {reason}. Put its files back into {folder}, or delete the backup"
                     ),
                 );
             }
@@ -107,8 +115,8 @@ fn warnings(state: &CatalogState, location: &str, now_millis: u64) -> Vec<Warnin
             warn(
                 WarningKind::LastBackup,
                 format!(
-                    "The data of the deleted table {table} stays on the nodes until its last backup is verified. To give up backup \
-                     and data, run `storage-node backup-store abandon-last-backup {table}`"
+                    "The data of the deleted table {table} stays on the nodes until its last backup is verified. To give up backups \
+                     and data of all deleted tables with that name, run `storage-node backup-store abandon-last-backup {table}`"
                 ),
             );
         }
