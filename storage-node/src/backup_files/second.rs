@@ -5,7 +5,7 @@
 //!
 //! The key of a second store may lack the rights to delete and to replace files. So every write here can be repeated without either.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use futures::future::try_join_all;
@@ -165,6 +165,16 @@ fn parse_note(path: &str) -> Option<(u64, JobId)> {
     let name = path.strip_prefix(NOTES)?.strip_prefix('/')?.strip_suffix(".json")?;
     let (millis, id) = name.split_once('-')?;
     Some((millis.parse().ok()?, JobId::parse(id)?))
+}
+
+/// The folders of the copies whose backups were deleted.
+///
+/// # Errors
+/// [`StoreError`].
+pub async fn deleted_folders(store: &BackupStore) -> Result<BTreeSet<String>, StoreError> {
+    let notes = store.list(NOTES).await?;
+    let ids = notes.iter().filter_map(|note| parse_note(&note.path));
+    Ok(ids.map(|(_, id)| names::backup(&id.to_string())).collect())
 }
 
 /// Removes the copies of backups that were deleted at `until_millis` or before. Returns their number.

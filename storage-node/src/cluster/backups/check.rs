@@ -122,6 +122,10 @@ impl Cluster {
         if damage(tables)?.is_some() {
             self.list_tables_in_store().await.map_err(|Later(reason)| Obstacle::Passing(reason))?;
         }
+        if let Err(problem) = self.renew_second_store().await {
+            // The first store is checked all the same.
+            tracing::warn!(%problem, "the list of tables in the second store is out of date");
+        }
         let (now, deadline) = (Hlc(self.now_millis() << 16), Instant::now() + PUBLISH_WITHIN);
         let groups = state.archived_groups().into_iter();
         // A group that does not answer leaves its old file, and the check goes as far as that reaches.

@@ -31,7 +31,7 @@ use crate::backup_files::manifest::{
 };
 use crate::backup_files::notes::DELETED;
 use crate::backup_files::read::FileError;
-use crate::backup_files::second::{TABLE_LIST, put_table_list, table_list_path};
+use crate::backup_files::second::{TABLE_LIST, deleted_folders, table_list_path};
 use crate::backup_files::writers::{exists, successors};
 use crate::backup_files::{BackupStore, StoreError, names};
 use crate::cluster::catalog::CatalogState;
@@ -92,6 +92,8 @@ struct Found {
     spans: Vec<Span>,
     /// The folder of the backup that [`Self::consider`] has chosen, and its manifest without the list of files.
     backup: Option<(String, BackupManifest)>,
+    /// Whether that is the copy of a deleted backup, in a second store.
+    is_backup_deleted: bool,
     /// Why a backup or a part of the archive was left out.
     defects: Vec<String>,
 }
@@ -104,10 +106,13 @@ enum Choice<'a> {
 }
 
 impl Found {
-    /// Keeps the newest backup at or before `limit`. If all are later, it keeps the one closest to `limit`.
-    fn consider(&mut self, folder: String, backup: BackupManifest, limit: Hlc) {
-        let rank = |cut: Hlc| (cut > limit, cut.0.abs_diff(limit.0));
-        if self.backup.as_ref().is_none_or(|(_, held)| rank(backup.cut) < rank(held.cut)) {
+    /// Keeps the newest backup at or before `limit`. If all are later, it keeps the one closest to `limit`. The copy of a deleted
+    /// backup is the last resort.
+    fn consider(&mut self, folder: String, backup: BackupManifest, is_deleted: bool, limit: Hlc) {
+        let rank = |is_deleted, cut: Hlc| (is_deleted, cut > limit, cut.0.abs_diff(limit.0));
+        let held = self.backup.as_ref().map(|(_, held)| rank(self.is_backup_deleted, held.cut));
+        if held.is_none_or(|held| rank(is_deleted, backup.cut) < held) {
+            self.is_backup_deleted = is_deleted;
             self.backup = Some((folder, BackupManifest { partitions: Vec::new(), ..backup }));
         }
     }
@@ -132,7 +137,11 @@ impl Found {
     }
 
     fn warnings(&self) -> impl Iterator<Item = String> {
-        self.defects.iter().map(|defect| format!("Table {}: {defect}", self.name))
+        let deleted = self.backup.as_ref().filter(|_| self.is_backup_deleted).map(|(_, backup)| {
+            format!("only copies of deleted backups are left, such as {}", backup.backup_name)
+        });
+        let all = self.defects.iter().cloned().chain(deleted);
+        all.map(|warning| format!("Table {}: {warning}", self.name))
     }
 
     /// The last stamp at or before `wanted` to which the archive can be restored.
@@ -154,11 +163,6 @@ impl Cluster {
             .await
             .map_err(Obstacle::from)?;
         Ok(Done { listed: Some(tables), ..Done::default() })
-    }
-
-    /// Brings the names of all tables in the second store up to date.
-    pub(super) async fn list_tables_in(&self, store: &BackupStore) -> Result<(), StoreError> {
-        put_table_list(store, write(&TablesManifest::of(&self.catalog.current()))).await
     }
 
     /// What can be restored from the folder of a cluster.
@@ -419,27 +423,7 @@ async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<Inventory, Obsta
     }
     let is_wanted = |id: &String| living.is_none() || found.contains_key(id);
     let ids = store.folders("tables").await?.into_iter().filter(is_wanted);
-    let closed = &ClosedStamps::default();
-    let archives =
-        ids.map(|id| async move { spans(store, &id, closed).await.map(|spans| (id, spans)) });
-    let archives: Vec<_> = archives.collect();
-    let archives = futures::stream::iter(archives).buffered(READ_AT_ONCE);
-    let archives: Vec<(String, Vec<Span>)> = archives.try_collect().await?;
-    // The files of the groups are read after the spans, so that they reach at least as far as every span.
-    let groups = &GroupFiles::default();
-    let archives = archives.into_iter().map(|(id, spans)| async move {
-        let mut table = Found::default();
-        for span in spans {
-            table.name = name_of(&span.manifest.table);
-            let (parts, defect) = restorable_parts(store, span, groups).await?;
-            table.spans.extend(parts);
-            table.defects.extend(defect.map(|defect| format!("its archive has a gap: {defect}")));
-        }
-        Ok::<_, Obstacle>((id, table))
-    });
-    let archives: Vec<_> = archives.collect();
-    let archives = futures::stream::iter(archives).buffered(READ_AT_ONCE);
-    let archives: Vec<(String, Found)> = archives.try_collect().await?;
+    let archives = find_archives(store, ids.collect()).await?;
     // One writer of a closed history may have deleted a backup that the other still had.
     let is_closed = !successors(store).await?.is_empty();
     let backups = store.folders("backups").await?.into_iter().map(|id| async move {
@@ -462,7 +446,7 @@ async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<Inventory, Obsta
     let backups: Vec<_> = backups.collect();
     let mut backups = futures::stream::iter(backups).buffered(READ_AT_ONCE);
     found.extend(archives.into_iter().filter(|(_, table)| !table.name.is_empty()));
-    let mut unreadable = Vec::new();
+    let (mut unreadable, deleted) = (Vec::new(), deleted_folders(store).await?);
     while let Some(backup) = backups.try_next().await? {
         let (folder, backup, defect) = match backup {
             Some(Ok(backup)) => backup,
@@ -479,7 +463,10 @@ async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<Inventory, Obsta
         let table = found.entry(id).or_default();
         table.name = name_of(&backup.table);
         match defect {
-            None => table.consider(folder, backup, limit),
+            None => {
+                let is_deleted = deleted.contains(&folder);
+                table.consider(folder, backup, is_deleted, limit);
+            }
             Some(defect) => table
                 .defects
                 .push(format!("its backup {} cannot be restored: {defect}", backup.backup_name)),
@@ -487,6 +474,34 @@ async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<Inventory, Obsta
     }
     found.retain(|_, table| !table.name.is_empty());
     Ok(Inventory { tables: found, unreadable })
+}
+
+/// The restorable parts of the archives of the tables with these ids.
+async fn find_archives(
+    store: &BackupStore,
+    ids: Vec<String>,
+) -> Result<Vec<(String, Found)>, Obstacle> {
+    let closed = &ClosedStamps::default();
+    let archives = ids
+        .into_iter()
+        .map(|id| async move { spans(store, &id, closed).await.map(|spans| (id, spans)) });
+    let archives: Vec<_> = archives.collect();
+    let archives = futures::stream::iter(archives).buffered(READ_AT_ONCE);
+    let archives: Vec<(String, Vec<Span>)> = archives.try_collect().await?;
+    // The files of the groups are read after the spans, so that they reach at least as far as every span.
+    let groups = &GroupFiles::default();
+    let archives = archives.into_iter().map(|(id, spans)| async move {
+        let mut table = Found::default();
+        for span in spans {
+            table.name = name_of(&span.manifest.table);
+            let (parts, defect) = restorable_parts(store, span, groups).await?;
+            table.spans.extend(parts);
+            table.defects.extend(defect.map(|defect| format!("its archive has a gap: {defect}")));
+        }
+        Ok::<_, Obstacle>((id, table))
+    });
+    let archives: Vec<_> = archives.collect();
+    futures::stream::iter(archives).buffered(READ_AT_ONCE).try_collect().await
 }
 
 fn name_of(record: &TableRecord) -> String {

@@ -43,11 +43,13 @@ impl Cluster {
             return Ok(Done::default());
         };
         let folder = names::backup(&JobId::from(id).to_string());
-        if let Some(rest) = self.delete_after_note(&state, subject, &folder, "backup.json").await? {
-            return Ok(Done::for_now(rest));
-        }
+        let rest = self.delete_after_note(&state, subject, &folder, "backup.json").await?;
+        // At once, so that a recovery from the second store knows of the deletion too.
         if !state.is_inherited(subject) && !self.copy_is_left_to_itself(row, since_millis).await {
             return Ok(Done::for_now(SECOND_STORE_AGAIN));
+        }
+        if let Some(rest) = rest {
+            return Ok(Done::for_now(rest));
         }
         let rows = vec![(backup_key(id), None), (files_key(subject), None)];
         self.change_for_backups(|_, _| Change::of_rows(rows, Vec::new())).await?;

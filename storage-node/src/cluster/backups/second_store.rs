@@ -10,15 +10,17 @@ use std::time::Duration;
 
 use stator_model::admin::BackupCopyResponse;
 use stator_model::operations::JobId;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::check::damage;
+use super::disaster::TablesManifest;
 use super::driver::Done;
 use super::patience::{Later, Obstacle};
 use crate::backup_files::check::{self, Depth};
 use crate::backup_files::claim::claim;
+use crate::backup_files::manifest::write;
 use crate::backup_files::second::{
-    CopyError, DeletionManifest, copy_backup, note_deletion, remove_deleted,
+    CopyError, DeletionManifest, copy_backup, note_deletion, put_table_list, remove_deleted,
 };
 use crate::backup_files::store::Rights;
 use crate::backup_files::{BackupStore, StoreError, names};
@@ -34,7 +36,7 @@ use crate::formats::FormatLevel;
 const LOOK_EVERY: Duration = Duration::from_secs(60);
 /// The pause after a check that could not reach the store.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-/// Pause while this node has not seen the first store yet.
+/// Pause while this node has not seen the first store yet, and between two writes of the list of tables.
 const SOON: Duration = Duration::from_secs(1);
 /// How often the leader looks for copies whose time is over.
 const TEND_EVERY: Duration = Duration::from_secs(600);
@@ -101,6 +103,8 @@ impl Cluster {
 
     /// Copies a complete backup.
     pub(super) async fn copy_backup(&self, id: BackupIdRow) -> Result<Done, Later> {
+        // A store that was emptied needs its `cluster.json` again, and then has another mark.
+        self.look_at_second_store().await;
         let state = self.catalog.current();
         let Some((row, mark)) = state.backups.get(&id).zip(self.second.mark()) else {
             return Ok(Done::default());
@@ -149,6 +153,30 @@ impl Cluster {
             Change::of_rows(vec![(backup_key(id), Some(row.encode()))], Vec::new())
         })
         .await
+    }
+
+    /// Rewrites `cluster.json` and the list of tables if the second store has lost them. A recovery from that store needs both.
+    pub(super) async fn renew_second_store(&self) -> Result<(), StoreError> {
+        if !self.second.is_set() {
+            return Ok(());
+        }
+        self.look_at_second_store().await;
+        *self.second.listed.lock().await = None;
+        self.list_tables_in(&self.second_history()?).await
+    }
+
+    /// Brings the names of all tables in the second store up to date.
+    async fn list_tables_in(&self, store: &BackupStore) -> Result<(), StoreError> {
+        let mut listed = self.second.listed.lock().await;
+        let list = write(&TablesManifest::of(&self.catalog.current()));
+        let wanted = Some((self.second.mark(), xxhash_rust::xxh3::xxh3_64(&list)));
+        if *listed != wanted {
+            // A write that fails or is stopped may have happened all the same.
+            *listed = None;
+            put_table_list(store, list).await?;
+            *listed = wanted;
+        }
+        Ok(())
     }
 
     /// Checks the copy of a backup. A copy with missing files is invalidated and made again.
@@ -205,16 +233,21 @@ impl Cluster {
         copy_backup(first, second, &names::backup(&JobId::from(id).to_string())).await
     }
 
-    /// Brings the names of all tables up to date, and removes copies whose time is over.
+    /// Brings the names of all tables up to date, and removes copies whose time is over. Returns when either is due again.
     pub(super) async fn tend_second_store(&self) -> Result<Done, Later> {
         if self.catalog.current().store_fault().is_some() {
             return Ok(Done::for_now(RETRY_AFTER));
         }
         let store = &self.second_history().map_err(Obstacle::from)?;
-        let keep = u64::try_from(self.second.keep_deleted().as_millis()).unwrap_or(u64::MAX);
-        let until = self.now_millis().saturating_sub(keep);
+        let keep = self.second.keep_deleted().max(self.upkeep.store.deletion_delay).as_millis();
+        let until = self.now_millis().saturating_sub(u64::try_from(keep).unwrap_or(u64::MAX));
+        let mut versions = self.catalog.paced_versions();
+        let (tables, mut pause) = (TablesManifest::of(&self.catalog.current()), TEND_EVERY);
+        // Another leader may have written the list since this node has.
+        *self.second.listed.lock().await = None;
         if let Err(problem) = self.list_tables_in(store).await {
             tracing::warn!(%problem, "the list of tables in the second store is out of date");
+            pause = LOOK_EVERY;
         }
         match remove_deleted(store, until).await {
             Ok(0) => {}
@@ -225,7 +258,13 @@ impl Cluster {
             }
             Err(problem) => tracing::warn!(%problem, "copies of deleted backups stay for now"),
         }
-        Ok(Done::for_now(TEND_EVERY))
+        let changed = async {
+            while TablesManifest::of(&self.catalog.current()) == tables {
+                versions.changed().await;
+            }
+        };
+        let _has_changed = timeout(pause, changed).await.is_ok();
+        Ok(Done::for_now(SOON))
     }
 
     /// Notes in the second store that a backup was deleted. Returns whether its row may go.

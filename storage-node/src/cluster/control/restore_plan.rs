@@ -13,11 +13,13 @@ use super::describe_backup::no_backup;
 use super::stream_plan::take_stream;
 use super::tables::Planner;
 use crate::cluster::catalog::rows::{
-    BackupIdRow, BackupStateRow, ClusterRow, ComparisonRow, ContentsRow, CountersRow,
-    IndexStatusRow, JobRow, JobStateRow, JobWorkRow, LaterSettingsRow, RestoreRow, Row as _,
-    SourceRow, TableRow, TableStatusRow, TtlRow, job_key, table_key,
+    BackupCopyRow, BackupIdRow, BackupStateRow, ClusterRow, ComparisonRow, ContentsRow,
+    CountersRow, IndexStatusRow, JobRow, JobStateRow, JobWorkRow, LaterSettingsRow, RestoreRow,
+    Row as _, SourceRow, TableRow, TableStatusRow, TtlRow, job_key, table_key,
 };
 use crate::cluster::catalog::{CatalogState, Table};
+use crate::cluster::handle::backups::Outlook;
+use crate::formats::FormatLevel;
 use crate::formats::message::decode;
 
 /// Tables that are restored at the same time (docs/internals/dynamodb.md, "Backups and restores").
@@ -47,7 +49,14 @@ impl Planner<'_> {
             decode(body).map_err(|problem| {
                 ApiError::internal(format!("a restore cannot be read: {problem}"))
             })?;
-        self.check_backups("restores", state)?;
+        // A restore writes nothing into the first store, so one from elsewhere goes on while that store is down.
+        let is_set_up = self.backups.err().is_none_or(|why| why.outlook != Outlook::Lasting);
+        let has_fault = state.store_fault().is_some();
+        if !(may_read_elsewhere(state, &restore) && (is_set_up || has_fault))
+            || state.formats.level < FormatLevel::BACKUPS
+        {
+            self.check_backups("restores", state)?;
+        }
         check_source(state, &restore)?;
         check_target(state, &restore)?;
         if !is_one_of_all && state.running_jobs().count() >= RESTORES_MAX {
@@ -84,6 +93,17 @@ impl Planner<'_> {
             (job_key(job.id), Some(job.encode())),
         ];
         Ok(Change::of_rows(writes, answer))
+    }
+}
+
+fn may_read_elsewhere(state: &CatalogState, restore: &RestoreRow) -> bool {
+    match &restore.source {
+        SourceRow::Backup(id) => {
+            let row = state.backups.get(id);
+            row.is_some_and(|row| matches!(row.copy, BackupCopyRow::Complete { .. }))
+        }
+        SourceRow::Table { .. } => false,
+        SourceRow::Location { .. } => true,
     }
 }
 

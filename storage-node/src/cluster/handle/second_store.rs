@@ -18,6 +18,9 @@ pub struct SecondStoreOptions {
 pub(in crate::cluster) struct SecondStore {
     options: SecondStoreOptions,
     seen: Mutex<Seen>,
+    /// The mark of the store and the hash of the list of tables that this node last wrote there. Writers of the list hold this lock,
+    /// so that an older list never replaces a newer one.
+    pub(in crate::cluster) listed: tokio::sync::Mutex<Option<(Option<u64>, u64)>>,
 }
 
 /// What the last look or the last write has shown.
@@ -30,7 +33,7 @@ struct Seen {
 
 impl SecondStore {
     pub(in crate::cluster) fn new(options: SecondStoreOptions) -> Self {
-        Self { options, seen: Mutex::default() }
+        Self { options, seen: Mutex::default(), listed: tokio::sync::Mutex::default() }
     }
 
     pub(in crate::cluster) fn is_set(&self) -> bool {

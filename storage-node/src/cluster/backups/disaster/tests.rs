@@ -7,6 +7,7 @@ use crate::backup_files::manifest::{
     CopyManifest, GroupManifest, PartitionFiles, PartitionMark, TableManifest,
 };
 use crate::backup_files::names::ChangeFile;
+use crate::backup_files::second::put_table_list;
 use crate::backup_files::store::mock::{MockS3, Quirk, Work};
 use crate::table::change_log::ChangePosition;
 
@@ -102,7 +103,12 @@ impl Lost {
             item_count: 0,
             partitions: vec![PartitionFiles { partition: 0, from, began, ended, items, changes }],
         };
-        self.put(&format!("backups/{table}-{cut}/backup.json"), write(&backup));
+        self.put(&format!("backups/{cut:014}-{table:08x}/backup.json"), write(&backup));
+    }
+
+    /// Notes the deletion of a backup as a second store has it.
+    fn delete_backup(&self, table: u64, cut: u64) {
+        self.put(&format!("deleted/1-{cut:014}-{table:08x}.json"), Bytes::new());
     }
 
     /// The source and the moment of each table in a restore to `wanted`.
@@ -135,6 +141,22 @@ async fn a_table_returns_to_its_newest_state_up_to_the_requested_time() {
 }
 
 #[tokio::test]
+async fn the_copy_of_a_deleted_backup_is_the_last_resort() {
+    let lost = Lost::new().await;
+    for (table, cut) in [(0, 20), (0, 40), (1, 30)] {
+        lost.add_backup(table, cut);
+    }
+    lost.delete_backup(0, 40);
+    lost.delete_backup(1, 30);
+    let backup = |cut| (RestoreSource::Backup, at(cut));
+    assert_eq!(lost.choices(None).await, [backup(20), backup(30)]);
+    let store = find_cluster(lost.0.store(), "own").await.unwrap();
+    let found = find_tables(&store, LATEST).await.unwrap().tables;
+    let warnings = Vec::from_iter(found.values().flat_map(Found::warnings));
+    assert_eq!(warnings, ["Table t0001: only copies of deleted backups are left, such as b"]);
+}
+
+#[tokio::test]
 async fn only_the_table_with_a_missing_file_returns_to_an_earlier_state() {
     let lost = Lost::new().await;
     lost.add_archives(2, 70);
@@ -152,7 +174,10 @@ async fn only_the_table_with_a_missing_file_returns_to_an_earlier_state() {
     let warnings: Vec<String> = found.values().flat_map(Found::warnings).collect();
     let [gap, damaged] = warnings.as_slice() else { panic!("{warnings:?}") };
     assert!(gap.starts_with("Table t0000: its archive has a gap"), "{gap}");
-    assert!(damaged.contains("t0002") && damaged.contains("backups/2-40/items/1"), "{damaged}");
+    assert!(
+        damaged.contains("t0002") && damaged.contains("backups/00000000000040-00000002/items/1"),
+        "{damaged}"
+    );
 
     lost.add_backup(0, 55);
     assert_eq!(lost.choices(None).await[0], backup(55));
@@ -166,13 +191,16 @@ async fn a_damaged_backup_manifest_causes_a_warning_and_the_other_backups_are_us
     for (table, cut) in [(0, 20), (0, 40), (1, 30)] {
         lost.add_backup(table, cut);
     }
-    lost.put("backups/0-40/backup.json", Bytes::from_static(b"{\"form"));
+    lost.put("backups/00000000000040-00000000/backup.json", Bytes::from_static(b"{\"form"));
     let backup = |cut| (RestoreSource::Backup, at(cut));
     assert_eq!(lost.choices(None).await, [backup(20), backup(30)]);
     let store = find_cluster(lost.0.store(), "own").await.unwrap();
     let warnings = find_tables(&store, LATEST).await.unwrap().unreadable;
     let [warning] = warnings.as_slice() else { panic!("{warnings:?}") };
-    assert!(warning.contains("backups/0-40/backup.json is damaged"), "{warning}");
+    assert!(
+        warning.contains("backups/00000000000040-00000000/backup.json is damaged"),
+        "{warning}"
+    );
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@ use stator_model::operations::RestoreTableFromBackupRequest;
 use tokio::time::Instant;
 
 use super::*;
+use crate::backup_files::second::deleted_folders;
 use crate::cluster::handle::Upkeep;
 use crate::cluster::message::ControlOperation;
 use crate::cluster::testing::{TestNodes, simulate, write};
@@ -63,8 +64,8 @@ fn a_backup_is_restored_from_its_copy_when_the_first_store_is_lost() {
         assert!(leader.copy_is_left_to_itself(&deleted, 5).await);
         let manifest = format!("backups/{id}/backup.json");
         assert!(nodes.second_store.get(&manifest).await.is_ok());
-        // The nodes of tests keep no copies of deleted backups.
-        leader.tend_second_store().await.unwrap();
+        // The nodes of tests keep no copies of deleted backups. After its work, the call waits for a change.
+        assert!(timeout(SOON, leader.tend_second_store()).await.is_err());
         assert!(nodes.second_store.get(&manifest).await.is_err());
         nodes.stop().await;
     });
@@ -102,6 +103,78 @@ fn a_second_store_that_fails_the_check_gets_no_copies_until_it_passes() {
         nodes.second_store.delete(&[wrong]).await.unwrap();
         node.look_at_second_store().await;
         assert!(node.second.mark().is_some());
+        nodes.stop().await;
+    });
+}
+
+/// Three nodes with a backup of `orders` in both stores, and its ARN.
+async fn with_copied_backup() -> (TestNodes, String) {
+    let upkeep = Upkeep { archive_every: Duration::from_millis(300), ..Upkeep::default() };
+    let nodes = TestNodes::start_at(FormatLevel::NEWEST, 1, upkeep).await;
+    let arn = back_up(&nodes).await;
+    let is_copied = || matches!(row(&nodes.nodes[0]).copy, BackupCopyRow::Complete { .. });
+    nodes.eventually("copied", is_copied).await;
+    (nodes, arn)
+}
+
+async fn control(nodes: &TestNodes, operation: ControlOperation, body: Value) {
+    let body = Bytes::from(body.to_string());
+    nodes.nodes[0].control(operation, body, Instant::now() + LIMIT).await.unwrap();
+}
+
+async fn empty(store: &BackupStore) {
+    let files = store.list("").await.unwrap();
+    store.delete(&Vec::from_iter(files.into_iter().map(|file| file.path))).await.unwrap();
+}
+
+#[test]
+fn a_check_refills_an_emptied_second_store_with_all_that_a_recovery_reads() {
+    simulate(async {
+        let (nodes, arn) = with_copied_backup().await;
+        empty(&nodes.second_store).await;
+        nodes.nodes[0].check_backup_store(false, Instant::now() + LIMIT).await.unwrap();
+        sleep(Duration::from_secs(5)).await;
+        let manifest = format!("backups/{}/backup.json", arn.rsplit('/').next().unwrap());
+        for path in ["cluster.json", "tables.json", &manifest] {
+            assert!(nodes.second_store.get(path).await.is_ok(), "{path}");
+        }
+        nodes.stop().await;
+    });
+}
+
+#[test]
+fn a_copy_is_restored_while_the_first_store_is_unmounted() {
+    simulate(async {
+        let (nodes, arn) = with_copied_backup().await;
+        let (node, deadline) = (&nodes.nodes[0], Instant::now() + LIMIT);
+        empty(&nodes.store).await;
+        node.store_seen.look_again();
+        nodes.eventually("noticed", || node.catalog.current().store_fault().is_some()).await;
+        let body = json!({"TargetTableName": "again", "BackupArn": arn}).to_string();
+        let request = RestoreTableFromBackupRequest::parse(body.as_bytes()).unwrap();
+        node.restore_from_backup(&request, deadline).await.unwrap();
+        let is_active = || node.catalog.table("again").is_some_and(|table| table.is_active());
+        nodes.eventually("restored", is_active).await;
+        let table = node.catalog.table("again").unwrap();
+        let key = write(&table, "a", None).key;
+        assert!(node.get(&table, &key, true, deadline).await.unwrap().is_some());
+        assert!(node.catalog.current().store_fault().is_some());
+        nodes.stop().await;
+    });
+}
+
+#[test]
+fn the_second_store_learns_of_deleted_backups_and_tables_within_seconds() {
+    simulate(async {
+        let (nodes, arn) = with_copied_backup().await;
+        control(&nodes, ControlOperation::DeleteBackup, json!({"BackupArn": arn})).await;
+        control(&nodes, ControlOperation::DeleteTable, json!({"TableName": "orders"})).await;
+        sleep(Duration::from_secs(5)).await;
+        let folder = format!("backups/{}", arn.rsplit('/').next().unwrap());
+        assert!(nodes.second_store.get(&format!("{folder}/backup.json")).await.is_ok());
+        assert_eq!(deleted_folders(&nodes.second_store).await.unwrap(), [folder].into());
+        let list = nodes.second_store.get("tables.json").await.unwrap();
+        assert!(!String::from_utf8_lossy(&list).contains("orders"), "{list:?}");
         nodes.stop().await;
     });
 }
