@@ -26,6 +26,8 @@ const CACHE_BUDGET_BYTES: u64 = 80 << 20;
 
 /// The unread answers of this many clients exceed the memory limit.
 const CLIENTS: usize = 36;
+/// Clients of the ops port that never read.
+const SCRAPERS: usize = 8;
 
 /// For all large writes, with their retries, on a loaded machine.
 const WRITE_LIMIT: Duration = Duration::from_secs(400);
@@ -37,6 +39,8 @@ fn clients() -> Option<usize> {
 /// The process that the clients call.
 struct Target {
     client: Client,
+    /// The admin port of a node, which gets every second large request.
+    admin: Option<Client>,
     pid: u32,
     ops: String,
     metric_prefix: &'static str,
@@ -61,8 +65,12 @@ impl Target {
         self.protocols[client % self.protocols.len()]
     }
 
-    async fn write_with_retries(&self, protocol: Protocol, prefix: &str, count: usize) {
-        while !requests::write(&self.client, protocol, prefix, count).await {
+    fn port(&self, client: usize) -> &Client {
+        self.admin.as_ref().filter(|_| client % 2 == 1).unwrap_or(&self.client)
+    }
+
+    async fn write_with_retries(&self, client: usize, prefix: &str, count: usize) {
+        while !requests::write(self.port(client), self.protocol(client), prefix, count).await {
             sleep(Duration::from_secs(2)).await;
         }
     }
@@ -94,16 +102,18 @@ impl Target {
         let readers = clients().unwrap_or(CLIENTS);
         let writers = clients().map_or(4, |readers| readers * 64 / 200);
         for (prefix, count) in READ_PREFIXES {
-            let written = self.write_with_retries(Protocol::Http, prefix, count);
+            let written = self.write_with_retries(0, prefix, count);
             timeout(START_LIMIT, written).await.unwrap();
         }
-        let ask = |number| requests::ask_and_never_read(&self.client, self.protocol(number));
+        let ask = |number| requests::ask_and_never_read(self.port(number), self.protocol(number));
         let stalled = join_all((0..readers).map(ask)).await;
+        let scrapers =
+            join_all((0..SCRAPERS).map(|_| requests::scrape_and_never_read(&self.ops))).await;
         let done = Cell::new(false);
         let large = async {
             let write = |number| async move {
                 let prefix = format!("writer {number}");
-                self.write_with_retries(self.protocol(number), &prefix, WRITTEN_ITEMS).await;
+                self.write_with_retries(number, &prefix, WRITTEN_ITEMS).await;
             };
             timeout(WRITE_LIMIT, join_all((0..writers).map(write))).await.unwrap();
             // The clients that never read are still connected, and must lose their memory all the same.
@@ -115,7 +125,7 @@ impl Target {
             done.set(true);
         };
         let ((), Small { served, retries, longest }) = tokio::join!(large, self.ask_small(&done));
-        drop(stalled);
+        drop((stalled, scrapers));
 
         let read = self.client.send_bytes("BatchGetItem", requests::batch_get()).await.unwrap();
         assert!(read.0 == 200 && read.1.len() > READ_ITEMS * VALUE_BYTES, "{}", read.0);
@@ -145,6 +155,7 @@ async fn overload_nodes(count: usize) {
     create_table(&cluster, TABLE).await;
     let target = Target {
         client: cluster.client(0),
+        admin: Some(Client::new(cluster.admin(0).endpoint(), Some(root_key()))),
         pid: cluster.pid(0).unwrap(),
         ops: cluster.ops_address(0),
         metric_prefix: "stator_api",
@@ -199,6 +210,7 @@ async fn a_cache_lives_and_serves_the_others() {
     };
     let target = Target {
         client: Client::new(&format!("http://{}", address("clients")), Some(root_key())),
+        admin: None,
         pid: cache.id().unwrap(),
         ops: address("ops"),
         metric_prefix: "stator_dax_client",

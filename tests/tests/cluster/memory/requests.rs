@@ -95,6 +95,14 @@ pub(super) async fn ask_and_never_read(client: &Client, protocol: Protocol) -> T
     stream
 }
 
+/// Asks for the metrics 500 times, and returns the connection without reading from it.
+pub(super) async fn scrape_and_never_read(ops: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(ops).await.unwrap();
+    let requests = "GET /metrics HTTP/1.1\r\nhost: ops\r\n\r\n".repeat(500);
+    stream.write_all(requests.as_bytes()).await.unwrap();
+    stream
+}
+
 /// Writes `count` large items once. `false`: an error that SDKs retry, or unprocessed items.
 pub(super) async fn write(client: &Client, protocol: Protocol, prefix: &str, count: usize) -> bool {
     if let Protocol::Native = protocol {
