@@ -297,10 +297,20 @@ impl Client {
         path: &str,
         body: &Value,
     ) -> (StatusCode, Value) {
+        self.try_post_admin_within(port, path, body, Duration::from_secs(60)).await
+    }
+
+    pub(crate) async fn try_post_admin_within(
+        &self,
+        port: u16,
+        path: &str,
+        body: &Value,
+        limit: Duration,
+    ) -> (StatusCode, Value) {
         let request = Request::post(format!("http://127.0.0.1:{port}{path}"))
             .header("content-type", "application/json");
         let body = Bytes::from(serde_json::to_vec(body).unwrap());
-        let sent = self.send(self.admin_signer.as_ref(), request, body, Duration::from_secs(60));
+        let sent = self.send(self.admin_signer.as_ref(), request, body, limit);
         let (status, answer) = sent.await.unwrap();
         (status, serde_json::from_slice(&answer).unwrap_or(Value::Null))
     }

@@ -23,6 +23,7 @@ mod histories;
 mod incomplete_volume;
 mod indexes;
 mod lost_volume;
+mod many_tables;
 mod noise;
 mod removal;
 mod restart;

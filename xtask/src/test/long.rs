@@ -26,6 +26,7 @@ const SEEDED_TESTS: &str = "test(/_caught$/) | test(three_nodes_keep_their_promi
 
 const ENDURANCE: &[(&str, &str)] = &[
     ("STATOR_RECOVERED_TABLES", "2000"),
+    ("STATOR_RESTORED_TABLES", "500"),
     ("STATOR_VOLUME_HARMS", "1000"),
     ("STATOR_CLUSTER_HARMS", "10"),
     ("STATOR_SEQUENCE_STEPS", "5000"),
@@ -36,7 +37,7 @@ const ENDURANCE: &[(&str, &str)] = &[
     ("STATOR_OVERLOAD_SECONDS", "30"),
 ];
 const ENDURANCE_TESTS: &str = "(binary(=cluster) & test(/^(sequences|memory)::|leaders_are_killed|a_paused_node_catches_up/)) \
-    | test(never_stands_still) | test(grows_in_step_with_the_number_of_tables) \
+    | test(never_stands_still) | test(grows_in_step_with_the_number_of_tables) | test(many_tables::) \
     | test(/^incomplete_volume::.*_after_a_/) | (package(stator-dax-proxy) & test(/^(cluster::history|overload)::/))";
 
 /// The files of the conformance suite that use an object store.
