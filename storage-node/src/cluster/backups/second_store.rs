@@ -161,6 +161,9 @@ impl Cluster {
             return Ok(());
         }
         self.look_at_second_store().await;
+        if self.second.mark().is_none() {
+            return Ok(());
+        }
         *self.second.listed.lock().await = None;
         self.list_tables_in(&self.second_history()?).await
     }
