@@ -59,10 +59,16 @@ pub(crate) fn fingerprint(text: &str) -> u64 {
     })
 }
 
+/// Settings of jemalloc, rustc's allocator on Linux. Huge pages that stay mapped save most page faults, which are slow in a VM.
+const RUSTC_ALLOCATOR: &str = "thp:always,metadata_thp:always,dirty_decay_ms:-1,narenas:1";
+
 /// A command in the workspace root that runs the same cargo as this program.
 pub(crate) fn cargo(arguments: &[&str]) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(workspace_root()).args(arguments);
+    if cfg!(target_os = "linux") && std::env::var_os("MALLOC_CONF").is_none() {
+        command.env("MALLOC_CONF", RUSTC_ALLOCATOR);
+    }
     command
 }
 
