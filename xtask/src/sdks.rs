@@ -157,7 +157,8 @@ pub(crate) fn java(sources: &Path, cache: &Path, main: &str) -> Result<Command> 
     )?;
     let mut command = Command::new("java");
     command
-        .arg("-cp")
+        // These programs end before the optimising compiler pays off.
+        .args(["-XX:TieredStopAtLevel=1", "-cp"])
         .arg(format!("{}:{}/*", cache.join("classes").display(), classes.display()))
         .arg(main);
     Ok(command)

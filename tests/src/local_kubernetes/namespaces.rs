@@ -128,6 +128,8 @@ pub(super) fn start_detached(command: &mut Command, log: &Path) -> Result<()> {
         .env_clear()
         .env("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
         .env("HOME", "/")
+        // Go programs collect garbage less often, which leaves more processor time to the tests.
+        .env("GOGC", "300")
         .process_group(0)
         .spawn()
         .with_context(|| format!("cannot start {command:?}"))?;

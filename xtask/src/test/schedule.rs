@@ -87,6 +87,8 @@ fn run_phase(phase: Phase, is_live: bool, is_built: bool) -> Result<Outcome> {
     command
         .arg(junit::folder().join(junit::PROGRAM))
         .args(["test", "--phase", &name])
+        // Many containers set this variable. With it, every start of the AWS CLI or boto3 compiles their modules again.
+        .env_remove("PYTHONDONTWRITEBYTECODE")
         .stdin(Stdio::null());
     if is_built {
         command.env(linted::IS_BUILT, "1");
