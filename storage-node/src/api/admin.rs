@@ -9,6 +9,7 @@
 
 mod backup_store;
 mod metrics;
+mod permission;
 mod restore;
 
 use std::sync::{Arc, OnceLock};
@@ -16,8 +17,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::{Path, Request, State};
-use axum::middleware::Next;
+use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, middleware};
@@ -26,24 +26,21 @@ use http::StatusCode;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use serde::Serialize;
-use stator_kit::access::Principal;
 use stator_kit::clock::WallClock;
 use stator_model::admin::{
     ChooseStateRequest, ClusterStatus, DrainLeadersResponse, NodeState, NodeStatus,
 };
-use stator_model::error::{ApiError, ErrorCode};
+use stator_model::error::ApiError;
 use tokio::time::Instant;
 use tower::ServiceExt as _;
 
 pub use self::metrics::Caches;
-use super::service::{Access, RegionalDatabases, not_verified};
+use self::permission::{Permitted, verify};
+use super::service::{Access, RegionalDatabases};
 use crate::cluster::Cluster;
 use crate::formats::FormatLevel;
 use crate::identity::{Bootstrap, Outcome};
 
-/// The largest body; admin requests need far less.
-const BODY_SIZE_BYTES_MAX: usize = 64 * 1024;
-const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the nodes may take to accept a new format level. Those of a healthy cluster need less.
 const RAISE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long it may take to ask all nodes and to change the catalog.
@@ -74,6 +71,7 @@ impl Admin {
         Arc::new(Self { cluster, bootstrap, access, others, caches, clock, restoring })
     }
 
+    /// The router has no state: a handler gets the `Admin` only from the permission check.
     pub fn router(self: Arc<Self>) -> Router {
         Router::new()
             .route("/v1/cluster", get(cluster))
@@ -98,8 +96,8 @@ impl Admin {
                 "/v1/backup-store/abandon-last-backup/{table}",
                 post(backup_store::abandon_last_backup),
             )
-            .layer(middleware::from_fn_with_state(Arc::clone(&self), verify))
-            .with_state(self)
+            .layer(middleware::from_fn_with_state(self, verify))
+            .with_state(())
     }
 
     fn node_status(&self) -> NodeStatus {
@@ -134,41 +132,7 @@ pub(super) async fn answer(
     http::Response::from_parts(parts, Full::new(body))
 }
 
-/// Verifies the signature, and that the caller may make the request.
-async fn verify(State(admin): State<Arc<Admin>>, request: Request, next: Next) -> Response {
-    let (parts, body) = request.into_parts();
-    let deadline = Instant::now() + BODY_TIMEOUT;
-    let limited = http_body_util::Limited::new(body, BODY_SIZE_BYTES_MAX);
-    let Ok(Ok(body)) = tokio::time::timeout_at(deadline, limited.collect()).await else {
-        return refuse(&ApiError::without_message(ErrorCode::RequestEntityTooLarge));
-    };
-    let body = body.to_bytes();
-    let principal = match &admin.access {
-        Access::AnyCaller => Arc::new(Principal::anonymous()),
-        Access::Signed(verifier) => match verifier.verify(&parts, &body, admin.clock.now()) {
-            Ok(principal) => principal,
-            Err(problem) => return refuse(&not_verified(&problem)),
-        },
-    };
-    let action = match parts.method {
-        http::Method::GET => "stator-admin:Read",
-        _ if parts.uri.path().starts_with("/v1/format-level/") => "stator-admin:RaiseFormats",
-        _ if parts.uri.path().starts_with("/v1/backup-store/") => "stator-admin:ManageBackupStore",
-        _ if parts.uri.path().starts_with("/v1/restore-") => "stator-admin:Restore",
-        _ if parts.uri.path().ends_with("/replace") => "stator-admin:ReplaceNode",
-        _ if parts.uri.path().ends_with("/remove") => "stator-admin:RemoveNode",
-        _ if parts.uri.path().ends_with("/keep") => "stator-admin:RemoveNode",
-        _ if parts.uri.path() == "/v1/choose-state" => "stator-admin:ChooseState",
-        _ if parts.uri.path() == "/v1/scrub" => "stator-admin:Scrub",
-        _ => "stator-admin:DrainLeaders",
-    };
-    if let Err(denied) = stator_kit::access::authorize(&principal, action, "*") {
-        return refuse(&ApiError::new(ErrorCode::AccessDeniedException, denied.to_string()));
-    }
-    next.run(Request::from_parts(parts, Body::from(body))).await
-}
-
-async fn cluster(State(admin): State<Arc<Admin>>) -> Response {
+async fn cluster(admin: Permitted) -> Response {
     match admin.cluster.get() {
         Some(cluster) => {
             let (status, backup_store) =
@@ -183,11 +147,11 @@ async fn cluster(State(admin): State<Arc<Admin>>) -> Response {
     }
 }
 
-async fn node(State(admin): State<Arc<Admin>>) -> Response {
+async fn node(admin: Permitted) -> Response {
     Json(admin.node_status()).into_response()
 }
 
-async fn drain_leaders(State(admin): State<Arc<Admin>>, Path(name): Path<String>) -> Response {
+async fn drain_leaders(admin: Permitted, Path(name): Path<String>) -> Response {
     let Some(cluster) = admin.cluster.get() else {
         return plain(StatusCode::SERVICE_UNAVAILABLE, "this node is not part of a cluster");
     };
@@ -200,7 +164,7 @@ async fn drain_leaders(State(admin): State<Arc<Admin>>, Path(name): Path<String>
     }
 }
 
-async fn partitions(State(admin): State<Arc<Admin>>, Path(name): Path<String>) -> Response {
+async fn partitions(admin: Permitted, Path(name): Path<String>) -> Response {
     let Some(cluster) = admin.cluster.get() else { return ask_another() };
     match cluster.partitions_of(&name, Instant::now() + NODES_TIMEOUT).await {
         Ok(None) => plain(StatusCode::NOT_FOUND, "no table of this name"),
@@ -208,22 +172,22 @@ async fn partitions(State(admin): State<Arc<Admin>>, Path(name): Path<String>) -
     }
 }
 
-async fn replace_node(State(admin): State<Arc<Admin>>, Path(name): Path<String>) -> Response {
+async fn replace_node(admin: Permitted, Path(name): Path<String>) -> Response {
     let Some(cluster) = admin.cluster.get() else { return ask_another() };
     answer_with(cluster.replace_node(&name, Instant::now() + NODES_TIMEOUT).await)
 }
 
-async fn remove_node(State(admin): State<Arc<Admin>>, Path(name): Path<String>) -> Response {
+async fn remove_node(admin: Permitted, Path(name): Path<String>) -> Response {
     let Some(cluster) = admin.cluster.get() else { return ask_another() };
     answer_with(cluster.remove_node(&name, Instant::now() + NODES_TIMEOUT).await)
 }
 
-async fn keep_node(State(admin): State<Arc<Admin>>, Path(name): Path<String>) -> Response {
+async fn keep_node(admin: Permitted, Path(name): Path<String>) -> Response {
     let Some(cluster) = admin.cluster.get() else { return ask_another() };
     answer_with(cluster.keep_node(&name, Instant::now() + NODES_TIMEOUT).await)
 }
 
-async fn choose_state(State(admin): State<Arc<Admin>>, body: Bytes) -> Response {
+async fn choose_state(admin: Permitted, body: Bytes) -> Response {
     let Some(cluster) = admin.cluster.get() else { return ask_another() };
     let request = if body.is_empty() {
         Ok(ChooseStateRequest::default())
@@ -238,7 +202,7 @@ async fn choose_state(State(admin): State<Arc<Admin>>, body: Bytes) -> Response 
     }
 }
 
-async fn scrub(State(admin): State<Arc<Admin>>) -> Response {
+async fn scrub(admin: Permitted) -> Response {
     let Some(cluster) = admin.cluster.get() else { return ask_another() };
     Json(cluster.scrub_now().await).into_response()
 }
@@ -254,7 +218,7 @@ fn answer_with<T: Serialize>(answer: Result<T, ApiError>) -> Response {
     }
 }
 
-async fn raise_formats(State(admin): State<Arc<Admin>>, Path(level): Path<u8>) -> Response {
+async fn raise_formats(admin: Permitted, Path(level): Path<u8>) -> Response {
     let Some(cluster) = admin.cluster.get() else {
         return plain(StatusCode::SERVICE_UNAVAILABLE, "this node is not part of a cluster");
     };

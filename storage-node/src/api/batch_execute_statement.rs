@@ -14,20 +14,21 @@ use stator_model::operations::{
 use stator_model::partiql::{Select, Statement, WriteKind};
 use stator_model::value::item_size_bytes;
 
+use super::call::{Call, Gate};
 use super::consumed::{ByTable, Consumed, write_reports};
-use super::memory::ITEM_COST_BYTES;
+use super::memory::{ITEM_COST_BYTES, grow_reservation};
 use super::partiql::{
     EXISTS_ALONE, parse_statement, plan_write, returned, run_write, select, shaped,
 };
 use super::read_source::table_with;
 use super::request::{NamedItems, duplicate_keys};
 use super::respond::Body;
-use super::service::Call;
 use crate::cluster::Table;
 use crate::table::codec_json::attributes_to_json;
 
 /// A statement that may be executed, with its table.
 struct Target<'a> {
+    call: Call<'a>,
     statement: Authorized<&'a Statement>,
     table: Arc<Table>,
 }
@@ -58,13 +59,13 @@ impl From<ApiError> for Failure {
     }
 }
 
-pub(super) async fn run(mut call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = BatchExecuteStatementRequest::parse(&call.body)?;
+pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let request = BatchExecuteStatementRequest::parse(gate.body())?;
     let statements: Vec<_> = request.statements.iter().map(parse).collect();
     let mut prepared = Vec::with_capacity(statements.len());
     for (asked, statement) in request.statements.iter().zip(&statements) {
         let target = match statement {
-            Ok(statement) => target(&call, statement).await,
+            Ok(statement) => target(gate, statement).await,
             Err(error) => Err(error.clone()),
         };
         prepared.push(Prepared { asked, statement, target });
@@ -72,8 +73,11 @@ pub(super) async fn run(mut call: Call<'_>) -> Result<Bytes, ApiError> {
     check_kinds(&statements)?;
     check_distinct(&prepared)?;
     let reads = statements.iter().flatten().filter(|statement| statement.is_read()).count();
-    call.reserve_more(reads * ITEM_COST_BYTES).await?;
-    let answers = join_all(prepared.iter().map(|one| run_one(&call, one))).await;
+    let waited = grow_reservation(gate.memory(), reads * ITEM_COST_BYTES).await?;
+    for target in prepared.iter_mut().filter_map(|one| one.target.as_mut().ok()) {
+        target.call.deadline += waited;
+    }
+    let answers = join_all(prepared.iter().map(run_one)).await;
     Ok(response(&prepared, &answers, request.return_consumed_capacity))
 }
 
@@ -84,10 +88,10 @@ fn parse(asked: &StatementRequest) -> Result<Statement, ApiError> {
     }
 }
 
-async fn target<'a>(call: &Call<'_>, statement: &'a Statement) -> Result<Target<'a>, ApiError> {
-    let authorized = call.authorized(statement)?;
-    let table = table_with(call, statement.table(), statement.index()).await?;
-    Ok(Target { statement: authorized, table })
+async fn target<'a>(gate: &Gate<'a>, statement: &'a Statement) -> Result<Target<'a>, ApiError> {
+    let (call, authorized) = gate.authorize_items(statement)?;
+    let table = table_with(&call, statement.table(), statement.index()).await?;
+    Ok(Target { call, statement: authorized, table })
 }
 
 /// Refuses a batch that both reads and writes. Statements that could not be parsed count as neither.
@@ -104,7 +108,9 @@ fn check_kinds(statements: &[Result<Statement, ApiError>]) -> Result<(), ApiErro
 
 fn check_distinct(prepared: &[Prepared<'_>]) -> Result<(), ApiError> {
     let mut named = NamedItems::default();
-    for Target { statement, table } in prepared.iter().filter_map(|one| one.target.as_ref().ok()) {
+    for Target { statement, table, .. } in
+        prepared.iter().filter_map(|one| one.target.as_ref().ok())
+    {
         if let Some(key) = statement.target(&table.key_schema)
             && !named.add(table, &key)
         {
@@ -114,7 +120,7 @@ fn check_distinct(prepared: &[Prepared<'_>]) -> Result<(), ApiError> {
     Ok(())
 }
 
-async fn run_one(call: &Call<'_>, prepared: &Prepared<'_>) -> Answer {
+async fn run_one(prepared: &Prepared<'_>) -> Answer {
     let failed = |failure: Failure, units: f64| Answer {
         item: Err(failure),
         consumed: Consumed::of_table(units),
@@ -127,11 +133,11 @@ async fn run_one(call: &Call<'_>, prepared: &Prepared<'_>) -> Answer {
     let executed = match statement {
         Statement::Select(read) => {
             let consistent = prepared.asked.consistent_read;
-            read_one(call, target, read, consistent).await.map_err(Failure::from)
+            read_one(target, read, consistent).await.map_err(Failure::from)
         }
         _ => {
             let on_failure = prepared.asked.return_values_on_condition_check_failure;
-            write_one(call, target, on_failure).await
+            write_one(target, on_failure).await
         }
     };
     match executed {
@@ -145,13 +151,12 @@ async fn run_one(call: &Call<'_>, prepared: &Prepared<'_>) -> Answer {
 }
 
 async fn write_one(
-    call: &Call<'_>,
     target: &Target<'_>,
     on_failure: ReturnValuesOnConditionCheckFailure,
 ) -> Result<(Option<Vec<u8>>, Consumed), Failure> {
     let plan = plan_write(target.statement, &target.table)?;
     let met_item = matches!(plan.kind, WriteKind::Update(_));
-    let outcome = run_write(call, &target.table, plan, on_failure)
+    let outcome = run_write(&target.call, &target.table, plan, on_failure)
         .await
         .map_err(|error| Failure { error, met_item })?;
     let item = returned(&target.statement, &outcome)
@@ -167,7 +172,6 @@ async fn write_one(
 
 /// Reads one item by its whole key.
 async fn read_one(
-    call: &Call<'_>,
     target: &Target<'_>,
     read: &Select,
     consistent: bool,
@@ -179,7 +183,7 @@ async fn read_one(
              where clause.",
         ));
     }
-    let selected = select(call, table, read, consistent, None, None).await?;
+    let selected = select(&target.call, table, read, consistent, None, None).await?;
     let item = shaped(read, selected.items_json)?;
     Ok(((!item.is_empty()).then_some(item), selected.consumed))
 }

@@ -13,11 +13,11 @@ use stator_model::key::PrimaryKey;
 use stator_model::operations::{BatchGetItemRequest, KeysAndAttributes, ReturnConsumedCapacity};
 
 use self::rounds::Rounds;
+use super::call::{Call, Gate};
 use super::consumed::{Consumed, write_reports};
 use super::get_item::write_stored;
 use super::request::{NamedItems, active_table};
 use super::respond::Body;
-use super::service::Call;
 use crate::cluster::Table;
 
 /// After so much JSON, other requests get the thread. It takes about half a millisecond to write.
@@ -43,13 +43,11 @@ struct TableAnswer {
     processed: usize,
 }
 
-pub(super) async fn run(mut call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = BatchGetItemRequest::parse(&call.body)?;
+pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let request = BatchGetItemRequest::parse(gate.body())?;
     let mode = request.return_consumed_capacity;
-    let mut validated = Vec::with_capacity(request.request_items.len());
-    for table in request.into_tables() {
-        validated.push(call.authorized(table)?.validate()?);
-    }
+    let (mut call, validated) =
+        gate.authorize_each(request.into_tables(), |table| table.validate())?;
     let mut reads = Vec::with_capacity(validated.len());
     for (asked, projection) in validated {
         let table = active_table(&call, &asked.table_name).await?;
@@ -61,7 +59,7 @@ pub(super) async fn run(mut call: Call<'_>) -> Result<Bytes, ApiError> {
         reads.push(TableRead { given, table, asked, keys, projection });
     }
     let answers = read_tables(&mut call, &reads).await?;
-    Ok(response(&reads, &answers, mode, call.body.len()))
+    Ok(response(&reads, &answers, mode, gate.body().len()))
 }
 
 fn keys_of(table: &Table, asked: &KeysAndAttributes) -> Result<Vec<PrimaryKey>, ApiError> {

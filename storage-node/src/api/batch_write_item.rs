@@ -10,11 +10,11 @@ use stator_model::error::{ApiError, ErrorCode};
 use stator_model::json::{Object, write_list};
 use stator_model::operations::{BatchWriteItemRequest, WriteRequest};
 
+use super::call::{Call, Gate};
 use super::consumed::{Consumed, write_reports};
 use super::item_collection::Collections;
 use super::request::{NamedItems, active_table};
 use super::respond::Body;
-use super::service::Call;
 use super::write::WriteTerms;
 use crate::cluster::ItemWrite;
 use crate::table::WriteAction;
@@ -45,8 +45,9 @@ struct Done<'a> {
     writes: Vec<&'a ItemWrite>,
 }
 
-pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let mut request = call.authorized(BatchWriteItemRequest::parse(&call.body)?)?.into_request();
+pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let (call, request) = gate.authorize_items(BatchWriteItemRequest::parse(gate.body())?)?;
+    let mut request = request.into_request();
     let mut by_table = std::mem::take(&mut request.request_items);
     let writes = checked_writes(&call, &mut by_table).await?;
     let running = writes.iter().map(|one| call.cluster.write(&one.write, call.deadline));

@@ -7,8 +7,8 @@ use stator_model::operations::{
     ListBulkOperationsRequest, Operation, StartBulkPutItemsRequest,
 };
 
-use super::request::{authorize, authorize_table, newest_catalog, table_name};
-use super::service::Call;
+use super::call::Gate;
+use super::request::newest_catalog;
 
 /// What a caller needs for the table itself (developer guide, "Bulk put items considerations").
 const PUT: &str = "dynamodb:BulkPutItems";
@@ -16,35 +16,35 @@ const PUT: &str = "dynamodb:BulkPutItems";
 const START: &str = "dynamodb:StartBulkOperation";
 
 /// The ARN of all bulk operations.
-fn all(call: &Call<'_>) -> String {
-    let (region, account_id) = (call.cluster.region(), call.cluster.account_id());
+fn all(gate: &Gate<'_>) -> String {
+    let (region, account_id) = (gate.region(), gate.account_id());
     format!("arn:aws:dynamodb:{region}:{account_id}:bulk-operation/*")
 }
 
-pub(super) async fn start(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = StartBulkPutItemsRequest::parse(&call.body)?;
-    authorize(&call, START, &all(&call))?;
-    authorize_table(&call, PUT, table_name(&call, &request.table_name)?)?;
+pub(super) async fn start(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let request = StartBulkPutItemsRequest::parse(gate.body())?;
+    gate.authorize(START, &all(gate))?;
+    let call = gate.authorize_table(PUT, gate.table_name(&request.table_name)?)?;
     call.cluster.start_bulk_put(&request, call.deadline).await
 }
 
-pub(super) async fn describe(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let arn = DescribeBulkOperationRequest::parse(&call.body)?.bulk_operation_arn;
-    authorize(&call, Operation::DescribeBulkOperation.action(), &arn)?;
+pub(super) async fn describe(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let arn = DescribeBulkOperationRequest::parse(gate.body())?.bulk_operation_arn;
+    let call = gate.authorize(Operation::DescribeBulkOperation.action(), &arn)?;
     newest_catalog(&call).await?;
     let bulk_operation_description = call.cluster.describe_bulk_put(&arn)?;
     Ok(DescribeBulkOperationResponse { bulk_operation_description }.to_json().into())
 }
 
-pub(super) async fn list(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = ListBulkOperationsRequest::parse(&call.body)?;
-    authorize(&call, Operation::ListBulkOperations.action(), &all(&call))?;
+pub(super) async fn list(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let request = ListBulkOperationsRequest::parse(gate.body())?;
+    let call = gate.authorize(Operation::ListBulkOperations.action(), &all(gate))?;
     newest_catalog(&call).await?;
     Ok(call.cluster.list_bulk_puts(&request)?.to_json().into())
 }
 
-pub(super) async fn cancel(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let arn = CancelBulkOperationRequest::parse(&call.body)?.bulk_operation_arn;
-    authorize(&call, Operation::CancelBulkOperation.action(), &arn)?;
+pub(super) async fn cancel(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let arn = CancelBulkOperationRequest::parse(gate.body())?.bulk_operation_arn;
+    let call = gate.authorize(Operation::CancelBulkOperation.action(), &arn)?;
     call.cluster.cancel_bulk_put(arn, call.deadline).await
 }

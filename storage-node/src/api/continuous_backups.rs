@@ -7,21 +7,21 @@ use stator_model::operations::{
     backup_table_not_found,
 };
 
-use super::request::{change_table, described_table, table_name};
-use super::service::Call;
+use super::call::Gate;
+use super::request::described_table;
 use crate::cluster::message::ControlOperation;
 
-pub(super) async fn update(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = UpdateContinuousBackupsRequest::parse(&call.body)?;
-    let message = ControlOperation::UpdateContinuousBackups;
-    change_table(&call, Operation::UpdateContinuousBackups, &request.table_name, message).await?;
-    let name = table_name(&call, &request.table_name)?;
+pub(super) async fn update(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let request = UpdateContinuousBackupsRequest::parse(gate.body())?;
+    let name = gate.table_name(&request.table_name)?;
+    let call = gate.authorize_table(Operation::UpdateContinuousBackups.action(), name)?;
+    call.control(ControlOperation::UpdateContinuousBackups).await?;
     Ok(call.cluster.continuous_backups_soon(name, call.deadline).await?.to_json().into())
 }
 
-pub(super) async fn describe(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let given = DescribeContinuousBackupsRequest::parse(&call.body)?.table_name;
+pub(super) async fn describe(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let given = DescribeContinuousBackupsRequest::parse(gate.body())?.table_name;
     let operation = Operation::DescribeContinuousBackups;
-    let table = described_table(&call, operation, &given, backup_table_not_found).await?;
+    let (call, table) = described_table(gate, operation, &given, backup_table_not_found).await?;
     Ok(call.cluster.continuous_backups(&table).await.to_json().into())
 }

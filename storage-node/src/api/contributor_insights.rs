@@ -8,33 +8,33 @@ use stator_model::operations::{
     ListContributorInsightsResponse, Operation, UpdateContributorInsightsRequest,
 };
 
-use super::request::{authorize, change_table, described_table, newest_catalog, table_name};
-use super::service::Call;
+use super::call::Gate;
+use super::request::{change_table, described_table, newest_catalog};
 use crate::cluster::message::ControlOperation;
 
-pub(super) async fn update(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = UpdateContributorInsightsRequest::parse(&call.body)?;
+pub(super) async fn update(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let request = UpdateContributorInsightsRequest::parse(gate.body())?;
     let message = ControlOperation::UpdateContributorInsights;
-    change_table(&call, Operation::UpdateContributorInsights, &request.table_name, message).await
+    change_table(gate, Operation::UpdateContributorInsights, &request.table_name, message).await
 }
 
-pub(super) async fn describe(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = DescribeContributorInsightsRequest::parse(&call.body)?;
+pub(super) async fn describe(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let request = DescribeContributorInsightsRequest::parse(gate.body())?;
     let (operation, given) = (Operation::DescribeContributorInsights, &request.table_name);
-    let table = described_table(&call, operation, given, ApiError::table_not_found).await?;
+    let (_, table) = described_table(gate, operation, given, ApiError::table_not_found).await?;
     Ok(table.contributor_insights(request.index_name.as_deref())?.to_json().into())
 }
 
 /// The token names the table and the index after which the page begins, in the order of names.
-pub(super) async fn list(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = ListContributorInsightsRequest::parse(&call.body)?;
-    authorize(&call, Operation::ListContributorInsights.action(), "*")?;
+pub(super) async fn list(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let request = ListContributorInsightsRequest::parse(gate.body())?;
+    let call = gate.authorize(Operation::ListContributorInsights.action(), "*")?;
     newest_catalog(&call).await?;
     let state = call.cluster.catalog().current();
     let tables = match &request.table_name {
         None => state.tables.values().filter(|table| !table.row.is_hidden()).cloned().collect(),
         Some(given) => {
-            let name = table_name(&call, given)?;
+            let name = gate.table_name(given)?;
             let table = state.tables.get(name);
             vec![table.cloned().ok_or_else(|| ApiError::table_not_found(name))?]
         }

@@ -4,12 +4,12 @@ use bytes::Bytes;
 use stator_model::error::ApiError;
 use stator_model::operations::{CreateTableRequest, Operation};
 
+use super::call::Gate;
 use super::request::change_table;
-use super::service::Call;
 use crate::cluster::message::ControlOperation;
 
-pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = CreateTableRequest::parse(&call.body)?;
+pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let request = CreateTableRequest::parse(gate.body())?;
     let message = ControlOperation::CreateTable;
-    change_table(&call, Operation::CreateTable, &request.settings.table_name, message).await
+    change_table(gate, Operation::CreateTable, &request.settings.table_name, message).await
 }

@@ -4,10 +4,11 @@ use bytes::Bytes;
 use stator_model::error::ApiError;
 use stator_model::operations::DeleteItemRequest;
 
-use super::service::Call;
+use super::call::Gate;
 use super::write;
 
-pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let write = call.authorized(DeleteItemRequest::parse(&call.body)?)?.validate()?;
+pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let (call, request) = gate.authorize_items(DeleteItemRequest::parse(gate.body())?)?;
+    let write = request.validate()?;
     write::run(call, write).await
 }

@@ -5,12 +5,12 @@ use bytes::Bytes;
 use stator_model::error::ApiError;
 use stator_model::operations::{DeleteTableRequest, Operation};
 
+use super::call::Gate;
 use super::request::change_table;
-use super::service::Call;
 use crate::cluster::message::ControlOperation;
 
-pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = DeleteTableRequest::parse(&call.body)?;
+pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let request = DeleteTableRequest::parse(gate.body())?;
     let message = ControlOperation::DeleteTable;
-    change_table(&call, Operation::DeleteTable, &request.table_name, message).await
+    change_table(gate, Operation::DeleteTable, &request.table_name, message).await
 }

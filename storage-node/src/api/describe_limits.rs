@@ -6,19 +6,18 @@ use stator_model::operations::{
     DescribeEndpointsResponse, DescribeLimitsResponse, Operation, parse_no_members,
 };
 
-use super::request::authorize;
-use super::service::Call;
+use super::call::Gate;
 
-pub(super) fn limits(call: &Call<'_>) -> Result<Bytes, ApiError> {
-    parse_no_members(&call.body)?;
-    authorize(call, Operation::DescribeLimits.action(), "*")?;
+pub(super) fn limits(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    parse_no_members(gate.body())?;
+    gate.authorize(Operation::DescribeLimits.action(), "*")?;
     Ok(DescribeLimitsResponse::default().to_json().into())
 }
 
 /// Answers the address that the client has used for this request.
-pub(super) fn endpoints(call: &Call<'_>) -> Result<Bytes, ApiError> {
-    parse_no_members(&call.body)?;
-    authorize(call, Operation::DescribeEndpoints.action(), "*")?;
+pub(super) fn endpoints(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    parse_no_members(gate.body())?;
+    let call = gate.authorize(Operation::DescribeEndpoints.action(), "*")?;
     let address = call
         .host
         .map_or_else(|| format!("dynamodb.{}.amazonaws.com", call.cluster.region()), str::to_owned);

@@ -11,8 +11,8 @@ use stator_model::operations::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::request::{authorize, newest_catalog};
-use super::service::Call;
+use super::call::{Call, Gate};
+use super::request::newest_catalog;
 use super::streams::find_stream;
 use crate::cluster::message::ShardOutcome;
 use crate::cluster::streams::StreamSource;
@@ -20,9 +20,9 @@ use crate::table::shards::{sequence_number, shard_id};
 
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
-pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = DescribeStreamRequest::parse(&call.body)?;
-    authorize(&call, Operation::DescribeStream.action(), &request.stream_arn)?;
+pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let request = DescribeStreamRequest::parse(gate.body())?;
+    let call = gate.authorize(Operation::DescribeStream.action(), &request.stream_arn)?;
     let (source, by_partition) = whole_lineage(&call, &request.stream_arn).await?;
     let mut shards = Vec::new();
     for (partition, outcomes) in &by_partition {

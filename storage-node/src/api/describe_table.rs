@@ -5,22 +5,26 @@ use stator_model::error::{ApiError, ErrorCode};
 use stator_model::operations::{DescribeTableRequest, DescribeTableResponse, Operation};
 use stator_model::table::table_name_of;
 
+use super::call::Gate;
 use super::request::described_table;
-use super::service::Call;
 
-pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let given = DescribeTableRequest::parse(&call.body)?.table_name;
+pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let given = DescribeTableRequest::parse(gate.body())?.table_name;
     let operation = Operation::DescribeTable;
-    let table = described_table(&call, operation, &given, ApiError::table_not_found).await;
-    let table = table.map_err(|error| with_failed_restore(&call, error, &given))?;
+    let found = described_table(gate, operation, &given, ApiError::table_not_found).await;
+    let (call, table) = found.map_err(|error| with_failed_restore(gate, error, &given))?;
     Ok(DescribeTableResponse { table: call.cluster.describe(&table) }.to_json().into())
 }
 
 /// Whoever waits for a restored table asks for it until it is active. If it is gone, that is the place to say why.
-fn with_failed_restore(call: &Call<'_>, mut error: ApiError, given: &str) -> ApiError {
+fn with_failed_restore(gate: &Gate<'_>, mut error: ApiError, given: &str) -> ApiError {
+    let name = table_name_of(given);
+    let Ok(call) = gate.authorize_table(Operation::DescribeTable.action(), name) else {
+        return error;
+    };
     let state = call.cluster.catalog().current();
     if error.code == ErrorCode::ResourceNotFoundException
-        && let Some(reason) = state.failed_restore(table_name_of(given))
+        && let Some(reason) = state.failed_restore(name)
         && let Some(message) = &mut error.message
     {
         message.push_str(". It could not be restored: ");

@@ -7,20 +7,20 @@ use stator_model::json::{write_item, write_text};
 use stator_model::operations::ExecuteStatementRequest;
 use stator_model::partiql::{NextToken, Select, Statement, statement_digest};
 
+use super::call::Gate;
 use super::consumed::Consumed;
 use super::partiql::{
     EXISTS_ALONE, Selected, parse_statement, plan_write, returned, run_write, select, shaped,
 };
 use super::read_source::table_with;
 use super::respond::Body;
-use super::service::Call;
 use crate::cluster::message::WriteOutcome;
 use crate::table::codec_json::attributes_to_json;
 
-pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = ExecuteStatementRequest::parse(&call.body)?;
+pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let request = ExecuteStatementRequest::parse(gate.body())?;
     let statement = parse_statement(&request.statement, &request.parameters)?;
-    let authorized = call.authorized(&statement)?;
+    let (call, authorized) = gate.authorize_items(&statement)?;
     let table = table_with(&call, statement.table(), statement.index()).await?;
     match &statement {
         Statement::Select(read) => {

@@ -14,21 +14,20 @@ use stator_model::partiql::{
     ItemWritePlan, Select, Statement, WriteKind, key_mismatch, select_columns, statement_digest,
 };
 
+use super::call::{Call, Gate};
 use super::get_item::unreadable;
 use super::partiql::{duplicate_item, item_write, parse_statement, plan_write};
 use super::request::{NamedItems, active_table};
 use super::respond::Body;
-use super::service::Call;
 use super::transact_capacity;
 use super::transaction::{self, Prepared, two_on_one_item};
 use crate::cluster::{Table, TransactAction, TransactWrite, TransactionToken};
 use crate::table::StoredItem;
 
-pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = ExecuteTransactionRequest::parse(&call.body)?;
+pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let request = ExecuteTransactionRequest::parse(gate.body())?;
     let statements = statements(&request)?;
-    let authorized = statements.iter().map(|statement| call.authorized(statement));
-    let authorized = authorized.collect::<Result<Vec<_>, _>>()?;
+    let (call, authorized) = gate.authorize_each(&statements, Ok)?;
     let tables = tables(&call, &authorized).await?;
     if statements.iter().all(Statement::is_read) {
         read(&call, &request, &authorized, &tables).await

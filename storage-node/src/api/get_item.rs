@@ -7,14 +7,14 @@ use stator_model::expression::ProjectionExpression;
 use stator_model::json::write_item;
 use stator_model::operations::GetItemRequest;
 
+use super::call::Gate;
 use super::request::active_table;
 use super::respond::Body;
-use super::service::Call;
 use crate::table::StoredItem;
 use crate::table::codec::CodecError;
 
-pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = call.authorized(GetItemRequest::parse(&call.body)?)?;
+pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let (call, request) = gate.authorize_items(GetItemRequest::parse(gate.body())?)?;
     let (request, projection) = request.validate()?;
     let table = active_table(&call, &request.table_name).await?;
     let key = table.key_schema.key_from_map(&request.key)?;

@@ -8,8 +8,7 @@ use stator_model::operations::{
 use stator_model::value::Item;
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::request::authorize;
-use super::service::Call;
+use super::call::{Call, Gate};
 use super::shard_iterator::ShardPlace;
 use super::streams::{find_stream, no_such_stream};
 use crate::cluster::streams::StreamSource;
@@ -18,12 +17,12 @@ use crate::table::change_log::{ChangePosition, StreamEvent, StreamRecord};
 use crate::table::codec::{CodecError, decode_attributes};
 use crate::table::shards::sequence_number;
 
-pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = GetRecordsRequest::parse(&call.body)?;
-    let cluster_id = call.cluster.identity().founding.cluster_id;
-    let now_millis = call.cluster.now_millis();
+pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let request = GetRecordsRequest::parse(gate.body())?;
+    let cluster_id = gate.cluster_id();
+    let now_millis = gate.now_millis();
     let (arn, place) = ShardPlace::from_iterator(&request.shard_iterator, cluster_id, now_millis)?;
-    authorize(&call, Operation::GetRecords.action(), arn)?;
+    let call = gate.authorize(Operation::GetRecords.action(), arn)?;
     let source = find_stream(&call, arn).await?;
     if source.storage_id != place.storage_id || source.row.enabled_millis != place.enabled_millis {
         return Err(no_such_stream(arn));

@@ -6,8 +6,7 @@ use stator_model::operations::{
     GetShardIteratorRequest, GetShardIteratorResponse, Operation, ShardIteratorStart,
 };
 
-use super::request::authorize;
-use super::service::Call;
+use super::call::Gate;
 use super::shard_iterator::ShardPlace;
 use super::streams::find_stream;
 use crate::cluster::message::StreamPlace;
@@ -15,9 +14,9 @@ use crate::cluster::streams::no_such_shard;
 use crate::table::change_log::ChangePosition;
 use crate::table::shards::{parse_sequence_number, parse_shard_id};
 
-pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = GetShardIteratorRequest::parse(&call.body)?;
-    authorize(&call, Operation::GetShardIterator.action(), &request.stream_arn)?;
+pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let request = GetShardIteratorRequest::parse(gate.body())?;
+    let call = gate.authorize(Operation::GetShardIterator.action(), &request.stream_arn)?;
     let now_millis = call.cluster.now_millis();
     let (place, since_millis) = place(&request.start, now_millis)?;
     let source =
@@ -38,7 +37,7 @@ pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
         since_millis,
         issued_millis: now_millis,
     };
-    let cluster_id = call.cluster.identity().founding.cluster_id;
+    let cluster_id = gate.cluster_id();
     let response = GetShardIteratorResponse {
         shard_iterator: place.to_iterator(&request.stream_arn, cluster_id),
     };

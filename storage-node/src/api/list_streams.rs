@@ -4,14 +4,14 @@ use bytes::Bytes;
 use stator_model::error::ApiError;
 use stator_model::operations::{ListStreamsRequest, ListStreamsResponse, Operation, StreamSummary};
 
-use super::request::{authorize, newest_catalog, table_name};
-use super::service::Call;
+use super::call::Gate;
+use super::request::newest_catalog;
 use super::streams::stream_arn;
 
-pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = ListStreamsRequest::parse(&call.body)?;
-    authorize(&call, Operation::ListStreams.action(), "*")?;
-    let table = request.table_name.as_deref().map(|given| table_name(&call, given)).transpose()?;
+pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let request = ListStreamsRequest::parse(gate.body())?;
+    let call = gate.authorize(Operation::ListStreams.action(), "*")?;
+    let table = request.table_name.as_deref().map(|given| gate.table_name(given)).transpose()?;
     newest_catalog(&call).await?;
     let mut streams: Vec<StreamSummary> = call
         .cluster

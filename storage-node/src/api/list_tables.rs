@@ -6,12 +6,12 @@ use bytes::Bytes;
 use stator_model::error::ApiError;
 use stator_model::operations::{ListTablesRequest, ListTablesResponse, Operation};
 
-use super::request::{authorize, newest_catalog};
-use super::service::Call;
+use super::call::Gate;
+use super::request::newest_catalog;
 
-pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = ListTablesRequest::parse(&call.body)?;
-    authorize(&call, Operation::ListTables.action(), "*")?;
+pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let request = ListTablesRequest::parse(gate.body())?;
+    let call = gate.authorize(Operation::ListTables.action(), "*")?;
     newest_catalog(&call).await?;
     let state = call.cluster.catalog().current();
     let after = match &request.exclusive_start_table_name {

@@ -3,13 +3,16 @@
 //! Most reads cannot know the size of their answer, and it is usually small. They reserve when they have it. A write cannot be
 //! refused once it has happened, and some reads collect much while they wait for other nodes. Both reserve for the worst case first.
 
+use std::time::Duration;
+
 use stator_front::throttled;
+use stator_kit::memory::Reservation;
 use stator_model::error::ApiError;
 use stator_model::limits::ITEM_SIZE_BYTES_MAX;
 use stator_model::operations::Operation;
 use tokio::time::Instant;
 
-use super::service::Call;
+use super::call::Call;
 
 /// The largest item as it is stored, and as JSON.
 pub(super) const ITEM_COST_BYTES: usize = 2 * ITEM_SIZE_BYTES_MAX;
@@ -26,14 +29,25 @@ impl Call<'_> {
 
     /// As [`Self::reserve_more`], for the last step of an operation.
     pub(super) async fn deadline_after_reserving(&self, bytes: usize) -> Result<Instant, ApiError> {
-        let total = self.memory.bytes().saturating_add(bytes);
-        if self.memory.try_reserve(total) {
-            return Ok(self.deadline);
-        }
-        let started = Instant::now();
-        self.memory.reserve(total).await.map_err(throttled)?;
-        Ok(self.deadline + started.elapsed())
+        Ok(self.deadline + grow_reservation(self.memory, bytes).await?)
     }
+}
+
+/// Returns how long it has waited for the `bytes`.
+///
+/// # Errors
+/// ThrottlingException.
+pub(super) async fn grow_reservation(
+    memory: &Reservation,
+    bytes: usize,
+) -> Result<Duration, ApiError> {
+    let total = memory.bytes().saturating_add(bytes);
+    if memory.try_reserve(total) {
+        return Ok(Duration::ZERO);
+    }
+    let started = Instant::now();
+    memory.reserve(total).await.map_err(throttled)?;
+    Ok(started.elapsed())
 }
 
 /// Whether the operation changes nothing and may have a large answer. The node drops such an answer if it has no room for it.

@@ -10,7 +10,7 @@ use stator_model::partiql::{ItemWritePlan, Statement, WriteKind};
 use stator_model::value::AttributeValue;
 
 pub(super) use self::select::{Selected, select, shaped};
-use super::service::Call;
+use super::call::Call;
 use super::write::{self, WriteTerms};
 use crate::cluster::message::WriteOutcome;
 use crate::cluster::{ItemWrite, Table, WriteTexts};

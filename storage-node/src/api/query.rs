@@ -8,9 +8,9 @@ use stator_model::expression::KeyConditionExpression;
 use stator_model::operations::{QueryRequest, ValidatedPage, ValidatedQuery};
 use stator_model::value::Item;
 
+use super::call::Gate;
 use super::page::{page_query, response};
 use super::read_source::{self, Reading};
-use super::service::Call;
 use crate::cluster::Table;
 use crate::table::IndexDefinition;
 use crate::table::keys::{KeyRange, item_key, partition_key_prefix, query_range};
@@ -18,8 +18,9 @@ use crate::table::keys::{KeyRange, item_key, partition_key_prefix, query_range};
 const OUTSIDE: &str = "The provided starting key is outside query boundaries based on provided \
                        conditions";
 
-pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let query = call.authorized(QueryRequest::parse(&call.body)?)?.validate()?;
+pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let (call, request) = gate.authorize_items(QueryRequest::parse(gate.body())?)?;
+    let query = request.validate()?;
     let ValidatedQuery { key_condition, scan_index_forward: is_forward, page, .. } = query;
     let ValidatedPage { table_name, options, filter, projection, texts, .. } = page;
     let index_name = options.index_name.as_deref();

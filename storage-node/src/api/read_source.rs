@@ -13,8 +13,8 @@ use stator_model::key::{KeyAttribute, check_not_empty};
 use stator_model::operations::Select;
 use stator_model::value::Item;
 
+use super::call::Call;
 use super::request::active_table;
-use super::service::Call;
 use crate::cluster::catalog::rows::IndexStatusRow;
 use crate::cluster::{PageSource, Table};
 use crate::table::IndexDefinition;

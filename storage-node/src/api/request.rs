@@ -1,92 +1,22 @@
-//! What operations share: authorisation, and finding a table by name or ARN.
+//! What operations share: finding a table by name or ARN.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use stator_model::error::{ApiError, ErrorCode};
+use stator_model::error::ApiError;
 use stator_model::key::PrimaryKey;
-use stator_model::operations::{Authorized, NeedsPermission, Operation};
+use stator_model::operations::Operation;
 use tokio::time::Instant;
 
-use super::service::Call;
+use super::call::{Call, Gate};
 use crate::cluster::Table;
-use crate::cluster::catalog::table::table_arn;
 use crate::cluster::message::ControlOperation;
 use crate::table::keys::item_key;
 
 /// How long a control-plane read waits for the newest catalog: a little longer than an election takes.
 const NEWEST_WITHIN: Duration = Duration::from_secs(4);
-
-impl Call<'_> {
-    /// Takes a parsed request on items to its next stage: the caller must be allowed every action that it needs. An
-    /// operation on items begins with `call.authorized(XxxRequest::parse(&call.body)?)?.validate()?`.
-    ///
-    /// # Errors
-    /// AccessDeniedException, or ResourceNotFoundException for the ARN of a table in another account or Region.
-    pub(super) fn authorized<R: NeedsPermission>(
-        &self,
-        request: R,
-    ) -> Result<Authorized<R>, ApiError> {
-        Authorized::new(request, |(action, given)| {
-            authorize_table(self, action, table_name(self, given)?)
-        })
-    }
-}
-
-/// Refuses a caller who may not do this.
-///
-/// # Errors
-/// AccessDeniedException.
-pub(super) fn authorize<R: fmt::Display + ?Sized>(
-    call: &Call<'_>,
-    action: &str,
-    resource: &R,
-) -> Result<(), ApiError> {
-    stator_kit::access::authorize(call.principal, action, resource)
-        .map_err(|denied| ApiError::new(ErrorCode::AccessDeniedException, denied.to_string()))
-}
-
-/// The ARN of a table. The text is only made when an error shows it.
-struct TableResource<'a> {
-    call: &'a Call<'a>,
-    name: &'a str,
-}
-
-impl fmt::Display for TableResource<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let cluster = self.call.cluster;
-        f.write_str(&table_arn(cluster.region(), cluster.account_id(), self.name))
-    }
-}
-
-/// Refuses a caller who may not do this to the table.
-///
-/// # Errors
-/// AccessDeniedException.
-pub(super) fn authorize_table(call: &Call<'_>, action: &str, name: &str) -> Result<(), ApiError> {
-    authorize(call, action, &TableResource { call, name })
-}
-
-/// The table's name in a `TableName` member, which may be a whole ARN.
-///
-/// # Errors
-/// ResourceNotFoundException for an ARN of another account or Region.
-pub(super) fn table_name<'a>(call: &Call<'_>, given: &'a str) -> Result<&'a str, ApiError> {
-    let Some(rest) = given.strip_prefix("arn:") else {
-        return Ok(given);
-    };
-    let cluster = call.cluster;
-    let ours = rest
-        .strip_prefix("aws:dynamodb:")
-        .and_then(|rest| rest.strip_prefix(cluster.region()))
-        .and_then(|rest| rest.strip_prefix(':'))
-        .and_then(|rest| rest.strip_prefix(cluster.account_id()))
-        .and_then(|rest| rest.strip_prefix(":table/"));
-    ours.ok_or_else(ApiError::not_found)
-}
 
 /// Finds a table that takes requests, by its name or ARN. When this node does not know the table, it first fetches the
 /// newest catalog.
@@ -94,7 +24,7 @@ pub(super) fn table_name<'a>(call: &Call<'_>, given: &'a str) -> Result<&'a str,
 /// # Errors
 /// ResourceNotFoundException, or a 500 when the newest catalog is out of reach.
 pub(super) async fn active_table(call: &Call<'_>, given: &str) -> Result<Arc<Table>, ApiError> {
-    let name = table_name(call, given)?;
+    let name = call.table_name(given)?;
     if let Some(table) = call.cluster.catalog().table(name).filter(|table| table.is_active()) {
         return Ok(table);
     }
@@ -124,16 +54,17 @@ pub(super) async fn newest_catalog(call: &Call<'_>) -> Result<(), ApiError> {
 ///
 /// # Errors
 /// AccessDeniedException, `not_found` with the table's name, or a 500 when this node has never seen a catalog.
-pub(super) async fn described_table(
-    call: &Call<'_>,
+pub(super) async fn described_table<'a>(
+    gate: &Gate<'a>,
     operation: Operation,
     given: &str,
     not_found: fn(&str) -> ApiError,
-) -> Result<Arc<Table>, ApiError> {
-    let name = table_name(call, given)?;
-    authorize_table(call, operation.action(), name)?;
-    newest_catalog(call).await?;
-    call.cluster.catalog().table(name).ok_or_else(|| not_found(name))
+) -> Result<(Call<'a>, Arc<Table>), ApiError> {
+    let name = gate.table_name(given)?;
+    let call = gate.authorize_table(operation.action(), name)?;
+    newest_catalog(&call).await?;
+    let table = call.cluster.catalog().table(name).ok_or_else(|| not_found(name))?;
+    Ok((call, table))
 }
 
 /// Sends an operation that changes the settings of a table to the leader of the catalog, after the caller was authorised.
@@ -141,12 +72,12 @@ pub(super) async fn described_table(
 /// # Errors
 /// AccessDeniedException, or those of the leader.
 pub(super) async fn change_table(
-    call: &Call<'_>,
+    gate: &Gate<'_>,
     operation: Operation,
     given: &str,
     message: ControlOperation,
 ) -> Result<Bytes, ApiError> {
-    authorize_table(call, operation.action(), table_name(call, given)?)?;
+    let call = gate.authorize_table(operation.action(), gate.table_name(given)?)?;
     call.control(message).await
 }
 

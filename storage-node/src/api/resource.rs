@@ -5,21 +5,19 @@ use std::sync::Arc;
 use stator_model::error::ApiError;
 use stator_model::operations::ResourceArn;
 
-use super::request::{authorize, newest_catalog};
-use super::service::Call;
+use super::call::Call;
+use super::request::newest_catalog;
 use crate::cluster::Table;
 
-/// Finds the table of a resource in the newest catalog, after the caller was authorised. Returns it with the label of
+/// Finds the table of a resource in the newest catalog. Returns it with the label of
 /// the stream that the ARN names, which is empty for the table itself; `None` if this cluster has no such resource.
 ///
 /// # Errors
-/// AccessDeniedException, or a 500 when this node has never seen a catalog.
+/// A 500 when this node has never seen a catalog.
 pub(super) async fn table_of<'a>(
     call: &Call<'_>,
-    action: &str,
     arn: &'a str,
 ) -> Result<Option<(Arc<Table>, &'a str)>, ApiError> {
-    authorize(call, action, arn)?;
     newest_catalog(call).await?;
     let parts = ResourceArn::parse(arn);
     let table = parts.and_then(|arn| call.cluster.catalog().table(arn.table.table_name));

@@ -7,20 +7,20 @@ use stator_model::operations::{
     Operation, PutResourcePolicyRequest, ResourceArn, ResourcePolicyRequest,
 };
 
-use super::request::{authorize, newest_catalog};
-use super::service::Call;
+use super::call::Gate;
+use super::request::newest_catalog;
 use crate::cluster::message::ControlOperation;
 
-pub(super) async fn put(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = PutResourcePolicyRequest::parse(&call.body)?;
-    authorize(&call, Operation::PutResourcePolicy.action(), &request.resource_arn)?;
+pub(super) async fn put(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let request = PutResourcePolicyRequest::parse(gate.body())?;
+    let call = gate.authorize(Operation::PutResourcePolicy.action(), &request.resource_arn)?;
     call.control(ControlOperation::PutResourcePolicy).await
 }
 
-pub(super) async fn get(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = ResourcePolicyRequest::parse(&call.body)?;
+pub(super) async fn get(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let request = ResourcePolicyRequest::parse(gate.body())?;
     let action = Operation::GetResourcePolicy.action();
-    authorize(&call, action, &request.resource_arn)?;
+    let call = gate.authorize(action, &request.resource_arn)?;
     let arn = &request.resource_arn;
     let parts = ResourceArn::own(arn, call.cluster.region(), call.cluster.account_id())?;
     newest_catalog(&call).await?;
@@ -30,8 +30,8 @@ pub(super) async fn get(call: Call<'_>) -> Result<Bytes, ApiError> {
     Ok(table.resource_policy(arn, parts)?.to_json().into())
 }
 
-pub(super) async fn delete(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = ResourcePolicyRequest::parse(&call.body)?;
-    authorize(&call, Operation::DeleteResourcePolicy.action(), &request.resource_arn)?;
+pub(super) async fn delete(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let request = ResourcePolicyRequest::parse(gate.body())?;
+    let call = gate.authorize(Operation::DeleteResourcePolicy.action(), &request.resource_arn)?;
     call.control(ControlOperation::DeleteResourcePolicy).await
 }

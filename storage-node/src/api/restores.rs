@@ -9,24 +9,22 @@ use stator_model::operations::{
 };
 use stator_model::table::table_name_of;
 
-use super::request::{authorize, authorize_table, table_name};
-use super::service::Call;
+use super::call::Gate;
 
-pub(super) async fn from_backup(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = RestoreTableFromBackupRequest::parse(&call.body)?;
+pub(super) async fn from_backup(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let request = RestoreTableFromBackupRequest::parse(gate.body())?;
     let action = Operation::RestoreTableFromBackup.action();
-    authorize(&call, action, &request.backup_arn)?;
-    authorize_table(&call, action, &request.target_table_name)?;
+    gate.authorize(action, &request.backup_arn)?;
+    let call = gate.authorize_table(action, &request.target_table_name)?;
     call.cluster.restore_from_backup(&request, call.deadline).await
 }
 
-pub(super) async fn to_point_in_time(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = RestoreTableToPointInTimeRequest::parse(&call.body)?;
+pub(super) async fn to_point_in_time(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let request = RestoreTableToPointInTimeRequest::parse(gate.body())?;
     let action = Operation::RestoreTableToPointInTime.action();
     let given = &request.source_table;
-    let name =
-        table_name(&call, given).map_err(|_| backup_table_not_found(table_name_of(given)))?;
-    authorize_table(&call, action, name)?;
-    authorize_table(&call, action, &request.target_table_name)?;
+    let name = gate.table_name(given).map_err(|_| backup_table_not_found(table_name_of(given)))?;
+    gate.authorize_table(action, name)?;
+    let call = gate.authorize_table(action, &request.target_table_name)?;
     call.cluster.restore_to_point_in_time(&request, call.deadline).await
 }

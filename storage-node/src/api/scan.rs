@@ -5,12 +5,13 @@ use stator_model::error::ApiError;
 use stator_model::limits::PAGE_SIZE_BYTES_MAX;
 use stator_model::operations::{ScanRequest, ValidatedPage, ValidatedScan};
 
+use super::call::Gate;
 use super::page::{page_query, response};
 use super::read_source::{self, Reading};
-use super::service::Call;
 
-pub(super) async fn run(mut call: Call<'_>) -> Result<Bytes, ApiError> {
-    let scan = call.authorized(ScanRequest::parse(&call.body)?)?.validate()?;
+pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let (mut call, request) = gate.authorize_items(ScanRequest::parse(gate.body())?)?;
+    let scan = request.validate()?;
     let ValidatedScan { segment, total_segments, page, .. } = scan;
     let ValidatedPage { table_name, options, filter, projection, texts, .. } = page;
     let index_name = options.index_name.as_deref();

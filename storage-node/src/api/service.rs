@@ -20,7 +20,6 @@ use hyper::body::Incoming;
 pub use stator_front::Access;
 pub(crate) use stator_front::not_verified;
 use stator_front::{ApiCall, Front, Received, decompressed, operation, read_request, throttled};
-use stator_kit::access::Principal;
 use stator_kit::clock::WallClock;
 use stator_kit::memory::{Budget, Reservation};
 use stator_kit::rng::RandomSource;
@@ -28,10 +27,10 @@ use stator_model::error::ApiError;
 use stator_model::operations::Operation;
 use tokio::time::Instant;
 
+use super::call::Gate;
 use super::memory::is_large_read;
 pub use super::metrics::ApiMetrics;
-use crate::cluster::message::ControlOperation;
-use crate::cluster::{Cluster, REQUEST_TIMEOUT};
+use crate::cluster::Cluster;
 use crate::formats::FormatLevel;
 
 /// Headers of an answer that a browser shows to the program that has called.
@@ -74,26 +73,6 @@ pub struct Api {
     console: stator_console::Settings,
     metrics: ApiMetrics,
     memory: Budget,
-}
-
-/// One request on its way to an operation.
-pub(super) struct Call<'a> {
-    pub(super) cluster: &'a Arc<Cluster>,
-    pub(super) principal: &'a Principal,
-    /// JSON, which no operation has parsed yet.
-    pub(super) body: Bytes,
-    /// When the server gives up.
-    pub(super) deadline: Instant,
-    /// The host that the caller has named.
-    pub(super) host: Option<&'a str>,
-    pub(super) memory: &'a Reservation,
-}
-
-impl Call<'_> {
-    /// Runs the operation on the leader of the catalog.
-    pub(super) async fn control(&self, operation: ControlOperation) -> Result<Bytes, ApiError> {
-        self.cluster.control(operation, self.body.clone(), self.deadline).await
-    }
 }
 
 impl Api {
@@ -233,10 +212,10 @@ impl Api {
                 .get()
                 .ok_or_else(|| ApiError::unavailable("This node is not part of a cluster yet"))?,
         };
-        let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let principal = &caller.principal;
-        let call = Call { cluster, principal, body, deadline, host: host(parts), memory };
-        let answer = dispatch(operation, call).await?;
+        let gate = Gate::new(cluster, &caller.principal, &body, host(parts), memory);
+        let answer = dispatch(operation, &gate).await?;
+        // The body must not stay in memory while the answer waits for room.
+        drop(body);
         if is_large_read(operation) {
             memory.keep(answer.len()).await.map_err(throttled)?;
         }
@@ -265,61 +244,61 @@ fn host(parts: &Parts) -> Option<&str> {
     parts.headers.get(HOST)?.to_str().ok()
 }
 
-async fn dispatch(operation: Operation, call: Call<'_>) -> Result<Bytes, ApiError> {
+async fn dispatch(operation: Operation, gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     match operation {
-        Operation::GetItem => super::get_item::run(call).await,
-        Operation::PutItem => super::put_item::run(call).await,
-        Operation::UpdateItem => super::update_item::run(call).await,
-        Operation::DeleteItem => super::delete_item::run(call).await,
-        Operation::Query => super::query::run(call).await,
-        Operation::Scan => super::scan::run(call).await,
-        Operation::BatchGetItem => super::batch_get_item::run(call).await,
-        Operation::BatchWriteItem => super::batch_write_item::run(call).await,
-        Operation::TransactGetItems => super::transact_get_items::run(call).await,
-        Operation::TransactWriteItems => super::transact_write_items::run(call).await,
-        Operation::ExecuteStatement => super::execute_statement::run(call).await,
-        Operation::BatchExecuteStatement => super::batch_execute_statement::run(call).await,
-        Operation::ExecuteTransaction => super::execute_transaction::run(call).await,
-        Operation::CreateTable => super::create_table::run(call).await,
-        Operation::UpdateTable => super::update_table::run(call).await,
-        Operation::DeleteTable => super::delete_table::run(call).await,
-        Operation::DescribeTable => super::describe_table::run(call).await,
-        Operation::ListTables => super::list_tables::run(call).await,
-        Operation::UpdateTimeToLive => super::update_time_to_live::run(call).await,
-        Operation::DescribeTimeToLive => super::describe_time_to_live::run(call).await,
-        Operation::TagResource => super::tags::tag(call).await,
-        Operation::UntagResource => super::tags::untag(call).await,
-        Operation::ListTagsOfResource => super::tags::list(call).await,
-        Operation::DescribeLimits => super::describe_limits::limits(&call),
-        Operation::DescribeEndpoints => super::describe_limits::endpoints(&call),
-        Operation::UpdateContinuousBackups => super::continuous_backups::update(call).await,
-        Operation::DescribeContinuousBackups => super::continuous_backups::describe(call).await,
-        Operation::CreateBackup => super::backups::create(call).await,
-        Operation::DescribeBackup => super::backups::describe(call).await,
-        Operation::ListBackups => super::backups::list(call).await,
-        Operation::DeleteBackup => super::backups::delete(call).await,
-        Operation::RestoreTableFromBackup => super::restores::from_backup(call).await,
-        Operation::RestoreTableToPointInTime => super::restores::to_point_in_time(call).await,
-        Operation::ExportTableToPointInTime => super::exports::begin(call).await,
-        Operation::DescribeExport => super::exports::describe(call).await,
-        Operation::ListExports => super::exports::list(call).await,
-        Operation::ImportTable => super::imports::begin(call).await,
-        Operation::DescribeImport => super::imports::describe(call).await,
-        Operation::ListImports => super::imports::list(call).await,
-        Operation::StartBulkPutItems => super::bulk_operations::start(call).await,
-        Operation::DescribeBulkOperation => super::bulk_operations::describe(call).await,
-        Operation::ListBulkOperations => super::bulk_operations::list(call).await,
-        Operation::CancelBulkOperation => super::bulk_operations::cancel(call).await,
-        Operation::UpdateContributorInsights => super::contributor_insights::update(call).await,
-        Operation::DescribeContributorInsights => super::contributor_insights::describe(call).await,
-        Operation::ListContributorInsights => super::contributor_insights::list(call).await,
-        Operation::PutResourcePolicy => super::resource_policy::put(call).await,
-        Operation::GetResourcePolicy => super::resource_policy::get(call).await,
-        Operation::DeleteResourcePolicy => super::resource_policy::delete(call).await,
-        Operation::ListStreams => super::list_streams::run(call).await,
-        Operation::DescribeStream => super::describe_stream::run(call).await,
-        Operation::GetShardIterator => super::get_shard_iterator::run(call).await,
-        Operation::GetRecords => super::get_records::run(call).await,
+        Operation::GetItem => super::get_item::run(gate).await,
+        Operation::PutItem => super::put_item::run(gate).await,
+        Operation::UpdateItem => super::update_item::run(gate).await,
+        Operation::DeleteItem => super::delete_item::run(gate).await,
+        Operation::Query => super::query::run(gate).await,
+        Operation::Scan => super::scan::run(gate).await,
+        Operation::BatchGetItem => super::batch_get_item::run(gate).await,
+        Operation::BatchWriteItem => super::batch_write_item::run(gate).await,
+        Operation::TransactGetItems => super::transact_get_items::run(gate).await,
+        Operation::TransactWriteItems => super::transact_write_items::run(gate).await,
+        Operation::ExecuteStatement => super::execute_statement::run(gate).await,
+        Operation::BatchExecuteStatement => super::batch_execute_statement::run(gate).await,
+        Operation::ExecuteTransaction => super::execute_transaction::run(gate).await,
+        Operation::CreateTable => super::create_table::run(gate).await,
+        Operation::UpdateTable => super::update_table::run(gate).await,
+        Operation::DeleteTable => super::delete_table::run(gate).await,
+        Operation::DescribeTable => super::describe_table::run(gate).await,
+        Operation::ListTables => super::list_tables::run(gate).await,
+        Operation::UpdateTimeToLive => super::update_time_to_live::run(gate).await,
+        Operation::DescribeTimeToLive => super::describe_time_to_live::run(gate).await,
+        Operation::TagResource => super::tags::tag(gate).await,
+        Operation::UntagResource => super::tags::untag(gate).await,
+        Operation::ListTagsOfResource => super::tags::list(gate).await,
+        Operation::DescribeLimits => super::describe_limits::limits(gate),
+        Operation::DescribeEndpoints => super::describe_limits::endpoints(gate),
+        Operation::UpdateContinuousBackups => super::continuous_backups::update(gate).await,
+        Operation::DescribeContinuousBackups => super::continuous_backups::describe(gate).await,
+        Operation::CreateBackup => super::backups::create(gate).await,
+        Operation::DescribeBackup => super::backups::describe(gate).await,
+        Operation::ListBackups => super::backups::list(gate).await,
+        Operation::DeleteBackup => super::backups::delete(gate).await,
+        Operation::RestoreTableFromBackup => super::restores::from_backup(gate).await,
+        Operation::RestoreTableToPointInTime => super::restores::to_point_in_time(gate).await,
+        Operation::ExportTableToPointInTime => super::exports::begin(gate).await,
+        Operation::DescribeExport => super::exports::describe(gate).await,
+        Operation::ListExports => super::exports::list(gate).await,
+        Operation::ImportTable => super::imports::begin(gate).await,
+        Operation::DescribeImport => super::imports::describe(gate).await,
+        Operation::ListImports => super::imports::list(gate).await,
+        Operation::StartBulkPutItems => super::bulk_operations::start(gate).await,
+        Operation::DescribeBulkOperation => super::bulk_operations::describe(gate).await,
+        Operation::ListBulkOperations => super::bulk_operations::list(gate).await,
+        Operation::CancelBulkOperation => super::bulk_operations::cancel(gate).await,
+        Operation::UpdateContributorInsights => super::contributor_insights::update(gate).await,
+        Operation::DescribeContributorInsights => super::contributor_insights::describe(gate).await,
+        Operation::ListContributorInsights => super::contributor_insights::list(gate).await,
+        Operation::PutResourcePolicy => super::resource_policy::put(gate).await,
+        Operation::GetResourcePolicy => super::resource_policy::get(gate).await,
+        Operation::DeleteResourcePolicy => super::resource_policy::delete(gate).await,
+        Operation::ListStreams => super::list_streams::run(gate).await,
+        Operation::DescribeStream => super::describe_stream::run(gate).await,
+        Operation::GetShardIterator => super::get_shard_iterator::run(gate).await,
+        Operation::GetRecords => super::get_records::run(gate).await,
         Operation::CreateGlobalTable
         | Operation::DescribeGlobalTable
         | Operation::DescribeGlobalTableSettings
@@ -332,6 +311,6 @@ async fn dispatch(operation: Operation, call: Call<'_>) -> Result<Bytes, ApiErro
         | Operation::UpdateGlobalTable
         | Operation::UpdateGlobalTableSettings
         | Operation::UpdateKinesisStreamingDestination
-        | Operation::UpdateTableReplicaAutoScaling => super::unbuilt::run(operation, call).await,
+        | Operation::UpdateTableReplicaAutoScaling => super::unbuilt::run(operation, gate).await,
     }
 }

@@ -3,8 +3,8 @@
 use stator_model::error::{ApiError, ErrorCode};
 use stator_model::operations::StreamArn;
 
+use super::call::Call;
 use super::request::newest_catalog;
-use super::service::Call;
 use crate::cluster::catalog::table::table_arn;
 use crate::cluster::streams::StreamSource;
 

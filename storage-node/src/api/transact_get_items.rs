@@ -9,14 +9,14 @@ use stator_model::json::write_item;
 use stator_model::key::PrimaryKey;
 use stator_model::operations::{TransactGet, TransactGetItemsRequest};
 
+use super::call::Gate;
 use super::get_item::{unreadable, write_stored};
-use super::service::Call;
 use super::transaction::{self, TransactionKeys};
 use crate::cluster::Table;
 use crate::table::StoredItem;
 
-pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = call.authorized(TransactGetItemsRequest::parse(&call.body)?)?;
+pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let (call, request) = gate.authorize_items(TransactGetItemsRequest::parse(gate.body())?)?;
     let (request, projections) = request.validate()?;
     let gets = &request.transact_items;
     let names: Vec<&str> = gets.iter().map(|get| get.table_name.as_str()).collect();

@@ -13,17 +13,17 @@ use stator_model::operations::{
 };
 use stator_model::value::Item;
 
+use super::call::Gate;
 use super::item_collection::Collections;
 use super::respond::Body;
-use super::service::Call;
 use super::transact_capacity;
 use super::transaction::{self, TransactionKeys, is_empty};
 use super::write::WriteTerms;
 use crate::cluster::{Table, TransactAction, TransactWrite, TransactionToken, WriteTexts};
 use crate::table::WriteAction;
 
-pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = call.authorized(TransactWriteItemsRequest::parse(&call.body)?)?;
+pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let (call, request) = gate.authorize_items(TransactWriteItemsRequest::parse(gate.body())?)?;
     let (request, expressions) = request.validate()?;
     let items = &request.transact_items;
     let names: Vec<&str> = items.iter().map(|item| item.table_name.as_str()).collect();

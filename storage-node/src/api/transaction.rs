@@ -9,9 +9,9 @@ use stator_model::limits::ITEM_SIZE_BYTES_MAX;
 use stator_model::operations::{ReturnConsumedCapacity, TransactGetItemsRequest};
 use stator_model::value::{AttributeValue, Item};
 
+use super::call::Call;
 use super::request::{NamedItems, active_table};
 use super::respond::Body;
-use super::service::Call;
 use super::transact_capacity;
 use crate::cluster::Table;
 use crate::table::StoredItem;

@@ -4,12 +4,12 @@ use bytes::Bytes;
 use stator_model::error::ApiError;
 use stator_model::operations::{Operation, UpdateTableRequest};
 
+use super::call::Gate;
 use super::request::change_table;
-use super::service::Call;
 use crate::cluster::message::ControlOperation;
 
-pub(super) async fn run(call: Call<'_>) -> Result<Bytes, ApiError> {
-    let request = UpdateTableRequest::parse(&call.body)?;
+pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let request = UpdateTableRequest::parse(gate.body())?;
     let message = ControlOperation::UpdateTable;
-    change_table(&call, Operation::UpdateTable, &request.table_name, message).await
+    change_table(gate, Operation::UpdateTable, &request.table_name, message).await
 }

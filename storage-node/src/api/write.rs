@@ -12,12 +12,12 @@ use stator_model::operations::{
     check_put_size,
 };
 
+use super::call::Call;
 use super::consumed::Consumed;
 use super::item_collection;
 use super::memory::ITEM_COST_BYTES;
 use super::request::active_table;
 use super::respond::Body;
-use super::service::Call;
 use crate::cluster::message::{ReturnValuesMessage, WriteOutcome};
 use crate::cluster::{ItemWrite, Table, WriteTexts};
 use crate::table::{WriteAction, WriteOperation};

@@ -1,15 +1,13 @@
 //! The routes of the admin API for a backup store that is in use.
 
-use std::sync::Arc;
-
-use axum::extract::{Path, Query, State};
+use axum::extract::{Path, Query};
 use axum::response::Response;
 use serde::Deserialize;
 use serde_json::json;
 use stator_model::admin::BackupCheckResponse;
 use tokio::time::Instant;
 
-use super::{Admin, NODES_TIMEOUT, answer_with, ask_another};
+use super::{NODES_TIMEOUT, Permitted, answer_with, ask_another};
 
 #[derive(Debug, Deserialize)]
 pub(super) struct CheckQuery {
@@ -17,26 +15,20 @@ pub(super) struct CheckQuery {
     contents: bool,
 }
 
-pub(super) async fn check(
-    State(admin): State<Arc<Admin>>,
-    Query(query): Query<CheckQuery>,
-) -> Response {
+pub(super) async fn check(admin: Permitted, Query(query): Query<CheckQuery>) -> Response {
     let Some(cluster) = admin.cluster.get() else { return ask_another() };
     let begun = cluster.check_backup_store(query.contents, Instant::now() + NODES_TIMEOUT).await;
     answer_with(begun.map(|requested_at_millis| BackupCheckResponse { requested_at_millis }))
 }
 
-pub(super) async fn begin_history(State(admin): State<Arc<Admin>>) -> Response {
+pub(super) async fn begin_history(admin: Permitted) -> Response {
     let Some(cluster) = admin.cluster.get() else { return ask_another() };
     answer_with(
         cluster.begin_backup_history(Instant::now() + NODES_TIMEOUT).await.map(|()| json!({})),
     )
 }
 
-pub(super) async fn abandon_last_backup(
-    State(admin): State<Arc<Admin>>,
-    Path(table): Path<String>,
-) -> Response {
+pub(super) async fn abandon_last_backup(admin: Permitted, Path(table): Path<String>) -> Response {
     let Some(cluster) = admin.cluster.get() else { return ask_another() };
     let abandoned = cluster.abandon_last_backup(&table, Instant::now() + NODES_TIMEOUT).await;
     answer_with(abandoned.map(|()| json!({})))

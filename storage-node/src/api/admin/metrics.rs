@@ -2,11 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::future::join_all;
@@ -15,7 +13,7 @@ use stator_kit::task::TaskOwner;
 use stator_model::admin::{MetricsResponse, ProcessMetrics};
 use tokio::time::{Instant, timeout_at};
 
-use super::{Admin, ask_another};
+use super::{Permitted, ask_another};
 
 /// For the name and the answers together.
 const CACHE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -71,7 +69,7 @@ fn of_one_family(addresses: BTreeSet<SocketAddr>) -> impl Iterator<Item = Socket
     addresses.into_iter().filter(move |address| address.is_ipv4() == has_ipv4).take(ADDRESSES_MAX)
 }
 
-pub(super) async fn metrics(State(admin): State<Arc<Admin>>) -> Response {
+pub(super) async fn metrics(admin: Permitted) -> Response {
     let Some(cluster) = admin.cluster.get() else { return ask_another() };
     let (nodes, caches) = tokio::join!(cluster.metrics_of_nodes(), admin.caches.metrics());
     Json(MetricsResponse { nodes, caches }).into_response()

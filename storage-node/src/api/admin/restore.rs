@@ -1,10 +1,9 @@
 //! The routes of the admin API for the time when a cluster, its tables, its objects or its backup store are gone.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::{Path, Query, State};
+use axum::extract::{Path, Query};
 use axum::response::{IntoResponse as _, Response};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
@@ -16,7 +15,7 @@ use stator_model::error::ApiError;
 use stator_model::operations::JobId;
 use tokio::time::Instant;
 
-use super::{Admin, plain, refuse};
+use super::{Permitted, plain, refuse};
 use crate::cluster::REQUEST_TIMEOUT;
 
 /// How long reading the files and making a table may take.
@@ -76,7 +75,7 @@ pub(super) struct At {
 }
 
 pub(super) async fn restore_table(
-    State(admin): State<Arc<Admin>>,
+    admin: Permitted,
     Json(request): Json<RestoreTableRequest>,
 ) -> Response {
     let Some(cluster) = admin.cluster.get() else { return no_cluster() };
@@ -93,7 +92,7 @@ pub(super) struct Question {
 }
 
 pub(super) async fn restored(
-    State(admin): State<Arc<Admin>>,
+    admin: Permitted,
     Query(Question { table, compare }): Query<Question>,
 ) -> Response {
     let Some(cluster) = admin.cluster.get() else { return no_cluster() };
@@ -103,13 +102,13 @@ pub(super) async fn restored(
     }
 }
 
-pub(super) async fn recoverable(State(admin): State<Arc<Admin>>, Query(at): Query<At>) -> Response {
+pub(super) async fn recoverable(admin: Permitted, Query(at): Query<At>) -> Response {
     let Some(cluster) = admin.cluster.get() else { return no_cluster() };
     answer(cluster.recoverable(&at.location).await)
 }
 
 pub(super) async fn restore_cluster(
-    State(admin): State<Arc<Admin>>,
+    admin: Permitted,
     Json(request): Json<RestoreClusterRequest>,
 ) -> Response {
     let Some(cluster) = admin.cluster.get() else { return no_cluster() };
@@ -117,10 +116,7 @@ pub(super) async fn restore_cluster(
     answer(admin.restoring.join_or_start(request, start).await)
 }
 
-pub(super) async fn backup_copy(
-    State(admin): State<Arc<Admin>>,
-    Path(id): Path<String>,
-) -> Response {
+pub(super) async fn backup_copy(admin: Permitted, Path(id): Path<String>) -> Response {
     let Some(cluster) = admin.cluster.get() else { return no_cluster() };
     match JobId::parse(&id).and_then(|id| cluster.backup_copy(id)) {
         Some(copy) => Json(copy).into_response(),

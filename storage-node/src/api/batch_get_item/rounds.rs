@@ -6,8 +6,8 @@
 use stator_model::error::ApiError;
 use stator_model::limits::BATCH_GET_SIZE_BYTES_MAX;
 
+use crate::api::call::Call;
 use crate::api::memory::ITEM_COST_BYTES;
-use crate::api::service::Call;
 use crate::table::StoredItem;
 
 /// This many items of the maximum size fit into one message between nodes.

@@ -12,10 +12,10 @@ use stator_model::partiql::{
 };
 use stator_model::value::{AttributeValue, Item};
 
+use crate::api::call::Call;
 use crate::api::consumed::Consumed;
 use crate::api::page::consumed;
 use crate::api::read_source::{self, Reading};
-use crate::api::service::Call;
 use crate::cluster::{Page, PageQuery, PageSource, PageTexts, Table};
 use crate::table::IndexDefinition;
 use crate::table::codec_json::item_to_json;
