@@ -2,6 +2,7 @@
 
 use futures::future::join_all;
 use kube::Resource as _;
+use stator_model::admin::NodeState;
 
 use super::{Context, ReconcileError, absence, storage_cluster::admin};
 use crate::{
@@ -188,7 +189,8 @@ fn member<'a>(observed: &'a StorageObservation, node: &str) -> Option<&'a str> {
 /// members that serve have to agree.
 async fn is_out(node: &str, observed: &StorageObservation, keys: &Keys, context: &Context) -> bool {
     let Ok(known) = &observed.cluster else { return false };
-    let others = known.nodes.iter().filter(|other| other.name != node && other.state == "Ready");
+    let others =
+        known.nodes.iter().filter(|other| other.name != node && other.state == NodeState::Ready);
     let answers = others.map(|other| async move {
         let answer = admin(&observed.object, &other.name, keys, context).cluster().await;
         answer.is_ok_and(|view| {

@@ -6,6 +6,8 @@
 
 use std::{borrow::Cow, collections::BTreeSet};
 
+use stator_model::admin::NodeState;
+
 use super::{
     rollout::is_outdated,
     storage_cluster::{ClusterView, NodeView, PodView, StorageObservation},
@@ -46,7 +48,7 @@ pub(super) fn without_empty_nodes(observed: &StorageObservation) -> Cow<'_, Stor
     let is_stuck =
         |pod: &PodView| !pod.is_running && !pod.is_terminating && is_outdated(pod, &observed.sets);
     let is_empty = |node: &&NodeView| {
-        node.state == "Unreachable"
+        node.state == NodeState::Unreachable
             && !observed.serves(&node.name)
             && cluster.groups.iter().all(|group| !group.voters.contains(&node.name))
             && !observed.pods.iter().any(|pod| pod.name == node.name && is_stuck(pod))
@@ -96,7 +98,7 @@ pub(super) fn unwell(pods: &[PodView], cluster: Result<&ClusterView, &str>) -> O
         Ok(cluster) => cluster,
         Err(why) => return Some(format!("the storage nodes do not answer: {why}")),
     };
-    if let Some(node) = cluster.nodes.iter().find(|node| node.state != "Ready") {
+    if let Some(node) = cluster.nodes.iter().find(|node| node.state != NodeState::Ready) {
         return Some(format!("storage node {} is {}", node.name, node.state));
     }
     let behind = cluster.under_replicated_groups;
@@ -118,6 +120,8 @@ fn may_unready_go(observed: &StorageObservation) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use stator_model::admin::NodeState;
+
     use crate::{
         crd::storage_cluster::Rack,
         plan::{
@@ -204,7 +208,7 @@ mod tests {
         let pod = observed.pods[0].clone();
         observed.pods.push(PodView { name: name.clone(), is_terminating: true, ..pod });
         observed.sets[1].update_revision = Some("new".to_owned());
-        let state = "Unreachable".to_owned();
+        let state = NodeState::Unreachable;
         let node = NodeView { name: name.clone(), state, ..NodeView::default() };
         observed.cluster.as_mut().unwrap().nodes.push(node);
         let free = plan(&observed);

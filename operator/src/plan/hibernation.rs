@@ -95,6 +95,8 @@ fn hibernated(cluster: &StorageCluster) -> Health {
 
 #[cfg(test)]
 mod tests {
+    use stator_model::admin::NodeState;
+
     use super::*;
     use crate::plan::storage_cluster::tests::{annotate, later, observation, world};
 
@@ -142,7 +144,7 @@ mod tests {
     fn nothing_is_repaired_while_the_nodes_stop() {
         let mut observed = observation(world());
         annotate(&mut observed, HIBERNATION_ANNOTATION, "on");
-        observed.cluster.as_mut().unwrap().nodes[1].state = "NotVoting".to_owned();
+        observed.cluster.as_mut().unwrap().nodes[1].state = NodeState::NotVoting;
         observed.sets[1].update_revision = Some("new".to_owned());
         observed.object.spec.nodes_per_rack = 2;
         let plan = later(&mut observed, 0);

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
+use stator_model::admin::NodeState;
 
 use super::{
     Health,
@@ -167,7 +168,7 @@ fn lost(observed: &StorageObservation) -> Option<&NodeView> {
 
 /// Whether the node's volume does not belong to the cluster.
 pub(super) fn does_not_vote(node: &NodeView) -> bool {
-    node.state == "NotVoting"
+    node.state == NodeState::NotVoting
 }
 
 /// Why the copies of `lost` cannot be made anew from the other nodes now.
@@ -196,8 +197,8 @@ fn unwell_other(observed: &StorageObservation, lost: &str) -> Option<String> {
     }
     others.find_map(|name| {
         let node = cluster.nodes.iter().find(|node| node.name == *name);
-        match node.map(|node| node.state.as_str()) {
-            Some("Ready") => None,
+        match node.map(|node| node.state) {
+            Some(NodeState::Ready) => None,
             Some(state) => Some(format!("{name} is {state}")),
             None => Some(format!("{name} does not answer")),
         }
@@ -210,7 +211,7 @@ fn known(observed: &StorageObservation) -> Option<&NodeReplacement> {
 
 fn is_complete(known: &NodeReplacement, cluster: &ClusterView) -> bool {
     let node = cluster.nodes.iter().find(|node| node.name == known.node);
-    node.is_some_and(|node| node.state == "Ready") && cluster.under_replicated_groups == 0
+    node.is_some_and(|node| node.state == NodeState::Ready) && cluster.under_replicated_groups == 0
 }
 
 fn complete_groups(cluster: &ClusterView) -> i64 {

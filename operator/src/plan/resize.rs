@@ -8,6 +8,8 @@ mod report;
 
 use std::time::Duration;
 
+use stator_model::admin::NodeState;
+
 use super::{
     rollout::RolloutStep,
     storage_cluster::{ClusterView, GroupView, NodeView, StorageObservation, due_restore},
@@ -216,7 +218,9 @@ impl<'a> Change<'a> {
             let pod = self.observed.pods.iter().find(|pod| pod.name == *name);
             match self.node(name) {
                 None => Some(format!("{name} has not joined yet")),
-                Some(node) if node.state != "Ready" => Some(format!("{name} is {}", node.state)),
+                Some(node) if node.state != NodeState::Ready => {
+                    Some(format!("{name} is {}", node.state))
+                }
                 Some(_) if pod.is_none_or(|pod| !pod.is_ready || pod.is_terminating) => {
                     Some(format!("pod {name} is not ready"))
                 }

@@ -116,6 +116,8 @@ pub fn is_outdated(pod: &PodView, sets: &[StatefulSetView]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use stator_model::admin::NodeState;
+
     use super::*;
     use crate::plan::storage_cluster::tests::{World, world};
 
@@ -260,7 +262,7 @@ mod tests {
                 all_outdated(world);
                 world.pods[2].is_ready = false;
                 let cluster = world.cluster.as_mut().unwrap();
-                cluster.nodes[2].state = "NotVoting".to_owned();
+                cluster.nodes[2].state = NodeState::NotVoting;
                 cluster.under_replicated_groups = 1;
             },
             delete_pod("c"),
@@ -298,7 +300,7 @@ mod tests {
             |world| {
                 all_outdated(world);
                 world.pods[2].revision = Some("new".to_owned());
-                world.cluster.as_mut().unwrap().nodes[2].state = "NotVoting".to_owned();
+                world.cluster.as_mut().unwrap().nodes[2].state = NodeState::NotVoting;
             },
             wait("storage node default-storage-c-0 is NotVoting"),
         );

@@ -5,6 +5,7 @@ mod store;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use stator_model::admin::NodeState;
 
 use super::{
     Health,
@@ -95,8 +96,7 @@ pub struct ClusterView {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeView {
     pub name: String,
-    /// `Ready`, `Bootstrapping`, `NotVoting` or `Unreachable`.
-    pub state: String,
+    pub state: NodeState,
     pub reason: Option<String>,
     /// Whether it hands its copies to other nodes, and then leaves the cluster.
     pub is_leaving: bool,
@@ -445,7 +445,9 @@ fn unwell_node(observed: &StorageObservation, name: &str) -> Option<UnwellNode> 
     let members = observed.cluster.iter().flat_map(|cluster| &cluster.nodes);
     let said = members.chain(&observed.outsiders).find(|node| node.name == name);
     match said {
-        Some(node) if node.state != "Ready" => unwell(&node.state, node.reason.clone().or(trouble)),
+        Some(node) if node.state != NodeState::Ready => {
+            unwell(&node.state.to_string(), node.reason.clone().or(trouble))
+        }
         _ if !pod.is_ready => unwell("NotReady", trouble),
         _ => None,
     }

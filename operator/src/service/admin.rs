@@ -248,7 +248,7 @@ fn view(status: ClusterStatus) -> ClusterView {
             .into_iter()
             .map(|node| NodeView {
                 name: node.name,
-                state: format!("{:?}", node.state),
+                state: node.state,
                 reason: node.reason,
                 is_leaving: node.is_leaving,
                 replicas: node.replicas,
@@ -289,6 +289,8 @@ fn view(status: ClusterStatus) -> ClusterView {
 
 #[cfg(test)]
 mod tests {
+    use stator_model::admin::NodeState;
+
     use super::*;
 
     #[test]
@@ -331,7 +333,7 @@ mod tests {
             "groups":[{"groupId":0,"leader":"a","voters":[{"name":"a","caughtUp":true,"lagEntries":0},{"name":"b","caughtUp":false,"lagEntries":9}],"underReplicated":false}],
             "underReplicatedGroups":3}"#;
         let view = view(read(body).unwrap());
-        assert_eq!(view.nodes[0].state, "NotVoting");
+        assert_eq!(view.nodes[0].state, NodeState::NotVoting);
         assert_eq!((view.nodes[0].is_leaving, view.nodes[0].replicas), (true, 4));
         let disk = DiskView { size_bytes: 100, usable_bytes: 20, is_short: false };
         assert_eq!(view.nodes[0].disk, Some(disk));

@@ -6,6 +6,7 @@ use futures::future::BoxFuture;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use stator_kit::sigv4::AccessKey;
+use stator_model::admin::NodeState;
 use stator_operator::{
     crd::TableSpec,
     plan::{
@@ -50,7 +51,7 @@ struct State {
 
 /// A node that is well.
 fn member(name: &str, replicas: u32) -> NodeView {
-    let (name, state) = (name.to_owned(), "Ready".to_owned());
+    let (name, state) = (name.to_owned(), NodeState::Ready);
     NodeView { name, state, replicas, ..NodeView::default() }
 }
 
@@ -402,7 +403,7 @@ impl AdminService for FakeDatabase {
             }
             for found in &mut state.cluster.as_mut().unwrap().nodes {
                 if found.name == node {
-                    (found.state, found.reason) = ("Ready".to_owned(), None);
+                    (found.state, found.reason) = (NodeState::Ready, None);
                 }
             }
             Ok(Some(2))
@@ -444,7 +445,8 @@ impl AdminService for FakeDatabase {
                     is_from_backup: true,
                     problem: None,
                 };
-                ReturningCluster { tables: vec![table], warnings: Vec::new() }
+                let warnings = vec!["the manifest of a backup is damaged".to_owned()];
+                ReturningCluster { tables: vec![table], warnings }
             })
         })
     }

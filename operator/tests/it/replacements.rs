@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use stator_kit::clock::WallClock as _;
+use stator_model::admin::NodeState;
 
 use crate::world::{PODS, STORAGE, World};
 
@@ -13,7 +14,7 @@ const LOST: &str = "default-storage-b-0";
 fn lose_a_volume(world: &World) {
     world.database.change(|cluster| {
         let node = cluster.nodes.iter_mut().find(|node| node.name == LOST).unwrap();
-        node.state = "NotVoting".to_owned();
+        node.state = NodeState::NotVoting;
         node.reason = Some("its volume is empty".to_owned());
         cluster.groups[0].behind = vec![LOST.to_owned()];
         cluster.under_replicated_groups = 1;
@@ -100,7 +101,7 @@ async fn a_volume_that_no_kube_node_reaches_is_told_with_the_way_out() {
     }}));
     world.database.change(|cluster| {
         let node = cluster.nodes.iter_mut().find(|node| node.name == LOST).unwrap();
-        node.state = "Unreachable".to_owned();
+        node.state = NodeState::Unreachable;
     });
     let claim = format!("/api/v1/namespaces/shop/persistentvolumeclaims/data-{LOST}");
     let labels = json!({"stator.dev/storage-cluster": "default", "stator.dev/rack": "b"});

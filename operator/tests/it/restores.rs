@@ -90,6 +90,7 @@ async fn all_tables_come_back_into_a_cluster_whose_volumes_were_lost() {
         world.pass().await;
     }
     assert_eq!(world.database.restores(), ["s3://bucket/cluster-1"]);
+    assert!(world.api.event_reasons().contains(&"RestoreWarnings".to_owned()));
     for path in [STORAGE, TABLE, backup.as_str()] {
         assert_eq!(ready(&world, path), "Synced", "{:?}", world.api.get(path));
     }

@@ -1,3 +1,5 @@
+use stator_model::admin::NodeState;
+
 use super::*;
 use crate::plan::{
     rollout::RolloutStep,
@@ -101,7 +103,7 @@ fn a_fence_stays_when_another_node_fails_and_says_what_that_costs() {
 fn a_fenced_node_is_neither_rolled_nor_replaced_nor_removed() {
     let mut observed = fenced();
     observed.sets.iter_mut().for_each(|set| set.update_revision = Some("new".to_owned()));
-    observed.cluster.as_mut().unwrap().nodes[1].state = "NotVoting".to_owned();
+    observed.cluster.as_mut().unwrap().nodes[1].state = NodeState::NotVoting;
     let plan = later(&mut observed, 2);
     assert_eq!(plan.rollout, RolloutStep::Wait(format!("storage node {B} is fenced")));
     assert_eq!(plan.replace, None);

@@ -1,3 +1,5 @@
+use stator_model::admin::NodeState;
+
 use super::*;
 use crate::{
     crd::storage_cluster::StorageClusterStatus,
@@ -15,7 +17,7 @@ fn with_a_lost_volume() -> StorageObservation {
     observed.object.metadata.namespace = Some("shop".to_owned());
     observed.pods[2].is_ready = false;
     let cluster = observed.cluster.as_mut().unwrap();
-    cluster.nodes[2].state = "NotVoting".to_owned();
+    cluster.nodes[2].state = NodeState::NotVoting;
     cluster.nodes[2].reason = Some("its volume is empty".to_owned());
     cluster.groups[0].behind = vec![LOST.to_owned()];
     cluster.under_replicated_groups = 1;
@@ -38,7 +40,7 @@ fn a_lost_volume_is_replaced_when_all_others_are_well() {
 #[test]
 fn a_lost_volume_waits_for_the_other_nodes() {
     let mut observed = with_a_lost_volume();
-    observed.cluster.as_mut().unwrap().nodes[1].state = "Unreachable".to_owned();
+    observed.cluster.as_mut().unwrap().nodes[1].state = NodeState::Unreachable;
     check(&observed, None, VOLUME_LOST, "because default-storage-b-0 is Unreachable");
 
     let mut observed = with_a_lost_volume();
@@ -66,7 +68,7 @@ fn a_lost_volume_does_not_wait_for_a_node_that_has_yet_to_join() {
 #[test]
 fn two_lost_volumes_are_a_matter_for_a_person() {
     let mut observed = with_a_lost_volume();
-    observed.cluster.as_mut().unwrap().nodes[0].state = "NotVoting".to_owned();
+    observed.cluster.as_mut().unwrap().nodes[0].state = NodeState::NotVoting;
     check(&observed, None, VOLUME_LOST, "default-storage-c-0 is NotVoting");
 }
 
@@ -85,7 +87,7 @@ fn a_replaced_node_is_followed_until_every_group_is_complete() {
     // It has not heard of its new place yet.
     check(&observed, None, REPLACING, "0 of 1 replica groups are complete");
     let cluster = observed.cluster.as_mut().unwrap();
-    cluster.nodes[2].state = "Ready".to_owned();
+    cluster.nodes[2].state = NodeState::Ready;
     check(&observed, None, REPLACING, "0 of 1 replica groups are complete");
     assert!(plan(&observed).status.replacement.is_some());
     let cluster = observed.cluster.as_mut().unwrap();
@@ -101,7 +103,7 @@ fn a_node_that_gets_no_further_is_a_trouble_after_an_hour() {
     let mut observed = with_a_lost_volume();
     accept(&mut observed);
     let cluster = observed.cluster.as_mut().unwrap();
-    cluster.nodes[2].state = "Ready".to_owned();
+    cluster.nodes[2].state = NodeState::Ready;
     cluster.groups.push(cluster.groups[0].clone());
     cluster.under_replicated_groups = 2;
     assert_eq!(later(&mut observed, 3_599).health.words().0, REPLACING);
@@ -125,8 +127,8 @@ fn another_nodes_trouble_is_not_hidden_by_a_replacement() {
     accept(&mut observed);
     observed.pods[0].is_ready = false;
     let cluster = observed.cluster.as_mut().unwrap();
-    cluster.nodes[2].state = "Ready".to_owned();
-    cluster.nodes[0].state = "Unreachable".to_owned();
+    cluster.nodes[2].state = NodeState::Ready;
+    cluster.nodes[0].state = NodeState::Unreachable;
     let health = plan(&observed).health;
     assert!(health.words().1.contains("default-storage-a-0 is Unreachable"), "{health:?}");
 }
@@ -136,7 +138,7 @@ fn stranded() -> StorageObservation {
     let mut observed = with_a_lost_volume();
     observed.pods[2].is_unscheduled = true;
     observed.pods[2].is_running = false;
-    observed.cluster.as_mut().unwrap().nodes[2].state = "Unreachable".to_owned();
+    observed.cluster.as_mut().unwrap().nodes[2].state = NodeState::Unreachable;
     let trouble = "its volume was deleted".to_owned();
     observed.stranded = vec![StrandedPod { name: LOST.to_owned(), trouble }];
     observed
@@ -149,7 +151,7 @@ fn a_pod_without_its_volume_comes_with_the_command_that_gives_it_another() {
     check(&stranded(), None, VOLUME_LOST, command);
     // The volume may be the last with some of the data.
     let mut observed = stranded();
-    observed.cluster.as_mut().unwrap().nodes[0].state = "Unreachable".to_owned();
+    observed.cluster.as_mut().unwrap().nodes[0].state = NodeState::Unreachable;
     check(&observed, None, VOLUME_LOST, "Keep its PersistentVolumeClaim");
     let mut observed = stranded();
     observed.cluster = Err("no storage node runs".to_owned());

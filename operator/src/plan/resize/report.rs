@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
+use stator_model::admin::NodeState;
 
 use super::{ADDING, COPYING, Change, REFUSED, REMOVING, Refusal, RolloutStep, StorageObservation};
 use crate::{
@@ -64,7 +65,7 @@ pub(in crate::plan) fn under_way(
     if new == 0 || change.refusal().is_some() || !unwell.iter().all(|node| is_new(&node.name)) {
         return None;
     }
-    let is_out = |node: &&UnwellNode| node.state == "NotVoting";
+    let is_out = |node: &&UnwellNode| node.state == NodeState::NotVoting.to_string();
     if let Some(UnwellNode { name, reason, .. }) = unwell.iter().find(is_out)
         && change.left_too_soon().is_none()
     {

@@ -1,3 +1,5 @@
+use stator_model::admin::NodeState;
+
 use super::*;
 use crate::{
     crd::storage_cluster::{Rack, StorageClusterStatus},
@@ -72,7 +74,7 @@ fn a_new_node_is_awaited_until_it_is_a_member() {
 #[test]
 fn the_trouble_of_another_node_is_not_hidden_by_a_new_one() {
     let mut observed = with_a_fourth(true, true);
-    observed.cluster.as_mut().unwrap().nodes[0].state = "Unreachable".to_owned();
+    observed.cluster.as_mut().unwrap().nodes[0].state = NodeState::Unreachable;
     observed.object.status = Some(StorageClusterStatus {
         cluster_id: Some("id".to_owned()),
         ..StorageClusterStatus::default()
@@ -85,7 +87,7 @@ fn a_new_node_whose_volume_is_of_no_use_needs_a_person() {
     let mut observed = with_a_fourth(true, true);
     observed.pods[3].is_ready = false;
     let reason = Some("this node has left the cluster".to_owned());
-    let state = "NotVoting".to_owned();
+    let state = NodeState::NotVoting;
     observed.outsiders =
         vec![NodeView { name: D.to_owned(), state, reason, ..NodeView::default() }];
     let command =
@@ -118,7 +120,7 @@ fn a_dead_node_can_leave() {
     let mut observed = surplus();
     observed.pods.pop();
     let cluster = observed.cluster.as_mut().unwrap();
-    cluster.nodes[3].state = "Unreachable".to_owned();
+    cluster.nodes[3].state = NodeState::Unreachable;
     cluster.groups[0].voters[2] = D.to_owned();
     cluster.groups[0].behind = vec![D.to_owned()];
     cluster.under_replicated_groups = 1;
@@ -138,7 +140,7 @@ fn a_member_without_a_pod_of_ours_leaves_and_others_stay() {
 fn a_pod_goes_when_its_node_is_no_member() {
     check(&with_a_fourth(false, true), clear(), REMOVING, "");
     let mut observed = with_a_fourth(false, true);
-    observed.cluster.as_mut().unwrap().nodes[1].state = "Unreachable".to_owned();
+    observed.cluster.as_mut().unwrap().nodes[1].state = NodeState::Unreachable;
     assert_eq!(plan(&observed).resize, None, "it might know better");
     observed.cluster = Err("no answer".to_owned());
     assert_eq!(plan(&observed).resize, None);

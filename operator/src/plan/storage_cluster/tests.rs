@@ -1,3 +1,5 @@
+use stator_model::admin::NodeState;
+
 use super::*;
 use crate::crd::{StorageClusterSpec, backup_store::ClusterRestore};
 
@@ -41,7 +43,7 @@ pub(crate) fn world() -> World {
             nodes: racks
                 .map(|rack| NodeView {
                     name: name(rack),
-                    state: "Ready".to_owned(),
+                    state: NodeState::Ready,
                     replicas: 1,
                     ..NodeView::default()
                 })
@@ -122,7 +124,7 @@ fn damaged_data_is_reported_although_its_node_is_ready() {
 fn a_volume_that_was_rolled_back_is_named_before_other_trouble() {
     let roll_back = |observed: &mut StorageObservation| {
         let cluster = observed.cluster.as_mut().unwrap();
-        cluster.nodes[1].state = "Bootstrapping".to_owned();
+        cluster.nodes[1].state = NodeState::Bootstrapping;
         cluster.nodes[1].rollback = Some(RollbackView::NeedsChoice);
         cluster.groups[0].leader = None;
     };
@@ -215,7 +217,7 @@ fn a_node_that_does_not_vote_says_why() {
     let mut observed = observation(world());
     known(&mut observed, "id");
     let node = &mut observed.cluster.as_mut().unwrap().nodes[2];
-    node.state = "NotVoting".to_owned();
+    node.state = NodeState::NotVoting;
     node.reason = Some("its volume is empty".to_owned());
     let plan = plan(&observed);
     assert_eq!(plan.status.unwell_nodes[0].state, "NotVoting");
