@@ -5,7 +5,7 @@
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use stator_kit::frozen::Frozen;
+use stator_kit::testing::Frozen;
 
 use crate::message::{decode, encode};
 

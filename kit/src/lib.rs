@@ -1,5 +1,5 @@
 //! What every process of Stator needs: tasks with owners, clocks and random numbers that tests control, logging, the ops port, TLS,
-//! `SigV4`, access keys, an HTTP server and client, a budget for their memory, and a check that keeps file and wire formats from changing.
+//! `SigV4`, access keys, an HTTP server and client, and a budget for their memory.
 //!
 //! The crate depends on no other crate of Stator. It knows no tables, items or `DynamoDB` error codes: each program maps the errors
 //! of this crate to its own.
@@ -9,15 +9,15 @@
 pub mod access;
 pub mod clock;
 pub mod collections;
-pub mod frozen;
 pub mod http;
 pub mod memory;
 pub mod ops;
-pub mod planted;
 pub mod rng;
 pub mod shutdown;
 pub mod sigv4;
 pub mod task;
 pub mod telemetry;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 pub mod text;
 pub mod tls;

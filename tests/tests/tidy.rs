@@ -52,6 +52,7 @@ fn services_share_libraries_and_never_depend_on_each_other() {
         let manifest = fs::read_to_string(root().join(folder).join("Cargo.toml")).unwrap();
         let ours: Vec<_> = manifest
             .lines()
+            .take_while(|line| *line != "[dev-dependencies]")
             .filter(|line| line.starts_with("stator-"))
             .map(|line| line.split(['.', ' ', '=']).next().unwrap())
             .collect();
@@ -65,14 +66,49 @@ fn services_share_libraries_and_never_depend_on_each_other() {
     check("front", &["stator-kit", "stator-model"]);
     check("exchange", &["stator-kit", "stator-model"]);
     check("console", &[]);
+    check("storage-node/types", &[]);
+    check("storage-node/engine", &["stator-types"]);
+    check("storage-node/replication", &["stator-engine", "stator-kit", "stator-types"]);
+    check("storage-node/table", &["stator-model", "stator-types"]);
     check(
-        "storage-node",
-        &["stator-console", "stator-exchange", "stator-front", "stator-kit", "stator-model"],
+        "storage-node/backup-files",
+        &["stator-kit", "stator-model", "stator-table", "stator-types"],
     );
+    let shared =
+        ["stator-console", "stator-exchange", "stator-front", "stator-kit", "stator-model"];
+    let own = [
+        "stator-backup-files",
+        "stator-engine",
+        "stator-replication",
+        "stator-table",
+        "stator-types",
+    ];
+    check("storage-node", &[shared, own].concat());
     check("dax-proxy", &["stator-front", "stator-kit", "stator-model"]);
     check("operator", &["stator-kit", "stator-model"]);
     check("stator", &["stator-console", "stator-exchange", "stator-kit", "stator-model"]);
     check("xtask", &[]);
+}
+
+#[test]
+fn the_programs_contain_no_test_doubles() {
+    let tree = std::process::Command::new(env!("CARGO"))
+        .current_dir(root())
+        .args([
+            "tree",
+            "--locked",
+            "--offline",
+            "--prefix=none",
+            "--edges=normal",
+            "--format={p} [{f}]",
+        ])
+        .output()
+        .unwrap();
+    let tree = String::from_utf8(tree.stdout).unwrap();
+    assert!(tree.contains("stator-storage-node-engine"), "{tree}");
+    for line in tree.lines().filter(|line| line.starts_with("stator")) {
+        assert!(!line.rsplit('[').next().unwrap().contains("testing"), "{line}");
+    }
 }
 
 #[test]

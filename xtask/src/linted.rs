@@ -54,7 +54,7 @@ pub(crate) fn build() -> Result<()> {
 pub(crate) fn build_programs(programs: &[&str]) -> Result<()> {
     let programs = programs.iter().flat_map(|program| ["--bin", program]);
     build_targets(
-        &["--features", "stator-tests/as-in-tests"].into_iter().chain(programs).collect::<Vec<_>>(),
+        &["--features", process::AS_IN_TESTS].into_iter().chain(programs).collect::<Vec<_>>(),
     )
 }
 

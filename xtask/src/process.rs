@@ -93,6 +93,9 @@ pub(crate) fn output_of(command: &mut Command) -> Result<String> {
     String::from_utf8(output.stdout).with_context(|| format!("{shown} printed no text"))
 }
 
+/// Gives each crate the features that it has in the tests.
+pub(crate) const AS_IN_TESTS: &str = "stator-tests/as-in-tests,stator-storage-node/as-in-tests";
+
 /// The programs that a user runs.
 pub(crate) const PROGRAMS: [&str; 3] = ["storage-node", "dax-proxy", "operator"];
 
@@ -111,7 +114,7 @@ pub(crate) fn build_command(profile: &str, programs: &[&str]) -> Command {
     let mut command = cargo(&["build", "--locked", "--profile", profile]);
     if profile == "dev" {
         // The dependencies get the features that they have in the tests, so each is compiled once for both.
-        command.args(["--workspace", "--features", "stator-tests/as-in-tests"]);
+        command.args(["--workspace", "--features", AS_IN_TESTS]);
     } else if programs.iter().all(|program| PROGRAMS.contains(program)) {
         // The dependencies get only the features that these programs need.
         command.args(programs.iter().map(|program| format!("--package=stator-{program}")));

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator_kit::planted::assert_caught;
+use stator_kit::testing::assert_caught;
 use tokio::time::Instant;
 
 use super::driven_store::DrivenStore;

@@ -12,10 +12,10 @@ use super::call::{Call, Gate};
 use super::shard_iterator::ShardPlace;
 use super::streams::{find_stream, no_such_stream};
 use crate::cluster::streams::StreamSource;
-use crate::hlc::Hlc;
 use crate::table::change_log::{ChangePosition, StreamEvent, StreamRecord};
 use crate::table::codec::{CodecError, decode_attributes};
 use crate::table::shards::sequence_number;
+use crate::types::Hlc;
 
 pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = GetRecordsRequest::parse(gate.body())?;

@@ -1,7 +1,7 @@
 //! The readers of changes: whoever has to learn of every change of an item.
 //!
 //! A change of an item appends a record for each reader to the change log of its partition, in the same log entry
-//! (`table/changes.rs`). The partition itself knows who its readers are ([`tell`]). There are three kinds:
+//! (`storage-node/table/src/changes.rs`). The partition itself knows who its readers are ([`tell`]). There are three kinds:
 //!
 //! - [`indexes`] carries changes to global secondary indexes.
 //! - [`streams`] serves changes to clients of DynamoDB Streams.
@@ -11,7 +11,7 @@
 //!
 //! - a place in [`ReadersRow`](crate::cluster::catalog::rows::ReadersRow), which is stored and sent, so it waits for the next
 //!   format level;
-//! - the record that the archive reads and later all readers will (ADR 0024), written by `owed` in `table/changes.rs`;
+//! - the record that the archive reads and later all readers will (ADR 0024), written by `owed` in `storage-node/table/src/changes.rs`;
 //! - a task in [`upkeep`](crate::cluster::upkeep), a limit for how far it may fall behind, and its part in what a deleted
 //!   partition removes (`group/purge.rs`).
 

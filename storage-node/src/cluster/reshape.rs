@@ -44,9 +44,9 @@ use crate::cluster::message::reshape::{ReshapeAnswer, ReshapeAsk, ReshapeMessage
 use crate::cluster::message::{DataAnswer, DataRequest, Refusal};
 use crate::cluster::readers::streams::mark_append;
 use crate::cluster::routing::Routed;
-use crate::hlc::Hlc;
 use crate::replication::GroupId;
 use crate::table::change_log::{MarkKind, ShardMark};
+use crate::types::Hlc;
 
 /// A reshape as one version of the catalog has it.
 struct Reshape {

@@ -31,7 +31,7 @@ use super::items::write::{ItemWrite, WriteTexts};
 use super::message::ControlOperation;
 use super::{Cluster, Upkeep};
 use crate::backup_files::BackupStore;
-use crate::engine::recording::Written;
+use crate::engine::testing::Written;
 use crate::formats::FormatLevel;
 use crate::identity::volume::{Founding, FoundingNode};
 use crate::replication::{GroupId, RequestId, seed_randomness_of_this_thread};

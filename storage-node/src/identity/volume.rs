@@ -473,7 +473,7 @@ mod tests {
 
     #[test]
     fn the_file_is_that_of_every_release() {
-        crate::frozen::hold::<VolumeIdentity>("identity", encode, |bytes| {
+        crate::frozen::hold::<VolumeIdentity>(1, "identity", encode, |bytes| {
             decode(bytes, FormatLevel::NEWEST).ok()
         });
     }

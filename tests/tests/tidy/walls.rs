@@ -3,18 +3,14 @@
 use std::fs;
 
 /// The layers, and what each may use of the others. Modules that are not listed here serve everybody.
+/// Manifests keep the walls between the layers that are crates.
 const LAYERS: &[(&str, &str)] = &[
     ("engine", ""),
     ("rpc", ""),
     ("throttle", ""),
-    ("replication", "engine rpc"),
-    // Pure. It only describes what the log is to write.
-    (
-        "table",
-        "engine::Keyspace replication::APPEND_SUFFIX_LEN replication::Append replication::Cause \
-         replication::ChangeKind replication::EngineWrite",
-    ),
-    ("backup_files", "table"),
+    ("replication", ""),
+    ("table", ""),
+    ("backup_files", ""),
     ("identity", "rpc replication::NodeId"),
     ("cluster", "engine rpc throttle replication table backup_files identity"),
     ("api", "table identity cluster"),
@@ -44,10 +40,14 @@ const ROOMS: &[(&str, &str)] = &[
     ("serve", "message handle routing"),
 ];
 
+/// The modules of the replication crate, from the bottom up. Each may use those before it.
+const REPLICATION: &str = "rpc ids entry directory command metrics blocking runtime gate state snapshot raft log resources \
+    state_machine read_lease peers group node testing";
+
 /// Names that only these modules may use.
 const OWNED: &[(&str, &str)] = &[
     // Every write goes through the leader's checks.
-    ("replication::LogCommand", "replication cluster::group::leader"),
+    ("replication::LogCommand", "cluster::group::leader"),
 ];
 
 #[test]
@@ -74,6 +74,27 @@ fn no_module_reaches_through_a_wall() {
 }
 
 #[test]
+fn replication_has_no_circle() {
+    let source = super::root().join("storage-node/replication/src");
+    let rank = |path: &str| REPLICATION.split_whitespace().position(|module| is_in(path, module));
+    let (mut problems, mut paths) = (Vec::new(), 0);
+    for file in super::files(".rs") {
+        let Ok(path) = file.strip_prefix(&source) else { continue };
+        let module = path.with_extension("").display().to_string().replace('/', "::");
+        if module == "lib" || module.contains("::tests") {
+            continue;
+        }
+        assert!(rank(&module).is_some(), "{module} is not listed");
+        let named = names(&fs::read_to_string(&file).unwrap(), &module);
+        paths += named.len();
+        let above = named.iter().filter(|name| rank(name) > rank(&module));
+        problems.extend(above.map(|name| format!("{module} uses {name}")));
+    }
+    assert!(paths > 300, "only {paths} paths: the sources are not read");
+    assert!(problems.is_empty(), "{}", problems.join("\n"));
+}
+
+#[test]
 fn the_layers_and_the_rooms_have_no_circle() {
     for table in [LAYERS, ROOMS] {
         for (at, (room, uses)) in table.iter().enumerate() {
@@ -95,7 +116,11 @@ fn a_path_through_a_wall_is_noticed() {
         assert_eq!(found, expected, "{source}");
     };
     let up = "use crate::{engine::Keyspace, cluster::message::{self, Route}};";
-    check("table::evaluate", up, &["cluster::message", "cluster::message::Route"]);
+    check(
+        "throttle::meter",
+        up,
+        &["engine::Keyspace", "cluster::message", "cluster::message::Route"],
+    );
     check("cluster::group::leader", up, &[]);
     check("cluster::group::guard", "use super::super::items::decide;", &["cluster::items::decide"]);
     check("cluster::group::guard", "let x = super::state::y();", &[]);
@@ -106,10 +131,10 @@ fn a_path_through_a_wall_is_noticed() {
         "use crate::cluster::message::Route;",
         &["cluster::message::Route"],
     );
+    check("api::service", "use stator_engine::Engine;", &["engine::Engine"]);
     let command = "use crate::replication::LogCommand;";
     check("cluster::items::write", command, &["replication::LogCommand"]);
     check("cluster::group::leader", command, &[]);
-    check("replication::group", command, &[]);
     check(
         "api::service",
         "// crate::engine::Engine\n use crate::engine::Engine;",
@@ -156,7 +181,10 @@ fn is_in(path: &str, room: &str) -> bool {
 fn names(source: &str, module: &str) -> Vec<String> {
     let code = source.split("mod tests {").next().unwrap_or_default();
     let code: Vec<&str> = code.lines().filter_map(|line| line.split("//").next()).collect();
-    let code = code.join("\n");
+    let mut code = code.join("\n");
+    for layer in ["backup_files", "engine", "replication", "table"] {
+        code = code.replace(&format!("stator_{layer}::"), &format!("crate::{layer}::"));
+    }
     let mut paths = Vec::new();
     let mut rest = code.as_str();
     let starts = ["crate::", "super::", "self::"];

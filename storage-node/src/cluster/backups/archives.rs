@@ -25,8 +25,8 @@ use crate::cluster::control::{Change, table_uuid};
 use crate::cluster::handle::Cluster;
 use crate::cluster::message::archive::{Gap, GroupProgress};
 use crate::cluster::routing::REQUEST_TIMEOUT;
-use crate::hlc::Hlc;
 use crate::replication::{GroupId, RequestId};
+use crate::types::Hlc;
 
 /// How often the leader looks for archives that have lost changes.
 const GAPS_EVERY: Duration = Duration::from_secs(15);

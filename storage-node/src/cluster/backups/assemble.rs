@@ -17,7 +17,7 @@ use crate::cluster::catalog::rows::SubjectRow;
 use crate::cluster::control::table_uuid;
 use crate::cluster::handle::Cluster;
 use crate::cluster::routing::REQUEST_TIMEOUT;
-use crate::hlc::Hlc;
+use crate::types::Hlc;
 
 /// Files that are copied within the store side by side.
 const FILES_AT_ONCE: usize = 8;

@@ -33,7 +33,7 @@ use crate::cluster::catalog::rows::{
 use crate::cluster::control::Change;
 use crate::cluster::handle::Cluster;
 use crate::cluster::routing::REQUEST_TIMEOUT;
-use crate::hlc::Hlc;
+use crate::types::Hlc;
 
 /// By then the leaders of the partitions have forgotten the copies of a failed attempt.
 const LAST_BACKUP_AGAIN: Duration = Duration::from_secs(90);

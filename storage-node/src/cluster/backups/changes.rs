@@ -3,8 +3,8 @@
 use crate::backup_files::names::{ChangeFile, Place};
 use crate::backup_files::select::{MissingChanges, between, complete};
 use crate::backup_files::{BackupStore, FileEntry, StoreError};
-use crate::hlc::Hlc;
 use crate::table::change_log::ChangePosition;
+use crate::types::Hlc;
 
 /// Files that one call lists.
 const LISTED_AT_ONCE: usize = 10_000;

@@ -33,8 +33,8 @@ use crate::cluster::control::Change;
 use crate::cluster::group::close::faults::{self, Fault};
 use crate::cluster::handle::Cluster;
 use crate::cluster::handle::store_work::CheckTimes;
-use crate::hlc::Hlc;
 use crate::replication::GroupId;
+use crate::types::Hlc;
 
 const SUBJECTS_AT_ONCE: usize = 8;
 /// A defect counts only if a second check after this pause also finds one.

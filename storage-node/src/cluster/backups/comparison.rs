@@ -279,7 +279,7 @@ mod tests {
 
     use super::*;
     use crate::engine::{MemoryEngine, WriteBatch};
-    use crate::hlc::Hlc;
+    use crate::types::Hlc;
 
     #[test]
     fn a_table_is_counted_in_steps_and_each_item_once() {

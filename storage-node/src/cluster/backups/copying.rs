@@ -15,7 +15,7 @@ use crate::cluster::handle::Cluster;
 use crate::cluster::message::archive::CopyPeriod;
 use crate::cluster::readers::archive::{CopyPartition, CopyProgress, PartitionCopy};
 use crate::cluster::routing::REQUEST_TIMEOUT;
-use crate::hlc::Hlc;
+use crate::types::Hlc;
 
 /// Partitions that are asked for side by side. Each node makes two copies at a time, whoever asks.
 const PARTITIONS_AT_ONCE: usize = 8;

@@ -39,7 +39,7 @@ use crate::cluster::catalog::rows::{LaterSettingsRow, RestoreRow, SourceRow, Tab
 use crate::cluster::control::{seconds, table_uuid};
 use crate::cluster::handle::Cluster;
 use crate::cluster::routing::REQUEST_TIMEOUT;
-use crate::hlc::Hlc;
+use crate::types::Hlc;
 
 /// Manifests that are read side by side.
 const READ_AT_ONCE: usize = 16;

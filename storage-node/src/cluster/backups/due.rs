@@ -14,7 +14,7 @@ use crate::cluster::catalog::rows::{
 };
 use crate::cluster::catalog::store::Files;
 use crate::cluster::catalog::{CatalogState, Table};
-use crate::hlc::Hlc;
+use crate::types::Hlc;
 
 const DAY_MILLIS: u64 = 24 * 60 * 60 * 1_000;
 /// A new copy has to save more than this, or every change of a small table would cause one.

@@ -24,7 +24,7 @@ use crate::backup_files::{BackupStore, FileError, StoreError, names};
 use crate::cluster::catalog::rows::{BackupRow, RecordingRow};
 use crate::cluster::handle::Cluster;
 use crate::cluster::message::archive::CopyPeriod;
-use crate::hlc::Hlc;
+use crate::types::Hlc;
 
 /// Where a [`Note`] lies in the folder of a backup.
 const NOTE: &str = "held.json";

@@ -24,9 +24,9 @@ use crate::cluster::group::close::faults::{self, Fault};
 use crate::cluster::handle::Cluster;
 use crate::cluster::message::Refusal;
 use crate::cluster::routing::REQUEST_TIMEOUT;
-use crate::hlc::Hlc;
 use crate::replication::GroupId;
 use crate::table::change_log::ChangePosition;
+use crate::types::Hlc;
 
 /// Which partitions have followed which within one span.
 #[derive(Debug, Default)]

@@ -28,11 +28,11 @@ use crate::cluster::handle::Cluster;
 use crate::cluster::message::load::{LoadAnswer, LoadMessage, LoadedItem};
 use crate::cluster::message::{DataAnswer, DataRequest, Refusal};
 use crate::cluster::routing::{REQUEST_TIMEOUT, RouteError, Routed};
-use crate::hlc::Hlc;
 use crate::replication::{Cause, GroupId};
 use crate::table::StoredItem;
 use crate::table::codec::{attributes_to_bytes, decode_attributes};
 use crate::table::keys::{hash_prefix, item_key};
+use crate::types::Hlc;
 
 /// Items of a batch by their size. The log writes them in some milliseconds, and requests for other tables wait no longer.
 const BATCH_SIZE_BYTES: usize = 1 << 20;

@@ -25,7 +25,7 @@ use crate::cluster::catalog::rows::{
 use crate::cluster::catalog::store::Files;
 use crate::cluster::control::{Change, table_uuid};
 use crate::cluster::handle::Cluster;
-use crate::hlc::Hlc;
+use crate::types::Hlc;
 
 const HOUR_MILLIS: u64 = 60 * 60 * 1_000;
 /// The pause before a retry to write a deletion note to the second store.

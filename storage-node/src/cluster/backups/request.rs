@@ -28,7 +28,7 @@ use crate::cluster::handle::Cluster;
 use crate::cluster::handle::backups::STORE_LACKS_FILES;
 use crate::cluster::message::ControlOperation;
 use crate::formats::message::encode;
-use crate::hlc::Hlc;
+use crate::types::Hlc;
 
 impl Cluster {
     /// The answer of DescribeBackup, by this node's catalog. DynamoDB has no status for a backup without its files, so that is DELETED.

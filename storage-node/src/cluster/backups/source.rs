@@ -17,7 +17,7 @@ use crate::backup_files::read::FileError;
 use crate::backup_files::retention::{ArchivedCopy, copy_for};
 use crate::backup_files::writers::exists;
 use crate::backup_files::{BackupStore, FileEntry, StoreError, names};
-use crate::hlc::Hlc;
+use crate::types::Hlc;
 
 /// A table at a moment, in files.
 #[derive(Debug, Clone)]

@@ -14,7 +14,7 @@ use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::control::seconds;
 use crate::cluster::handle::Cluster;
 use crate::cluster::handle::backups::BackupsUnavailable;
-use crate::hlc::Hlc;
+use crate::types::Hlc;
 
 const DAY_MILLIS: u64 = 24 * 60 * 60 * 1_000;
 /// How long a description waits for the groups of a table.

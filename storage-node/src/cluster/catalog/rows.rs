@@ -544,14 +544,14 @@ mod tests {
 
     #[test]
     fn rows_are_those_of_every_release() {
-        crate::frozen::hold_row::<ClusterRow>();
-        crate::frozen::hold_row::<CountersRow>();
-        crate::frozen::hold_row::<NodeRow>();
-        crate::frozen::hold_row::<GroupRow>();
-        crate::frozen::hold_row::<TableRow>();
-        crate::frozen::hold_row::<DroppedRow>();
-        crate::frozen::hold_row::<PartitionStateRow>();
-        crate::frozen::hold_row::<FormatsRow>();
+        crate::frozen::hold_row::<ClusterRow>(1);
+        crate::frozen::hold_row::<CountersRow>(1);
+        crate::frozen::hold_row::<NodeRow>(1);
+        crate::frozen::hold_row::<GroupRow>(1);
+        crate::frozen::hold_row::<TableRow>(1);
+        crate::frozen::hold_row::<DroppedRow>(1);
+        crate::frozen::hold_row::<PartitionStateRow>(1);
+        crate::frozen::hold_row::<FormatsRow>(1);
     }
 
     #[test]

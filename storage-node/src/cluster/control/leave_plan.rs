@@ -139,7 +139,7 @@ mod tests {
     #[test]
     fn the_order_is_that_of_level_2() {
         let encode = |order: &LeaveOrder| encode(order).to_vec();
-        crate::frozen::hold_of_level_2("leave order", encode, |bytes| decode(bytes).ok());
+        crate::frozen::hold(2, "leave order", encode, |bytes| decode(bytes).ok());
     }
 
     #[test]

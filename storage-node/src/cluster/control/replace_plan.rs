@@ -183,7 +183,7 @@ mod tests {
     #[test]
     fn the_order_is_that_of_level_2() {
         let encode = |order: &ReplaceOrder| encode(order).to_vec();
-        crate::frozen::hold_of_level_2("replace order", encode, |bytes| decode(bytes).ok());
+        crate::frozen::hold(2, "replace order", encode, |bytes| decode(bytes).ok());
     }
 
     #[test]

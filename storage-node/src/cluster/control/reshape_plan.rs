@@ -133,7 +133,7 @@ pub(in crate::cluster) fn finished(row: &TableRow, id: u64, ended: u64) -> Optio
     partitions.splice(at..at + reshape.sources.len(), reshape.successors.iter().cloned());
     let layout = &mut row.extras.layout;
     if reshape.successors.len() > 1 {
-        layout.split_millis = crate::hlc::Hlc(ended).millis();
+        layout.split_millis = crate::types::Hlc(ended).millis();
     }
     let span_millis = reshape.heritage.readers().archive.map(|archive| archive.span_millis);
     layout.former.extend(reshape.sources.iter().map(|source| FormerRow {

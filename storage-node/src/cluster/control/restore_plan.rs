@@ -252,6 +252,6 @@ mod tests {
     #[test]
     fn an_order_is_that_of_level_2() {
         let encode = |order: &RestoreOrder| encode(order).to_vec();
-        crate::frozen::hold_of_level_2("restore order", encode, |bytes| decode(bytes).ok());
+        crate::frozen::hold(2, "restore order", encode, |bytes| decode(bytes).ok());
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::{RwLock, watch};
 
 use crate::cluster::message::archive::GroupProgress;
-use crate::hlc::Hlc;
+use crate::types::Hlc;
 
 #[derive(Default)]
 pub(in crate::cluster) struct GroupArchive {

@@ -115,7 +115,7 @@ impl Backlog {
 mod tests {
     use super::*;
     use crate::engine::WriteBatch;
-    use crate::engine::counting::CountingEngine;
+    use crate::engine::testing::CountingEngine;
 
     #[test]
     fn records_that_wait_are_counted_by_partition() {

@@ -39,7 +39,7 @@ use tokio::time::{Instant, sleep};
 use super::changes::Changes;
 use super::leader::{Entry, Leader, Place, Unconfirmed};
 use crate::cluster::message::Refusal;
-use crate::hlc::Hlc;
+use crate::types::Hlc;
 
 /// Pause before the leader looks again whether the transactions have ended that keep a stamp from being closed.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);

@@ -13,8 +13,8 @@ use super::stage::{Stage, stage_of, stages_of};
 use super::state::{partition_state_in, partitions_of, retired_of};
 use crate::cluster::catalog::rows::{PartitionStateRow, ReadersRow};
 use crate::engine::{Engine, EngineError};
-use crate::hlc::Hlc;
 use crate::replication::GroupId;
+use crate::types::Hlc;
 
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct GroupGuard {

@@ -22,10 +22,10 @@ use super::outcome::Outcome;
 use crate::cluster::catalog::rows::PartitionRow;
 use crate::cluster::message::{Refusal, Route};
 use crate::engine::Engine;
-use crate::hlc::Hlc;
 use crate::replication::{
     Cause, ChangeKind, Images, Leadership, LogCommand, PartitionId, RequestId,
 };
+use crate::types::Hlc;
 
 /// An answer of a leader that may have been deposed.
 #[derive(Debug, Clone, PartialEq)]

@@ -21,8 +21,8 @@ use super::transaction_rows::{LockRow, decode, lock_key, locks_of};
 use crate::cluster::message::Refusal;
 use crate::cluster::message::transactions::Attempt;
 use crate::engine::{Engine, EngineError, Keyspace};
-use crate::hlc::Hlc;
 use crate::replication::GroupId;
+use crate::types::Hlc;
 
 #[derive(Debug, Default)]
 pub(super) struct GroupLocks {

@@ -91,7 +91,7 @@ mod tests {
         fn hold<T: Outcome + DeserializeOwned>(kind: &str) {
             let encode = |outcome: &T| outcome.remember().to_vec();
             let decode = |bytes: &[u8]| T::recall(&Bytes::copy_from_slice(bytes)).ok();
-            crate::frozen::hold::<T>(kind, encode, decode);
+            crate::frozen::hold::<T>(1, kind, encode, decode);
         }
         hold::<WriteOutcome>("remembered write");
         hold::<Prepared>("remembered preparation");

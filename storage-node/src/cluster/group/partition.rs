@@ -15,12 +15,12 @@ use crate::cluster::catalog::rows::{PartitionRow, ReadersRow};
 use crate::cluster::catalog::{Catalog, Table};
 use crate::cluster::message::Refusal;
 use crate::engine::Keyspace;
-use crate::hlc::Hlc;
 use crate::replication::{Cause, EngineWrite, GroupId};
 use crate::table::StoredItem;
 use crate::table::changes::{self, IndexUnits, ItemChange, Readers, owed};
 use crate::table::codec::CodecError;
 use crate::table::keys::in_epoch;
+use crate::types::Hlc;
 
 /// A partition that its group holds in the epoch that the request names, or that the group has never written.
 #[derive(Debug, Clone)]

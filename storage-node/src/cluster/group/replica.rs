@@ -7,8 +7,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::cluster::message::Refusal;
-use crate::hlc::Hlc;
 use crate::replication::{GroupHandle, GroupId, GroupMembers, GroupStatus, NodeId, ReadError};
+use crate::types::Hlc;
 
 /// A [`GroupHandle`] without the right to propose. Each method is that of the handle.
 pub(in crate::cluster) struct Replica {

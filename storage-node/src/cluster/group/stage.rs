@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn the_row_is_that_of_level_2() {
-        crate::frozen::hold_row_of_level_2::<StageRow>();
+        crate::frozen::hold_row::<StageRow>(2);
     }
 
     #[test]

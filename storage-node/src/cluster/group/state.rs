@@ -33,13 +33,13 @@ use super::stage::{Stage, stages_of};
 use super::transaction_rows::{due_prefix, lock_prefix, record_prefix};
 use crate::cluster::catalog::rows::{PartitionRow, PartitionStateRow, ReadersRow, Row as _};
 use crate::engine::{Direction, Engine, EngineError, EngineSnapshot, Keyspace};
-use crate::hlc::Hlc;
 use crate::replication::{EngineWrite, GroupData, GroupId, OwnedRange};
 use crate::table::change_log::{
     ChangePosition, change_prefix, mark_prefix as shard_mark_prefix, outbox_prefix, position_in,
     reader_prefix, stream_prefix, trimmed_key,
 };
 use crate::table::keys::{KeyRange, StorageId, after_prefix};
+use crate::types::Hlc;
 
 const DELETION_MARK: u8 = 0x80;
 const PARTITION_STATE: u8 = 0x81;
@@ -397,7 +397,7 @@ mod tests {
     fn marks_are_those_of_every_release() {
         let hold = |name, write: EngineWrite| {
             let bytes = [write.key, write.value.unwrap_or_default()].concat();
-            crate::frozen::hold_bytes("mark", name, &bytes);
+            crate::frozen::hold_bytes(1, "mark", name, &bytes);
         };
         hold("deletion", deletion_mark(3, b"key", Hlc(7)));
         let position = ChangePosition { epoch: 1, log_index: 2, number: 3 };

@@ -18,9 +18,9 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::message::Route;
 use crate::cluster::message::transactions::{Attempt, Charge};
 use crate::engine::{Direction, EngineError, EngineSnapshot, Keyspace};
-use crate::hlc::Hlc;
 use crate::replication::{EngineWrite, GroupId};
 use crate::table::keys::after_prefix;
+use crate::types::Hlc;
 
 const LOCK: u8 = 0x85;
 const RECORD: u8 = 0x86;
@@ -309,9 +309,9 @@ mod tests {
     #[test]
     fn rows_are_those_of_every_release() {
         let lock = |row: &LockRow| encode(row).to_vec();
-        crate::frozen::hold::<LockRow>("lock row", lock, |bytes| decode(bytes).ok());
+        crate::frozen::hold::<LockRow>(1, "lock row", lock, |bytes| decode(bytes).ok());
         let record = |row: &RecordRow| encode(row).to_vec();
-        crate::frozen::hold::<RecordRow>("transaction row", record, |bytes| decode(bytes).ok());
+        crate::frozen::hold::<RecordRow>(1, "transaction row", record, |bytes| decode(bytes).ok());
     }
 
     #[test]

@@ -14,7 +14,6 @@ use crate::cluster::group::locks::gives_way;
 use crate::cluster::group::partition::{DecidedChange, ItemWrites, LedPartition};
 use crate::cluster::message::Refusal;
 use crate::cluster::message::transactions::Attempt;
-use crate::hlc::Hlc;
 use crate::replication::Cause;
 use crate::table::codec::attributes_to_bytes;
 use crate::table::evaluate::{
@@ -22,6 +21,7 @@ use crate::table::evaluate::{
 };
 use crate::table::expiry::is_expired;
 use crate::table::{IndexUnits, StoredItem, WriteOperation};
+use crate::types::Hlc;
 
 /// Who asks for the write.
 #[derive(Debug, Clone, Copy)]

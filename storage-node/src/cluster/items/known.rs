@@ -14,8 +14,8 @@ use crate::cluster::handle::Cluster;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::transactions::Attempt;
 use crate::engine::Keyspace;
-use crate::hlc::Hlc;
 use crate::table::{IndexUnits, StoredItem};
+use crate::types::Hlc;
 
 /// The leader's knowledge of one item, whose latch the caller holds.
 pub(in crate::cluster) struct Known<'a> {

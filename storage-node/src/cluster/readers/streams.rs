@@ -21,7 +21,7 @@ use crate::cluster::catalog::rows::{
 };
 use crate::cluster::catalog::table::key_schema;
 use crate::cluster::handle::Cluster;
-use crate::hlc::Hlc;
+use crate::types::Hlc;
 
 /// A stream of a table, which may have been deleted not long ago.
 #[derive(Debug, Clone)]

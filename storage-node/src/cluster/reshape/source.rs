@@ -21,9 +21,9 @@ use crate::cluster::group::state::{delivery_mark, delivery_marks_of};
 use crate::cluster::handle::Cluster;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::reshape::{ItemParcel, ReshapeAnswer, ReshapeAsk, ReshapeName};
-use crate::hlc::Hlc;
 use crate::table::change_log::ChangePosition;
 use crate::table::keys::StorageId;
+use crate::types::Hlc;
 
 /// How long one request copies. A router asks again after a second and a half.
 const COPY_FOR: Duration = Duration::from_millis(500);

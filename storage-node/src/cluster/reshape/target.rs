@@ -11,7 +11,7 @@ use crate::cluster::group::state::delivery_mark;
 use crate::cluster::handle::Cluster;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::reshape::{ItemParcel, ReshapeAnswer, ReshapeName};
-use crate::hlc::Hlc;
+use crate::types::Hlc;
 
 impl Cluster {
     /// # Errors

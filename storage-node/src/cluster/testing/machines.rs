@@ -28,14 +28,14 @@ use crate::cluster::{
     UnbackedSettings, Upkeep,
 };
 use crate::disk::{Disk, DiskMetrics};
-use crate::engine::recording::{RecordingEngine, Written};
+use crate::engine::testing::{RecordingEngine, Written};
 use crate::formats::FormatLevel;
 use crate::identity::bootstrap::{Admission, Applicant};
 use crate::identity::{Founding, VolumeIdentity};
 use crate::node::group_configs;
+use crate::replication::testing::LossyDirectory;
 use crate::replication::{
-    Execution, GroupId, LossyDirectory, NodeId, Replication, ReplicationMetrics,
-    ReplicationOptions, Timing,
+    Execution, GroupId, NodeId, Replication, ReplicationMetrics, ReplicationOptions, Timing,
 };
 use crate::rpc::Transport;
 use crate::throttle::Throttling;

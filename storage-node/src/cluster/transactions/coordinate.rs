@@ -26,8 +26,8 @@ use crate::cluster::message::transactions::{
 };
 use crate::cluster::routing::RouteError;
 use crate::engine::Keyspace;
-use crate::hlc::Hlc;
 use crate::replication::GroupId;
+use crate::types::Hlc;
 
 /// How long all participants together may take to lock: an election and a little more. Meanwhile other writes of the items
 /// are refused with a conflict.

@@ -19,10 +19,10 @@ use crate::cluster::items::decide::{Asker, Refused, Verdict, Why, decide};
 use crate::cluster::items::write_message::from_message;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::transactions::{ActionMessage, Attempt, Charge};
-use crate::hlc::Hlc;
 use crate::replication::Cause;
 use crate::table::codec::{attributes_to_bytes, decode_attributes};
 use crate::table::evaluate::Mutation;
+use crate::types::Hlc;
 
 use crate::table::{StoredItem, WriteOperation};
 

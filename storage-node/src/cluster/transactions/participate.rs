@@ -23,8 +23,8 @@ use crate::cluster::message::transactions::{
     Attempt, FinishMessage, Outcome, PrepareMessage, Prepared,
 };
 use crate::engine::Keyspace;
-use crate::hlc::Hlc;
 use crate::replication::{GroupId, RequestId};
+use crate::types::Hlc;
 
 /// Bytes of changes in one command. The next change begins another command. A message to another node holds 32 MiB, and one
 /// item with all its index entries and images is at most some 10 MiB.

@@ -241,7 +241,7 @@ mod tests {
     use crate::cluster::catalog::rows::ReadersRow;
     use crate::cluster::group::stage::{Stage, stage_write};
     use crate::cluster::group::state::{partition_forgotten, partition_opened, partition_retired};
-    use crate::engine::counting::CountingEngine;
+    use crate::engine::testing::CountingEngine;
     use crate::replication::EngineWrite;
 
     const GROUP: GroupId = GroupId(1);

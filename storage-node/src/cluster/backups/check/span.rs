@@ -15,7 +15,7 @@ use crate::cluster::catalog::rows::{DefectRow, SpanRow};
 use crate::cluster::control::table_uuid;
 use crate::cluster::handle::Cluster;
 use crate::cluster::routing::REQUEST_TIMEOUT;
-use crate::hlc::Hlc;
+use crate::types::Hlc;
 
 fn later<T>(reason: &str) -> Result<T, Obstacle> {
     Err(Obstacle::Passing(reason.to_owned()))

@@ -8,7 +8,7 @@ use crate::backup_files::manifest::{
 };
 use crate::backup_files::names::ChangeFile;
 use crate::backup_files::second::put_table_list;
-use crate::backup_files::store::mock::{MockS3, Quirk, Work};
+use crate::backup_files::testing::{MockS3, Quirk, Work};
 use crate::table::change_log::ChangePosition;
 
 /// The folder of a lost cluster on a mock of S3. Times are in seconds.

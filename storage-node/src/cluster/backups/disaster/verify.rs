@@ -6,7 +6,7 @@ use crate::cluster::backups::check::{SpanFiles, damage};
 use crate::cluster::backups::lineage::Lineage;
 use crate::cluster::backups::patience::Obstacle;
 use crate::cluster::backups::source::{GroupFiles, Span, last_of};
-use crate::hlc::Hlc;
+use crate::types::Hlc;
 
 /// Splits `span` into parts in which every moment can be restored, oldest first. Also returns the last defect.
 pub(super) async fn restorable_parts(

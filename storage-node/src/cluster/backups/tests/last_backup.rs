@@ -16,8 +16,8 @@ use crate::cluster::handle::Upkeep;
 use crate::cluster::message::ControlOperation;
 use crate::cluster::testing::{Surroundings, TestNodes, simulate, write};
 use crate::formats::FormatLevel;
-use crate::hlc::Hlc;
 use crate::replication::GroupId;
+use crate::types::Hlc;
 
 #[test]
 fn it_has_the_last_write_of_a_group_whose_stamps_are_ahead() {

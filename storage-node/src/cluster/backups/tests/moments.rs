@@ -15,7 +15,7 @@ use crate::cluster::control::table_uuid;
 use crate::cluster::message::ControlOperation;
 use crate::cluster::routing::REQUEST_TIMEOUT;
 use crate::cluster::testing::TestNodes;
-use crate::hlc::Hlc;
+use crate::types::Hlc;
 
 const SOON: Duration = Duration::from_secs(120);
 /// The table is read as it was just before and at so many changes. The last change is among them.

@@ -23,8 +23,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{join_all, join5};
 use serde_json::{Value, json};
-use stator_kit::planted::assert_caught;
 use stator_kit::rng::RandomSource as _;
+use stator_kit::testing::assert_caught;
 use stator_model::operations::{JobId, RestoreTableToPointInTimeRequest};
 use stator_model::value::{AttributeValue, Item};
 use tokio::time::{Instant, sleep};
@@ -45,12 +45,12 @@ use crate::cluster::testing::{GROUPS, Surroundings, TestNodes, assert_repeats, s
 use crate::cluster::transactions::{TransactAction, TransactWrite};
 use crate::engine::Keyspace;
 use crate::formats::FormatLevel;
-use crate::hlc::Hlc;
 use crate::table::StoredItem;
 use crate::table::change_log::change_partition;
 use crate::table::change_record::ChangeRecord;
 use crate::table::codec::decode_attributes;
 use crate::table::keys::{FIRST_EPOCH, storage_id_of};
+use crate::types::Hlc;
 
 const SEEDS: u64 = 6;
 /// A bug has to be noticed within so many dense histories.

@@ -15,8 +15,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join;
 use serde_json::json;
-use stator_kit::planted::assert_caught;
 use stator_kit::rng::RandomSource as _;
+use stator_kit::testing::assert_caught;
 use stator_model::operations::BackupStatus;
 use tokio::time::{Instant, sleep};
 

@@ -214,7 +214,7 @@ impl std::fmt::Display for Bucket {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backup_files::store::mock::MockS3;
+    use crate::backup_files::testing::MockS3;
 
     const CLUSTER: &str = "0f1e2d3c-4b5a-6978-8796-a5b4c3d2e1f0";
 

@@ -4,7 +4,7 @@ use super::export::Period;
 use crate::cluster::backups::due::Work;
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{BackupIdRow, TransferKind, TransferRow, TransferStateRow};
-use crate::hlc::Hlc;
+use crate::types::Hlc;
 
 const ANY: BackupIdRow = BackupIdRow { millis: 0, random: 0 };
 /// The work for each kind of transfer, of any one.

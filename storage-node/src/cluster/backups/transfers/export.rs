@@ -43,7 +43,7 @@ use crate::cluster::catalog::rows::{
 use crate::cluster::control::{seconds, table_uuid};
 use crate::cluster::handle::Cluster;
 use crate::cluster::routing::REQUEST_TIMEOUT;
-use crate::hlc::Hlc;
+use crate::types::Hlc;
 
 /// Partitions that are merged side by side, for each export.
 const PARTITIONS_AT_ONCE: usize = 2;

@@ -52,7 +52,7 @@ pub struct BackupRow {
     pub state: BackupStateRow,
     pub table_name: String,
     pub table_id: u128,
-    /// The table with all its settings: the JSON of a `TableRecord` (`backup_files/manifest.rs`).
+    /// The table with all its settings: the JSON of a `TableRecord` (`storage-node/backup-files/src/manifest.rs`).
     pub table: String,
     /// Bytes of the table's items: as last counted, and of the copy when it is complete.
     pub size_bytes: u64,
@@ -332,7 +332,7 @@ mod tests {
         fn hold<R: Row>() {
             let kind = format!("{} row, version {}", R::KIND, R::VERSION);
             let encode = |row: &R| row.encode().to_vec();
-            crate::frozen::hold_of_level_2::<R>(&kind, encode, |bytes| R::decode(bytes).ok());
+            crate::frozen::hold::<R>(2, &kind, encode, |bytes| R::decode(bytes).ok());
         }
         hold::<BackupRow>();
         hold::<ArchiveRow>();

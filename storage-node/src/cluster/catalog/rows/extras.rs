@@ -192,7 +192,8 @@ mod tests {
 
     #[test]
     fn rows_with_extras_are_those_of_level_2() {
-        crate::frozen::hold_of_level_2::<WholeTable>(
+        crate::frozen::hold::<WholeTable>(
+            2,
             "table row, version 3",
             |WholeTable(row, extras)| {
                 TableRow { extras: extras.clone(), ..row.clone() }.encode().to_vec()
@@ -203,7 +204,8 @@ mod tests {
                 Some(WholeTable(row, extras))
             },
         );
-        crate::frozen::hold_of_level_2::<WholePartition>(
+        crate::frozen::hold::<WholePartition>(
+            2,
             "partition row, version 3",
             |WholePartition(row, archive)| {
                 let mut row = row.clone();
@@ -221,9 +223,9 @@ mod tests {
     #[test]
     fn the_rows_of_reshapes_are_those_of_level_2() {
         type Layout = (LayoutRow, BTreeMap<u64, Cuts>);
-        crate::frozen::hold_of_level_2::<Layout>("table row layout", to_bytes, from_bytes);
-        crate::frozen::hold_row_of_level_2::<super::super::FormingRow>();
-        crate::frozen::hold_row_of_level_2::<super::super::EndingRow>();
+        crate::frozen::hold::<Layout>(2, "table row layout", to_bytes, from_bytes);
+        crate::frozen::hold_row::<super::super::FormingRow>(2);
+        crate::frozen::hold_row::<super::super::EndingRow>(2);
     }
 
     #[test]
@@ -231,7 +233,7 @@ mod tests {
         let kinds = [("briefly", RecordingRow::Briefly), ("over", RecordingRow::Over)];
         for (name, recording) in kinds {
             let bytes = to_bytes(&recording);
-            crate::frozen::hold_bytes_of_level_2("backup row extras", name, &bytes);
+            crate::frozen::hold_bytes(2, "backup row extras", name, &bytes);
             assert_eq!(from_bytes(&bytes), Some(recording));
         }
     }

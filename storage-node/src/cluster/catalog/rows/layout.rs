@@ -8,7 +8,7 @@ use super::{
     ArchiveReaderRow, IndexStatusRow, PartitionRow, ReadersRow, Row, StreamRow, TableRow,
     TableStatusRow,
 };
-use crate::hlc::Hlc;
+use crate::types::Hlc;
 
 /// Key of the [`FormingRow`].
 pub const FORMING_KEY: &[u8] = &[0x11];

@@ -45,6 +45,6 @@ mod tests {
     fn the_row_is_that_of_level_2() {
         let kind = format!("{} row, version {}", ReplacementRow::KIND, ReplacementRow::VERSION);
         let encode = |row: &ReplacementRow| row.encode().to_vec();
-        crate::frozen::hold_of_level_2(&kind, encode, |bytes| ReplacementRow::decode(bytes).ok());
+        crate::frozen::hold(2, &kind, encode, |bytes| ReplacementRow::decode(bytes).ok());
     }
 }

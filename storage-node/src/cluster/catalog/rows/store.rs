@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn rows_are_those_of_level_3() {
-        crate::frozen::hold_row_of_level_3::<StoreRow>();
-        crate::frozen::hold_row_of_level_3::<FilesRow>();
+        crate::frozen::hold_row::<StoreRow>(3);
+        crate::frozen::hold_row::<FilesRow>(3);
     }
 }

@@ -156,6 +156,6 @@ mod tests {
     fn the_row_is_that_of_level_2() {
         let kind = format!("{} row, version {}", TransferRow::KIND, TransferRow::VERSION);
         let encode = |row: &TransferRow| row.encode().to_vec();
-        crate::frozen::hold_of_level_2(&kind, encode, |bytes| TransferRow::decode(bytes).ok());
+        crate::frozen::hold(2, &kind, encode, |bytes| TransferRow::decode(bytes).ok());
     }
 }

@@ -85,7 +85,7 @@ fn import(table: &str, token: &str) -> TransferOrder {
 #[test]
 fn an_order_is_that_of_level_2() {
     let encode = |order: &TransferOrder| encode(order).to_vec();
-    crate::frozen::hold_of_level_2("transfer order", encode, |bytes| decode(bytes).ok());
+    crate::frozen::hold(2, "transfer order", encode, |bytes| decode(bytes).ok());
 }
 
 #[test]

@@ -1,6 +1,6 @@
 use super::*;
 use crate::engine::WriteBatch;
-use crate::engine::counting::CountingEngine;
+use crate::engine::testing::CountingEngine;
 
 fn write(engine: &dyn Engine, writes: Vec<EngineWrite>) {
     let mut batch = WriteBatch::new();

@@ -8,8 +8,8 @@ use crate::cluster::handle::Cluster;
 use crate::cluster::message::archive::{ArchiveAnswer, ArchiveRequest, ClockMessage};
 use crate::cluster::message::{DataAnswer, DataRequest, Refusal};
 use crate::cluster::routing::{REQUEST_TIMEOUT, Routed};
-use crate::hlc::Hlc;
 use crate::replication::GroupId;
+use crate::types::Hlc;
 
 impl Cluster {
     /// A stamp above that of every write that these groups have acknowledged.

@@ -22,10 +22,10 @@ use crate::cluster::message::archive::{CopiedFile, CopyAnswer, CopyPeriod};
 use crate::cluster::routing::REQUEST_TIMEOUT;
 use crate::disk::Disk;
 use crate::engine::{EngineError, Keyspace};
-use crate::hlc::Hlc;
 use crate::replication::GroupId;
 use crate::table::change_log::ChangePosition;
 use crate::table::codec::CodecError;
+use crate::types::Hlc;
 
 /// Pause after a failure.
 const RETRY_AFTER: Duration = Duration::from_secs(5);

@@ -26,8 +26,8 @@ use crate::cluster::message::archive::{
 };
 use crate::cluster::message::{DataAnswer, DataRequest, Refusal, Route};
 use crate::cluster::routing::Routed;
-use crate::hlc::Hlc;
 use crate::replication::GroupId;
+use crate::types::Hlc;
 
 /// How long an answer waits for the end of the copy. Small tables are copied meanwhile.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);

@@ -23,8 +23,8 @@ use crate::cluster::message::store::{StoreMessage, StoreRequest};
 use crate::cluster::message::{DataAnswer, DataRequest, Refusal};
 use crate::cluster::routing::{REQUEST_TIMEOUT, Routed};
 use crate::formats::FormatLevel;
-use crate::hlc::Hlc;
 use crate::replication::GroupId;
+use crate::types::Hlc;
 
 /// A marker takes three requests to the store, after those of the marker before it.
 const MARK_WITHIN: Duration = Duration::from_secs(20);

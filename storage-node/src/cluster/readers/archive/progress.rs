@@ -16,8 +16,8 @@ use crate::cluster::message::archive::{
 };
 use crate::cluster::message::{DataAnswer, DataRequest, Refusal};
 use crate::cluster::routing::Routed;
-use crate::hlc::Hlc;
 use crate::replication::GroupId;
+use crate::types::Hlc;
 
 /// An answer gets so much time to travel.
 const ANSWER_BEFORE: Duration = Duration::from_millis(100);

@@ -242,7 +242,7 @@ mod tests {
 
     use super::*;
     use crate::engine::{MemoryEngine, WriteBatch};
-    use crate::hlc::Hlc;
+    use crate::types::Hlc;
 
     fn live(engine: &Arc<dyn Engine>) -> Items {
         let engine = Arc::clone(engine);

@@ -276,10 +276,10 @@ fn damaged(how: impl std::fmt::Display) -> EngineError {
 mod tests {
     use super::*;
     use crate::engine::WriteBatch;
-    use crate::engine::counting::CountingEngine;
-    use crate::hlc::Hlc;
+    use crate::engine::testing::CountingEngine;
     use crate::replication::Cause;
     use crate::table::codec::attributes_to_bytes;
+    use crate::types::Hlc;
 
     fn at(log_index: u64) -> ChangePosition {
         ChangePosition { epoch: 1, log_index, number: 0 }

@@ -22,8 +22,8 @@ use crate::cluster::message::Refusal;
 use crate::cluster::message::store::StoreRequest;
 use crate::cluster::routing::REQUEST_TIMEOUT;
 use crate::formats::FormatLevel;
-use crate::hlc::Hlc;
 use crate::replication::GroupId;
+use crate::types::Hlc;
 
 /// How often a node that does not lead checks whether it does, and a leader whether it can work again.
 const LOOK_EVERY: Duration = Duration::from_secs(1);

@@ -26,9 +26,9 @@ use crate::cluster::message::Refusal;
 use crate::cluster::message::archive::{Gap, GroupProgress};
 use crate::cluster::routing::REQUEST_TIMEOUT;
 use crate::engine::{Engine, EngineError, Keyspace};
-use crate::hlc::Hlc;
 use crate::replication::EngineWrite;
 use crate::table::change_log::{ChangePosition, change_prefix, key_at, reader_key};
+use crate::types::Hlc;
 
 /// Partitions of a group that are worked off at the same time.
 const PARTITIONS_AT_ONCE: usize = 4;

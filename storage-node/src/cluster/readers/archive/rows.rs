@@ -45,7 +45,7 @@ mod tests {
         fn hold<R: Row>() {
             let kind = format!("{} row, version {}", R::KIND, R::VERSION);
             let encode = |row: &R| row.encode().to_vec();
-            crate::frozen::hold_of_level_2::<R>(&kind, encode, |bytes| R::decode(bytes).ok());
+            crate::frozen::hold::<R>(2, &kind, encode, |bytes| R::decode(bytes).ok());
         }
         hold::<ArchivedRow>();
         hold::<PositionRow>();

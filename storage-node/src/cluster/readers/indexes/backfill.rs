@@ -291,7 +291,7 @@ mod tests {
 
     #[test]
     fn rows_are_those_of_every_release() {
-        crate::frozen::hold_row::<BackfillRow>();
+        crate::frozen::hold_row::<BackfillRow>(1);
     }
 
     #[test]

@@ -15,13 +15,13 @@ use crate::cluster::handle::Cluster;
 use crate::cluster::message::Refusal;
 use crate::cluster::routing::REQUEST_TIMEOUT;
 use crate::engine::{Direction, Keyspace};
-use crate::hlc::Hlc;
 use crate::replication::{EngineWrite, GroupId};
 use crate::table::change_log::{
     ChangePosition, MarkKind, ShardMark, StreamRecord, key_at, mark_prefix, stream_prefix,
     trimmed_key,
 };
 use crate::table::shards::{needless_marks, shards};
+use crate::types::Hlc;
 
 /// Records removed by one log entry.
 const TRIMMED_AT_ONCE: usize = 500;

@@ -7,13 +7,13 @@ use stator_model::error::{ApiError, ErrorCode};
 
 use crate::cluster::message::{Refusal, ShardOutcome, StreamPage, StreamPlace};
 use crate::engine::{Direction, EngineSnapshot, Keyspace};
-use crate::hlc::Hlc;
 use crate::table::change_log::{
     ChangePosition, ShardMark, StreamRecord, key_at, mark_prefix, position_of, stream_prefix,
     trimmed_key,
 };
 use crate::table::keys::after_prefix;
 use crate::table::shards::{StreamShard, shards};
+use crate::types::Hlc;
 
 /// Bytes of the records in one answer, measured like items.
 const PAGE_SIZE_BYTES_MAX: u64 = 1024 * 1024;
@@ -258,7 +258,7 @@ fn trimmed_data() -> ApiError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::counting::CountingEngine;
+    use crate::engine::testing::CountingEngine;
     use crate::engine::{Engine as _, WriteBatch};
 
     /// Regression: every search for old records, and every read of a shard from its beginning, passed over the tombstones of

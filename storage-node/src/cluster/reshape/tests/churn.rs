@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use futures::future::{join_all, join3};
-use stator_kit::planted::assert_caught;
+use stator_kit::testing::assert_caught;
 use tokio::time::Instant;
 
 use super::clients::NAME;
@@ -17,7 +17,7 @@ use crate::cluster::testing::churn::{Churn, Counts};
 use crate::cluster::testing::{Guarding, Surroundings, TestNodes, assert_repeats, simulate};
 use crate::cluster::{PartitionLimits, Upkeep};
 use crate::formats::FormatLevel;
-use crate::hlc::Hlc;
+use crate::types::Hlc;
 
 /// The first history with a rollback is that of seed 6.
 const SEEDS: u64 = 7;

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use futures::future::{join, join_all, join3};
 use parking_lot::Mutex;
-use stator_kit::planted::assert_caught;
 use stator_kit::rng::RandomSource as _;
+use stator_kit::testing::assert_caught;
 use tokio::time::{Instant, sleep};
 
 use super::clients::{

@@ -136,7 +136,7 @@ mod tests {
     use super::*;
     use crate::backup_files::merge::{Merge, Scratch};
     use crate::cluster::catalog::table::example::orders;
-    use crate::hlc::Hlc;
+    use crate::types::Hlc;
 
     fn schema() -> KeySchema {
         orders(1).key_schema

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures::future::{join_all, join3};
 use parking_lot::Mutex;
-use stator_kit::planted::assert_caught;
 use stator_kit::rng::RandomSource as _;
+use stator_kit::testing::assert_caught;
 use tokio::time::{Instant, sleep};
 
 use super::contents::{Files, Line, merged, stored};
@@ -20,8 +20,8 @@ use crate::cluster::group::close::faults::{self, Fault};
 use crate::cluster::handle::Upkeep;
 use crate::cluster::testing::{GROUPS, TestNodes, assert_repeats, simulate};
 use crate::cluster::transactions::{TransactAction, TransactWrite};
-use crate::hlc::Hlc;
 use crate::replication::GroupId;
+use crate::types::Hlc;
 
 const CLIENTS: u64 = 4;
 const KEYS: u64 = 24;

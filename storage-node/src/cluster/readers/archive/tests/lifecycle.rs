@@ -17,9 +17,9 @@ use crate::cluster::handle::Upkeep;
 use crate::cluster::testing::{GROUPS, Surroundings, TestNodes, simulate};
 use crate::engine::{Direction, Keyspace};
 use crate::formats::FormatLevel;
-use crate::hlc::Hlc;
 use crate::table::change_log::{ChangePosition, change_prefix};
 use crate::table::keys::after_prefix;
+use crate::types::Hlc;
 
 const SOON: Duration = Duration::from_secs(30);
 

@@ -1,0 +1,351 @@
+//! Reads files of items and of changes line by line, and finds out whether they are as they were written.
+
+use std::io::{BufRead as _, BufReader, Read as _};
+
+use bytes::Bytes;
+use bytes::buf::{Buf as _, Reader};
+use flate2::bufread::MultiGzDecoder;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use stator_model::value::Item;
+use stator_types::Hlc;
+
+use crate::entry::{FileEntry, sha256, stamp};
+use crate::store::StoreError;
+use crate::write::{CHANGES, ITEMS, LINES_VERSION};
+
+/// An item has at most 400 KB, which grow to six times as much if all its characters have to be escaped.
+const LINE_BYTES_MAX: u64 = 8 * 1024 * 1024;
+
+/// Why files cannot be restored. The message names the file.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum FileError {
+    /// The file is not as it was written.
+    #[error("{path} is damaged: {reason}")]
+    Damaged { path: String, reason: String },
+    /// A later release wrote the file.
+    #[error(
+        "{path} has version {found} of the format {format}, and this release reads versions up to {known}"
+    )]
+    NewerVersion { path: String, format: String, found: u32, known: u32 },
+    /// The store has no such file, or does not give it out.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The disk on which changes are sorted does not take them.
+    #[error("the scratch directory cannot be used: {0}")]
+    Scratch(#[from] std::io::Error),
+}
+
+/// The items of a file, each with the stamp of its last write.
+pub struct ItemLines(Lines);
+
+impl ItemLines {
+    /// Begins to read the file that `entry` names.
+    ///
+    /// # Errors
+    /// [`FileError::Damaged`] if `body` is another one, and [`FileError::NewerVersion`].
+    pub fn open(entry: &FileEntry, body: Bytes) -> Result<Self, FileError> {
+        Lines::open(ITEMS, entry, body).map(Self)
+    }
+}
+
+impl Iterator for ItemLines {
+    type Item = Result<(Hlc, Item), FileError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "PascalCase")]
+        struct Line<'a> {
+            #[serde(with = "stamp")]
+            stamp: Hlc,
+            #[serde(borrow)]
+            item: &'a RawValue,
+        }
+        self.0.next(|line| {
+            let Line { stamp, item } =
+                serde_json::from_slice(line).map_err(|error| error.to_string())?;
+            Ok((stamp, item_of(item.get())?))
+        })
+    }
+}
+
+/// One change of an item.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Change {
+    pub hlc: Hlc,
+    /// The key attributes.
+    pub keys: Item,
+    /// The item afterwards as DynamoDB JSON, for [`item_of`]. `None` if it was removed.
+    pub new_image: Option<String>,
+}
+
+/// The changes of a file.
+pub struct ChangeLines(Lines);
+
+impl ChangeLines {
+    /// Begins to read the file that `entry` names.
+    ///
+    /// # Errors
+    /// [`FileError::Damaged`] if `body` is another one, and [`FileError::NewerVersion`].
+    pub fn open(entry: &FileEntry, body: Bytes) -> Result<Self, FileError> {
+        Lines::open(CHANGES, entry, body).map(Self)
+    }
+}
+
+impl Iterator for ChangeLines {
+    type Item = Result<Change, FileError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "PascalCase")]
+        struct Line<'a> {
+            #[serde(with = "stamp")]
+            stamp: Hlc,
+            #[serde(borrow)]
+            keys: &'a RawValue,
+            #[serde(borrow)]
+            new_image: Option<&'a RawValue>,
+        }
+        self.0.next(|line| {
+            let Line { stamp, keys, new_image } =
+                serde_json::from_slice(line).map_err(|error| error.to_string())?;
+            let new_image = new_image.map(|image| image.get().to_owned());
+            Ok(Change { hlc: stamp, keys: item_of(keys.get())?, new_image })
+        })
+    }
+}
+
+/// Reads an item from DynamoDB JSON.
+///
+/// # Errors
+/// What is wrong with it.
+pub fn item_of(json: &str) -> Result<Item, String> {
+    stator_model::json::parse_item(json.as_bytes()).map_err(|error| error.to_string())
+}
+
+struct Lines {
+    entry: FileEntry,
+    text: BufReader<MultiGzDecoder<Reader<Bytes>>>,
+    /// The last line that was read.
+    line: Vec<u8>,
+    read: u64,
+    has_ended: bool,
+}
+
+impl Lines {
+    fn open(format: &str, entry: &FileEntry, body: Bytes) -> Result<Self, FileError> {
+        check(entry, &body)?;
+        let text = BufReader::with_capacity(64 * 1024, MultiGzDecoder::new(body.reader()));
+        let entry = entry.clone();
+        let mut lines = Self { entry, text, line: Vec::new(), read: 0, has_ended: false };
+        lines.read_line().map_err(|reason| lines.damaged(reason))?;
+        check_head(format, LINES_VERSION, &lines.entry.path, &lines.line)?;
+        Ok(lines)
+    }
+
+    fn next<T>(
+        &mut self,
+        parse: impl FnOnce(&[u8]) -> Result<T, String>,
+    ) -> Option<Result<T, FileError>> {
+        if self.has_ended {
+            return None;
+        }
+        let outcome = self.read_line().and_then(|()| {
+            if !self.line.is_empty() {
+                self.read += 1;
+                return parse(&self.line).map(Some);
+            }
+            let (read, expected) = (self.read, self.entry.items);
+            if read == expected {
+                Ok(None)
+            } else {
+                Err(format!("it has {read} lines instead of {expected}"))
+            }
+        });
+        self.has_ended = !matches!(outcome, Ok(Some(_)));
+        outcome.map_err(|reason| self.damaged(reason)).transpose()
+    }
+
+    /// Reads the next line. It is empty at the end of the file.
+    fn read_line(&mut self) -> Result<(), String> {
+        self.line.clear();
+        let mut rest = (&mut self.text).take(LINE_BYTES_MAX);
+        let read = rest.read_until(b'\n', &mut self.line).map_err(|error| error.to_string())?;
+        if read as u64 == LINE_BYTES_MAX {
+            return Err(format!("line {} is longer than 8 MiB", self.read + 2));
+        }
+        Ok(())
+    }
+
+    fn damaged(&self, reason: String) -> FileError {
+        FileError::Damaged { path: self.entry.path.clone(), reason }
+    }
+}
+
+/// Checks that `body` is the file that `entry` names.
+///
+/// # Errors
+/// [`FileError::Damaged`].
+pub fn check(entry: &FileEntry, body: &[u8]) -> Result<(), FileError> {
+    let size = body.len() as u64;
+    let reason = if size != entry.size_bytes {
+        format!("it has {size} bytes instead of {}", entry.size_bytes)
+    } else if sha256(body) == entry.sha256 {
+        return Ok(());
+    } else {
+        "its SHA-256 is not that of the manifest".to_owned()
+    };
+    Err(FileError::Damaged { path: entry.path.clone(), reason })
+}
+
+/// Checks what a file says it is.
+pub(crate) fn check_head(
+    format: &str,
+    known: u32,
+    path: &str,
+    text: &[u8],
+) -> Result<(), FileError> {
+    /// In lines with capitals, in manifests without.
+    #[derive(Deserialize)]
+    struct Head {
+        #[serde(alias = "Format")]
+        format: String,
+        #[serde(alias = "Version")]
+        version: u32,
+    }
+    let damaged = |reason| FileError::Damaged { path: path.to_owned(), reason };
+    let head: Head = serde_json::from_slice(text).map_err(|error| damaged(error.to_string()))?;
+    if head.format != format {
+        return Err(damaged(format!("it is a file of {:?} and not of {format:?}", head.format)));
+    }
+    if head.version > known {
+        let (path, format) = (path.to_owned(), head.format);
+        return Err(FileError::NewerVersion { path, format, found: head.version, known });
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use stator_model::value::AttributeValue;
+    use stator_table::codec::attributes_to_bytes;
+    use stator_table::testing::any_item;
+
+    use super::*;
+    use crate::write::{ChangeFileWriter, ItemFileWriter};
+
+    fn item(value: &str) -> Item {
+        Item::from([("pk".to_owned(), AttributeValue::S(value.to_owned()))])
+    }
+
+    /// Items that the API takes: sets have no member twice.
+    fn stored_item() -> impl Strategy<Value = Item> {
+        any_item().prop_filter("the API does not take it", |item| {
+            let json = String::from_utf8(stator_model::json::item_to_json(item)).unwrap();
+            item_of(&json).is_ok_and(|same| same == *item)
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn items_and_changes_come_back_as_they_were(
+            items in proptest::collection::vec((any::<u64>(), stored_item(), any::<bool>()), 0..8)
+        ) {
+            let mut item_file = ItemFileWriter::new("mu\"sic");
+            let mut change_file = ChangeFileWriter::new("music");
+            for (hlc, item, is_put) in &items {
+                let bytes = attributes_to_bytes(item);
+                item_file.push(Hlc(*hlc), &bytes).unwrap();
+                change_file.push(Hlc(*hlc), &bytes, is_put.then_some(&bytes[..])).unwrap();
+            }
+            let file = item_file.finish();
+            let read: Vec<_> =
+                ItemLines::open(&file.entry, file.body).unwrap().map(Result::unwrap).collect();
+            let expected: Vec<_> =
+                items.iter().map(|(hlc, item, _)| (Hlc(*hlc), item.clone())).collect();
+            prop_assert_eq!(read, expected);
+            let file = change_file.finish();
+            let read = ChangeLines::open(&file.entry, file.body).unwrap().map(Result::unwrap);
+            for (change, (hlc, item, is_put)) in read.zip(&items) {
+                prop_assert_eq!((change.hlc, &change.keys), (Hlc(*hlc), item));
+                let image = change.new_image.map(|image| item_of(&image).unwrap());
+                prop_assert_eq!(image.as_ref(), is_put.then_some(item));
+            }
+            prop_assert_eq!(file.entry.first.0, items.iter().map(|item| item.0).min().unwrap_or(0));
+            prop_assert_eq!(file.entry.last.0, items.iter().map(|item| item.0).max().unwrap_or(0));
+        }
+
+        #[test]
+        fn any_bytes_are_an_error_and_no_panic(body in proptest::collection::vec(any::<u8>(), 0..60)) {
+            let entry = FileEntry {
+                path: "a".to_owned(),
+                size_bytes: body.len() as u64,
+                sha256: sha256(&body),
+                items: 0,
+                first: Hlc::ZERO,
+                last: Hlc::ZERO,
+            };
+            prop_assert!(ItemLines::open(&entry, Bytes::from(body)).is_err());
+        }
+    }
+
+    fn refusal(entry: &FileEntry, body: Bytes) -> String {
+        match ItemLines::open(entry, body).and_then(|lines| lines.collect::<Result<Vec<_>, _>>()) {
+            Ok(items) => panic!("{items:?}"),
+            Err(error) => error.to_string(),
+        }
+    }
+
+    #[test]
+    fn a_damaged_file_is_named_with_what_is_wrong() {
+        let mut writer = ItemFileWriter::new("music");
+        writer.push(Hlc(1), &attributes_to_bytes(&item("a"))).unwrap();
+        let file = writer.finish().named("items/1-000000.jsonl.gz".to_owned());
+        let cut = file.body.slice(1..);
+        assert_eq!(
+            refusal(&file.entry, cut.clone()),
+            format!(
+                "items/1-000000.jsonl.gz is damaged: it has {} bytes instead of {}",
+                cut.len(),
+                cut.len() + 1
+            )
+        );
+        let mut flipped = file.body.to_vec();
+        flipped[20] ^= 1;
+        assert_eq!(
+            refusal(&file.entry, Bytes::from(flipped)),
+            "items/1-000000.jsonl.gz is damaged: its SHA-256 is not that of the manifest"
+        );
+        let wrong = FileEntry { items: 2, ..file.entry };
+        assert_eq!(
+            refusal(&wrong, file.body),
+            "items/1-000000.jsonl.gz is damaged: it has 1 lines instead of 2"
+        );
+    }
+
+    #[test]
+    fn a_file_of_another_kind_or_a_later_version_is_refused() {
+        let file = ChangeFileWriter::new("music").finish();
+        assert!(refusal(&file.entry, file.body).contains("not of \"stator-items\""));
+        let check = |text: &str| check_head(ITEMS, 1, "a", text.as_bytes());
+        assert!(check(r#"{"Format":"stator-items","Version":1,"Colour":"red"}"#).is_ok());
+        assert_eq!(
+            check(r#"{"format":"stator-items","version":3}"#).unwrap_err().to_string(),
+            "a has version 3 of the format stator-items, and this release reads versions up to 1"
+        );
+    }
+
+    #[test]
+    fn corrupt_attributes_leave_the_file_as_it_was() {
+        let mut writer = ItemFileWriter::new("music");
+        writer.push(Hlc(1), &attributes_to_bytes(&item("a"))).unwrap();
+        let before = writer.len_bytes();
+        assert!(writer.push(Hlc(2), &[1, 1, b'a']).is_err());
+        assert_eq!(writer.len_bytes(), before);
+        let file = writer.finish();
+        assert_eq!(ItemLines::open(&file.entry, file.body).unwrap().count(), 1);
+        assert_eq!((file.entry.items, file.entry.last), (1, Hlc(1)));
+    }
+}

@@ -1,0 +1,169 @@
+//! Writes files of items and of changes: JSON lines under gzip, straight from stored bytes.
+//!
+//! The first line says what the file is. Stamps are strings of digits, because most JSON readers would round such numbers.
+//! ```text
+//! {"Format":"stator-items","Version":1,"Table":"music"}
+//! {"Stamp":"117440512","Item":{"pk":{"S":"a"},"n":{"N":"1"}}}
+//!
+//! {"Format":"stator-changes","Version":1,"Table":"music"}
+//! {"Stamp":"117440512","Keys":{"pk":{"S":"a"}},"NewImage":{"pk":{"S":"a"},"n":{"N":"1"}}}
+//! {"Stamp":"117440513","Keys":{"pk":{"S":"a"}}}
+//! ```
+
+use std::io::Write as _;
+
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use stator_table::codec::CodecError;
+use stator_table::codec_json::{attributes_to_json, string};
+use stator_types::Hlc;
+
+use crate::entry::{FileEntry, FinishedFile, sha256};
+
+/// The `Format` of a file of items.
+pub const ITEMS: &str = "stator-items";
+/// The `Format` of a file of changes.
+pub const CHANGES: &str = "stator-changes";
+/// The newest version of both.
+pub const LINES_VERSION: u32 = 1;
+
+/// The fastest level of zlib-rs with codes of its own for each block.
+const LEVEL: u32 = 2;
+
+/// A file of items under construction, in memory.
+pub struct ItemFileWriter(Lines);
+
+impl ItemFileWriter {
+    /// A file without items yet. The table's name is only for people who find the file.
+    #[must_use]
+    pub fn new(table: &str) -> Self {
+        Self(Lines::new(ITEMS, table))
+    }
+
+    /// Adds an item that was last written at `hlc`. `attributes` are bytes of `table::codec::encode_attributes`.
+    ///
+    /// # Errors
+    /// [`CodecError::Corrupt`]. The file then is as before.
+    pub fn push(&mut self, hlc: Hlc, attributes: &[u8]) -> Result<(), CodecError> {
+        self.0.push(hlc, |line| {
+            line.extend_from_slice(b",\"Item\":");
+            attributes_to_json(attributes, line)
+        })
+    }
+
+    /// The size so far, before compression.
+    #[must_use]
+    pub fn len_bytes(&self) -> u64 {
+        self.0.len_bytes
+    }
+
+    /// The file. Its entry has no path yet.
+    #[must_use]
+    pub fn finish(self) -> FinishedFile {
+        self.0.finish()
+    }
+}
+
+/// A file of changes under construction, in memory.
+pub struct ChangeFileWriter(Lines);
+
+impl ChangeFileWriter {
+    /// A file without changes yet. The table's name is only for people who find the file.
+    #[must_use]
+    pub fn new(table: &str) -> Self {
+        Self(Lines::new(CHANGES, table))
+    }
+
+    /// Adds a change that was made at `hlc`: the item as it was afterwards, or `None` if it was removed. `key` and `item` are bytes
+    /// of `table::codec::encode_attributes`.
+    ///
+    /// # Errors
+    /// [`CodecError::Corrupt`]. The file then is as before.
+    pub fn push(&mut self, hlc: Hlc, key: &[u8], item: Option<&[u8]>) -> Result<(), CodecError> {
+        self.0.push(hlc, |line| {
+            line.extend_from_slice(b",\"Keys\":");
+            attributes_to_json(key, line)?;
+            let Some(item) = item else { return Ok(()) };
+            line.extend_from_slice(b",\"NewImage\":");
+            attributes_to_json(item, line)
+        })
+    }
+
+    /// The size so far, before compression.
+    #[must_use]
+    pub fn len_bytes(&self) -> u64 {
+        self.0.len_bytes
+    }
+
+    /// The file. Its entry has no path yet.
+    #[must_use]
+    pub fn finish(self) -> FinishedFile {
+        self.0.finish()
+    }
+}
+
+struct Lines {
+    gzip: GzEncoder<Vec<u8>>,
+    /// The line that is being written, kept for its memory.
+    line: Vec<u8>,
+    len_bytes: u64,
+    lines: u64,
+    first: Hlc,
+    last: Hlc,
+}
+
+impl Lines {
+    fn new(format: &str, table: &str) -> Self {
+        let mut lines = Self {
+            gzip: GzEncoder::new(Vec::new(), Compression::new(LEVEL)),
+            line: Vec::with_capacity(1024),
+            len_bytes: 0,
+            lines: 0,
+            first: Hlc(u64::MAX),
+            last: Hlc::ZERO,
+        };
+        let head = format!("{{\"Format\":\"{format}\",\"Version\":{LINES_VERSION},\"Table\":");
+        lines.line.extend_from_slice(head.as_bytes());
+        string(table, &mut lines.line);
+        lines.end_line();
+        lines
+    }
+
+    fn push(
+        &mut self,
+        hlc: Hlc,
+        rest: impl FnOnce(&mut Vec<u8>) -> Result<(), CodecError>,
+    ) -> Result<(), CodecError> {
+        self.line.clear();
+        self.line.extend_from_slice(format!("{{\"Stamp\":\"{}\"", hlc.0).as_bytes());
+        rest(&mut self.line)?;
+        self.end_line();
+        self.lines += 1;
+        self.first = self.first.min(hlc);
+        self.last = self.last.max(hlc);
+        Ok(())
+    }
+
+    fn end_line(&mut self) {
+        self.line.extend_from_slice(b"}\n");
+        let written = self.gzip.write_all(&self.line);
+        assert!(written.is_ok(), "writing into a Vec cannot fail");
+        self.len_bytes += self.line.len() as u64;
+    }
+
+    fn finish(self) -> FinishedFile {
+        let body = self.gzip.finish();
+        assert!(body.is_ok(), "writing into a Vec cannot fail");
+        let body = Bytes::from(body.unwrap_or_default());
+        let entry = FileEntry {
+            path: String::new(),
+            size_bytes: body.len() as u64,
+            sha256: sha256(&body),
+            items: self.lines,
+            first: if self.lines == 0 { Hlc::ZERO } else { self.first },
+            last: self.last,
+        };
+        FinishedFile { body, entry }
+    }
+}

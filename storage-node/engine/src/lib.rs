@@ -1,0 +1,266 @@
+//! Keys and bytes: the one embedded store of a node, behind a small trait.
+//!
+//! An engine knows nothing of tables, groups or logs.
+//! It has a few fixed keyspaces, each an ordered map from bytes to bytes, and writes batches to them atomically.
+//! A write is *not* durable when [`Engine::write`] returns. The Raft log makes it durable, and [`Engine::persist`] moves the
+//! point from which a start replays the log.
+//!
+//! There are two engines: [`FjallEngine`] on disk, and [`MemoryEngine`], which is deterministic and which a test can set back
+//! to its last persist.
+//!
+//! Invariant: after a failed [`Engine::persist`] the engine refuses every write until it is opened again, because the
+//! operating system may have dropped the pages that it could not write (ADR 0004).
+
+mod files;
+mod fjall;
+mod memory;
+
+use std::ops::Bound;
+use std::path::PathBuf;
+
+use bytes::Bytes;
+pub use stator_types::{KEY_SIZE_BYTES_MAX, Keyspace};
+
+pub use self::files::{EngineFile, FileState};
+pub use self::fjall::{FjallEngine, FjallOptions};
+pub use self::memory::MemoryEngine;
+
+/// The order in which a scan yields its keys.
+#[derive(Copy, Clone, Debug, Eq, PartialEq)]
+pub enum Direction {
+    /// Ascending key order.
+    Forward,
+    /// Descending key order.
+    Backward,
+}
+
+/// One put or delete of a batch.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct BatchWrite {
+    pub keyspace: Keyspace,
+    /// Never empty, and at most [`KEY_SIZE_BYTES_MAX`] bytes.
+    pub key: Bytes,
+    /// The new value, or `None` to delete the key.
+    pub value: Option<Bytes>,
+}
+
+/// Puts and deletes that take effect together or not at all. If a key is written twice, the later write counts.
+#[derive(Clone, Debug, Default)]
+pub struct WriteBatch {
+    writes: Vec<BatchWrite>,
+}
+
+impl WriteBatch {
+    #[must_use]
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    pub fn put(&mut self, keyspace: Keyspace, key: impl Into<Bytes>, value: impl Into<Bytes>) {
+        self.writes.push(BatchWrite { keyspace, key: key.into(), value: Some(value.into()) });
+    }
+
+    /// Removes `key`; removing an absent key is not an error.
+    pub fn delete(&mut self, keyspace: Keyspace, key: impl Into<Bytes>) {
+        self.writes.push(BatchWrite { keyspace, key: key.into(), value: None });
+    }
+
+    /// The writes in the order they were added.
+    #[must_use]
+    pub fn writes(&self) -> &[BatchWrite] {
+        &self.writes
+    }
+
+    /// Whether nothing was added.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.writes.is_empty()
+    }
+
+    /// Checks the keys before anything is written, so that a bad key leaves the engine as it was.
+    fn check(&self) -> Result<(), EngineError> {
+        for write in &self.writes {
+            check_key(&write.key)?;
+        }
+        Ok(())
+    }
+}
+
+fn check_key(key: &[u8]) -> Result<(), EngineError> {
+    if key.is_empty() || key.len() > KEY_SIZE_BYTES_MAX {
+        return Err(EngineError::KeySize { size_bytes: key.len() });
+    }
+    Ok(())
+}
+
+/// The iterator of a scan: pairs of key and value, or the error at which it stopped.
+pub type ScanIterator<'a> =
+    Box<dyn Iterator<Item = Result<(Bytes, Bytes), EngineError>> + Send + 'a>;
+
+/// An embedded store of a few ordered maps.
+///
+/// All methods may block on disk. Callers on an async runtime keep the work between two awaits small.
+pub trait Engine: Send + Sync + 'static {
+    /// The newest value of `key`.
+    ///
+    /// # Errors
+    /// [`EngineError::Io`] when the store cannot be read.
+    fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
+
+    /// A view of all keyspaces at one moment between two batches.
+    ///
+    /// While it exists, the engine cannot free the space of what was replaced. So drop it as soon as you have read it.
+    fn snapshot(&self) -> Box<dyn EngineSnapshot>;
+
+    /// The pairs between two bounds, each no older than the call.
+    /// Bounds that cross each other yield nothing.
+    fn scan(
+        &self,
+        keyspace: Keyspace,
+        lower: Bound<&[u8]>,
+        upper: Bound<&[u8]>,
+        direction: Direction,
+    ) -> ScanIterator<'_>;
+
+    /// The pairs between two bounds as they are now, in ascending order, for somebody who reads them over minutes or hours.
+    ///
+    /// Unlike a snapshot, this does not keep the engine from removing old versions, which would slow down everybody who reads keys that
+    /// often change. Instead, files stay on the disk although compactions have replaced them, and memtables stay in memory. At the worst,
+    /// that is as much as the keyspace has now.
+    fn hold(
+        &self,
+        keyspace: Keyspace,
+        lower: Bound<&[u8]>,
+        upper: Bound<&[u8]>,
+    ) -> ScanIterator<'static> {
+        // An engine in memory shares its values with these rows.
+        let snapshot = self.snapshot();
+        let rows: Vec<_> = snapshot.scan(keyspace, lower, upper, Direction::Forward).collect();
+        Box::new(rows.into_iter())
+    }
+
+    /// Applies a batch atomically. Visible to readers on return, durable only after [`Engine::persist`].
+    ///
+    /// # Errors
+    /// [`EngineError::Poisoned`] after a failed persist; [`EngineError::KeySize`] for a key that is empty or too long, and then
+    /// nothing is written; [`EngineError::Io`] when the store cannot be written.
+    fn write(&self, batch: WriteBatch) -> Result<(), EngineError>;
+
+    /// Makes everything written before the call durable, by fsync.
+    ///
+    /// # Errors
+    /// Any error poisons the engine: it refuses all later writes and persists.
+    fn persist(&self) -> Result<(), EngineError>;
+
+    /// Takes work off the next [`Engine::persist`], which may hold writers up while it syncs. Call this often while somebody
+    /// writes to the engine. It promises nothing about what is durable, and an error here shows in the next persist, too.
+    fn write_back(&self) {}
+
+    /// Removes the files whose rows all lie between two bounds, which frees their space at once.
+    ///
+    /// For rows that nobody reads any more: rows in other files stay, and some rows that were deleted before may show again.
+    /// Delete these afterwards. Blocks until the running compactions have ended.
+    ///
+    /// # Errors
+    /// [`EngineError::Io`] when the store cannot be written.
+    fn drop_files(
+        &self,
+        _keyspace: Keyspace,
+        _lower: Bound<&[u8]>,
+        _upper: Bound<&[u8]>,
+    ) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    /// Tells the engine whether the disk is short of room. If it is, the engine first of all frees the space of deleted rows.
+    fn set_short_of_room(&self, _is_short: bool) {}
+
+    /// About how many bytes the next compactions may write before they remove anything.
+    fn compaction_size_bytes(&self) -> u64 {
+        0
+    }
+
+    /// Bytes of the engine's own journals on disk, for the metric; 0 where there is none.
+    fn journal_size_bytes(&self) -> u64 {
+        0
+    }
+
+    /// The files that hold rows now, by keyspace and id.
+    fn files(&self) -> Vec<EngineFile> {
+        Vec::new()
+    }
+
+    /// Reads a file from the disk, past all caches, and compares it with its checksum. Calls `pause` after each mebibyte.
+    ///
+    /// # Errors
+    /// [`EngineError::Io`] for an error that says nothing about the file.
+    fn verify(
+        &self,
+        _file: EngineFile,
+        _pause: &mut dyn FnMut(),
+    ) -> Result<FileState, EngineError> {
+        Ok(FileState::Whole)
+    }
+
+    /// Counts the errors that a damaged file may have caused. [`Engine::verify`] tells whether there is one.
+    fn suspicions(&self) -> u64 {
+        0
+    }
+}
+
+/// A consistent view of an [`Engine`], see [`Engine::snapshot`].
+pub trait EngineSnapshot: Send + Sync {
+    /// The value of `key` in this view.
+    ///
+    /// # Errors
+    /// [`EngineError::Io`] when the store cannot be read.
+    fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
+
+    /// The pairs of this view between two bounds; bounds that cross each other yield nothing.
+    fn scan(
+        &self,
+        keyspace: Keyspace,
+        lower: Bound<&[u8]>,
+        upper: Bound<&[u8]>,
+        direction: Direction,
+    ) -> ScanIterator<'_>;
+}
+
+/// Why an engine refused.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum EngineError {
+    /// An earlier persist failed, so nothing may be written until the engine is opened again.
+    #[error("the engine refuses writes after a failed persist")]
+    Poisoned,
+    /// The key is empty or longer than [`KEY_SIZE_BYTES_MAX`].
+    #[error("an engine key has 1 to 65535 bytes, not {size_bytes}")]
+    KeySize {
+        /// The length of the refused key.
+        size_bytes: usize,
+    },
+    /// Stored bytes are not what was written.
+    #[error("a file of the engine is damaged: {0}")]
+    Damaged(#[source] Box<dyn std::error::Error + Send + Sync>),
+    /// A file is missing, truncated or outdated, so the engine lacks rows that it had persisted.
+    #[error("the file {path} {problem}")]
+    Incomplete { path: PathBuf, problem: &'static str },
+    /// The store failed to read or write.
+    #[error("engine: {0}")]
+    Io(#[source] Box<dyn std::error::Error + Send + Sync>),
+}
+
+/// Whether no key can lie between two bounds. Ordered maps of the standard library panic for such bounds.
+fn is_empty_range(lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> bool {
+    match (lower, upper) {
+        (Bound::Unbounded, _) | (_, Bound::Unbounded) => false,
+        (Bound::Included(low), Bound::Included(high)) => low > high,
+        (Bound::Included(low) | Bound::Excluded(low), Bound::Excluded(high))
+        | (Bound::Excluded(low), Bound::Included(high)) => low >= high,
+    }
+}
+
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,396 @@
+//! The one writer of a node's log. It takes all requests that wait, writes them as one batch, syncs once, then answers them.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use stator_kit::task::blocking;
+use tokio::sync::mpsc;
+
+use super::GroupLogs;
+use super::format::{BatchEncoder, Location, round_up_to_sector};
+use super::record::{Marks, Record};
+use super::segments::{Contents, Segments, size_bytes};
+use super::sync_times::SyncTimes;
+use crate::entry::{LogEntry, LogPosition, Vote};
+use crate::ids::GroupId;
+use crate::metrics::LogMetrics;
+
+/// Requests that may wait for the writer. Each holds at most what Raft appends at once, so Raft's own limits bound the
+/// queue. A full queue makes Raft wait, and that slows proposals down.
+const QUEUE_LENGTH: usize = 1024;
+
+/// Bytes after which no more requests join a batch. Enough for throughput, and few enough that a sync takes some tens of
+/// milliseconds on a slow disk.
+const BATCH_SIZE_BYTES: usize = 4 << 20;
+
+/// A batch with fewer entries than the last ones waits for more before the sync: so many times, and so long each time.
+///
+/// On a fast disk a sync ends before the next of many concurrent writes arrives, so that each write would pay for a sync of
+/// its own. The wait takes half a millisecond at most, which is what a sync takes on a slower disk.
+const LINGER_ROUNDS: u32 = 6;
+const LINGER_ROUND: Duration = Duration::from_micros(60);
+
+/// The most entries that a batch waits for. A sync for twelve writes is cheap, and waiting for more costs more than it
+/// saves. On a disk where a sync takes longer than the wait, more entries come by themselves.
+const LINGER_BATCH_MAX: usize = 12;
+
+/// Called with the result of a request.
+pub(super) type Completion = Box<dyn FnOnce(io::Result<()>) + Send>;
+
+/// One thing to make durable.
+pub(super) struct Request {
+    pub(super) group: GroupId,
+    pub(super) work: Work,
+    pub(super) completion: Completion,
+}
+
+pub(super) enum Work {
+    Append(Vec<LogEntry>),
+    Vote(Vote),
+    Truncate(Option<u64>),
+    Purge(LogPosition),
+    /// Writes entries of the segment `upto` and the segments before it once more. They are all that the group still needs of
+    /// these segments.
+    Carry {
+        entries: Vec<LogEntry>,
+        upto: u64,
+    },
+    /// Voids everything of the group but its vote. The position is its floor.
+    End(LogPosition),
+    /// Ends the writer once everything before it is durable.
+    Close,
+}
+
+/// The way to the writer. The writer ends when the last handle is gone.
+#[derive(Clone)]
+pub(super) struct LogHandle {
+    requests: mpsc::Sender<Request>,
+    failed: Arc<AtomicBool>,
+    written_bytes: Arc<AtomicU64>,
+    pub(super) sync_times: Arc<SyncTimes>,
+}
+
+impl LogHandle {
+    /// Waits for a place in the queue. Reserve first, change memory next, send last: then nothing is half done when the
+    /// caller goes away.
+    pub(super) async fn reserve(&self) -> io::Result<mpsc::Permit<'_, Request>> {
+        self.requests.reserve().await.map_err(|_| refused())
+    }
+
+    /// Whether a write has failed, after which the log refuses everything.
+    pub(super) fn has_failed(&self) -> bool {
+        self.failed.load(Ordering::Acquire)
+    }
+
+    /// Bytes written since the log was opened.
+    pub(super) fn written_bytes(&self) -> u64 {
+        self.written_bytes.load(Ordering::Relaxed)
+    }
+}
+
+pub(super) struct Writer {
+    requests: mpsc::Receiver<Request>,
+    failed: Arc<AtomicBool>,
+    written_bytes: Arc<AtomicU64>,
+    sync_times: Arc<SyncTimes>,
+    segments: Segments,
+    contents: Contents,
+    marks: Marks,
+    next_batch: u64,
+    encoder: BatchEncoder,
+    groups: GroupLogs,
+    metrics: LogMetrics,
+    /// Entries that a batch waits for. The number grows only when requests have waited behind a sync, which shows that
+    /// several callers write at once. When waiting was in vain, it falls to what came. So a lone caller never waits.
+    expected: usize,
+}
+
+/// What a batch changes once it is synced.
+#[derive(Default)]
+struct Unsynced {
+    entries: Vec<(GroupId, LogPosition, Location)>,
+    truncated: Vec<(GroupId, Option<u64>)>,
+    /// The segment up to which a group needs nothing any more.
+    carried: Vec<(GroupId, u64)>,
+    purged: bool,
+    ended: Vec<GroupId>,
+}
+
+impl Writer {
+    pub(super) fn new(
+        segments: Segments,
+        contents: Contents,
+        marks: Marks,
+        next_batch: u64,
+        groups: GroupLogs,
+        metrics: LogMetrics,
+    ) -> (Self, LogHandle) {
+        let (sender, requests) = mpsc::channel(QUEUE_LENGTH);
+        let failed = Arc::new(AtomicBool::new(false));
+        let written_bytes = Arc::new(AtomicU64::new(0));
+        let handle = LogHandle {
+            requests: sender,
+            failed: failed.clone(),
+            written_bytes: written_bytes.clone(),
+            sync_times: Arc::default(),
+        };
+        let encoder = BatchEncoder::default();
+        (
+            Self {
+                requests,
+                failed,
+                written_bytes,
+                sync_times: handle.sync_times.clone(),
+                segments,
+                contents,
+                marks,
+                next_batch,
+                encoder,
+                groups,
+                metrics,
+                expected: 1,
+            },
+            handle,
+        )
+    }
+
+    /// Makes the first segment of this start, so that the node notices a full or read-only disk before it serves anything.
+    pub(super) fn open_segment(&mut self) -> io::Result<()> {
+        self.rotate(0)?;
+        self.drop_purged()
+    }
+
+    /// Serves requests on a thread of its own until it is closed or all handles are gone.
+    pub(super) fn run_blocking(mut self) {
+        while let Some(first) = blocking::recv(&mut self.requests) {
+            let mut batch = vec![first];
+            self.take_waiting(&mut batch);
+            for _ in 0..LINGER_ROUNDS {
+                if entries(&batch) >= self.expected || closes(&batch) {
+                    break;
+                }
+                std::thread::sleep(LINGER_ROUND);
+                self.take_waiting(&mut batch);
+            }
+            let came = entries(&batch);
+            let closes = closes(&batch);
+            self.sync_times.begin();
+            let written = self.write(&batch);
+            self.sync_and_complete(batch, written);
+            self.sync_times.end();
+            if closes {
+                return;
+            }
+            let waiting = self.requests.len();
+            self.expected = if waiting > 0 {
+                (came + waiting).min(LINGER_BATCH_MAX)
+            } else {
+                self.expected.min(came)
+            };
+        }
+    }
+
+    /// Serves requests as a task, with a pause in place of the disk's sync time. For the simulation, whose clock a thread
+    /// would not follow.
+    pub(super) async fn run_simulated(mut self, sync_time: Duration) {
+        while let Some(first) = self.requests.recv().await {
+            let mut batch = vec![first];
+            self.take_waiting(&mut batch);
+            let closes = closes(&batch);
+            self.sync_times.begin();
+            let written = self.write(&batch);
+            tokio::time::sleep(sync_time + self.sync_times.simulated_delay()).await;
+            self.sync_and_complete(batch, written);
+            self.sync_times.end();
+            if closes {
+                return;
+            }
+        }
+    }
+
+    /// Adds waiting requests to a batch, up to its size.
+    fn take_waiting(&mut self, batch: &mut Vec<Request>) {
+        let mut size: usize = batch.iter().map(Request::size_bytes).sum();
+        while size < BATCH_SIZE_BYTES {
+            let Ok(next) = self.requests.try_recv() else {
+                break;
+            };
+            size += next.size_bytes();
+            batch.push(next);
+        }
+    }
+
+    fn write(&mut self, batch: &[Request]) -> io::Result<Unsynced> {
+        if self.failed.load(Ordering::Acquire) {
+            return Err(refused());
+        }
+        let mut entries = Vec::new();
+        let mut unsynced = Unsynced::default();
+        self.encoder.start();
+        for request in batch {
+            let group = request.group;
+            match &request.work {
+                Work::Append(written) | Work::Carry { entries: written, .. } => {
+                    for entry in written {
+                        let record = Record::Entry(group, entry.clone());
+                        entries.push((group, entry.position, self.encoder.add(&record)));
+                    }
+                    if let Work::Carry { upto, .. } = &request.work {
+                        unsynced.carried.push((group, *upto));
+                    }
+                }
+                Work::Vote(vote) => self.mark(&Record::Vote(group, *vote)),
+                Work::Truncate(last) => {
+                    self.encoder.add(&Record::Truncate(group, *last));
+                    unsynced.truncated.push((group, *last));
+                }
+                Work::Purge(position) => {
+                    self.mark(&Record::Purge(group, *position));
+                    unsynced.purged = true;
+                }
+                Work::End(floor) => {
+                    self.mark(&Record::End(group, *floor));
+                    unsynced.ended.push(group);
+                }
+                Work::Close => {}
+            }
+        }
+        let room = round_up_to_sector(self.encoder.len()) as u64;
+        if !self.segments.has_room(room) {
+            self.rotate(room)?;
+        }
+        let bytes = self.encoder.finish(self.next_batch, self.segments.salt);
+        let bytes_written = bytes.len() as u64;
+        let (segment, offset) = self.segments.write(bytes)?;
+        self.next_batch += 1;
+        self.written_bytes.fetch_add(bytes_written, Ordering::Relaxed);
+        unsynced.entries = entries
+            .into_iter()
+            .map(|(group, position, (within, length, checksum))| {
+                let offset = offset + within as u64;
+                (group, position, Location { segment, offset, length, checksum })
+            })
+            .collect();
+        Ok(unsynced)
+    }
+
+    fn mark(&mut self, record: &Record) {
+        self.marks.note(record);
+        self.encoder.add(record);
+    }
+
+    /// Makes the next segment and begins it with the marks of all groups, synced.
+    fn rotate(&mut self, room: u64) -> io::Result<()> {
+        let mut encoder = BatchEncoder::default();
+        encoder.start();
+        for record in self.marks.records() {
+            encoder.add(&record);
+        }
+        let marks = encoder.finish(self.next_batch, self.segments.salt);
+        self.segments.rotate(self.next_batch, marks.len() as u64 + room)?;
+        self.segments.write(marks)?;
+        self.next_batch += 1;
+        self.sync()?;
+        self.note_size();
+        Ok(())
+    }
+
+    fn sync(&mut self) -> io::Result<()> {
+        self.metrics.fsyncs.inc();
+        self.segments.sync(self.next_batch - 1)
+    }
+
+    fn sync_and_complete(&mut self, batch: Vec<Request>, written: io::Result<Unsynced>) {
+        let result = written.and_then(|written| {
+            self.sync()?;
+            if closes(&batch) {
+                self.segments.sync_watermark()?;
+            }
+            self.metrics.appends.inc_by(written.entries.len() as u64);
+            // Truncations first: later entries of the same batch took the place of the void ones.
+            for (group, last) in written.truncated {
+                self.segments.note_truncated(group, last);
+            }
+            for (group, position, location) in written.entries {
+                self.segments.note_entry(location.segment, group, position.log_index);
+                if let Some(log) = self.groups.read().get(&group) {
+                    log.lock().written(position, location)?;
+                }
+            }
+            let free = written.purged || !written.carried.is_empty() || !written.ended.is_empty();
+            for (group, segment) in written.carried {
+                self.segments.note_carried(group, segment);
+            }
+            // A later replica writes only after this batch, so all entries in it are of the one that has ended.
+            for group in written.ended {
+                self.segments.note_truncated(group, None);
+            }
+            if free {
+                self.drop_purged()?;
+            }
+            Ok(())
+        });
+        if let Err(error) = &result
+            && !self.failed.swap(true, Ordering::AcqRel)
+        {
+            tracing::error!(%error, "the log failed to write, this node refuses writes until restarted");
+        }
+        // The newest request first. Its answer covers the earlier appends of its group, so that Raft commits and applies all
+        // of them at once.
+        for request in batch.into_iter().rev() {
+            (request.completion)(
+                result
+                    .as_ref()
+                    .copied()
+                    .map_err(|error| io::Error::new(error.kind(), error.to_string())),
+            );
+        }
+    }
+
+    fn drop_purged(&mut self) -> io::Result<()> {
+        self.segments.drop_purged(&self.marks)?;
+        self.note_size();
+        Ok(())
+    }
+
+    fn note_size(&self) {
+        let size = size_bytes(&self.contents);
+        self.metrics.size_bytes.set(i64::try_from(size).unwrap_or(i64::MAX));
+    }
+}
+
+/// The number of entries in a batch, where each other piece of work counts as one.
+fn entries(batch: &[Request]) -> usize {
+    let of_request = |request: &Request| match &request.work {
+        Work::Append(entries) => entries.len(),
+        Work::Vote(_)
+        | Work::Truncate(_)
+        | Work::Purge(_)
+        | Work::Carry { .. }
+        | Work::End(_)
+        | Work::Close => 1,
+    };
+    batch.iter().map(of_request).sum()
+}
+
+/// Whether a batch closes the log. The requests behind it are dropped with the queue, which refuses them.
+fn closes(batch: &[Request]) -> bool {
+    batch.iter().any(|request| matches!(request.work, Work::Close))
+}
+
+impl Request {
+    fn size_bytes(&self) -> usize {
+        match &self.work {
+            Work::Append(entries) | Work::Carry { entries, .. } => {
+                entries.iter().map(|entry| entry.payload.size_bytes()).sum()
+            }
+            Work::Vote(_) | Work::Truncate(_) | Work::Purge(_) | Work::End(_) | Work::Close => 64,
+        }
+    }
+}
+
+pub(super) fn refused() -> io::Error {
+    io::Error::other("the log refuses writes after a failure, until this node is restarted")
+}

@@ -1,0 +1,5 @@
+//! Raft's messages between nodes: their format, the calls that send them, and the checks of those that arrive.
+
+pub(crate) mod network;
+pub(crate) mod screen;
+pub(crate) mod wire;

@@ -1,0 +1,75 @@
+//! What all groups of a node share: one engine, one log directory, one transport.
+
+use std::sync::Arc;
+
+use stator_engine::Engine;
+use stator_kit::clock::WallClock;
+use stator_kit::task::TaskOwner;
+
+use crate::directory::LogDirectory;
+use crate::gate::Gate;
+use crate::ids::NodeId;
+use crate::metrics::ReplicationMetrics;
+use crate::rpc::Transport;
+use crate::state::checkpoint::Checkpoint;
+use crate::state::engine_writer::EngineWriter;
+use crate::{Execution, GroupConfig, GroupData, ReplicationOptions, Timing};
+
+/// See the module head. Clones share everything.
+#[derive(Clone)]
+pub(crate) struct Resources {
+    pub(crate) node: NodeId,
+    pub(crate) engine: Arc<dyn Engine>,
+    /// Applies log entries to the engine.
+    pub(crate) writer: EngineWriter,
+    pub(crate) checkpoint: Arc<Checkpoint>,
+    pub(crate) data: Arc<dyn GroupData>,
+    /// Holds the log, and the snapshots that the node receives.
+    pub(crate) directory: Arc<dyn LogDirectory>,
+    pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) gate: Arc<Gate>,
+    pub(crate) clock: Arc<dyn WallClock>,
+    pub(crate) owner: TaskOwner,
+    pub(crate) metrics: ReplicationMetrics,
+    pub(crate) timing: Timing,
+    pub(crate) execution: Execution,
+}
+
+impl Resources {
+    /// Takes the options apart and starts the thread that writes to the engine. The groups of a new volume and the seed come back.
+    pub(crate) fn start(
+        options: ReplicationOptions,
+        gate: Arc<Gate>,
+    ) -> (Self, Vec<GroupConfig>, u64) {
+        let ReplicationOptions {
+            node_id,
+            groups,
+            engine,
+            data,
+            log,
+            transport,
+            clock,
+            seed,
+            owner,
+            metrics,
+            timing,
+            execution,
+        } = options;
+        let resources = Self {
+            node: node_id,
+            writer: EngineWriter::start(engine.clone(), execution, &owner),
+            checkpoint: Arc::new(Checkpoint::new(engine.clone(), metrics.clone())),
+            engine,
+            data,
+            directory: log,
+            gate,
+            transport,
+            clock,
+            owner,
+            metrics,
+            timing,
+            execution,
+        };
+        (resources, groups, seed)
+    }
+}

@@ -1,0 +1,141 @@
+//! Installs a received snapshot. A crash at any point leaves the old state, the new state, or a mark from which the next
+//! start goes on.
+//!
+//! 1. The received file is whole and synced before this begins.
+//! 2. The node writes and persists a mark with the file's name and all ranges to delete. From here on it cannot lose the
+//!    snapshot: its log may go on behind it, and it counts as a member that has it.
+//! 3. It deletes the ranges and writes the snapshot's pairs, in batches.
+//! 4. It removes the mark and persists the engine, then removes the file.
+
+use std::io;
+use std::sync::Arc;
+
+use stator_engine::{Direction, Engine, Keyspace, WriteBatch};
+
+use super::{Block, SnapshotReader, is_snapshot_file, ranges_of, slice};
+use crate::GroupData;
+use crate::directory::LogDirectory;
+use crate::ids::GroupId;
+use crate::state::rows::{AppliedState, Installing};
+
+/// Keys deleted in one batch.
+const DELETE_BATCH_KEYS: usize = 1000;
+
+/// Installs snapshots of one group.
+#[derive(Clone)]
+pub(crate) struct Installer {
+    pub(crate) group: GroupId,
+    pub(crate) engine: Arc<dyn Engine>,
+    pub(crate) data: Arc<dyn GroupData>,
+    pub(crate) directory: Arc<dyn LogDirectory>,
+}
+
+impl Installer {
+    /// Replaces the group's state by the marked snapshot; durable when it returns.
+    ///
+    /// # Errors
+    /// Any error leaves the mark, and the next start goes on with the install.
+    pub(crate) async fn install(&self, mark: &Installing) -> io::Result<()> {
+        self.delete(&mark.ranges).await?;
+        self.write(&mark.file).await?;
+        self.finish(&mark.file)
+    }
+
+    /// Ends an install that a crash interrupted, and removes received files that nothing refers to.
+    ///
+    /// # Errors
+    /// Any error of the engine or the file.
+    pub(crate) async fn resume(&self) -> io::Result<()> {
+        let installing = Installing::read(&*self.engine.snapshot(), self.group);
+        if let Some(installing) = installing.map_err(io::Error::other)? {
+            tracing::warn!(group = %self.group, "taking up an interrupted install of a snapshot");
+            self.install(&installing).await?;
+        }
+        remove_received(&*self.directory, self.group)
+    }
+
+    /// Marks the snapshot in `file` as the state of the group, durably, and returns that state.
+    ///
+    /// # Errors
+    /// Any error of the engine or the file. The mark may be there or not.
+    pub(crate) fn mark(&self, file: &str) -> io::Result<(AppliedState, Installing)> {
+        let view = self.engine.snapshot();
+        let mut ranges = ranges_of(&*view, &*self.data, self.group).map_err(io::Error::other)?;
+        drop(view);
+        let mut reader = SnapshotReader::open(&*self.directory, file)?;
+        let Some(Block::Header { ranges: carried, state, .. }) = reader.next()? else {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "a snapshot without header"));
+        };
+        for range in carried {
+            if !ranges.contains(&range) {
+                ranges.push(range);
+            }
+        }
+        let mark = Installing { file: file.to_owned(), ranges };
+        let mut batch = WriteBatch::new();
+        batch.put(Keyspace::System, Installing::key(self.group), mark.encode());
+        self.engine.write(batch).map_err(io::Error::other)?;
+        self.engine.persist().map_err(io::Error::other)?;
+        Ok((state, mark))
+    }
+
+    async fn delete(&self, ranges: &[crate::OwnedRange]) -> io::Result<()> {
+        for (keyspace, lower, upper) in ranges {
+            let view = self.engine.snapshot();
+            let mut batch = WriteBatch::new();
+            for row in view.scan(*keyspace, slice(lower), slice(upper), Direction::Forward) {
+                let (key, _) = row.map_err(io::Error::other)?;
+                batch.delete(*keyspace, key);
+                if batch.writes().len() >= DELETE_BATCH_KEYS {
+                    self.engine.write(std::mem::take(&mut batch)).map_err(io::Error::other)?;
+                }
+            }
+            self.engine.write(batch).map_err(io::Error::other)?;
+            // Lets other tasks run between ranges and blocks.
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
+    async fn write(&self, file: &str) -> io::Result<()> {
+        let mut reader = SnapshotReader::open(&*self.directory, file)?;
+        while let Some(block) = reader.next()? {
+            let Block::Pairs(pairs) = block else { continue };
+            let mut batch = WriteBatch::new();
+            for (keyspace, key, value) in pairs {
+                batch.put(keyspace, key, value);
+            }
+            self.engine.write(batch).map_err(io::Error::other)?;
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
+    fn finish(&self, file: &str) -> io::Result<()> {
+        // The pairs must be durable before the mark is gone. A later batch is never durable without the earlier ones, so one
+        // persist serves both.
+        let mut batch = WriteBatch::new();
+        batch.delete(Keyspace::System, Installing::key(self.group));
+        self.engine.write(batch).map_err(io::Error::other)?;
+        self.engine.persist().map_err(io::Error::other)?;
+        self.directory.remove(file)?;
+        self.directory.sync()
+    }
+}
+
+/// Removes the files of all snapshots that this node has received for `group`.
+///
+/// # Errors
+/// Any error of the file system.
+pub(crate) fn remove_received(directory: &dyn LogDirectory, group: GroupId) -> io::Result<()> {
+    let own = format!("{:010}-", group.0);
+    for name in directory.list()? {
+        if is_snapshot_file(&name) && name.starts_with(&own) {
+            directory.remove(&name)?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -1,0 +1,425 @@
+//! A group's state machine: applies entries to the engine, remembers requests, makes and installs snapshots.
+//!
+//! Applying evaluates nothing. It is a function of the log alone, not of this node's clock or of how entries were
+//! batched: two replicas at one log index hold the same bytes (invariant 4).
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use futures::{Stream, StreamExt as _};
+use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
+use openraft::{EntryPayload, OptionalSend};
+use stator_engine::{Engine, EngineError, Keyspace, WriteBatch};
+use tokio::sync::oneshot;
+use tokio_util::task::task_tracker::TaskTrackerToken;
+
+use crate::Execution;
+use crate::command::LogCommand;
+use crate::entry::{LogPosition, Members};
+use crate::ids::GroupId;
+use crate::metrics::ReplicationMetrics;
+use crate::raft::{
+    RaftLogId, RaftSnapshot, RaftSnapshotMeta, RaftStoredMembership, Reply, Types, from_log_id,
+    from_membership, to_log_id, to_membership,
+};
+use crate::resources::Resources;
+use crate::snapshot::install::Installer;
+use crate::snapshot::transfers::Transfers;
+use crate::snapshot::{SnapshotData, SnapshotView};
+use crate::state::checkpoint::Checkpoint;
+use crate::state::index_snapshots::Meetings;
+use crate::state::progress::Progress;
+use crate::state::remembered::{Remembered, RememberedRequests, outcome_at};
+use crate::state::rows::{AppliedState, Installing};
+
+pub(crate) type Raft = openraft::Raft<Types, StateMachine>;
+
+/// Entries and bytes after which staged entries are written to the engine.
+const BATCH_ENTRIES_MAX: usize = 256;
+const BATCH_SIZE_BYTES_MAX: usize = 1 << 20;
+
+/// The state machine of one group on one node.
+pub(crate) struct StateMachine {
+    group: GroupId,
+    resources: Resources,
+    installer: Installer,
+    progress: Arc<Progress>,
+    transfers: Arc<Transfers>,
+    pub(crate) meetings: Arc<Meetings>,
+    state: AppliedState,
+    /// The state that an install leads to, while one goes on. The state machine applies and reads nothing before its end.
+    installing: Option<oneshot::Receiver<io::Result<AppliedState>>>,
+    /// See [`Progress::writers_gone`].
+    _writer: TaskTrackerToken,
+}
+
+/// Entries that are decided and not yet written to the engine.
+#[derive(Default)]
+struct Staged {
+    batch: WriteBatch,
+    entries: usize,
+    size_bytes: usize,
+    /// Requests that took effect in this batch, which the engine does not show yet.
+    remembered: Vec<Remembered>,
+    /// Records appended under each prefix.
+    appended: BTreeMap<Bytes, u64>,
+    replies: Vec<(openraft::storage::ApplyResponder<Types>, Reply)>,
+}
+
+impl StateMachine {
+    /// Ends an install that a crash interrupted, and reads the group's state.
+    ///
+    /// # Errors
+    /// Any error of the engine or of a received snapshot.
+    pub(crate) async fn open(
+        group: GroupId,
+        resources: &Resources,
+        progress: Arc<Progress>,
+        transfers: Arc<Transfers>,
+    ) -> io::Result<Self> {
+        let installer = Installer {
+            group,
+            engine: resources.engine.clone(),
+            data: resources.data.clone(),
+            directory: resources.directory.clone(),
+        };
+        installer.resume().await?;
+        let state = load(&*resources.engine, group, &progress).map_err(io::Error::other)?;
+        let (resources, writer) = (resources.clone(), progress.writer());
+        Ok(Self {
+            group,
+            resources,
+            installer,
+            progress,
+            transfers,
+            meetings: Arc::default(),
+            state,
+            installing: None,
+            _writer: writer,
+        })
+    }
+
+    /// Runs work on the engine off the threads that carry heartbeats.
+    async fn run_blocking<T: Send + 'static>(
+        &self,
+        name: &'static str,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let Resources { execution, owner, .. } = &self.resources;
+        let done = execution.run_blocking(owner, name, work).await;
+        done.unwrap_or_else(|| Err(io::Error::other("the node is stopping")))
+    }
+
+    /// The index of the last entry applied.
+    pub(crate) fn applied_index(&self) -> Option<u64> {
+        self.state.applied.map(|applied| applied.log_index)
+    }
+
+    /// Waits for the end of an install.
+    async fn settle(&mut self) -> io::Result<()> {
+        if let Some(installing) = self.installing.take() {
+            let stopped = |_| io::Error::other("the install of a snapshot was broken off");
+            self.state = installing.await.map_err(stopped)??;
+        }
+        Ok(())
+    }
+
+    /// Decides one entry and stages what it writes.
+    fn stage(
+        &mut self,
+        staged: &mut Staged,
+        position: LogPosition,
+        payload: EntryPayload<crate::raft::Command, u64, openraft::EmptyNode>,
+    ) -> io::Result<Reply> {
+        // Invariant 4: entries are applied one after another, none left out, none twice.
+        let next = self.state.applied.map_or(0, |applied| applied.log_index + 1);
+        assert_eq!(position.log_index, next, "entries of group {} out of order", self.group);
+        self.state.applied = Some(position);
+        staged.entries += 1;
+        match payload {
+            EntryPayload::Blank => Ok(Reply::Applied),
+            EntryPayload::Membership(membership) => {
+                self.state.members_at = Some(position);
+                self.state.members = from_membership(&membership);
+                Ok(Reply::Applied)
+            }
+            EntryPayload::Normal(command) => {
+                staged.size_bytes += command.0.len();
+                let command = LogCommand::decode(&command.0).map_err(io::Error::other)?;
+                self.stage_command(staged, position, command)
+            }
+        }
+    }
+
+    fn stage_command(
+        &mut self,
+        staged: &mut Staged,
+        position: LogPosition,
+        command: LogCommand,
+    ) -> io::Result<Reply> {
+        // Entries of another leader came in between, so the command was evaluated on data that may have changed.
+        if command.evaluation_term != position.term {
+            self.resources.metrics.skipped_entries.inc();
+            return Ok(Reply::NotExecuted);
+        }
+        if let Some(outcome) = self.first_outcome(staged, position.log_index, &command)? {
+            self.resources.metrics.skipped_entries.inc();
+            return Ok(Reply::Repeated(outcome));
+        }
+        self.state.hlc = self.state.hlc.max(command.hlc);
+        self.remember(staged, position.log_index, &command);
+        for write in command.writes {
+            match write.value {
+                Some(value) => staged.batch.put(write.keyspace, write.key, value),
+                None => staged.batch.delete(write.keyspace, write.key),
+            }
+        }
+        for (ordinal, append) in (0_u16..).zip(command.appends) {
+            let key = append.key(position.log_index, ordinal);
+            *staged.appended.entry(append.prefix).or_default() += 1;
+            staged.batch.put(append.keyspace, key, append.value);
+        }
+        Ok(Reply::Applied)
+    }
+
+    /// The outcome of an earlier command with this command's request id, if that is remembered.
+    fn first_outcome(
+        &self,
+        staged: &Staged,
+        log_index: u64,
+        command: &LogCommand,
+    ) -> io::Result<Option<Bytes>> {
+        let request = command.request_id;
+        let place = {
+            let mut remembered = self.progress.remembered();
+            remembered.forget(log_index, self.state.hlc);
+            remembered.place(request)
+        };
+        let Some(place) = place else { return Ok(None) };
+        if let Some(first) = staged.remembered.iter().find(|row| row.log_index == place) {
+            return Ok((first.request == request).then(|| first.outcome.clone()));
+        }
+        outcome_at(&*self.resources.engine, self.group, place, request).map_err(io::Error::other)
+    }
+
+    fn remember(&self, staged: &mut Staged, log_index: u64, command: &LogCommand) {
+        let row = Remembered {
+            log_index,
+            request: command.request_id,
+            hlc: command.hlc,
+            outcome: command.outcome.clone(),
+        };
+        let key = Remembered::key(self.group, log_index);
+        staged.batch.put(Keyspace::System, key, row.encode());
+        staged.remembered.push(row);
+        self.progress.remembered().add(log_index, command.request_id, command.hlc);
+    }
+
+    /// Writes the staged entries and the applied index in one batch, and answers those who proposed.
+    async fn commit(&mut self, staged: &mut Staged) -> io::Result<()> {
+        let Staged { mut batch, entries, appended, replies, .. } = std::mem::take(staged);
+        if entries == 0 {
+            return Ok(());
+        }
+        batch.put(Keyspace::System, AppliedState::key(self.group), self.state.encode());
+        self.resources.writer.write(batch).await.map_err(io::Error::other)?;
+        self.meetings.written(self.applied_index().unwrap_or_default(), &*self.resources.engine);
+        self.resources.metrics.applied_entries.inc_by(entries as u64);
+        self.progress.set(&self.state);
+        self.progress.add_appended(appended);
+        for (responder, reply) in replies {
+            responder.send(reply);
+        }
+        Ok(())
+    }
+
+    fn stored_membership(state: &AppliedState) -> io::Result<RaftStoredMembership> {
+        let members = if state.members == Members::default() {
+            crate::raft::RaftMembership::default()
+        } else {
+            to_membership(&state.members).map_err(io::Error::other)?
+        };
+        Ok(RaftStoredMembership::new(state.members_at.map(to_log_id), members))
+    }
+
+    pub(crate) fn meta(state: &AppliedState) -> io::Result<RaftSnapshotMeta> {
+        Ok(RaftSnapshotMeta {
+            last_log_id: state.applied.map(to_log_id),
+            last_membership: Self::stored_membership(state)?,
+        })
+    }
+}
+
+impl RaftStateMachine<Types> for StateMachine {
+    type SnapshotData = SnapshotData;
+    type SnapshotBuilder = SnapshotBuilder;
+
+    async fn applied_state(&mut self) -> io::Result<(Option<RaftLogId>, RaftStoredMembership)> {
+        self.settle().await?;
+        Ok((self.state.applied.map(to_log_id), Self::stored_membership(&self.state)?))
+    }
+
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
+    where
+        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
+    {
+        self.settle().await?;
+        let mut staged = Staged::default();
+        while let Some(item) = entries.next().await {
+            let (entry, responder) = item?;
+            let position = from_log_id(&entry.log_id);
+            let reply = self.stage(&mut staged, position, entry.payload)?;
+            staged.replies.extend(responder.map(|responder| (responder, reply)));
+            if self.meetings.staged(position.log_index)
+                || staged.entries >= BATCH_ENTRIES_MAX
+                || staged.size_bytes >= BATCH_SIZE_BYTES_MAX
+            {
+                self.commit(&mut staged).await?;
+            }
+        }
+        self.commit(&mut staged).await
+    }
+
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
+        // This "snapshot" is the engine itself, as far as it is persisted: building one copies nothing.
+        if self.resources.checkpoint.state(self.group).is_none() && !force {
+            return None;
+        }
+        Some(self.get_snapshot_builder().await)
+    }
+
+    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
+        SnapshotBuilder { group: self.group, checkpoint: self.resources.checkpoint.clone() }
+    }
+
+    async fn install_snapshot(
+        &mut self,
+        meta: &RaftSnapshotMeta,
+        snapshot: SnapshotData,
+    ) -> io::Result<()> {
+        let SnapshotData::Received { file, is_accepted } = snapshot else {
+            return Err(io::Error::other("a view of this node is not to be installed"));
+        };
+        self.settle().await?;
+        tracing::info!(group = %self.group, "installing a snapshot");
+        is_accepted.store(true, Ordering::Release);
+        let installer = self.installer.clone();
+        let marked = self.run_blocking("mark snapshot", move || installer.mark(&file)).await;
+        let (state, mark) = marked?;
+        assert_eq!(
+            state.applied.map(to_log_id),
+            meta.last_log_id,
+            "the snapshot holds what its meta says"
+        );
+        // A start after a crash finds the file, so the log may be purged up to it. Raft goes on from here: this node votes,
+        // and takes the entries behind the snapshot, while the install still fills the engine.
+        self.resources.checkpoint.note(self.group, state);
+        self.progress.set_installing(true);
+        let install = Install {
+            installer: self.installer.clone(),
+            progress: self.progress.clone(),
+            metrics: self.resources.metrics.clone(),
+            _writer: self.progress.writer(),
+        };
+        let owner = self.resources.owner.clone();
+        let install = async move {
+            let token = owner.token();
+            let installed = tokio::select! {
+                biased;
+                () = token.cancelled() => Err(io::Error::other("the node is stopping")),
+                installed = install.run(&mark) => installed,
+            };
+            if let Err(error) = &installed
+                && !token.is_cancelled()
+            {
+                let message = format!("a snapshot was not installed: {error}");
+                owner.report_failure("install", &message);
+            }
+            installed
+        };
+        self.installing = Some(match self.resources.execution {
+            Execution::Threads => {
+                let runtime = tokio::runtime::Handle::current();
+                let install = move || runtime.block_on(install);
+                self.resources.owner.spawn_blocking("install", install)
+            }
+            Execution::Simulated { .. } => {
+                self.resources.owner.spawn_with_result("install", install)
+            }
+        });
+        Ok(())
+    }
+
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<RaftSnapshot>> {
+        self.settle().await?;
+        let view = match self.transfers.view() {
+            // A transfer that broke off goes on with the same view.
+            Some(view) => Some(view),
+            None => {
+                let (Resources { engine, data, .. }, group) = (self.resources.clone(), self.group);
+                let take = move || {
+                    SnapshotView::take(engine.snapshot(), &*data, group).map_err(io::Error::other)
+                };
+                self.run_blocking("take snapshot", take).await?.map(Arc::new)
+            }
+        };
+        let Some(view) = view else { return Ok(None) };
+        let meta = Self::meta(&view.state)?;
+        Ok(Some(RaftSnapshot { meta, snapshot: SnapshotData::View(view) }))
+    }
+}
+
+/// Reads the state of a group, and makes it known to the rest of the node.
+fn load(
+    engine: &dyn Engine,
+    group: GroupId,
+    progress: &Progress,
+) -> Result<AppliedState, EngineError> {
+    let state = AppliedState::read(&*engine.snapshot(), group)?.unwrap_or_default();
+    let applied = state.applied.map_or(0, |applied| applied.log_index);
+    *progress.remembered() = RememberedRequests::load(engine, group, applied, state.hlc)?;
+    progress.set(&state);
+    Ok(state)
+}
+
+/// The part of an install that runs beside Raft.
+struct Install {
+    installer: Installer,
+    progress: Arc<Progress>,
+    metrics: ReplicationMetrics,
+    _writer: TaskTrackerToken,
+}
+
+impl Install {
+    async fn run(self, mark: &Installing) -> io::Result<AppliedState> {
+        self.installer.install(mark).await?;
+        let Installer { engine, group, .. } = &self.installer;
+        let state = load(&**engine, *group, &self.progress).map_err(io::Error::other)?;
+        self.progress.set_installing(false);
+        self.metrics.snapshots_installed.inc();
+        Ok(state)
+    }
+}
+
+/// "Builds" a snapshot: tells Raft how far the engine is persisted, so that Raft may purge the log up to there.
+pub(crate) struct SnapshotBuilder {
+    group: GroupId,
+    checkpoint: Arc<Checkpoint>,
+}
+
+impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
+    type SnapshotData = SnapshotData;
+
+    async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
+        if self.checkpoint.state(self.group).is_none() {
+            self.checkpoint.persist().map_err(io::Error::other)?;
+        }
+        let state = self.checkpoint.state(self.group);
+        let state = state
+            .ok_or_else(|| io::Error::other("a snapshot of a group that has applied nothing"))?;
+        Ok(RaftSnapshot { meta: StateMachine::meta(&state)?, snapshot: SnapshotData::Persisted })
+    }
+}
