@@ -12,14 +12,21 @@ use anyhow::{Context, Result, ensure};
 
 use crate::{dependency_cache, process};
 
-/// The settings of cargo that optimise the storage node a little.
-pub(crate) const OPTIMISED: &str = "xtask/optimised.toml";
-
 /// Set for the phases that follow the build of a test run. They must not build again, or they would wait for each other.
 pub(crate) const IS_BUILT: &str = "STATOR_IS_BUILT";
 
 /// `-D warnings`, in the form in which `cargo clippy` passes it to its compiler.
 const DENY_WARNINGS: &str = "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__";
+
+/// The flags of cargo that optimise the storage node a little.
+pub(crate) fn optimised() -> impl Iterator<Item = &'static str> {
+    let in_ci = is_ci().then_some("--config=xtask/optimised-in-ci.toml");
+    std::iter::once("--config=xtask/optimised.toml").chain(in_ci)
+}
+
+fn is_ci() -> bool {
+    std::env::var_os("CI").is_some()
+}
 
 /// The environment in which cargo uses clippy's compiler.
 pub(crate) fn variables() -> Result<Vec<(&'static str, OsString)>> {
@@ -32,7 +39,7 @@ pub(crate) fn variables() -> Result<Vec<(&'static str, OsString)>> {
     let mut variables =
         vec![("RUSTC_WORKSPACE_WRAPPER", driver.into()), ("CLIPPY_ARGS", DENY_WARNINGS.into())];
     // A clone that is thrown away has no use for incremental state, which takes time to write.
-    if std::env::var_os("CI").is_some() {
+    if is_ci() {
         variables.push(("CARGO_INCREMENTAL", "0".into()));
     }
     Ok(variables)
@@ -40,8 +47,8 @@ pub(crate) fn variables() -> Result<Vec<(&'static str, OsString)>> {
 
 /// A cargo command in the workspace root that uses clippy's compiler, and optimises the storage node a little.
 fn cargo(arguments: &[&str]) -> Result<Command> {
-    let mut command = process::cargo(&["--config", OPTIMISED]);
-    command.args(arguments).envs(variables()?);
+    let mut command = process::cargo(&[]);
+    command.args(optimised()).args(arguments).envs(variables()?);
     Ok(command)
 }
 

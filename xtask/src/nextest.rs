@@ -26,7 +26,7 @@ pub(crate) fn command(report: &Path) -> Result<Command> {
     fs::write(&settings, text).context("cannot write the settings of nextest")?;
     let mut command = Command::new(program()?);
     command.current_dir(workspace_root()).envs(linted::variables()?);
-    command.args(["nextest", "run", "--workspace", "--locked", "--config", linted::OPTIMISED]);
+    command.args(["nextest", "run", "--workspace", "--locked"]).args(linted::optimised());
     command.arg(format!("--tool-config-file=xtask:{}", settings.display()));
     Ok(command)
 }
