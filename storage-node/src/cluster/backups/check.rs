@@ -20,11 +20,9 @@ use super::driver::Done;
 use super::patience::{Later, Obstacle};
 use super::source::GroupFiles;
 use crate::backup_files::check::{self, Depth};
-use crate::backup_files::claim::claim;
-use crate::backup_files::manifest::load;
+use crate::backup_files::manifest::{ClusterManifest, load, write};
 use crate::backup_files::names;
 use crate::backup_files::second::TABLE_LIST;
-use crate::backup_files::writers::exists;
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{
     BackupStateRow, DefectRow, FilesRow, Row as _, StoreFaultRow, SubjectRow, files_key,
@@ -115,8 +113,8 @@ impl Cluster {
             return Ok(());
         }
         let permit = self.permit_in(state.history_number()).await?;
-        if !exists(&permit.store, "cluster.json").await? {
-            claim(&permit.store, &self.own_manifest()).await?;
+        if damage(load::<ClusterManifest>(&permit.store, "cluster.json").await)?.is_some() {
+            permit.store.put("cluster.json", write(&self.own_manifest())).await?;
         }
         let tables = load::<TablesManifest>(&permit.store, TABLE_LIST).await;
         if damage(tables)?.is_some() {

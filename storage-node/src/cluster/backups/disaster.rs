@@ -5,7 +5,7 @@
 
 mod verify;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -23,7 +23,7 @@ use super::check::damage;
 use super::driver::Done;
 use super::patience::{Later, Obstacle};
 use super::request::told;
-use super::source::{ClosedStamps, GroupFiles, Span, last_of, spans};
+use super::source::{ClosedStamps, GroupFiles, Span, last_of, spans, unless_damaged};
 use super::window::second_at;
 use crate::backup_files::check::{self, Depth};
 use crate::backup_files::manifest::{
@@ -81,7 +81,7 @@ impl TablesManifest {
 struct Inventory {
     /// By table id.
     tables: BTreeMap<String, Found>,
-    /// Warnings about backups whose manifest is damaged. Their tables are unknown.
+    /// Warnings about damaged manifests, whose tables may be unknown.
     unreadable: Vec<String>,
 }
 
@@ -401,9 +401,11 @@ fn common_moment<'a>(found: impl Iterator<Item = &'a Found>) -> Hlc {
     common.map_or(LATEST, |(earliest, latest)| earliest.max(latest))
 }
 
+/// The id is empty if `cluster.json` is damaged. The folder is that of a cluster all the same.
 async fn cluster_id(store: &BackupStore) -> Result<Option<String>, Obstacle> {
     match load::<ClusterManifest>(store, "cluster.json").await {
         Ok(manifest) => Ok(Some(manifest.cluster_id)),
+        Err(FileError::Damaged { .. }) => Ok(Some(String::new())),
         Err(FileError::Store(StoreError::Missing { .. })) => Ok(None),
         Err(problem) => Err(problem.into()),
     }
@@ -411,11 +413,11 @@ async fn cluster_id(store: &BackupStore) -> Result<Option<String>, Obstacle> {
 
 /// All tables that a cluster had in the end, by their ids. Each has the backup that is best for a restore to `limit`.
 async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<Inventory, Obstacle> {
-    let living: Option<TablesManifest> = match load(store, &table_list_path(store).await?).await {
-        Ok(tables) => Some(tables),
-        Err(FileError::Store(StoreError::Missing { .. })) => None,
-        Err(problem) => return Err(problem.into()),
-    };
+    let (list, mut damaged) = (load(store, &table_list_path(store).await?).await, Vec::new());
+    let living: Option<TablesManifest> = unless_damaged(list, &mut damaged)?;
+    let mut unreadable = Vec::from_iter(
+        damaged.iter().map(|damage| format!("Deleted tables may return too: {damage}")),
+    );
     let mut found: BTreeMap<String, Found> = BTreeMap::new();
     for table in living.iter().flat_map(|living| &living.tables) {
         let named = Found { name: table.table_name.clone(), ..Found::default() };
@@ -423,7 +425,7 @@ async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<Inventory, Obsta
     }
     let is_wanted = |id: &String| living.is_none() || found.contains_key(id);
     let ids = store.folders("tables").await?.into_iter().filter(is_wanted);
-    let archives = find_archives(store, ids.collect()).await?;
+    let archives = find_archives(store, ids.collect(), &mut unreadable).await?;
     // One writer of a closed history may have deleted a backup that the other still had.
     let is_closed = !successors(store).await?.is_empty();
     let backups = store.folders("backups").await?.into_iter().map(|id| async move {
@@ -446,7 +448,7 @@ async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<Inventory, Obsta
     let backups: Vec<_> = backups.collect();
     let mut backups = futures::stream::iter(backups).buffered(READ_AT_ONCE);
     found.extend(archives.into_iter().filter(|(_, table)| !table.name.is_empty()));
-    let (mut unreadable, deleted) = (Vec::new(), deleted_folders(store).await?);
+    let deleted = deleted_folders(store).await?;
     while let Some(backup) = backups.try_next().await? {
         let (folder, backup, defect) = match backup {
             Some(Ok(backup)) => backup,
@@ -480,6 +482,7 @@ async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<Inventory, Obsta
 async fn find_archives(
     store: &BackupStore,
     ids: Vec<String>,
+    warnings: &mut Vec<String>,
 ) -> Result<Vec<(String, Found)>, Obstacle> {
     let closed = &ClosedStamps::default();
     let archives = ids
@@ -487,10 +490,17 @@ async fn find_archives(
         .map(|id| async move { spans(store, &id, closed).await.map(|spans| (id, spans)) });
     let archives: Vec<_> = archives.collect();
     let archives = futures::stream::iter(archives).buffered(READ_AT_ONCE);
-    let archives: Vec<(String, Vec<Span>)> = archives.try_collect().await?;
+    let archives: Vec<_> = archives.try_collect().await?;
+    // Many tables share the file of a group.
+    let damaged: BTreeSet<String> = archives
+        .iter()
+        .flat_map(|(_, (_, damaged))| damaged)
+        .map(|damage| format!("A part of an archive cannot be restored: {damage}"))
+        .collect();
+    warnings.extend(damaged);
     // The files of the groups are read after the spans, so that they reach at least as far as every span.
     let groups = &GroupFiles::default();
-    let archives = archives.into_iter().map(|(id, spans)| async move {
+    let archives = archives.into_iter().map(|(id, (spans, _))| async move {
         let mut table = Found::default();
         for span in spans {
             table.name = name_of(&span.manifest.table);

@@ -67,7 +67,12 @@ impl Source {
         table_id: &str,
         cut: Option<Hlc>,
     ) -> Result<Self, Obstacle> {
-        let spans = spans(cluster, table_id, &ClosedStamps::default()).await?;
+        let (spans, damaged) = spans(cluster, table_id, &ClosedStamps::default()).await?;
+        if let (None, Some(damage)) = (cut, damaged.first()) {
+            return Err(Obstacle::Final(format!(
+                "{damage}. So the latest restorable time is unknown; name a time"
+            )));
+        }
         let latest = spans.iter().filter(|span| span.earliest().is_some());
         let latest = latest.map(|span| span.through).max();
         let cut = cut.or(latest).unwrap_or_default();
@@ -77,8 +82,9 @@ impl Source {
         let copy = span.and_then(|span| Some((span, copy_for(&span.copies, cut)?)));
         let (span, copy) = copy.ok_or_else(|| {
             let time = stream_label(cut.millis());
+            let damage = damaged.first().map(|damage| format!("; {damage}")).unwrap_or_default();
             Obstacle::Final(format!(
-                "{cluster} does not have the table {table_id} as it was at {time}"
+                "{cluster} does not have the table {table_id} as it was at {time}{damage}"
             ))
         })?;
         Self::of_span(cluster, span, copy, cut).await
@@ -96,7 +102,8 @@ impl Source {
         let Some((manifest, through)) = reached.filter(|(_, through)| cut <= *through) else {
             return Ok(None);
         };
-        let span = Span { copies: copies(cluster, &folder).await?, folder, manifest, through };
+        let copies = copies(cluster, &folder, &mut Vec::new()).await?;
+        let span = Span { copies, folder, manifest, through };
         let copy = copy_for(&span.copies, since);
         let missing =
             || Obstacle::Final(format!("a copy in {} is missing in the backup store", span.folder));
@@ -145,7 +152,7 @@ fn relative(mut files: Vec<FileEntry>, folder: &str) -> Vec<FileEntry> {
 pub(super) async fn groups(
     cluster: &BackupStore,
     ids: &[u32],
-) -> Result<Vec<GroupManifest>, Obstacle> {
+) -> Result<Vec<GroupManifest>, FileError> {
     let mut found = Vec::new();
     for id in ids {
         match load(cluster, &names::group(*id)).await {
@@ -154,7 +161,7 @@ pub(super) async fn groups(
             Err(FileError::Store(StoreError::Missing { .. })) => {
                 found.push(GroupManifest { closed: Hlc::ZERO, partitions: Vec::new() });
             }
-            Err(problem) => return Err(problem.into()),
+            Err(problem) => return Err(problem),
         }
     }
     Ok(found)
@@ -194,19 +201,21 @@ impl GroupFiles {
 #[derive(Debug, Default)]
 pub(super) struct ClosedStamps(Mutex<BTreeMap<u32, Hlc>>);
 
-/// All spans of a table in the folder of a cluster, oldest first.
+/// All spans of a table in the folder of a cluster, oldest first. Skips spans and copies with a damaged manifest, and returns
+/// that damage too.
 pub(super) async fn spans(
     cluster: &BackupStore,
     table_id: &str,
     closed: &ClosedStamps,
-) -> Result<Vec<Span>, Obstacle> {
+) -> Result<(Vec<Span>, Vec<FileError>), Obstacle> {
     let root = names::table(table_id);
-    let mut spans = Vec::new();
+    let (mut spans, mut damaged) = (Vec::new(), Vec::new());
     let span_names = cluster.folders(&root).await?;
     for name in &span_names {
         let folder = format!("{root}/{name}");
+        let reached = unless_damaged(reach(cluster, &folder, closed).await, &mut damaged)?;
         // Without a manifest it has just begun, or is just being removed.
-        let Some((manifest, through)) = reach(cluster, &folder, closed).await? else { continue };
+        let Some((manifest, through)) = reached.flatten() else { continue };
         // The files of the groups go on after a span was given up, and say nothing about it then.
         if manifest.ended_millis.is_none()
             && (span_names.last() != Some(name)
@@ -214,10 +223,10 @@ pub(super) async fn spans(
         {
             continue;
         }
-        let copies = copies(cluster, &folder).await?;
+        let copies = copies(cluster, &folder, &mut damaged).await?;
         spans.push(Span { folder, manifest, through, copies });
     }
-    Ok(spans)
+    Ok((spans, damaged))
 }
 
 /// The manifest of a span, and the last stamp to which the span can be restored.
@@ -225,7 +234,7 @@ async fn reach(
     cluster: &BackupStore,
     span: &str,
     closed: &ClosedStamps,
-) -> Result<Option<(TableManifest, Hlc)>, Obstacle> {
+) -> Result<Option<(TableManifest, Hlc)>, FileError> {
     loop {
         // Only stamps that were read before the manifest count: a partition may have moved to another group since.
         let known = closed.0.lock().clone();
@@ -233,7 +242,7 @@ async fn reach(
         {
             Ok(manifest) => manifest,
             Err(FileError::Store(StoreError::Missing { .. })) => return Ok(None),
-            Err(problem) => return Err(problem.into()),
+            Err(problem) => return Err(problem),
         };
         if let Some(millis) = manifest.ended_millis {
             return Ok(Some((manifest, last_of(millis))));
@@ -249,19 +258,36 @@ async fn reach(
     }
 }
 
-async fn copies(cluster: &BackupStore, span: &str) -> Result<Vec<ArchivedCopy>, Obstacle> {
+async fn copies(
+    cluster: &BackupStore,
+    span: &str,
+    damaged: &mut Vec<FileError>,
+) -> Result<Vec<ArchivedCopy>, Obstacle> {
     let items = names::within(span, "items");
     let mut copies = Vec::new();
     for name in cluster.folders(&items).await? {
         let folder = format!("{items}/{name}");
-        match load::<CopyManifest>(cluster, &names::within(&folder, "copy.json")).await {
-            Ok(manifest) => copies.push(ArchivedCopy { folder, manifest }),
-            // It was not finished.
-            Err(FileError::Store(StoreError::Missing { .. })) => {}
-            Err(problem) => return Err(problem.into()),
-        }
+        let loaded = load::<CopyManifest>(cluster, &names::within(&folder, "copy.json")).await;
+        // An unfinished copy has no manifest.
+        let manifest = unless_damaged(loaded, damaged)?;
+        copies.extend(manifest.map(|manifest| ArchivedCopy { folder, manifest }));
     }
     Ok(copies)
+}
+
+/// `None` for a file that is missing or damaged. Adds the damage to `damaged`.
+pub(super) fn unless_damaged<T>(
+    loaded: Result<T, FileError>,
+    damaged: &mut Vec<FileError>,
+) -> Result<Option<T>, FileError> {
+    match loaded {
+        Err(FileError::Store(StoreError::Missing { .. })) => Ok(None),
+        Err(damage @ FileError::Damaged { .. }) => {
+            damaged.push(damage);
+            Ok(None)
+        }
+        other => other.map(Some),
+    }
 }
 
 /// The last stamp of a millisecond.

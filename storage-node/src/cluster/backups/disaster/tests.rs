@@ -204,6 +204,30 @@ async fn a_damaged_backup_manifest_causes_a_warning_and_the_other_backups_are_us
 }
 
 #[tokio::test]
+async fn no_damaged_manifest_stops_the_recovery_of_other_tables() {
+    use RestoreSource::{Archive, Backup};
+    let span = names::span(&record(0).table_id, 1);
+    for (path, expected) in [
+        ("cluster.json".to_owned(), [Archive, Archive]),
+        ("tables.json".to_owned(), [Archive, Archive]),
+        (format!("{span}/table.json"), [Backup, Archive]),
+        (format!("{span}/items/1/copy.json"), [Backup, Archive]),
+        (names::group(1), [Backup, Backup]),
+    ] {
+        let lost = Lost::new().await;
+        lost.add_archives(2, 50);
+        (0..2).for_each(|table| lost.add_backup(table, 20));
+        lost.put(&path, Bytes::from_static(b"{\"form"));
+        let sources = lost.choices(None).await.into_iter().map(|(source, _)| source);
+        assert_eq!(Vec::from_iter(sources), expected, "{path}");
+        let store = find_cluster(lost.0.store(), "own").await.unwrap();
+        let warnings = find_tables(&store, LATEST).await.unwrap().unreadable;
+        let named = warnings.iter().filter(|warning| warning.contains(&path)).count();
+        assert_eq!(named, usize::from(path != "cluster.json"), "{path}: {warnings:?}");
+    }
+}
+
+#[tokio::test]
 async fn the_folder_around_a_lost_cluster_may_also_have_the_new_one() {
     let lost = Lost::new().await;
     lost.add_cluster("own");

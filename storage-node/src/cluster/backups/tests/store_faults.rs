@@ -23,6 +23,7 @@ use tokio::time::{Instant, sleep};
 use super::moments::switch_recovery_on;
 use super::restored_as_of::{Restored, Versions, read, versions_of};
 use crate::backup_files::BackupStore;
+use crate::backup_files::manifest::{ClusterManifest, load};
 use crate::cluster::backups::patience::{Failure, Obstacle};
 use crate::cluster::backups::source::Source;
 use crate::cluster::backups::window::second_at;
@@ -53,6 +54,8 @@ enum Event {
     Outage,
     ChangesLost,
     AnyFileLost,
+    /// The last file whose path contains this text loses its second half.
+    Truncated(&'static str),
     VolumesRolledBack,
     /// A copy of the volumes starts while the original runs.
     CopyBeside,
@@ -212,6 +215,11 @@ async fn happen(
             println!("lost: {}", paths[lost]);
             store.delete(&paths[lost..=lost]).await.unwrap();
         }
+        Event::Truncated(part) => {
+            let mut files = contents(&store).await.into_iter();
+            let (path, body) = files.rfind(|(path, _)| path.contains(part)).unwrap();
+            store.put(&path, body.slice(..body.len() / 2)).await.unwrap();
+        }
         Event::VolumesRolledBack => {
             let snapshots = nodes.copy();
             write_for(&nodes, 4 * SECOND).await;
@@ -312,7 +320,10 @@ async fn find_splices(nodes: &TestNodes, table: &Table, models: &[Versions]) -> 
 
 /// Seeds take turns in the event, then in the format level, then in whether partitions split and move.
 async fn run(seed: u64, fault: Option<Fault>) -> Vec<String> {
-    let event = EVENTS[usize::try_from(seed).unwrap() % EVENTS.len()];
+    run_event(EVENTS[usize::try_from(seed).unwrap() % EVENTS.len()], seed, fault).await
+}
+
+async fn run_event(event: Event, seed: u64, fault: Option<Fault>) -> Vec<String> {
     let turn = seed / EVENTS.len() as u64;
     let level = if turn.is_multiple_of(2) { FormatLevel::HISTORIES } else { FormatLevel::BACKUPS };
     println!("seed {seed}: {event:?} on level {level}");
@@ -365,6 +376,9 @@ async fn run(seed: u64, fault: Option<Fault>) -> Vec<String> {
                 "a gap",
             );
             expect(status.warnings.is_empty() && is_available(node, &backup), "a false alarm");
+        } else if matches!(event, Event::Truncated(_)) {
+            let claim = load::<ClusterManifest>(&nodes.store, "cluster.json").await;
+            expect(claim.is_ok(), "cluster.json is damaged");
         } else if event != Event::AnyFileLost
             && (level >= FormatLevel::HISTORIES || !has_two_writers)
         {
@@ -399,6 +413,14 @@ fn all_that_is_offered_restores_exactly() {
 #[test]
 fn level_2_offers_nothing_wrong_either() {
     assert_holds([11, 13, 17].into_iter());
+}
+
+#[test]
+fn a_truncated_manifest_leaves_nothing_wrong_on_offer() {
+    for part in ["copy.json", "table.json", "backup.json", "groups/", "cluster.json"] {
+        let found = simulate(run_event(Event::Truncated(part), 0, None));
+        assert!(found.is_empty(), "{part}: {found:#?}");
+    }
 }
 
 fn is_caught(fault: Fault, pinned: u64) {
