@@ -40,7 +40,7 @@ pub enum CopyError {
     Target(StoreError),
 }
 
-/// Copies a complete backup into the same folder of another store. Files that are there already are left out. The manifest comes last, so
+/// Copies a complete backup into the same folder of another store. It skips files that are there with the right checksum. The manifest comes last, so
 /// a folder without it has no copy.
 ///
 /// # Errors
@@ -59,10 +59,9 @@ pub async fn copy_backup(
     let files = backup.partitions.iter().flat_map(|part| part.items.iter().chain(&part.changes));
     let files =
         files.map(|file| FileEntry { path: names::within(folder, &file.path), ..file.clone() });
-    let missing: Vec<FileEntry> =
-        files.filter(|file| there.get(&file.path) != Some(&file.size_bytes)).collect();
-    for files in missing.chunks(FILES_AT_ONCE) {
-        try_join_all(files.iter().map(|file| copy_file(from, to, file))).await?;
+    for files in Vec::from_iter(files).chunks(FILES_AT_ONCE) {
+        let is_listed = |file: &FileEntry| there.get(&file.path) == Some(&file.size_bytes);
+        try_join_all(files.iter().map(|file| copy_file(from, to, file, is_listed(file)))).await?;
     }
     put_unless_equal(to, &path, text).await.map_err(CopyError::Target)
 }
@@ -120,18 +119,27 @@ async fn copy_file(
     from: &BackupStore,
     to: &BackupStore,
     file: &FileEntry,
+    is_listed: bool,
 ) -> Result<(), CopyError> {
-    let body = from.get(&file.path).await.map_err(|problem| CopyError::Source(problem.into()))?;
-    let (entry, read) = (file.clone(), body.clone());
-    // A hash of some megabytes is too long for a thread that serves requests.
-    match blocking::spawn(move || check(&entry, &read)).await {
-        Ok(checked) => checked.map_err(CopyError::Source)?,
-        Err(problem) => {
-            let (store, reason) = (to.to_string(), problem.to_string());
-            return Err(CopyError::Target(StoreError::Unavailable { store, reason }));
+    if is_listed {
+        match get_verified(to, file).await {
+            Ok(_) => return Ok(()),
+            Err(FileError::Store(problem)) => return Err(CopyError::Target(problem)),
+            Err(damage) => tracing::warn!(%damage, "replacing a file in the second store"),
         }
     }
+    let body = get_verified(from, file).await.map_err(CopyError::Source)?;
     to.put(&file.path, body).await.map_err(CopyError::Target)
+}
+
+async fn get_verified(store: &BackupStore, file: &FileEntry) -> Result<Bytes, FileError> {
+    let (entry, body) = (file.clone(), store.get(&file.path).await?);
+    // A hash of some megabytes is too long for a thread that serves requests.
+    let checked = blocking::spawn(move || check(&entry, &body).map(|()| body)).await;
+    checked.map_err(|problem| StoreError::Unavailable {
+        store: store.to_string(),
+        reason: problem.to_string(),
+    })?
 }
 
 /// `deleted/<time>-<id>.json`: the note of a backup that was deleted and whose copy is still there.
@@ -232,6 +240,18 @@ mod tests {
     #[tokio::test]
     async fn a_copy_has_the_same_files() {
         let (_root, first, second) = stores().await;
+        copy_backup(&first, &second, FOLDER).await.unwrap();
+        assert_eq!(files(&second).await, files(&first).await);
+    }
+
+    #[tokio::test]
+    async fn a_copied_file_with_a_flipped_bit_is_replaced() {
+        let (_root, first, second) = stores().await;
+        copy_backup(&first, &second, FOLDER).await.unwrap();
+        let path = format!("{FOLDER}/items/1.jsonl.gz");
+        let mut body = second.get(&path).await.unwrap().to_vec();
+        body[20] ^= 1;
+        second.put(&path, Bytes::from(body)).await.unwrap();
         copy_backup(&first, &second, FOLDER).await.unwrap();
         assert_eq!(files(&second).await, files(&first).await);
     }
