@@ -71,10 +71,13 @@ impl Cluster {
             HistoryCauseRow::NewIdentity => false,
             _ => exists(store, "cluster.json").await?,
         };
-        let suffix = match is_taken && self.format_level() >= FormatLevel::HISTORIES {
-            true => format!(".{now_millis:014}-{:08x}", self.random.below(1 << 32)),
-            false => String::new(),
-        };
+        // The second store has no markers. The original of a copied cluster may still write into the old folder there.
+        let may_share_second = self.second.is_set() && cause != HistoryCauseRow::NewIdentity;
+        let suffix =
+            match (is_taken || may_share_second) && self.format_level() >= FormatLevel::HISTORIES {
+                true => format!(".{now_millis:014}-{:08x}", self.random.below(1 << 32)),
+                false => String::new(),
+            };
         let folder = store.with_suffix(&suffix);
         let new = NewHistory {
             cluster_id: self.identity.founding.cluster_id,

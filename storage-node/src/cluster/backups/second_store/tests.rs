@@ -8,11 +8,13 @@ use tokio::time::Instant;
 use super::*;
 use crate::backup_files::second::deleted_folders;
 use crate::cluster::handle::Upkeep;
+use crate::cluster::handle::store_work::StoreTiming;
 use crate::cluster::message::ControlOperation;
 use crate::cluster::testing::{TestNodes, simulate, write};
 use crate::replication::GroupId;
 
 const LIMIT: Duration = Duration::from_secs(60);
+const MISSING_FOR: Duration = Duration::from_secs(20);
 
 /// Makes a backup of a table with one item. Returns its ARN.
 async fn back_up(nodes: &TestNodes) -> String {
@@ -109,7 +111,8 @@ fn a_second_store_that_fails_the_check_gets_no_copies_until_it_passes() {
 
 /// Three nodes with a backup of `orders` in both stores, and its ARN.
 async fn with_copied_backup() -> (TestNodes, String) {
-    let upkeep = Upkeep { archive_every: Duration::from_millis(300), ..Upkeep::default() };
+    let store = StoreTiming { missing_bucket: MISSING_FOR, ..StoreTiming::default() };
+    let upkeep = Upkeep { archive_every: Duration::from_millis(300), store, ..Upkeep::default() };
     let nodes = TestNodes::start_at(FormatLevel::NEWEST, 1, upkeep).await;
     let arn = back_up(&nodes).await;
     let is_copied = || matches!(row(&nodes.nodes[0]).copy, BackupCopyRow::Complete { .. });
@@ -175,6 +178,26 @@ fn the_second_store_learns_of_deleted_backups_and_tables_within_seconds() {
         assert_eq!(deleted_folders(&nodes.second_store).await.unwrap(), [folder].into());
         let list = nodes.second_store.get("tables.json").await.unwrap();
         assert!(!String::from_utf8_lossy(&list).contains("orders"), "{list:?}");
+        nodes.stop().await;
+    });
+}
+
+#[test]
+fn a_new_history_leaves_the_old_folder_of_the_second_store_alone() {
+    simulate(async {
+        let (nodes, arn) = with_copied_backup().await;
+        let (node, list) = (&nodes.nodes[0], nodes.second_store.get("tables.json").await.unwrap());
+        // A copy of the volumes sees the same on a machine with a first store of its own.
+        empty(&nodes.store).await;
+        nodes.nodes.iter().for_each(|node| node.store_seen.look_again());
+        sleep(MISSING_FOR + Duration::from_secs(20)).await;
+        nodes.create_table("staging").await;
+        sleep(Duration::from_secs(10)).await;
+        assert_eq!(nodes.second_store.get("tables.json").await.unwrap(), list);
+        let folder = names::backup(arn.rsplit('/').next().unwrap());
+        check::backup(&nodes.second_store, &folder, Depth::Contents).await.unwrap();
+        assert!(node.catalog.current().loss_of(&row(node)).is_none());
+        assert_ne!(node.catalog.current().history_suffix(), "");
         nodes.stop().await;
     });
 }
