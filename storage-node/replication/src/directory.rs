@@ -93,7 +93,12 @@ impl DiskDirectory {
         if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
             File::open(parent)?.sync_all()?;
         }
-        Ok(Self { path: path.to_owned() })
+        Ok(Self::existing(path))
+    }
+
+    /// Creates and syncs nothing.
+    pub fn existing(path: &Path) -> Self {
+        Self { path: path.to_owned() }
     }
 }
 

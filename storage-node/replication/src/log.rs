@@ -25,6 +25,7 @@ mod recovery;
 mod segments;
 mod storage;
 mod sync_times;
+mod synced_batch;
 mod watermark;
 mod writer;
 
@@ -36,6 +37,7 @@ use parking_lot::{Mutex, RwLock};
 use stator_kit::task::TaskOwner;
 
 pub use self::sync_times::SyncTimes;
+pub use self::synced_batch::SyncedBatch;
 use crate::directory::LogDirectory;
 
 pub(crate) use self::storage::GroupLogStorage;

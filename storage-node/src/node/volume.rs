@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::DataDir;
+use crate::cluster::RollbackGuard;
 use crate::disk::{Disk, DiskMetrics};
 use crate::engine::{Engine, FjallEngine, FjallOptions, MemoryEngine};
 use crate::error::StartError;
@@ -63,15 +64,19 @@ impl Volume {
     }
 
     /// Refuses an empty directory if the node has had a log. Otherwise a node without its engine and its log would vote like a new one.
+    /// Also refuses a log that is older than the version of the volume.
     pub(super) fn log(&self, node_id: u64) -> Result<Arc<dyn LogDirectory>, StartError> {
         let path = self.path.join(LOG);
         let failed = |source| StartError::DataDir { path: path.clone(), source };
         let directory = DiskDirectory::open(&path).map_err(failed)?;
         let has_segments = directory.list().map_err(failed)?.iter().any(|it| it.ends_with(".log"));
+        let refuse = |loss| StartError::Replication(Box::new(replication::StartError::Log(loss)));
         if !has_segments && has_started(&self.path, node_id)? {
             let lost = "the directory log is missing or has no segments";
-            let lost = io::Error::new(io::ErrorKind::InvalidData, lost);
-            return Err(StartError::Replication(Box::new(replication::StartError::Log(lost))));
+            return Err(refuse(io::Error::new(io::ErrorKind::InvalidData, lost)));
+        }
+        if let Some(batch) = RollbackGuard::synced_batch(&self.path) {
+            batch.check(&directory).map_err(refuse)?;
         }
         Ok(Arc::new(directory))
     }

@@ -171,9 +171,7 @@ async fn harm_one_of_three(stop: Stop) {
         Stop::Clean => Harm::of(MARKER, Kind::Missing),
         Stop::Kill => Harm::of(newest_segment(&volume), Kind::Missing),
     };
-    let mut all = Harm::all(&volume, &earlier);
-    // The whole log has its own watermark, so only peers can notice that it is outdated.
-    all.retain(|harm| *harm != Harm::of("log", Kind::Outdated));
+    let all = Harm::all(&volume, &earlier);
     let others = Harm::some(all, "STATOR_CLUSTER_HARMS", 0, stop as u64);
     for harm in [repaired.clone()].into_iter().chain(others) {
         for at in 0..3 {
@@ -229,6 +227,37 @@ async fn an_incomplete_volume_neither_votes_nor_is_erased_while_a_peer_is_away()
     eventually("a majority", || has_everything(&client, port, true)).await;
     let seen = cluster.seen(&client, 0, "node-2").await;
     assert!(seen["incarnation"] == 1 && seen["scrub"]["damage"].is_null(), "{seen}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_log_and_an_engine_that_went_back_together_make_no_majority() {
+    let ((mut cluster, client), earlier) =
+        (Cluster::with_orders().await, tempfile::tempdir().unwrap());
+    let (volume, earlier, port) =
+        (cluster.data_dir(2), earlier.path().join("volume"), cluster.nodes[0].api);
+    cluster.nodes[2].kill();
+    copy(&volume, &earlier);
+    cluster.nodes[2].start();
+    cluster.wait_ready(&client).await;
+    for _ in 0..ROUNDS {
+        add_round(&client, port).await;
+    }
+    let version = |volume: &Path| fs::read(volume.join("lineage")).ok();
+    eventually("advanced", || async { version(&volume) != version(&earlier) }).await;
+    // No leader remembers how far the node was.
+    cluster.nodes.iter_mut().for_each(Process::kill);
+    for name in ["engine", "log"] {
+        Harm::of(name, Kind::Outdated).apply(&volume, &earlier);
+    }
+    cluster.nodes[0].start();
+    cluster.nodes[2].start();
+    eventually("refused", || async {
+        cluster.nodes[2].ready(&client).await.is_err_and(|why| why.contains("its repair waits"))
+    })
+    .await;
+    cluster.nodes[1].start();
+    cluster.wait_ready(&client).await;
+    eventually("repaired", || has_everything(&client, cluster.nodes[2].api, false)).await;
 }
 
 #[tokio::test]

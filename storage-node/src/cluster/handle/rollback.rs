@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use self::file::{RecordFile, RecordStore};
 use self::record::{Cause, Knowledge, Record};
 use crate::cluster::handle::Cluster;
-use crate::replication::{Gate, NodeId};
+use crate::replication::{Gate, NodeId, SyncedBatch};
 
 /// Decides whether this node takes part in Raft. It exists before the engine is open.
 pub struct RollbackGuard {
@@ -71,6 +71,11 @@ impl RollbackGuard {
             advanced: Notify::new(),
             restart,
         }))
+    }
+
+    /// How far the log of the volume was when its version was last saved.
+    pub fn synced_batch(directory: &Path) -> Option<SyncedBatch> {
+        RecordFile { directory: directory.to_owned() }.synced_batch()
     }
 
     pub fn gate(&self) -> &Arc<Gate> {

@@ -11,6 +11,8 @@ use std::time::{Duration, SystemTime};
 use serde::{Deserialize, Serialize};
 
 use super::record::Record;
+use crate::identity::volume::LOG;
+use crate::replication::{DiskDirectory, SyncedBatch};
 
 const FILE: &str = "lineage";
 const FRESH_FILE: &str = "lineage.new";
@@ -32,6 +34,15 @@ struct Contents {
     /// Since 1970. `None` if the file system keeps no creation times.
     created: Option<Duration>,
     record: Record,
+    /// Peers take the version in `record` for that of the log, so the log must not be older.
+    log: Option<SyncedBatch>,
+}
+
+impl RecordFile {
+    /// `None` if the file is missing or damaged.
+    pub(super) fn synced_batch(&self) -> Option<SyncedBatch> {
+        serde_json::from_slice::<Contents>(&fs::read(self.directory.join(FILE)).ok()?).ok()?.log
+    }
 }
 
 fn created(file: &File) -> Option<Duration> {
@@ -49,7 +60,7 @@ impl RecordStore for RecordFile {
         // The last process may have ended between its rename and its sync.
         File::open(&self.directory)?.sync_all()?;
         match serde_json::from_slice(&json) {
-            Ok(Contents { created: noted, mut record }) => {
+            Ok(Contents { created: noted, mut record, .. }) => {
                 record.is_unconfirmed |=
                     noted.zip(created(&file)).is_some_and(|(noted, now)| noted != now);
                 Ok(Some(record))
@@ -64,7 +75,8 @@ impl RecordStore for RecordFile {
     fn write(&self, record: &Record) -> io::Result<()> {
         let fresh = self.directory.join(FRESH_FILE);
         let mut file = File::create(&fresh)?;
-        let contents = Contents { created: created(&file), record: record.clone() };
+        let log = SyncedBatch::read(&DiskDirectory::existing(&self.directory.join(LOG)))?;
+        let contents = Contents { created: created(&file), record: record.clone(), log };
         file.write_all(&serde_json::to_vec(&contents)?)?;
         file.sync_all()?;
         fs::rename(&fresh, self.directory.join(FILE))?;
