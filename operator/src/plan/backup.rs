@@ -438,6 +438,8 @@ fn status(observed: &BackupObservation, found: &ServiceBackup) -> BackupStatus {
     let stator = before.stator.unwrap_or_default();
     let id = found.arn.rsplit('/').next().unwrap_or_default();
     let location = match &observed.home {
+        // The cluster may have another store now, and the files may still be in the old one.
+        _ if found.status == "DELETED" && stator.location.is_some() => stator.location,
         Home::Ready { folder } => {
             // A complete backup stays in its history when the cluster begins another.
             let known = stator

@@ -88,8 +88,8 @@ pub struct ClusterView {
     pub store_problem: Option<String>,
     /// URL of the folder that the cluster writes.
     pub store_location: Option<String>,
-    /// The warnings of the storage nodes about backups and recovery windows.
-    pub store_warnings: Vec<String>,
+    /// The warnings of the storage nodes about backups and recovery windows. `None` while they are unknown.
+    pub store_warnings: Option<Vec<String>>,
 }
 
 /// A storage node, as the cluster reports it.

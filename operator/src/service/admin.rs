@@ -30,7 +30,7 @@ impl AdminService for AdminClient {
             let mut view = ClusterView {
                 store_problem: store.problem,
                 store_location: store.location,
-                store_warnings: store.warnings,
+                store_warnings: (!store.is_unknown).then_some(store.warnings),
                 ..view(status)
             };
             let answer: Value = read(&body)?;
@@ -149,8 +149,9 @@ struct StoreStatus {
 }
 
 #[derive(Default, Deserialize)]
-#[serde(default)]
+#[serde(rename_all = "camelCase", default)]
 struct StoreState {
+    is_unknown: bool,
     problem: Option<String>,
     location: Option<String>,
     warnings: Vec<String>,
@@ -283,7 +284,7 @@ fn view(status: ClusterStatus) -> ClusterView {
         format_level: status.format_level,
         store_problem: None,
         store_location: None,
-        store_warnings: Vec::new(),
+        store_warnings: None,
     }
 }
 

@@ -89,7 +89,7 @@ impl FakeDatabase {
             format_level: 2,
             store_problem: None,
             store_location: None,
-            store_warnings: Vec::new(),
+            store_warnings: Some(Vec::new()),
         };
         self.state.lock().cluster = Some(cluster);
     }

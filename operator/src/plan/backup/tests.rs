@@ -176,6 +176,8 @@ fn a_backup_without_its_files_is_not_terminal_and_stays_in_its_history() {
         "{plan:?}"
     );
     assert_eq!(plan.status.stator, before.stator);
+    observed.home = Home::Ready { folder: "s3://another/id".to_owned() };
+    assert_eq!(super::plan(&observed).status.stator, before.stator);
 }
 
 #[test]

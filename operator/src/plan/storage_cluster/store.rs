@@ -110,11 +110,11 @@ pub(super) fn health(observed: &StorageObservation) -> Health {
 
 /// `BackupsDegraded`, while the storage nodes warn of something. It leaves `Ready` alone, because a warning may last for days.
 pub(super) fn backups_degraded(observed: &StorageObservation) -> Option<Condition> {
-    let Ok(cluster) = &observed.cluster else {
+    let Ok(ClusterView { store_warnings: Some(warnings), .. }) = &observed.cluster else {
         let status = observed.object.status.as_ref()?;
         return find(&status.conditions, BACKUPS_DEGRADED).cloned();
     };
-    let warnings = cluster.store_warnings.join("; ");
+    let warnings = warnings.join("; ");
     (!warnings.is_empty())
         .then(|| Condition::new(BACKUPS_DEGRADED, true, "BackupWarnings", &warnings))
 }

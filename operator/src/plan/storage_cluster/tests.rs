@@ -57,7 +57,7 @@ pub(crate) fn world() -> World {
             format_level: 2,
             store_problem: None,
             store_location: None,
-            store_warnings: Vec::new(),
+            store_warnings: Some(Vec::new()),
         }),
     }
 }
@@ -270,11 +270,18 @@ fn warnings_about_backups_are_a_condition_and_the_location_follows_the_history()
     let cluster = observed.cluster.as_mut().unwrap();
     let folder = format!("s3://b/p/{}.01700000000000-0000002a", cluster.cluster_id);
     cluster.store_location = Some(folder.clone());
-    cluster.store_warnings = vec!["one".to_owned(), "two".to_owned()];
+    cluster.store_warnings = Some(vec!["one".to_owned(), "two".to_owned()]);
     let planned = plan(&observed);
     assert_eq!(planned.health, Health::Synced);
     assert_eq!(planned.status.conditions[0].message.as_deref(), Some("one; two"));
     assert_eq!(planned.status.backup_location, Some(folder));
+
+    let conditions = planned.status.conditions;
+    observed.object.status.get_or_insert_default().conditions.clone_from(&conditions);
+    observed.cluster.as_mut().unwrap().store_warnings = None;
+    assert_eq!(plan(&observed).status.conditions, conditions, "unknown is not healthy");
+    observed.cluster.as_mut().unwrap().store_warnings = Some(Vec::new());
+    assert_eq!(plan(&observed).status.conditions, []);
 }
 
 #[test]
