@@ -76,7 +76,9 @@ async fn check(
     warnings.iter().for_each(|warning| tell(warning));
     match (warnings.is_empty(), contents) {
         (false, _) => Err(AdminError::Refused("the check is complete, with warnings".to_owned())),
-        (true, false) => Ok("The store has every file, with the right size".to_owned()),
+        (true, false) => {
+            Ok("The store has every file; --contents also verifies their checksums".to_owned())
+        }
         (true, true) => Ok("The store has every file, with the right checksum".to_owned()),
     }
 }

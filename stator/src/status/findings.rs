@@ -304,8 +304,15 @@ fn of_the_whole(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
         let what = format!("the nodes run the versions {}", Vec::from_iter(versions).join(" and "));
         found.push(Severity::Note.finding(what, "finish the update, one node at a time"));
     } else if known_to_all > cluster.format_level {
+        let features = match cluster.format_level {
+            1 => "backups, imports, exports, changes of nodes, splits and repairs",
+            2 => {
+                "backups after a rollback or copy of the volumes, and the immediate reuse of a deleted table's name"
+            }
+            _ => "its new features",
+        };
         let what = format!(
-            "the cluster writes formats of level {}, and some features need level {known_to_all}",
+            "the cluster writes formats of level {}; it needs level {known_to_all} for {features}",
             cluster.format_level
         );
         let flag = match commands.kubectl {
