@@ -26,7 +26,7 @@ const SEEDED_TESTS: &str = "test(/_caught$/) | test(three_nodes_keep_their_promi
 
 const ENDURANCE: &[(&str, &str)] = &[
     ("STATOR_RECOVERED_TABLES", "2000"),
-    ("STATOR_RESTORED_TABLES", "500"),
+    ("STATOR_RESTORED_TABLES", "2000"),
     ("STATOR_VOLUME_HARMS", "1000"),
     ("STATOR_CLUSTER_HARMS", "10"),
     ("STATOR_SEQUENCE_STEPS", "5000"),
