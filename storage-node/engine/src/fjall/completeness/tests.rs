@@ -169,10 +169,11 @@ fn a_keyspace_without_its_marker_or_its_folder_is_refused_without_a_manifest() {
 #[test]
 fn a_sealed_journal_is_needed_until_tables_have_its_rows() {
     let mut store = Store::new();
-    store.write(62, 1 << 20);
+    // Any flush seals a journal of 64 MB, also a late one in the background. So the journal stays below that until it is copied.
+    store.write(58, 1 << 20);
     store.remember();
-    // The next flush seals the journal. The first batches of three keyspaces are nowhere else.
-    store.write(1, 1 << 20);
+    // The first batches of three keyspaces are only in the sealed journal.
+    store.write(5, 1 << 20);
     store.flush(Keyspace::Items);
     wait_until("sealed", || store.path("engine/1.jnl").exists());
     store.write(2, 100);
