@@ -81,7 +81,7 @@ impl TablesManifest {
 struct Inventory {
     /// By table id.
     tables: BTreeMap<String, Found>,
-    /// Warnings about damaged manifests, whose tables may be unknown.
+    /// Warnings about what damaged or missing manifests leave unknown.
     unreadable: Vec<String>,
 }
 
@@ -89,6 +89,7 @@ struct Inventory {
 #[derive(Debug, Default)]
 struct Found {
     name: String,
+    created_millis: u64,
     spans: Vec<Span>,
     /// The folder of the backup that [`Self::consider`] has chosen, and its manifest without the list of files.
     backup: Option<(String, BackupManifest)>,
@@ -106,6 +107,11 @@ enum Choice<'a> {
 }
 
 impl Found {
+    fn identify(&mut self, record: &TableRecord) {
+        stator_model::table::table_name_of(&record.table_arn).clone_into(&mut self.name);
+        self.created_millis = record.created_millis;
+    }
+
     /// Keeps the newest backup at or before `limit`. If all are later, it keeps the one closest to `limit`. The copy of a deleted
     /// backup is the last resort.
     fn consider(&mut self, folder: String, backup: BackupManifest, is_deleted: bool, limit: Hlc) {
@@ -463,7 +469,7 @@ async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<Inventory, Obsta
             continue;
         }
         let table = found.entry(id).or_default();
-        table.name = name_of(&backup.table);
+        table.identify(&backup.table);
         match defect {
             None => {
                 let is_deleted = deleted.contains(&folder);
@@ -475,6 +481,7 @@ async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<Inventory, Obsta
         }
     }
     found.retain(|_, table| !table.name.is_empty());
+    unreadable.extend(drop_replaced(&mut found));
     Ok(Inventory { tables: found, unreadable })
 }
 
@@ -503,7 +510,7 @@ async fn find_archives(
     let archives = archives.into_iter().map(|(id, (spans, _))| async move {
         let mut table = Found::default();
         for span in spans {
-            table.name = name_of(&span.manifest.table);
+            table.identify(&span.manifest.table);
             let (parts, defect) = restorable_parts(store, span, groups).await?;
             table.spans.extend(parts);
             table.defects.extend(defect.map(|defect| format!("its archive has a gap: {defect}")));
@@ -514,8 +521,22 @@ async fn find_archives(
     futures::stream::iter(archives).buffered(READ_AT_ONCE).try_collect().await
 }
 
-fn name_of(record: &TableRecord) -> String {
-    stator_model::table::table_name_of(&record.table_arn).to_owned()
+/// Keeps the youngest table of each name, because the others were deleted before it was created. Returns a warning for each of those.
+fn drop_replaced(found: &mut BTreeMap<String, Found>) -> Vec<String> {
+    let mut youngest: BTreeMap<String, u64> = BTreeMap::new();
+    for table in found.values() {
+        let created = youngest.entry(table.name.clone()).or_default();
+        *created = table.created_millis.max(*created);
+    }
+    let mut warnings = Vec::new();
+    found.retain(|id, Found { name, created_millis, .. }| {
+        let is_youngest = youngest.get(name) == Some(created_millis);
+        if !is_youngest {
+            warnings.push(format!("An older table named {name}, with the id {id}, is left out"));
+        }
+        is_youngest
+    });
+    warnings
 }
 
 #[cfg(test)]

@@ -86,24 +86,25 @@ impl Lost {
     }
 
     fn add_backup(&self, table: u64, cut: u64) {
-        self.add_backup_of(table, cut, Vec::new());
+        self.add_backup_of(record(table), cut, Vec::new());
     }
 
     /// Puts only the manifest.
-    fn add_backup_of(&self, table: u64, cut: u64, items: Vec<FileEntry>) {
+    fn add_backup_of(&self, table: TableRecord, cut: u64, items: Vec<FileEntry>) {
+        let number: u64 = table.table_id.parse().unwrap();
         let (from, began, ended, changes) = (ChangePosition::FIRST, at(cut), at(cut), Vec::new());
         let backup = BackupManifest {
             backup_arn: "arn".to_owned(),
             backup_name: "b".to_owned(),
             backup_type: "USER".to_owned(),
             created_millis: 1,
-            table: record(table),
+            table,
             cut: at(cut),
             size_bytes: 0,
             item_count: 0,
             partitions: vec![PartitionFiles { partition: 0, from, began, ended, items, changes }],
         };
-        self.put(&format!("backups/{cut:014}-{table:08x}/backup.json"), write(&backup));
+        self.put(&format!("backups/{cut:014}-{number:08x}/backup.json"), write(&backup));
     }
 
     /// Notes the deletion of a backup as a second store has it.
@@ -162,7 +163,7 @@ async fn only_the_table_with_a_missing_file_returns_to_an_earlier_state() {
     lost.add_archives(2, 70);
     lost.add_changes(&[20, 30, 40, 60, 70]);
     lost.add_backup(2, 20);
-    lost.add_backup_of(2, 40, vec![entry(at(1), at(1))]);
+    lost.add_backup_of(record(2), 40, vec![entry(at(1), at(1))]);
     let archive = |cut| (RestoreSource::Archive, at(cut));
     let backup = |cut| (RestoreSource::Backup, at(cut));
     // From second 31 on, a restore needs the file before the gap, and nothing proves that it does not need the missing one.
@@ -225,6 +226,18 @@ async fn no_damaged_manifest_stops_the_recovery_of_other_tables() {
         let named = warnings.iter().filter(|warning| warning.contains(&path)).count();
         assert_eq!(named, usize::from(path != "cluster.json"), "{path}: {warnings:?}");
     }
+}
+
+#[tokio::test]
+async fn without_a_list_of_tables_a_name_goes_to_its_youngest_table() {
+    let lost = Lost::new().await;
+    for (table, created_millis, cut) in [(0, 1, 20), (1, 3, 40), (2, 2, 30)] {
+        let table = TableRecord { table_arn: record(0).table_arn, created_millis, ..record(table) };
+        lost.add_backup_of(table, cut, Vec::new());
+    }
+    assert_eq!(lost.choices(None).await, [(RestoreSource::Backup, at(40))]);
+    let store = find_cluster(lost.0.store(), "own").await.unwrap();
+    assert_eq!(find_tables(&store, LATEST).await.unwrap().unreadable.len(), 2);
 }
 
 #[tokio::test]
