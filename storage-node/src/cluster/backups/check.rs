@@ -18,10 +18,11 @@ pub(super) use self::span::SpanFiles;
 use super::disaster::TablesManifest;
 use super::driver::Done;
 use super::patience::{Later, Obstacle};
-use super::source::GroupFiles;
+use super::source::{GroupFiles, unless_damaged};
 use crate::backup_files::check::{self, Depth};
 use crate::backup_files::manifest::{ClusterManifest, load, write};
 use crate::backup_files::names;
+use crate::backup_files::read::FileError;
 use crate::backup_files::second::TABLE_LIST;
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{
@@ -113,11 +114,10 @@ impl Cluster {
             return Ok(());
         }
         let permit = self.permit_in(state.history_number()).await?;
-        if damage(load::<ClusterManifest>(&permit.store, "cluster.json").await)?.is_some() {
+        if is_lost(load::<ClusterManifest>(&permit.store, "cluster.json").await)? {
             permit.store.put("cluster.json", write(&self.own_manifest())).await?;
         }
-        let tables = load::<TablesManifest>(&permit.store, TABLE_LIST).await;
-        if damage(tables)?.is_some() {
+        if is_lost(load::<TablesManifest>(&permit.store, TABLE_LIST).await)? {
             self.list_tables_in_store().await.map_err(|Later(reason)| Obstacle::Passing(reason))?;
         }
         if let Err(problem) = self.renew_second_store().await {
@@ -250,6 +250,14 @@ pub(super) fn damage<T>(
     }
 }
 
+/// Whether a manifest is missing or damaged. One from a later release is neither, and must not be overwritten.
+fn is_lost<T>(loaded: Result<T, FileError>) -> Result<bool, FileError> {
+    match unless_damaged(loaded, &mut Vec::new()) {
+        Err(FileError::NewerVersion { .. }) => Ok(false),
+        other => other.map(|manifest| manifest.is_none()),
+    }
+}
+
 fn is_available(state: &CatalogState, subject: SubjectRow) -> bool {
     match subject {
         SubjectRow::Backup(id) => {
@@ -283,4 +291,17 @@ fn finding(
     };
     let is_news = is_available(state, subject) && !(is_counted && is_known);
     is_news.then_some(FilesRow { subject, history, checked_in, defect })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_manifest_of_a_later_release_is_not_lost() {
+        let [path, format, reason] = <[String; 3]>::default();
+        let newer = FileError::NewerVersion { path: path.clone(), format, found: 2, known: 1 };
+        assert!(!is_lost::<()>(Err(newer)).unwrap());
+        assert!(is_lost::<()>(Err(FileError::Damaged { path, reason })).unwrap());
+    }
 }
