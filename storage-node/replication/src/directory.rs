@@ -1,7 +1,7 @@
 //! The file trait of the log, and its implementation on a real directory.
 //!
 //! It offers only what the log needs: reads and writes at an offset, sync of data, sync of the directory.
-//! [`crate::testing::LossyDirectory`] implements it for tests, and loses what was not synced.
+//! `testing::LossyDirectory` implements it for tests, and loses what was not synced.
 
 use std::fs::{File, OpenOptions};
 use std::io;
