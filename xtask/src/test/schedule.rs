@@ -82,7 +82,8 @@ fn run_phase(phase: Phase, is_live: bool, is_built: bool) -> Result<Outcome> {
     let mut command = Command::new("sh");
     command.args(["-c", TIMED]).arg(&times);
     if COMPUTING.contains(&phase) {
-        command.arg("nice");
+        // Below the threads that compress backups, which would else starve.
+        command.args(["nice", "-n", "19"]);
     }
     command
         .arg(junit::folder().join(junit::PROGRAM))
