@@ -10,7 +10,7 @@ use stator_kit::testing::Frozen;
 use crate::message::{decode, encode};
 
 fn release_1() -> Frozen {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/frozen/release-1.txt");
+    let path = concat!(env!("STATOR_WORKSPACE"), "/dax-proxy/src/frozen/release-1.txt");
     Frozen::read(path).unwrap()
 }
 

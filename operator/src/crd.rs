@@ -99,7 +99,7 @@ mod tests {
 
     /// Compares the committed definitions with what the types give now.
     fn check_committed(directory: &str) {
-        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join(directory);
+        let directory = Path::new(env!("STATOR_WORKSPACE")).join("operator").join(directory);
         for (name, text) in manifests().unwrap() {
             let path = directory.join(&name);
             let committed = std::fs::read_to_string(&path).unwrap_or_default();

@@ -30,7 +30,7 @@ pub fn program(name: &str) -> Result<PathBuf> {
             }
             if !folder.join(name).is_file() {
                 // With a build directory of its own, cargo puts programs into the target directory.
-                folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/debug");
+                folder = Path::new(env!("STATOR_WORKSPACE")).join("target/debug");
             }
             folder
         }

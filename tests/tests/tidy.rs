@@ -18,7 +18,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_path_buf()
+    Path::new(env!("STATOR_WORKSPACE")).components().collect()
 }
 
 /// Every file of the workspace with this ending, without build output.
@@ -88,6 +88,15 @@ fn services_share_libraries_and_never_depend_on_each_other() {
     check("operator", &["stator-kit", "stator-model"]);
     check("stator", &["stator-console", "stator-exchange", "stator-kit", "stator-model"]);
     check("xtask", &[]);
+}
+
+#[test]
+fn a_copied_clone_tests_its_own_files() {
+    let stale_after_a_move = ["CARGO", "MANIFEST", "DIR"].join("_");
+    for file in files(".rs") {
+        let is_used = fs::read_to_string(&file).unwrap().contains(&stale_after_a_move);
+        assert!(!is_used, "{}: use STATOR_WORKSPACE (.cargo/config.toml)", file.display());
+    }
 }
 
 #[test]

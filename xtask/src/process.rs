@@ -11,8 +11,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 /// The root folder of the workspace.
 pub(crate) fn workspace_root() -> PathBuf {
-    let manifest = Path::new(env!("CARGO_MANIFEST_DIR"));
-    manifest.parent().unwrap_or(manifest).to_path_buf()
+    Path::new(env!("STATOR_WORKSPACE")).components().collect()
 }
 
 /// The folder for downloads and builds that several clones share: `STATOR_CACHE`, else `XDG_CACHE_HOME/stator`, else

@@ -11,6 +11,8 @@ use tokio::process::{Child, Command};
 use crate::fake_store::FakeStore;
 
 fn program() -> Command {
+    // Makes cargo rebuild this test in a moved clone, where the program has another path.
+    let _ = env!("STATOR_WORKSPACE");
     let mut command = Command::new(env!("CARGO_BIN_EXE_dax-proxy"));
     command.env_clear().stderr(Stdio::piped()).kill_on_drop(true);
     command

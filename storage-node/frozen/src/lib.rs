@@ -26,7 +26,7 @@ pub fn hold_bytes(level: u8, kind: &str, name: &str, bytes: &[u8]) {
 
 #[track_caller]
 fn check(level: u8, compare: impl FnOnce(Frozen) -> Result<(), String>) {
-    let path = format!("{}/level-{level}.txt", env!("CARGO_MANIFEST_DIR"));
+    let path = format!("{}/storage-node/frozen/level-{level}.txt", env!("STATOR_WORKSPACE"));
     let frozen = Frozen::read(&path).map_err(|error| format!("{path}: {error}"));
     if let Err(problems) = frozen.and_then(compare) {
         panic!("the formats of level {level} are not what they were:\n{problems}");

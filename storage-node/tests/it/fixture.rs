@@ -13,7 +13,7 @@ use crate::formats_of_dev::volume_level;
 use crate::harness::{Client, Cluster, Process, eventually, free_port};
 
 fn fixtures() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures")
+    Path::new(env!("STATOR_WORKSPACE")).join("storage-node/tests/fixtures")
 }
 
 /// Unpacks the volume of a release; the archive keeps preallocated files sparse.

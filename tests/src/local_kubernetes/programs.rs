@@ -245,7 +245,7 @@ fn packages_to_compile(go: &Path) -> Result<usize> {
 fn module(go: &Path) -> Command {
     let mut command = Command::new(go);
     command
-        .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("local-kubernetes"))
+        .current_dir(Path::new(env!("STATOR_WORKSPACE")).join("tests/local-kubernetes"))
         .env("CGO_ENABLED", "0")
         .env("GOWORK", "off");
     command

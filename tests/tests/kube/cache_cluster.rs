@@ -22,7 +22,7 @@ struct Load {
 
 impl Load {
     fn start(endpoint: &Endpoint) -> Self {
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kube/cache_cluster.py");
+        let script = concat!(env!("STATOR_WORKSPACE"), "/tests/tests/kube/cache_cluster.py");
         let mut command = clients::client(clients::python(), endpoint);
         let mut child =
             command.arg(script).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();

@@ -56,7 +56,7 @@ fn cache_authority() -> String {
 
 #[track_caller]
 fn boto3(endpoint: &Endpoint, way: &str) {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kube/clients.py");
+    let script = concat!(env!("STATOR_WORKSPACE"), "/tests/tests/kube/clients.py");
     let authority = tempfile::NamedTempFile::new().unwrap();
     if way == "cache" {
         std::fs::write(authority.path(), cache_authority()).unwrap();
@@ -119,7 +119,7 @@ fn stock_clients_use_the_table_through_the_cache_service() {
 #[ignore = "needs a Kubernetes cluster; cargo xtask test --only setup,kubernetes runs it"]
 fn the_tutorial_works_as_written() {
     let _turn = turn();
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kube/tutorial.py");
+    let script = concat!(env!("STATOR_WORKSPACE"), "/tests/tests/kube/tutorial.py");
     let path = std::env::var_os("PATH").unwrap();
     let beside_python = python().parent().map(PathBuf::from);
     let path = std::env::join_paths(beside_python.into_iter().chain(std::env::split_paths(&path)));

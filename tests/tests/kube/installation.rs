@@ -51,8 +51,7 @@ pub(crate) fn healthy() {
 }
 
 fn root() -> &'static Path {
-    let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
-    tests.parent().unwrap()
+    Path::new(env!("STATOR_WORKSPACE"))
 }
 
 /// The example that the tutorial applies.

@@ -120,7 +120,7 @@ fn a_pod_that_asks_has_a_cache_of_its_own() {
     let near = endpoints::loopback("with-cache", 8111);
     let cluster = endpoints::service("dax", 8111);
     let store = endpoints::service("dynamodb", 8000);
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kube/sidecar.py");
+    let script = concat!(env!("STATOR_WORKSPACE"), "/tests/tests/kube/sidecar.py");
     let mut client = clients::client(clients::python(), &near);
     client.env("CLUSTER", &cluster.url).env("STORE", &store.url);
     let said = run(client.arg(script));

@@ -98,7 +98,7 @@ fn pods_keep_their_names_and_volumes(cluster: &Cluster, folder: &Path) {
     let archive = folder.join("smoke.tar");
     images::write(&image, &archive).unwrap();
     cluster.0.load_images(&[archive]).unwrap();
-    let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/local_kubernetes/smoke.yaml");
+    let manifest = concat!(env!("STATOR_WORKSPACE"), "/tests/tests/local_kubernetes/smoke.yaml");
     cluster.try_run("kubectl", &["apply", "-f", manifest]).unwrap();
     cluster
         .try_run("kubectl", &["rollout", "status", "statefulset/echo", "--timeout=120s"])
