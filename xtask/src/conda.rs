@@ -1,9 +1,9 @@
 //! Installs tools into the cache folder: from conda-forge where micromamba exists, else from source.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use crate::process::{cached, cargo, on_path, run};
 
@@ -23,7 +23,7 @@ pub(crate) fn install(package: &str) -> Result<PathBuf> {
 pub(crate) fn cargo_tool(name: &str, version: &str) -> Result<PathBuf> {
     if on_path("micromamba") {
         match install(&format!("{name}={version}")) {
-            Ok(programs) => return Ok(programs.join(name)),
+            Ok(programs) => return program_in(&programs, name),
             // conda-forge does not have every package for every platform.
             Err(problem) => println!("{name} is not available from conda-forge: {problem:#}"),
         }
@@ -35,5 +35,11 @@ pub(crate) fn cargo_tool(name: &str, version: &str) -> Result<PathBuf> {
             // Outside the workspace, whose flags for rustc are not the tool's.
             .current_dir(std::env::temp_dir()))
     })?;
-    Ok(root.join("bin").join(name))
+    program_in(&root.join("bin"), name)
+}
+
+fn program_in(programs: &Path, name: &str) -> Result<PathBuf> {
+    let (program, package) = (programs.join(name), programs.parent().unwrap_or(programs));
+    ensure!(program.is_file(), "the cache has lost {name}; delete {}", package.display());
+    Ok(program)
 }

@@ -32,7 +32,7 @@ pub(crate) struct Options {
     /// Listen on up to 15 ports in a row from this one, instead of the usual ones.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1024..=65_000), conflicts_with = "kubernetes")]
     first_port: Option<u16>,
-    /// The manifest to apply.
+    /// The manifest to apply, relative to the root of the clone.
     #[arg(long, default_value = "examples/orders.yaml")]
     manifest: PathBuf,
     /// End after the first reads and writes instead of serving until Ctrl-C.

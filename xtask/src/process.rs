@@ -17,10 +17,12 @@ pub(crate) fn workspace_root() -> PathBuf {
 /// The folder for downloads and builds that several clones share: `STATOR_CACHE`, else `XDG_CACHE_HOME/stator`, else
 /// `~/.cache/stator`.
 pub(crate) fn cache_directory() -> Result<PathBuf> {
-    if let Some(directory) = std::env::var_os("STATOR_CACHE") {
-        return Ok(PathBuf::from(directory));
+    let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+    if let Some(directory) = variable("STATOR_CACHE") {
+        // The processes of one run have different working directories.
+        return Ok(workspace_root().join(directory));
     }
-    if let Some(directory) = std::env::var_os("XDG_CACHE_HOME") {
+    if let Some(directory) = variable("XDG_CACHE_HOME") {
         return Ok(PathBuf::from(directory).join("stator"));
     }
     let home = std::env::var_os("HOME").context("neither STATOR_CACHE nor HOME is set")?;
@@ -30,7 +32,8 @@ pub(crate) fn cache_directory() -> Result<PathBuf> {
 /// Waits until no other command of any clone has the lock with this name. Dropping the file releases it.
 pub(crate) fn lock(name: &str) -> Result<File> {
     let folder = cache_directory()?.join("locks");
-    std::fs::create_dir_all(&folder).context("cannot create the cache folder")?;
+    std::fs::create_dir_all(&folder)
+        .with_context(|| format!("cannot create {}; STATOR_CACHE moves it", folder.display()))?;
     let file = File::create(folder.join(name)).context("cannot create a lock")?;
     file.lock().with_context(|| format!("cannot lock {name}"))?;
     Ok(file)
@@ -166,8 +169,10 @@ pub(crate) struct OwnedChild {
 impl OwnedChild {
     /// Starts the command in a process group of its own. So Ctrl-C does not reach it, and it gets only our SIGTERM.
     pub(crate) fn start(name: &'static str, command: &mut Command) -> Result<Self> {
-        let child =
-            command.process_group(0).spawn().with_context(|| format!("cannot start {name}"))?;
+        let child = command
+            .process_group(0)
+            .spawn()
+            .with_context(|| format!("cannot start {name}: {}", command.get_program().display()))?;
         Ok(Self { name, child, grace: Duration::from_secs(10), log: None })
     }
 

@@ -42,14 +42,14 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         // Checked before the build, which takes minutes.
         setup::for_local_kubernetes()?;
     }
-    junit::clear()?;
+    let _lock = junit::clear()?;
     let outcomes = schedule::run(&stages)?;
     println!("{}", report::text(&outcomes, stopwatch.stop(), &junit::read()?));
     let failed = outcomes.iter().filter(|outcome| !outcome.has_passed);
     let failed: Vec<_> = failed.map(|outcome| outcome.phase.name()).collect();
     ensure!(
         failed.is_empty(),
-        "failed: {}; the logs are in {}",
+        "failed: {}; the output is above, and reports are in {}",
         failed.join(", "),
         junit::folder().display()
     );

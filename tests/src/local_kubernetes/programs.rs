@@ -52,10 +52,12 @@ const PACKAGES: [&str; 9] = [
 ///
 /// If the environment names none of them.
 pub fn cache_directory() -> Result<PathBuf> {
-    if let Some(directory) = std::env::var_os("STATOR_CACHE") {
-        return Ok(PathBuf::from(directory));
+    let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+    if let Some(directory) = variable("STATOR_CACHE") {
+        // The processes of one run have different working directories.
+        return Ok(Path::new(env!("STATOR_WORKSPACE")).join(directory));
     }
-    if let Some(directory) = std::env::var_os("XDG_CACHE_HOME") {
+    if let Some(directory) = variable("XDG_CACHE_HOME") {
         return Ok(PathBuf::from(directory).join("stator"));
     }
     let home = std::env::var_os("HOME").context("neither STATOR_CACHE nor HOME is set")?;

@@ -1,7 +1,7 @@
 //! The folder with the logs of a run, and with the JUnit reports that nextest and pytest write.
 
-use std::fs;
-use std::path::PathBuf;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
@@ -34,14 +34,22 @@ pub(super) fn file(name: &str) -> PathBuf {
     folder().join(format!("{name}.xml"))
 }
 
-/// Removes what an earlier run has left.
-pub(super) fn clear() -> Result<()> {
+/// Removes what an earlier run has left. No other run can do so while the caller keeps the returned file.
+pub(super) fn clear() -> Result<File> {
+    let lock = lock_reports(&target_directory())?;
     if folder().exists() {
         fs::remove_dir_all(folder()).context("cannot remove the reports of the last run")?;
     }
     fs::create_dir_all(folder()).context("cannot create the folder for reports")?;
     fs::copy(std::env::current_exe()?, folder().join(PROGRAM)).context("cannot copy xtask")?;
-    Ok(())
+    Ok(lock)
+}
+
+fn lock_reports(target: &Path) -> Result<File> {
+    fs::create_dir_all(target).context("cannot create the target folder")?;
+    let lock = File::create(target.join("test-reports.lock")).context("cannot create a lock")?;
+    lock.try_lock().context("another `cargo xtask test` is running in this clone")?;
+    Ok(lock)
 }
 
 /// The tests of all reports.
@@ -77,6 +85,13 @@ fn tests(report: &str, text: &str) -> Vec<Test> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_second_run_in_one_clone_is_refused() {
+        let target = tempfile::tempdir().unwrap();
+        let _first = lock_reports(target.path()).unwrap();
+        assert!(lock_reports(target.path()).is_err());
+    }
 
     #[test]
     fn the_reports_of_both_runners_are_read() {
