@@ -4,10 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::guard::Known;
 use super::state::is_deletion_mark;
 use crate::cluster::catalog::rows::ReadersRow;
+use crate::cluster::message::Refusal;
 use crate::engine::Keyspace;
 use crate::replication::{Append, EngineWrite};
+use crate::types::Hlc;
 
 /// Everything that one log entry writes.
 ///
@@ -20,6 +23,15 @@ pub(in crate::cluster) struct Changes {
     pub(super) appends: Vec<Append>,
     /// Partitions that the group holds from this entry on.
     pub(super) opened: Vec<Opened>,
+    pub(super) written: Vec<WrittenPartition>,
+}
+
+/// A partition in which an entry writes items or index entries.
+#[derive(Debug)]
+pub(super) struct WrittenPartition {
+    partition_id: u64,
+    /// The greatest timestamp that these items get. Zero if all came encoded, with their timestamps.
+    newest: Hlc,
 }
 
 /// A partition that its first write makes known to its group.
@@ -39,7 +51,7 @@ impl Changes {
     /// If a write touches an item or an entry of an index.
     pub(in crate::cluster) fn of_rows(writes: Vec<EngineWrite>, appends: Vec<Append>) -> Self {
         writes.iter().for_each(assert_is_no_item);
-        Self { writes, appends, opened: Vec::new() }
+        Self { writes, appends, ..Self::default() }
     }
 
     /// Adds a row that is no item.
@@ -60,6 +72,47 @@ impl Changes {
                 self.opened.push(opened);
             }
         }
+        for written in other.written {
+            self.note_written(written.partition_id, written.newest);
+        }
+    }
+
+    pub(super) fn note_written(&mut self, partition_id: u64, newest: Hlc) {
+        match self.written.iter_mut().find(|held| held.partition_id == partition_id) {
+            Some(held) => held.newest = held.newest.max(newest),
+            None => self.written.push(WrittenPartition { partition_id, newest }),
+        }
+    }
+
+    /// # Errors
+    /// [`Refusal::NotExecuted`] if a written partition has ended since the leader checked it. A deposed leader can see that.
+    pub(super) fn check_not_ended(
+        &self,
+        known: impl Fn(u64) -> Result<Known, Refusal>,
+    ) -> Result<(), Refusal> {
+        // No item escapes the check below. Only `Checked` and `LedPartition` add items, and they always note their partition.
+        if self.written.is_empty() {
+            self.writes.iter().for_each(assert_is_no_item);
+        }
+        for written in &self.written {
+            if matches!(known(written.partition_id)?, Known::Ended(_)) {
+                return Err(Refusal::NotExecuted);
+            }
+        }
+        Ok(())
+    }
+
+    /// `entry` is the timestamp of the log entry. Every later leader's clock starts from it.
+    pub(super) fn assert_timestamps_rise(&self, previous: Option<Hlc>, entry: Hlc) {
+        // Only the write of a single item has a previous timestamp. `item_writes` has refused it unless these two values rise.
+        assert!(previous < Some(entry), "an item's timestamps must rise: {previous:?}, {entry:?}");
+        // An entry has the timestamp of its items, or a later reading of the group's clock, which never falls. That clock has
+        // observed a peer's commit timestamp by then, and it caps the timestamp of a restored item.
+        assert!(
+            self.written.iter().all(|written| written.newest <= entry),
+            "an item must not be newer than its log entry: {:?}, {entry:?}",
+            self.written
+        );
     }
 
     /// Leaves out the deletion mark, because the group has a newer one.
@@ -116,5 +169,46 @@ mod tests {
         changes.extend(opening(1));
         let opened: Vec<u64> = changes.opened.iter().map(|opened| opened.partition_id).collect();
         assert_eq!(opened, [1, 2]);
+    }
+
+    /// One item for each pair of partition id and timestamp.
+    fn items(pairs: &[(u64, u64)]) -> Changes {
+        let mut all = Changes::default();
+        for (partition_id, hlc) in pairs {
+            let mut one = Changes { writes: vec![row(Keyspace::Items)], ..Changes::default() };
+            one.note_written(*partition_id, Hlc(*hlc));
+            all.extend(one);
+        }
+        all
+    }
+
+    #[test]
+    fn an_entry_is_refused_if_any_of_its_partitions_has_ended() {
+        let check = |ended: u64| {
+            let known = |id: u64| if id == ended { Known::Ended(Hlc(3)) } else { Known::New };
+            items(&[(1, 5), (2, 5)]).check_not_ended(|id| Ok(known(id)))
+        };
+        assert_eq!(check(1), Err(Refusal::NotExecuted));
+        assert_eq!(check(2), Err(Refusal::NotExecuted));
+        assert_eq!(check(3), Ok(()));
+    }
+
+    #[test]
+    #[should_panic(expected = "items are written through a checked partition")]
+    fn an_item_without_a_partition_panics() {
+        let changes = Changes { writes: vec![row(Keyspace::Items)], ..Changes::default() };
+        changes.check_not_ended(|_| Ok(Known::New)).unwrap();
+    }
+
+    #[test]
+    #[should_panic(expected = "an item's timestamps must rise")]
+    fn a_repeated_timestamp_panics() {
+        items(&[(1, 5)]).assert_timestamps_rise(Some(Hlc(5)), Hlc(5));
+    }
+
+    #[test]
+    #[should_panic(expected = "an item must not be newer than its log entry")]
+    fn an_item_newer_than_its_entry_panics() {
+        items(&[(1, 4), (1, 6), (1, 5)]).assert_timestamps_rise(None, Hlc(5));
     }
 }

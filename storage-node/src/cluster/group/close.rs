@@ -56,6 +56,28 @@ impl Closing {
     pub(in crate::cluster) fn stamp(self) -> Hlc {
         self.stamp
     }
+
+    /// # Errors
+    /// [`Refusal::NotExecuted`] if the group has `closed` a later timestamp. A deposed leader may have read that of the next
+    /// one. A lock from the disk may also be older than it.
+    pub(in crate::cluster) fn check_not_below(self, closed: Hlc) -> Result<(), Refusal> {
+        if self.stamp < closed {
+            tracing::warn!(%closed, proposed = %self.stamp, "refused to lower a closed timestamp");
+            return Err(Refusal::NotExecuted);
+        }
+        Ok(())
+    }
+
+    /// Every later leader's clock starts from `hlc`, so it cannot fall below the closed timestamp.
+    fn entry(self, changes: Changes, hlc: Hlc) -> Entry {
+        // The closed timestamp is at most an earlier reading of the clock that gave `hlc`. No input lowers that clock.
+        assert!(
+            self.stamp <= hlc,
+            "a closed timestamp must not be newer than its log entry: {}, {hlc}",
+            self.stamp
+        );
+        Entry { hlc: Some(hlc), ..Entry::new(Place::GROUP, changes) }
+    }
 }
 
 impl Leader {
@@ -113,7 +135,7 @@ impl Leader {
             return Err(Refusal::NotExecuted);
         }
         if !faults::has(faults::Fault::NothingLogged) {
-            let entry = Entry::new(Place::GROUP, changes(closing.stamp));
+            let entry = closing.entry(changes(closing.stamp), self.local.replica.next_hlc());
             self.log(entry, Unconfirmed::new(()), held, deadline).await?;
         }
         Ok(closing.stamp)
@@ -162,5 +184,25 @@ pub(in crate::cluster) mod faults {
     #[cfg(not(test))]
     pub(in crate::cluster) const fn has(_fault: Fault) -> bool {
         false
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CLOSING: Closing = Closing { stamp: Hlc(5), term: 1 };
+
+    #[test]
+    fn a_closed_timestamp_may_stay_but_not_fall() {
+        assert_eq!(CLOSING.check_not_below(Hlc(4)), Ok(()));
+        assert_eq!(CLOSING.check_not_below(Hlc(5)), Ok(()));
+        assert_eq!(CLOSING.check_not_below(Hlc(6)), Err(Refusal::NotExecuted));
+    }
+
+    #[test]
+    #[should_panic(expected = "a closed timestamp must not be newer than its log entry")]
+    fn closing_ahead_of_the_clock_panics() {
+        let _entry = CLOSING.entry(Changes::default(), Hlc(4));
     }
 }

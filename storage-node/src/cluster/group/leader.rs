@@ -210,6 +210,7 @@ impl Leader {
         held: G,
         deadline: Instant,
     ) -> Result<T, Refusal> {
+        entry.changes.check_not_ended(|partition_id| self.known(partition_id))?;
         let opened = std::mem::take(&mut entry.changes.opened);
         entry.changes.writes.extend(opened.iter().map(|opened| opened.row.clone()));
         // In this order a copy knows of the keys before their latches are free.
@@ -246,12 +247,14 @@ impl Leader {
     fn command(&self, entry: Entry, outcome: Bytes) -> LogCommand {
         let Entry { place, changes, request_id, hlc, previous_hlc, change, cause } = entry;
         let local = &*self.local;
+        let hlc = hlc.unwrap_or_else(|| local.replica.next_hlc());
+        changes.assert_timestamps_rise(previous_hlc, hlc);
         LogCommand {
             request_id: request_id.unwrap_or_else(|| RequestId(local.random.next_u128())),
             partition: PartitionId(place.partition_id),
             epoch: place.epoch,
             evaluation_term: self.leadership.term,
-            hlc: hlc.unwrap_or_else(|| local.replica.next_hlc()),
+            hlc,
             previous_hlc,
             writes: changes.writes,
             appends: changes.appends,

@@ -18,7 +18,6 @@ use crate::engine::Keyspace;
 use crate::replication::{Cause, EngineWrite, GroupId};
 use crate::table::StoredItem;
 use crate::table::changes::{self, IndexUnits, ItemChange, Readers, owed};
-use crate::table::codec::CodecError;
 use crate::table::keys::in_epoch;
 use crate::types::Hlc;
 
@@ -146,7 +145,7 @@ impl Checked {
             key: in_epoch(key.clone(), self.partition.epoch),
             value: value.clone(),
         };
-        Changes { writes: entries.iter().map(write).collect(), ..Changes::default() }
+        self.changes(entries.iter().map(write).collect())
     }
 
     /// Writes entries of a global index whose keys begin with `storage_id`. Nothing reads the changes of an index.
@@ -157,13 +156,18 @@ impl Checked {
     ) -> Changes {
         let epoch = self.partition.epoch;
         let placed = |write: EngineWrite| EngineWrite { key: in_epoch(write.key, epoch), ..write };
-        let writes = entries.into_iter().map(placed).collect();
-        let mut changes = Changes { writes, ..Changes::default() };
+        let mut changes = self.changes(entries.into_iter().map(placed).collect());
         if self.known == Known::New {
             let readers: Arc<ReadersRow> = Arc::default();
             let row = partition_opened(&self.partition, storage_id, Vec::new(), &readers);
             changes.opened.push(opened(&self.partition, readers, row));
         }
+        changes
+    }
+
+    fn changes(&self, writes: Vec<EngineWrite>) -> Changes {
+        let mut changes = Changes { writes, ..Changes::default() };
+        changes.note_written(self.partition.partition_id, Hlc::ZERO);
         changes
     }
 }
@@ -182,15 +186,35 @@ impl LedPartition {
         self.table.readers(&self.readers)
     }
 
+    /// # Errors
+    /// [`Refusal::NotExecuted`] unless `hlc` is after the timestamp of `old`. A deposed leader may have read a write of the
+    /// next one. A disk or a transaction's coordinator may have supplied a wrong timestamp.
+    pub(in crate::cluster) fn check_timestamp(
+        &self,
+        old: Option<&StoredItem>,
+        hlc: Hlc,
+    ) -> Result<(), Refusal> {
+        let Some(old) = old.filter(|old| old.hlc >= hlc) else { return Ok(()) };
+        tracing::warn!(
+            partition = self.partition.partition_id,
+            stored = %old.hlc,
+            proposed = %hlc,
+            "refused a write that is not newer than the stored item"
+        );
+        Err(Refusal::NotExecuted)
+    }
+
     /// What `change` writes.
     ///
     /// # Errors
-    /// [`CodecError`] if the stored item cannot be read.
+    /// [`Refusal::StorageFailed`] if the stored item cannot be read, or as [`LedPartition::check_timestamp`].
     pub(in crate::cluster) fn item_writes(
         &self,
         change: &DecidedChange<'_>,
-    ) -> Result<ItemWrites, CodecError> {
+    ) -> Result<ItemWrites, Refusal> {
+        self.check_timestamp(change.old, change.hlc)?;
         let mut out = ItemWrites { changes: self.opening(), ..ItemWrites::default() };
+        out.changes.note_written(self.partition.partition_id, change.hlc);
         let writes = &mut out.changes.writes;
         let item =
             |value| EngineWrite { keyspace: Keyspace::Items, key: change.key.clone(), value };
@@ -231,6 +255,7 @@ impl LedPartition {
         let mut changes = self.opening();
         let put = |(key, value)| EngineWrite { keyspace: Keyspace::Items, key, value: Some(value) };
         changes.writes.extend(items.map(put));
+        changes.note_written(self.partition.partition_id, Hlc::ZERO);
         changes
     }
 
@@ -266,4 +291,31 @@ pub(in crate::cluster) fn partition_row(
 
 fn opened(partition: &PartitionRow, readers: Arc<ReadersRow>, row: EngineWrite) -> Opened {
     Opened { partition_id: partition.partition_id, epoch: partition.epoch, readers, row }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::catalog::table::example::orders;
+
+    #[test]
+    fn a_write_is_refused_unless_it_is_newer_than_the_stored_item() {
+        let led = LedPartition::assumed(Arc::new(orders(1)), false);
+        let key = Bytes::from_static(b"key");
+        let old = StoredItem::open(StoredItem::encode(&Item::new(), Hlc(5))).unwrap();
+        let refusal = |hlc: u64| {
+            let deletion = DecidedChange {
+                key: &key,
+                old: Some(&old),
+                new: None,
+                hlc: Hlc(hlc),
+                cause: Cause::Client,
+                in_transaction: false,
+            };
+            led.item_writes(&deletion).err()
+        };
+        assert_eq!(refusal(4), Some(Refusal::NotExecuted));
+        assert_eq!(refusal(5), Some(Refusal::NotExecuted));
+        assert_eq!(refusal(6), None);
+    }
 }

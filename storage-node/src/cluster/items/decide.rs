@@ -169,7 +169,10 @@ fn allow<'a>(
     let ItemWrites { changes, index_units } = match &mutation {
         Mutation::Nothing => ItemWrites::default(),
         // A transaction only needs to know what its indexes cost.
-        _ if asker.is_transaction() && !led.item_readers().have_indexes() => ItemWrites::default(),
+        _ if asker.is_transaction() && !led.item_readers().have_indexes() => {
+            led.check_timestamp(old.as_ref(), hlc)?;
+            ItemWrites::default()
+        }
         Mutation::Put(_) | Mutation::Remove => led.item_writes(&DecidedChange {
             key,
             old: old.as_ref(),

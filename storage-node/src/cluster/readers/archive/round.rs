@@ -375,6 +375,7 @@ impl<'a> Work<'a> {
 
     /// Closes the stamp, now that everything up to there is in the store.
     pub(super) async fn close(&mut self, closing: Closing) -> Result<(), Refusal> {
+        closing.check_not_below(self.through())?;
         let removals = std::mem::take(&mut *self.removals.lock().await);
         let (mut writes, held) = self.hold(removals).await?;
         let deadline = Instant::now() + REQUEST_TIMEOUT;
