@@ -7,7 +7,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::rows::{Cuts, PartitionRow};
+use super::rows::{Cuts, PartitionRow, ReshapeRow};
 use crate::table::keys::{KeyRange, StorageId, hash_of, hash_range};
 
 /// Length of a position that is only a hash.
@@ -68,6 +68,63 @@ impl PartitionRow {
         hash_of(position).is_some_and(|hash| self.last_hash < hash)
             || self.cuts.before.as_deref().is_some_and(|before| before <= position)
     }
+
+    /// `None` if it has no keys, or if a cut contradicts its hashes.
+    fn interval(&self) -> Option<Interval> {
+        let position = |hash: u64| Bytes::copy_from_slice(&hash.to_be_bytes());
+        let Cuts { from, before } = self.cuts.clone();
+        let cuts_fit = from.as_deref().is_none_or(|cut| hash_of(cut) == Some(self.first_hash))
+            && before.as_deref().is_none_or(|cut| hash_of(cut) == Some(self.last_hash));
+        let start = from.unwrap_or_else(|| position(self.first_hash));
+        let end = before.or_else(|| self.last_hash.checked_add(1).map(position));
+        let has_keys = end.as_ref().is_none_or(|end| start < *end);
+        (cuts_fit && has_keys).then_some(Interval { start, end })
+    }
+}
+
+/// A half-open interval of positions.
+#[derive(PartialEq, Eq)]
+struct Interval {
+    start: Bytes,
+    /// `None` for the end of the key space.
+    end: Option<Bytes>,
+}
+
+/// `None` unless the partitions are well-formed and follow each other without gap or overlap.
+fn interval_of(partitions: &[PartitionRow]) -> Option<Interval> {
+    let (first, rest) = partitions.split_first()?;
+    let mut all = first.interval()?;
+    for partition in rest {
+        let next = partition.interval()?;
+        if all.end.as_ref() != Some(&next.start) {
+            return None;
+        }
+        all.end = next.end;
+    }
+    Some(all)
+}
+
+impl ReshapeRow {
+    /// Whether the successors have each key of the sources exactly once, and no other key.
+    pub(in crate::cluster) fn covers_sources(&self) -> bool {
+        let sources = interval_of(&self.sources);
+        sources.is_some() && sources == interval_of(&self.successors)
+    }
+
+    /// Only for successors that this process has just computed. `None` if the sources are malformed or not adjacent.
+    pub(in crate::cluster) fn checked_plan(self) -> Option<Self> {
+        if interval_of(&self.sources).is_none() {
+            tracing::error!(
+                storage_id = self.storage_id,
+                "refused to reshape partitions whose key ranges are malformed or not adjacent"
+            );
+            return None;
+        }
+        // The sources are one interval, and a move or `joined` keeps both its ends. So does `split_at`, which refuses a
+        // position that is not strictly inside.
+        assert!(self.covers_sources(), "successors must cover their sources exactly");
+        Some(self)
+    }
 }
 
 /// The partition that holds `position`. `partitions` ascend.
@@ -91,10 +148,20 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::cluster::catalog::rows::{HeritageRow, StepRow};
 
     fn whole() -> PartitionRow {
         let (first_hash, last_hash, cuts) = (0, u64::MAX, Cuts::default());
         PartitionRow { partition_id: 1, first_hash, last_hash, group_id: 1, epoch: 1, cuts }
+    }
+
+    fn part(first_hash: u64, last_hash: u64) -> PartitionRow {
+        PartitionRow { first_hash, last_hash, ..whole() }
+    }
+
+    fn reshape(sources: Vec<PartitionRow>, successors: Vec<PartitionRow>) -> ReshapeRow {
+        let (step, heritage) = (StepRow::Preparing, HeritageRow::default());
+        ReshapeRow { storage_id: 1, sources, successors, step, heritage }
     }
 
     /// Few hashes and short keys, so that positions often meet.
@@ -118,6 +185,7 @@ mod tests {
                 let before = all.len();
                 all = all.into_iter().flat_map(split).collect();
                 prop_assert!(all.len() <= before + 1);
+                prop_assert!(reshape(vec![whole()], all.clone()).covers_sources());
             }
             for position in &keys {
                 let key = [&7_u64.to_be_bytes()[..], position].concat();
@@ -136,5 +204,29 @@ mod tests {
         let [low, high] = whole().split_at(&whole().middle().unwrap()).unwrap();
         assert_eq!((low.last_hash, high.first_hash), (u64::MAX / 2, 1 << 63));
         assert_eq!(PartitionRow { last_hash: 0, ..whole() }.middle(), None);
+    }
+
+    #[test]
+    fn a_gap_an_overlap_or_another_end_is_no_cover() {
+        let covers = |high| reshape(vec![part(0, 9)], vec![part(0, 4), high]).covers_sources();
+        assert!(covers(part(5, 9)));
+        for high in [part(6, 9), part(4, 9), part(5, 8), part(5, 10)] {
+            assert!(!covers(high));
+        }
+    }
+
+    #[test]
+    fn a_plan_with_malformed_sources_is_refused() {
+        let cuts = Cuts { from: Some(Bytes::from_static(b"short")), before: None };
+        let badly_cut = vec![PartitionRow { cuts, ..whole() }];
+        for sources in [Vec::new(), vec![part(9, 0)], vec![part(0, 3), part(5, 9)], badly_cut] {
+            assert_eq!(reshape(sources, vec![part(0, 9)]).checked_plan(), None);
+        }
+    }
+
+    #[test]
+    #[should_panic(expected = "successors must cover their sources exactly")]
+    fn a_plan_that_loses_keys_panics() {
+        let _plan = reshape(vec![part(0, 9)], vec![part(0, 8)]).checked_plan();
     }
 }

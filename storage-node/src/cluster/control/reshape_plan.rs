@@ -80,13 +80,14 @@ pub(in crate::cluster) fn begun(
         successor.partition_id = counters.next_partition_id;
         counters.next_partition_id += 1;
     }
-    row.extras.layout.reshape = Some(ReshapeRow {
+    let reshape = ReshapeRow {
         storage_id: wish.storage_id,
         sources: std::iter::once(source).chain(next).collect(),
         successors,
         step: StepRow::Preparing,
         heritage: HeritageRow::default(),
-    });
+    };
+    row.extras.layout.reshape = Some(reshape.checked_plan()?);
     Some(row)
 }
 

@@ -144,7 +144,8 @@ impl Cluster {
         }
         let row = &reshape.row;
         let copier = turn.as_mut().filter(|copier| copier.is_for(name.id, leader.term()));
-        if row.step != StepRow::HandingOver || (row.copy().is_some() && copier.is_none()) {
+        let may_end = row.step == StepRow::HandingOver && row.covers_sources();
+        if !may_end || (row.copy().is_some() && copier.is_none()) {
             return Ok(ReshapeAnswer::NotYet);
         }
         let in_place = row.successors.iter().filter(|_| row.copy().is_none());
