@@ -117,7 +117,8 @@ impl GroupHandle {
 
     /// Asks Raft to purge the log up to `upto`, which the engine has persisted. Raft takes a while, and the caller may have
     /// to ask again. When `is_forced`, members that lack some of these entries get a snapshot.
-    pub(crate) async fn purge_log(&self, upto: u64, is_forced: bool) {
+    pub(crate) async fn purge_log(&self, upto: u64, persisted: Option<u64>, is_forced: bool) {
+        assert_persisted(upto, persisted);
         let known = {
             let metrics = self.inner.raft.metrics();
             let metrics = metrics.borrow_watched();
@@ -134,5 +135,25 @@ impl GroupHandle {
         if is_forced {
             self.inner.transfers.cut_off(upto);
         }
+    }
+}
+
+fn assert_persisted(upto: u64, persisted: Option<u64>) {
+    // The caller caps `upto` by this same reading of the checkpoint. A second reading could be that of a new, empty replica.
+    assert!(
+        Some(upto) <= persisted,
+        "the log must not be cut beyond the engine's sync: {upto}, {persisted:?}"
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::assert_persisted;
+
+    #[test]
+    #[should_panic(expected = "the log must not be cut beyond the engine's sync: 6")]
+    fn a_cut_beyond_the_engines_sync_panics() {
+        assert_persisted(5, Some(5));
+        assert_persisted(6, Some(5));
     }
 }

@@ -37,7 +37,7 @@ pub(crate) struct GroupLogStorage {
     pub(super) log: Arc<Mutex<GroupLog>>,
     pub(super) open: OpenSegments,
     pub(super) writer: LogHandle,
-    /// How far the engine has persisted, for the assertion in `purge`.
+    /// How far the engine has persisted, for the check in `purge`.
     pub(super) checkpoint: Arc<Checkpoint>,
 }
 
@@ -259,7 +259,8 @@ impl RaftLogStorage<Types> for GroupLogStorage {
     async fn purge(&mut self, upto: RaftLogId) -> io::Result<()> {
         let position = from_log_id(&upto);
         let persisted = self.checkpoint.persisted(self.group);
-        // Invariant: the log drops only entries whose effect the engine has persisted.
+        // Invariant: the log drops only entries whose effect the engine has persisted. This is an error and no assertion,
+        // because Raft also purges by what a peer's snapshot or the disk says.
         if persisted.is_none_or(|persisted| persisted < position.log_index) {
             return Err(io::Error::other(format!(
                 "purge of the log up to {} although the engine has persisted only {persisted:?}",

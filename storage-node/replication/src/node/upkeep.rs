@@ -168,7 +168,7 @@ impl Upkeep {
         let persisted = self.checkpoint.persisted(group);
         if let Some(handle) = handle {
             if let Some(upto) = persisted.min(Some(last_index)).filter(|_| persisted > purged) {
-                handle.purge_log(upto, cut.is_forced).await;
+                handle.purge_log(upto, persisted, cut.is_forced).await;
                 return;
             }
             if persisted.unwrap_or(0) < *handle.applied().borrow() {
