@@ -18,6 +18,7 @@
 use serde::{Deserialize, Serialize};
 
 mod backup_copy;
+mod cause;
 mod metrics;
 mod restore;
 mod restored;
@@ -25,6 +26,7 @@ mod rollback;
 mod scrub;
 
 pub use backup_copy::BackupCopyResponse;
+pub use cause::NodeCause;
 pub use metrics::{MetricsResponse, ProcessMetrics};
 pub use restore::{
     RecoverableBackup, RecoverableResponse, RecoverableTable, RestoreClusterRequest,
@@ -113,6 +115,9 @@ pub struct NodeStatus {
     /// The reason for the state, in words. A node that is ready has one if something is wrong nevertheless.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// The reason as a type. Absent from a node outside a cluster, and from a release that does not report it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cause: Option<NodeCause>,
     /// Why the node lets other nodes lead for now, in words.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unfit_to_lead: Option<String>,

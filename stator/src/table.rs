@@ -4,6 +4,7 @@ use anyhow::{Context as _, Result, bail};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use stator_exchange::TableKeys;
+use stator_model::operations::job_errors::RESTORE_FAILURE_SEPARATOR;
 use stator_model::table::{AttributeDefinition, KeySchemaElement, KeyType};
 use stator_model::{ErrorCode, KeyAttribute};
 
@@ -129,7 +130,7 @@ pub(crate) async fn describe(client: &Client, name: &str) -> Result<Value, CallE
 pub(crate) async fn describe_or_explain(client: &Client, name: &str) -> Result<Value> {
     match describe(client, name).await {
         Err(error) if error.has_code(ErrorCode::ResourceNotFoundException) => {
-            if let Some((_, reason)) = error.to_string().split_once("It could not be restored: ") {
+            if let Some((_, reason)) = error.to_string().split_once(RESTORE_FAILURE_SEPARATOR) {
                 bail!("table {name:?} could not be restored: {reason}");
             }
             let Ok(mut others) = names(client).await else { return Err(error.into()) };

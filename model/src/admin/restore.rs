@@ -133,7 +133,7 @@ pub struct RestoredTable {
     /// ARN of the backup, if the table is restored from one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup_arn: Option<String>,
-    /// Why the table is not restored.
+    /// Why the table is not restored. An error of the API has the form `Code: message`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }

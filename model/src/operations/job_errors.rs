@@ -4,6 +4,12 @@
 use super::stream_label::stream_label;
 use crate::error::{ApiError, ErrorCode};
 
+/// Precedes the reason that Stator appends to "not found" after a failed backup. DynamoDB's errors have no member for it.
+/// Clients of other releases split the message here, so the text must not change.
+pub const BACKUP_FAILURE_SEPARATOR: &str = ". It could not be made: ";
+/// As [`BACKUP_FAILURE_SEPARATOR`], after a failed restore.
+pub const RESTORE_FAILURE_SEPARATOR: &str = ". It could not be restored: ";
+
 /// CreateBackup or UpdateContinuousBackups of a table that has just been made.
 pub fn backups_being_enabled(table_name: &str) -> ApiError {
     ApiError::new(

@@ -11,6 +11,7 @@ use stator_model::admin::NodeState;
 
 use super::{
     Health,
+    resize::LEVEL,
     rollout::is_outdated,
     storage_cluster::{ClusterView, NodeView, StorageObservation},
 };
@@ -112,8 +113,8 @@ pub fn refused(
         .iter()
         .find(|pod| pod.name != node && !pod.is_terminating && is_outdated(pod, &observed.sets));
     let message = match (why, outdated) {
-        // The reason has a command of its own.
-        (Some(why), _) if why.contains('`') => {
+        // An empty volume would not help.
+        (Some(why), _) if observed.cluster.as_ref().is_ok_and(cannot_replace_nodes) => {
             format!("storage node {node} has to be replaced, and the others refuse: {why}")
         }
         (Some(why), _) => format!(
@@ -131,6 +132,10 @@ pub fn refused(
         ),
     };
     Health::Recoverable { available, reason: VOLUME_LOST, message }
+}
+
+fn cannot_replace_nodes(cluster: &ClusterView) -> bool {
+    cluster.format_level < LEVEL || cluster.groups.iter().any(|group| group.leader.is_none())
 }
 
 /// What a person can do for a pod whose volume does not let it start.

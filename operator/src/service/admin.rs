@@ -6,7 +6,10 @@ use http::Method;
 use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use stator_model::admin::{ClusterStatus, DrainLeadersResponse};
+use stator_model::{
+    ErrorCode,
+    admin::{ClusterStatus, DrainLeadersResponse},
+};
 
 use super::{AdminService, ServiceError, dynamodb::timestamp, signed::SignedClient};
 use crate::plan::{
@@ -177,13 +180,20 @@ struct RestoredTable {
 
 impl From<RestoredTable> for ReturningTable {
     fn from(table: RestoredTable) -> Self {
+        let code = table.reason.as_deref().and_then(error_code);
         Self {
             table_name: table.table_name,
             time: table.restore_date_time.and_then(timestamp),
             is_from_backup: table.backup_arn.is_some(),
             problem: table.reason,
+            is_name_taken: code == Some(ErrorCode::TableAlreadyExistsException),
         }
     }
+}
+
+/// Reads the code of `Code: message`.
+fn error_code(reason: &str) -> Option<ErrorCode> {
+    ErrorCode::from_name(reason.split_once(':')?.0)
 }
 
 /// The answer of `/v1/restored`.
@@ -290,7 +300,7 @@ fn view(status: ClusterStatus) -> ClusterView {
 
 #[cfg(test)]
 mod tests {
-    use stator_model::admin::NodeState;
+    use stator_model::{admin::NodeState, operations::job_errors};
 
     use super::*;
 
@@ -304,6 +314,16 @@ mod tests {
         assert_eq!(tables[0].time, Timestamp::from_second(1_700_000_000).ok());
         assert!(tables[1].is_from_backup && !tables[0].is_from_backup);
         assert!(tables[2].problem.as_ref().unwrap().contains("nor a backup"));
+    }
+
+    #[test]
+    fn a_taken_name_is_known_by_its_error_code() {
+        let is_taken = |reason: String| {
+            let table = RestoredTable { reason: Some(reason), ..RestoredTable::default() };
+            ReturningTable::from(table).is_name_taken
+        };
+        assert!(is_taken(job_errors::restored_table_exists("orders").to_string()));
+        assert!(!is_taken("InternalServerError: the file already exists".to_owned()));
     }
 
     #[test]

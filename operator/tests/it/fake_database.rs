@@ -444,6 +444,7 @@ impl AdminService for FakeDatabase {
                     time: Some(Timestamp::UNIX_EPOCH),
                     is_from_backup: true,
                     problem: None,
+                    is_name_taken: false,
                 };
                 let warnings = vec!["the manifest of a backup is damaged".to_owned()];
                 ReturningCluster { tables: vec![table], warnings }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
-use stator_model::admin::{ClusterStatus, NodeState, NodeStatus, Rollback};
+use stator_model::admin::{ClusterStatus, NodeCause, NodeState, NodeStatus, Rollback};
 
 use super::{Seen, objects};
 use crate::output::{counted, shell_word, size};
@@ -183,9 +183,10 @@ fn of_state(node: &NodeStatus, cluster: &ClusterStatus, commands: &Commands) -> 
     let (nodes, region) = (cluster.nodes.len(), shell_word(&cluster.region));
     let (name, word) = (&node.name, shell_word(&node.name));
     let reason = node.reason.as_deref().unwrap_or("it gives no reason");
+    let cause = node.effective_cause();
     let (what, remedy) = match (node.state, kubectl) {
         (NodeState::Ready, _) if node.reason.is_none() => return None,
-        (NodeState::Unreachable, _) if reason.contains("TLS") => (
+        (NodeState::Unreachable, _) if cause == Some(NodeCause::TlsHandshake) => (
             format!("{name} cannot be called: {reason}"),
             "give it a certificate of the cluster's authority that names the host of its address; keep its volume".to_owned(),
         ),
@@ -213,12 +214,12 @@ fn of_state(node: &NodeStatus, cluster: &ClusterStatus, commands: &Commands) -> 
             format!("with an empty volume in place: storage-node replace-node {word} {admin_flag} --region {region}"),
         ),
         // The finding about the groups has this, with the nodes that they need.
-        _ if reason.ends_with("no leader") => return None,
-        _ if reason.contains("clock") => (
+        _ if cause == Some(NodeCause::NoLeader) => return None,
+        _ if cause == Some(NodeCause::ClockSkew) => (
             format!("{name}: {reason}"),
             "set the clocks right, and keep them so with NTP".to_owned(),
         ),
-        _ if reason.contains("storage of this node has failed") => (
+        _ if cause == Some(NodeCause::StorageFailure) => (
             format!("{name}: {reason}"),
             "check or replace its disk, and start it again".to_owned(),
         ),

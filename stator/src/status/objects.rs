@@ -41,7 +41,8 @@ pub(super) fn findings(
 
 fn of_pod(pod: &Object, kubectl: &str, stator: &str) -> Option<Finding> {
     let (name, obstacle) = (pod.name(), pod.obstacle()?);
-    let remedy = if obstacle.starts_with("CrashLoopBackOff") {
+    let waiting = pod.text("/status/containerStatuses/0/state/waiting/reason");
+    let remedy = if waiting == Some("CrashLoopBackOff") {
         format!("{stator} logs {name} --previous")
     } else {
         format!("{kubectl} describe pod {name}")

@@ -2,7 +2,7 @@
 
 use crate::manifest::{ClusterManifest, load, write};
 use crate::read::FileError;
-use crate::store::{BackupStore, StoreError};
+use crate::store::{BackupStore, RefusalKind, StoreError};
 
 const PATH: &str = "cluster.json";
 
@@ -30,7 +30,8 @@ pub async fn claim(
             "the cluster {} writes here, and this one is {}; give each its own prefix",
             found.cluster_id, own.cluster_id
         );
-        return Err(StoreError::Refused { store: store.to_string(), reason }.into());
+        let kind = RefusalKind::Other;
+        return Err(StoreError::Refused { store: store.to_string(), kind, reason }.into());
     }
     Ok(found)
 }

@@ -28,5 +28,5 @@ pub mod testing;
 pub use entry::{FileEntry, FinishedFile};
 pub use names::ChangeFile;
 pub use read::FileError;
-pub use store::{BackupStore, StoreError, StoreSettings, StoredFile};
+pub use store::{BackupStore, RefusalKind, StoreError, StoreSettings, StoredFile};
 pub use write::{ChangeFileWriter, ItemFileWriter};

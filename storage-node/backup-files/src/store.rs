@@ -29,7 +29,7 @@ pub use self::connect::{StoreSettings, parse_option};
 pub use self::encrypted::FileEncryption;
 pub use self::listing::StoredFile;
 pub use self::probe::{ProbeFailure, Rights};
-pub use self::refusal::StoreError;
+pub use self::refusal::{RefusalKind, StoreError};
 
 /// The folder of one cluster in an object store. Cheap to clone. Every call has a deadline and retries what can be retried.
 ///
@@ -191,5 +191,5 @@ pub fn overlap(one: &str, other: &str) -> bool {
 }
 
 fn refused(store: &str, reason: String) -> StoreError {
-    StoreError::Refused { store: store.to_owned(), reason }
+    StoreError::Refused { store: store.to_owned(), kind: RefusalKind::Other, reason }
 }

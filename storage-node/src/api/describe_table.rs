@@ -27,7 +27,7 @@ fn with_failed_restore(gate: &Gate<'_>, mut error: ApiError, given: &str) -> Api
         && let Some(reason) = state.failed_restore(name)
         && let Some(message) = &mut error.message
     {
-        message.push_str(". It could not be restored: ");
+        message.push_str(stator_model::operations::job_errors::RESTORE_FAILURE_SEPARATOR);
         message.push_str(reason);
     }
     error

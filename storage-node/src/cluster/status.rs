@@ -6,7 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use stator_model::admin::{
-    BackupStoreStatus, ClusterStatus, GroupStatus, NodeState, NodeStatus, Rollback, VoterStatus,
+    BackupStoreStatus, ClusterStatus, GroupStatus, NodeCause, NodeState, NodeStatus, Rollback,
+    VoterStatus,
 };
 use tokio::time::Instant;
 
@@ -68,6 +69,7 @@ impl Cluster {
             rack: self.rack.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             state,
+            cause: obstacle.as_ref().map(|obstacle| obstacle.cause),
             reason: obstacle.map(|obstacle| obstacle.reason),
             unfit_to_lead: self.trouble().map(|trouble| trouble.text().to_owned()),
             disk: (disk.size_bytes > 0).then_some(disk),
@@ -302,13 +304,16 @@ fn without_report(status: NodeStatus, unreported: Unreported) -> NodeStatus {
     let Standing { is_out, reason, version, newest_level, .. } = match unreported {
         Ok(standing) => standing,
         Err(problem) => {
+            let cause =
+                Some(problem.as_ref().map_or(NodeCause::Other, |_| NodeCause::TlsHandshake));
             let reason = Some(problem.unwrap_or_else(|| "no answer".to_owned()));
-            return NodeStatus { state: NodeState::Unreachable, reason, ..status };
+            return NodeStatus { state: NodeState::Unreachable, reason, cause, ..status };
         }
     };
     NodeStatus {
         state: if is_out { NodeState::NotVoting } else { NodeState::Bootstrapping },
         reason: Some(reason.unwrap_or_else(|| "starting".to_owned())),
+        cause: Some(NodeCause::Other),
         version,
         newest_format_level: newest_level.number(),
         ..status

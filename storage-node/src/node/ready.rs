@@ -43,7 +43,7 @@ impl Lately {
     }
 
     fn judge(&mut self, obstacle: Option<Obstacle>, now: Instant) -> Shown {
-        let Some(Obstacle { reason, extent }) = obstacle else {
+        let Some(Obstacle { reason, extent, .. }) = obstacle else {
             (self.served_all_at, self.served_at) = (now, Some(now));
             return Shown::Ready;
         };
@@ -139,7 +139,7 @@ mod tests {
 
     fn obstacle(extent: Extent) -> Option<Obstacle> {
         let reason = "why".to_owned();
-        Some(Obstacle { reason, extent })
+        Some(Obstacle { reason, cause: stator_model::admin::NodeCause::Other, extent })
     }
 
     /// Judges one obstacle after the other, each at its second.

@@ -109,6 +109,7 @@ async fn a_member_with_a_foreign_certificate_stays_out_until_its_files_are_put_r
     .await;
     client.put_item(cluster.nodes[0].api, "orders", &pk("a")).await;
     let status = client.admin(cluster.nodes[0].admin, "GET", "/v1/cluster").await.unwrap();
+    assert_eq!(status["nodes"][2]["cause"], "TlsHandshake", "{status}");
     assert_ne!(status["underReplicatedGroups"], 0, "{status}");
     assert!(
         status["nodes"][2]["reason"].to_string().contains("invalid peer certificate"),

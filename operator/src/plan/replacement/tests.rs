@@ -168,6 +168,10 @@ fn a_refusal_is_told_with_what_a_person_can_do() {
     let message = said(&observed, Some("another node is being replaced"));
     assert!(message.contains("refuse: another node is being replaced."), "{message}");
     assert!(message.contains("kubectl delete pvc/data-default-storage-c-0 pod/"), "{message}");
+    let mut leaderless = with_a_lost_volume();
+    leaderless.cluster.as_mut().unwrap().groups[0].leader = None;
+    assert!(said(&leaderless, Some("a majority is lost")).ends_with("a majority is lost"));
+    observed.cluster.as_mut().unwrap().format_level = 1;
     let message =
         said(&observed, Some("Format level 2 is needed: run `storage-node raise-formats`"));
     assert!(message.ends_with("run `storage-node raise-formats`"), "{message}");

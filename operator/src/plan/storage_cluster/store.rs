@@ -31,6 +31,8 @@ pub struct ReturningTable {
     pub is_from_backup: bool,
     /// Why it does not come back.
     pub problem: Option<String>,
+    /// Whether the problem is another table of this name.
+    pub is_name_taken: bool,
 }
 
 /// `spec.restore`, until the storage nodes have accepted it.
@@ -53,7 +55,7 @@ pub fn unfinished(tables: &[ReturningTable]) -> Option<String> {
     tables.iter().find_map(|table| {
         let problem = table.problem.as_ref()?;
         // Without a time there is nothing that it could return to.
-        let is_final = table.time.is_none() || problem.contains("already exists");
+        let is_final = table.time.is_none() || table.is_name_taken;
         (!is_final).then(|| format!("table {} does not come back yet: {problem}", table.table_name))
     })
 }
@@ -157,6 +159,7 @@ mod tests {
             time: Some(Timestamp::UNIX_EPOCH),
             is_from_backup,
             problem: None,
+            is_name_taken: false,
         };
         let why = Some("it had neither recovery nor a backup".to_owned());
         let lost = ReturningTable { problem: why, time: None, ..table("logs", false) };
@@ -185,20 +188,24 @@ mod tests {
 
     #[test]
     fn a_table_that_could_still_come_back_is_asked_for_again() {
-        let check = |time: Option<Timestamp>, problem: Option<&str>, expected: bool| {
+        let check = |time: Option<Timestamp>,
+                     problem: Option<&str>,
+                     is_name_taken: bool,
+                     expected: bool| {
             let table = ReturningTable {
                 table_name: "orders".to_owned(),
                 time,
                 is_from_backup: false,
                 problem: problem.map(str::to_owned),
+                is_name_taken,
             };
             assert_eq!(unfinished(&[table]).is_some(), expected, "{problem:?}");
         };
         let time = Some(Timestamp::UNIX_EPOCH);
-        check(time, None, false);
-        check(time, Some("InternalServerError: no leader"), true);
-        check(time, Some("TableAlreadyExistsException: Table already exists: orders"), false);
-        check(None, Some("it had neither recovery nor a backup"), false);
+        check(time, None, false, false);
+        check(time, Some("InternalServerError: no leader"), false, true);
+        check(time, Some("TableAlreadyExistsException: Table already exists: orders"), true, false);
+        check(None, Some("it had neither recovery nor a backup"), false, false);
     }
 
     #[test]

@@ -4,6 +4,7 @@ use futures::future::BoxFuture;
 use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use stator_model::operations::job_errors::BACKUP_FAILURE_SEPARATOR;
 
 use super::{
     DynamoDbClient,
@@ -162,7 +163,7 @@ impl BackupService for DynamoDbClient {
 
 /// DynamoDB knows no failed backups. Our storage nodes say that there is none, and why.
 fn failed(arn: &str, message: &str) -> Option<ServiceBackup> {
-    let (_, why) = message.split_once("It could not be made: ")?;
+    let (_, why) = message.split_once(BACKUP_FAILURE_SEPARATOR)?;
     Some(ServiceBackup {
         arn: arn.to_owned(),
         status: "FAILED".to_owned(),

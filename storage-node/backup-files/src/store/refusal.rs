@@ -7,7 +7,7 @@ use object_store::Error as Cause;
 use super::place::Service;
 use super::redaction::Redaction;
 
-const NO_BUCKET: &str = "this bucket does not exist";
+const NO_BUCKET_CODES: &[&str] = &["NoSuchBucket", "ContainerNotFound"];
 const INVALID_KEY: &str =
     "the name of an object has an empty segment, `.`, `..` or a control character";
 
@@ -19,13 +19,21 @@ pub enum StoreError {
     Missing { path: String },
     /// Somebody has to change something first: a key, a right, a setting.
     #[error("{store}: {reason}")]
-    Refused { store: String, reason: String },
+    Refused { store: String, kind: RefusalKind, reason: String },
     /// The store cannot be reached, is too slow or full. Worth another try later.
     #[error("{store} is unavailable: {reason}")]
     Unavailable { store: String, reason: String },
     /// The file or the folder is larger than anything that Stator writes.
     #[error("{path} in {store} has more than {limit}")]
     TooLarge { store: String, path: String, limit: String },
+}
+
+/// The refusals that callers tell apart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RefusalKind {
+    MissingBucket,
+    InvalidKey,
+    Other,
 }
 
 impl StoreError {
@@ -43,19 +51,19 @@ impl StoreError {
 
     #[must_use]
     pub fn is_missing_bucket(&self) -> bool {
-        matches!(self, Self::Refused { reason, .. } if reason.starts_with(NO_BUCKET))
+        matches!(self, Self::Refused { kind: RefusalKind::MissingBucket, .. })
     }
 
     /// Whether a listing has met an object whose name the client cannot address.
     #[must_use]
     pub fn is_invalid_key(&self) -> bool {
-        matches!(self, Self::Refused { reason, .. } if reason.starts_with(INVALID_KEY))
+        matches!(self, Self::Refused { kind: RefusalKind::InvalidKey, .. })
     }
 }
 
 /// Codes of S3, Google and Azure for what somebody has to change, and what that is.
 const REFUSALS: &[(&[&str], &str)] = &[
-    (&["NoSuchBucket", "ContainerNotFound"], NO_BUCKET),
+    (NO_BUCKET_CODES, "this bucket does not exist"),
     (
         &[
             "RequestTimeTooSkewed",
@@ -135,16 +143,23 @@ pub(super) fn explain(store: &str, error: &Cause, redaction: &Redaction) -> Stor
     // The outer errors have the URL of the request, which may be signed.
     let cause = causes(error).pop().unwrap_or_default();
     let (store, detail) = (store.to_owned(), redaction.apply(&detail(&cause)));
-    let words = matches!(error, Cause::InvalidPath { .. }).then_some(INVALID_KEY);
+    let kind = match error {
+        Cause::InvalidPath { .. } => RefusalKind::InvalidKey,
+        _ if NO_BUCKET_CODES.iter().any(|code| cause.contains(code)) => RefusalKind::MissingBucket,
+        _ => RefusalKind::Other,
+    };
+    let words = (kind == RefusalKind::InvalidKey).then_some(INVALID_KEY);
     if let Some(words) = words.or_else(|| advice(&cause)) {
-        return StoreError::Refused { store, reason: format!("{words} ({detail})") };
+        return StoreError::Refused { store, kind, reason: format!("{words} ({detail})") };
     }
     match error {
         Cause::PermissionDenied { .. }
         | Cause::Unauthenticated { .. }
         | Cause::NotSupported { .. }
         | Cause::NotImplemented { .. }
-        | Cause::UnknownConfigurationKey { .. } => StoreError::Refused { store, reason: detail },
+        | Cause::UnknownConfigurationKey { .. } => {
+            StoreError::Refused { store, kind, reason: detail }
+        }
         _ => StoreError::Unavailable { store, reason: detail },
     }
 }
@@ -225,6 +240,15 @@ mod tests {
             "s3://bucket: the certificate of the store is from an authority that this node does not know (invalid peer certificate: UnknownIssuer)",
             false,
         );
+    }
+
+    #[test]
+    fn a_missing_bucket_is_not_a_missing_right() {
+        for (code, expected) in [("NoSuchBucket", true), ("AccessDenied", false)] {
+            let error = Cause::Generic { store: "S3", source: code.into() };
+            let refusal = explain("s3://bucket", &error, &Redaction::default());
+            assert_eq!(refusal.is_missing_bucket(), expected, "{refusal}");
+        }
     }
 
     #[test]

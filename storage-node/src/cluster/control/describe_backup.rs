@@ -150,7 +150,7 @@ pub(in crate::cluster) fn no_backup(state: &CatalogState, arn: &str) -> ApiError
     if let Some(BackupStateRow::Removed { failure: Some(reason), .. }) = row.map(|row| &row.state)
         && let Some(text) = &mut error.message
     {
-        text.push_str(". It could not be made: ");
+        text.push_str(job_errors::BACKUP_FAILURE_SEPARATOR);
         text.push_str(reason);
     }
     error

@@ -106,7 +106,7 @@ impl Clocks {
                 (reason.to_owned(), Extent::Part)
             }
         };
-        Some(Obstacle { reason, extent })
+        Some(Obstacle { reason, cause: stator_model::admin::NodeCause::ClockSkew, extent })
     }
 }
 

@@ -27,6 +27,7 @@ impl Cluster {
         let waiting = self.replication.sync_times().waiting()?;
         (waiting > HANGS_AFTER).then(|| Obstacle {
             reason: "the disk of this node does not finish a write".to_owned(),
+            cause: stator_model::admin::NodeCause::Other,
             extent: Extent::Whole,
         })
     }

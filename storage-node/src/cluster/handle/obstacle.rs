@@ -1,5 +1,7 @@
 //! What keeps a node from serving: a failed disk, groups without a leader, a wrong clock, a volume that was rolled back.
 
+use stator_model::admin::NodeCause;
+
 use crate::cluster::handle::Cluster;
 use crate::replication::GroupId;
 
@@ -8,6 +10,7 @@ use crate::replication::GroupId;
 pub struct Obstacle {
     /// For people.
     pub reason: String,
+    pub cause: NodeCause,
     pub extent: Extent,
 }
 
@@ -37,6 +40,7 @@ fn obstacle_of(groups: &[Standing], has_catalog: bool, hears_others: bool) -> Op
     if groups.iter().any(|group| group.has_failed) {
         return Some(Obstacle {
             reason: "the storage of this node has failed; restart it".to_owned(),
+            cause: NodeCause::StorageFailure,
             extent: Extent::Final,
         });
     }
@@ -54,7 +58,8 @@ fn obstacle_of(groups: &[Standing], has_catalog: bool, hears_others: bool) -> Op
     let votes = groups.iter().any(|group| group.is_voter);
     let reaches_some = leaderless.len() < groups.len() || (!votes && hears_others);
     let extent = if has_catalog && reaches_some { Extent::Part } else { Extent::Whole };
-    Some(Obstacle { reason, extent })
+    let cause = if leaderless.is_empty() { NodeCause::Other } else { NodeCause::NoLeader };
+    Some(Obstacle { reason, cause, extent })
 }
 
 /// Whether a group matters. Without a vote, this node serves nothing of a group that another node cannot serve as well: the group is
@@ -84,8 +89,11 @@ impl Cluster {
         let has_catalog = state.cluster.is_some();
         let of_groups = obstacle_of(&groups, has_catalog, hears_others);
         // Of two that weigh the same, the later one in the list.
-        let rollback =
-            self.rollback().map(|(_, reason)| Obstacle { reason, extent: Extent::Final });
+        let rollback = self.rollback().map(|(_, reason)| Obstacle {
+            reason,
+            cause: NodeCause::Other,
+            extent: Extent::Final,
+        });
         let obstacles = [self.clocks.obstacle(), rollback, of_groups, self.hanging_disk()];
         let obstacles = obstacles.into_iter().flatten();
         obstacles.max_by_key(|obstacle| obstacle.extent)
