@@ -28,23 +28,19 @@ test("a quantile is the bound of its bucket", () => {
   assert.deepEqual([0, 3, 100, 101].map(axisTop), [1, 4, 100, 200]);
 });
 
-test("the worst finding comes first", () => {
-  const node = (name, more) => ({ name, state: "Ready", version: "1", ...more });
-  assert.deepEqual(findings({ nodes: [node("a")], groups: [{ leader: "a" }], somethingNew: 1 }), []);
-  const nodes = [
-    node("a", { isLeaving: true, unfitToLead: "its disk is slow" }),
-    node("b", { disk: { isShort: true, freeBytes: 1024 } }),
-    node("c", { scrub: { damage: { description: "a file" } } }),
-  ];
-  assert.deepEqual(
-    findings({ nodes, groups: [{ leader: null }] }).map(({ what }) => what),
-    [
-      "b has only 1 KB of disk left, and refuses writes that add data.",
-      "c has damaged data: a file",
-      "1 group has no leader.",
-      "a lets other nodes lead: its disk is slow",
-      "a is leaving the cluster.",
-    ],
-  );
+const levels = (status) => findings(status).map(({ level }) => level);
+
+test("the server's findings are only displayed", () => {
+  assert.deepEqual(findings({ findings: [], groups: [{ leader: null }] }), []);
+  const reported = ["error", "warning", "new", "note"].map((severity) => ({ severity, what: "a", remedy: "b" }));
+  assert.deepEqual(levels({ findings: reported }), ["bad", "warn", "warn", "info"]);
+  assert.deepEqual(findings({ findings: reported })[0], { level: "bad", what: "a", advice: "To do: b" });
+});
+
+test("a server that sends no findings does not count as healthy", () => {
+  assert.deepEqual(levels({ nodes: [{ name: "a", state: "Ready" }] }), ["warn"]);
+});
+
+test("an unknown lag is no number", () => {
   assert.equal(lagOf(JSON.parse('{"lagEntries":18446744073709551615}')), undefined);
 });

@@ -19,14 +19,17 @@ use serde::{Deserialize, Serialize};
 
 mod backup_copy;
 mod cause;
+mod findings;
 mod metrics;
 mod restore;
 mod restored;
 mod rollback;
 mod scrub;
+pub mod text;
 
 pub use backup_copy::BackupCopyResponse;
 pub use cause::NodeCause;
+pub use findings::{Commands, Finding, Severity, diagnose};
 pub use metrics::{MetricsResponse, ProcessMetrics};
 pub use restore::{
     RecoverableBackup, RecoverableResponse, RecoverableTable, RestoreClusterRequest,
@@ -65,6 +68,9 @@ pub struct ClusterStatus {
     /// The object store for backups. Absent if the nodes were given none, and from a release that does not report it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup_store: Option<BackupStoreStatus>,
+    /// What is wrong, the worst first. Absent from a release that does not report it; [`diagnose`] computes it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub findings: Option<Vec<Finding>>,
 }
 
 /// The object store for backups, as all nodes together see it.

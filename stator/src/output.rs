@@ -6,6 +6,7 @@ use std::io::{self, Write as _};
 use anyhow::Result;
 use console::Term;
 use serde::Serialize;
+pub(crate) use stator_model::admin::text::{counted, shell_word, size};
 use tokio::io::AsyncWriteExt as _;
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
@@ -101,35 +102,6 @@ pub(crate) fn terminal_width() -> Option<usize> {
     Term::stdout().size_checked().map(|(_, columns)| usize::from(columns))
 }
 
-/// "1 item", "2 items".
-pub(crate) fn counted(number: impl TryInto<u64>, what: &str) -> String {
-    let number = number.try_into().unwrap_or(u64::MAX);
-    let ending = if number == 1 { "" } else { "s" };
-    format!("{number} {what}{ending}")
-}
-
-pub(crate) fn size(bytes: u64) -> String {
-    let mut amount = bytes as f64;
-    for unit in ["B", "KiB", "MiB", "GiB", "TiB"] {
-        if amount < 1024.0 {
-            let digits = usize::from(unit != "B" && amount < 100.0);
-            return format!("{amount:.digits$} {unit}");
-        }
-        amount /= 1024.0;
-    }
-    format!("{amount:.1} PiB")
-}
-
-/// A word of a command that somebody may paste into a shell.
-pub(crate) fn shell_word(word: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=@,".contains(c);
-    if !word.is_empty() && word.chars().all(is_plain) {
-        word.to_owned()
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -160,16 +132,5 @@ mod tests {
         assert_eq!(shortened("abcd", 4), "abcd");
         assert_eq!(shortened("abcde", 4), "abc…");
         assert_eq!(shortened("東京都", 4), "東…");
-    }
-
-    #[test]
-    fn sizes_have_about_three_digits() {
-        assert_eq!([0, 2560, 300 << 20].map(size), ["0 B", "2.5 KiB", "300 MiB"]);
-    }
-
-    #[test]
-    fn a_word_stays_one_word_in_a_shell() {
-        assert_eq!(shell_word("--context=a/b"), "--context=a/b");
-        assert_eq!(shell_word("it's $x"), r"'it'\''s $x'");
     }
 }

@@ -9,15 +9,16 @@ use std::process::ExitCode;
 use anyhow::Result;
 use serde::{Deserialize as _, Serialize};
 use serde_json::{Value, json};
-use stator_model::admin::{ClusterStatus, MetricsResponse, ProcessMetrics};
+use stator_model::admin::{
+    ClusterStatus, Commands, Finding, MetricsResponse, ProcessMetrics, Severity,
+};
 
-use self::findings::{Finding, Severity};
 use crate::client::Patience;
 use crate::config::{Output, StatusOptions};
 use crate::kube::{Installation, Object};
 use crate::output::{print, print_json};
 use crate::run::NO;
-use crate::target::{Commands, Link, Target};
+use crate::target::{Link, Target};
 
 /// All that could be learnt of a cluster.
 #[derive(Debug, Default)]
@@ -135,13 +136,6 @@ impl Seen {
         };
         let processes = self.metrics.iter().flat_map(|metrics| &metrics.caches);
         processes.filter_map(Cache::of).map(named).collect()
-    }
-
-    /// A text in the status of a node, by a JSON pointer.
-    fn of_node(&self, name: &str, pointer: &str) -> Option<&str> {
-        let mut nodes = self.answer.get("nodes")?.as_array()?.iter();
-        let node = nodes.find(|node| node.get("name").and_then(Value::as_str) == Some(name))?;
-        node.pointer(pointer)?.as_str()
     }
 }
 

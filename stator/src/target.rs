@@ -10,7 +10,7 @@ use stator_kit::http::{ClientOptions, HttpClient};
 use stator_kit::sigv4::{AccessKey, Signer};
 use stator_kit::task::TaskOwner;
 use stator_kit::tls::{ALPN_HTTP1, MutualTls, ReloadingClientConfig, TlsFiles};
-use stator_model::admin::ADMIN_SERVICE_NAME;
+use stator_model::admin::{ADMIN_SERVICE_NAME, Commands};
 
 use crate::client::{Client, Patience};
 use crate::config::{Connection, Invocation, KubernetesOptions};
@@ -50,16 +50,6 @@ pub(crate) struct Link {
     pub(crate) admin: Client,
     pub(crate) key: AccessKey,
     pub(crate) route: Route,
-}
-
-/// How commands begin that reach the same database, for messages.
-#[derive(Clone, Debug)]
-pub(crate) struct Commands {
-    pub(crate) stator: String,
-    /// `None` for an endpoint.
-    pub(crate) kubectl: Option<String>,
-    /// The flag with which commands of `storage-node` reach an endpoint.
-    pub(crate) admin_flag: String,
 }
 
 impl Target {

@@ -54,6 +54,7 @@ def test_status_says_what_is_wrong_and_what_to_do(stator, cluster):
         eventually(lambda: printed(3, "bring back node-1 or node-2 with its volume"))
         status = stator.json("status", code=3)
         assert (status["isHealthy"], status["findings"][0]["severity"]) == (False, "error")
+        assert status["findings"][0]["what"] == status["cluster"]["findings"][0]["what"]
     finally:
         for number in [1, 2]:
             if cluster.nodes[number].process.poll() is not None:

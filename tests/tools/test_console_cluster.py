@@ -83,8 +83,8 @@ def test_the_page_tells_of_a_node_that_dies_and_comes_back(page, cluster):
 
     kill(cluster, 2)
     try:
-        expect(health).to_contain_text("node-2 does not answer.")
-        expect(health).to_contain_text("an up-to-date replica")
+        expect(health).to_contain_text("node-2 does not answer")
+        expect(health).to_contain_text("start it with its volume")
         expect(page.get_by_role("region", name="node-2")).to_contain_text("Unreachable")
         assert "18,446" not in page.locator("main").text_content()
         screenshot(page, "cluster")

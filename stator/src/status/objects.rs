@@ -1,9 +1,9 @@
 //! What the objects on Kubernetes say is wrong. Pure.
 
+use stator_model::admin::{Commands, Finding, Severity};
+
 use super::Objects;
-use super::findings::{Finding, Severity};
 use crate::kube::Object;
-use crate::target::Commands;
 
 /// `silence` is the reason why no node could be asked.
 pub(super) fn findings(

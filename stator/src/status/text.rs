@@ -1,10 +1,10 @@
 //! The status for people.
 
 use stator_model::admin::{
-    BackupStoreStatus, ClusterStatus, GroupStatus, NodeState, NodeStatus, VoterStatus,
+    BackupStoreStatus, ClusterStatus, Finding, GroupStatus, NodeState, NodeStatus, Severity,
+    VoterStatus,
 };
 
-use super::findings::{Finding, Severity};
 use super::{Cache, Objects, Seen, groups_led_by, is_healthy};
 use crate::kube::Object;
 use crate::output::{grid, harmless, size};

@@ -137,11 +137,12 @@ async fn cluster(admin: Permitted) -> Response {
         Some(cluster) => {
             let (status, backup_store) =
                 tokio::join!(cluster.cluster_status(), cluster.backup_store_status());
-            Json(ClusterStatus { backup_store, ..status }).into_response()
+            Json(ClusterStatus { backup_store, ..status }.with_findings()).into_response()
         }
         // A node without a cluster only knows itself. The empty cluster id says that there is no cluster.
         None => {
-            Json(ClusterStatus { nodes: vec![admin.node_status()], ..ClusterStatus::default() })
+            let nodes = vec![admin.node_status()];
+            Json(ClusterStatus { nodes, ..ClusterStatus::default() }.with_findings())
                 .into_response()
         }
     }

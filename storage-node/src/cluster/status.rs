@@ -230,6 +230,7 @@ impl Cluster {
             format_level: self.format_level().number(),
             // See `Cluster::backup_store_status`.
             backup_store: None,
+            findings: None,
             under_replicated_groups: u32::try_from(under_replicated).unwrap_or(u32::MAX),
         }
     }

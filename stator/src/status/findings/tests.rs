@@ -1,6 +1,6 @@
 use serde::Deserialize as _;
 use serde_json::{Value, json};
-use stator_model::admin::{MetricsResponse, ProcessMetrics};
+use stator_model::admin::{MetricsResponse, NodeStatus, ProcessMetrics};
 
 use super::Severity::{Error, Note, Warning};
 use super::*;
@@ -64,6 +64,29 @@ fn check(seen: &Seen, expected: &[(Severity, &str, &str)]) {
 fn a_healthy_cluster_has_no_findings() {
     check(&seen(&[]), &[]);
     check(&Seen { kubernetes: Some(ready_objects()), ..seen(&[]) }, &[]);
+}
+
+#[test]
+fn the_servers_findings_are_shown_with_the_users_commands() {
+    let mut seen = seen(&[("/nodes/2/state", json!("Unreachable"))]);
+    let mut cluster = seen.cluster.take().unwrap().with_findings();
+    cluster.findings.as_mut().unwrap().insert(0, Error.finding("something new", "a new remedy"));
+    check(
+        &Seen { cluster: Some(cluster), kubernetes: Some(ready_objects()), ..seen },
+        &[
+            (Error, "something new", "a new remedy"),
+            (Warning, "c does not answer", "kubectl -n shop describe pod c"),
+        ],
+    );
+}
+
+#[test]
+fn a_node_that_hears_none_of_the_leaders_needs_attention() {
+    let reason = ("/nodes/0/reason", json!("replica groups 0, 1 have no leader"));
+    check(
+        &seen(&[reason, ("/nodes/0/state", json!("Bootstrapping"))]),
+        &[(Warning, "a: replica groups", "log")],
+    );
 }
 
 #[test]
@@ -163,6 +186,10 @@ fn formats_are_not_to_be_raised_in_the_middle_of_an_update() {
 
 #[test]
 fn a_backup_store_that_refuses_needs_attention() {
+    check(
+        &seen(&[("/backupStore", json!({"isUnknown": true}))]),
+        &[(Warning, "unknown", "leader")],
+    );
     let warned = seen(&[("/backupStore", json!({"warnings": ["Backup b cannot be restored"]}))]);
     check(&warned, &[(Warning, "Backup b cannot be restored", "backup-store check")]);
     let seen = seen(&[("/backupStore", json!({"problem": "access denied"}))]);

@@ -1,0 +1,374 @@
+//! What is wrong with a cluster, and what to do about it. The remedies are those of docs/how-to/troubleshoot.md.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::text::{counted, shell_word, size};
+use super::{ClusterStatus, NodeCause, NodeState, NodeStatus, Rollback};
+
+/// The worst sorts first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Severity {
+    /// Requests fail.
+    Error = 0,
+    /// The cluster counts as healthy.
+    Note = 2,
+    /// Requests are served, and somebody should act. A severity of a later release is read as this one.
+    #[serde(other)]
+    Warning = 1,
+}
+
+/// One problem of a cluster. Its texts are for people, and may change with any release.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Finding {
+    /// How urgent it is.
+    pub severity: Severity,
+    /// What is wrong.
+    pub what: String,
+    /// What to do about it.
+    pub remedy: String,
+}
+
+impl Severity {
+    /// A finding of this severity.
+    pub fn finding(self, what: impl Into<String>, remedy: impl Into<String>) -> Finding {
+        Finding { severity: self, what: what.into(), remedy: remedy.into() }
+    }
+}
+
+/// How the commands in remedies reach the cluster. The default has a placeholder for the address.
+#[derive(Clone, Debug)]
+pub struct Commands {
+    /// The program `stator` with its flags.
+    pub stator: String,
+    /// The program `kubectl` with its flags; `None` for an endpoint.
+    pub kubectl: Option<String>,
+    /// The flag with which commands of `storage-node` reach an endpoint.
+    pub admin_flag: String,
+}
+
+impl Default for Commands {
+    fn default() -> Self {
+        Self {
+            stator: "stator --admin URL".to_owned(),
+            kubectl: None,
+            admin_flag: "--admin URL".to_owned(),
+        }
+    }
+}
+
+impl ClusterStatus {
+    /// The status as the admin API returns it.
+    #[must_use]
+    pub fn with_findings(mut self) -> Self {
+        self.findings = Some(diagnose(&self, &Commands::default()));
+        self
+    }
+}
+
+/// What is wrong with `cluster`, the worst first. `commands` affects only the remedies, never the number or order of findings.
+#[must_use]
+pub fn diagnose(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
+    if cluster.cluster_id.is_empty() {
+        return cluster.nodes.iter().map(outside).collect();
+    }
+    let mut found = Vec::new();
+    if cluster.needs_state_choice {
+        found.push(Severity::Error.finding(
+            "volumes were rolled back, and the nodes cannot tell which state to continue from; nothing was erased",
+            format!("start all nodes, and run: {} choose-state", commands.stator),
+        ));
+    }
+    found.extend(of_groups(cluster, commands));
+    for node in &cluster.nodes {
+        found.extend(
+            of_rollback(node, cluster, commands).or_else(|| of_state(node, cluster, commands)),
+        );
+        found.extend(of_disk(node, commands));
+        found.extend(of_data(node, commands));
+    }
+    found.extend(of_the_whole(cluster, commands));
+    found.sort_by_key(|finding| finding.severity);
+    found
+}
+
+/// The node that was asked knows no cluster.
+fn outside(node: &NodeStatus) -> Finding {
+    let reason = node.reason.as_deref().unwrap_or("it starts");
+    let remedy = match node.state {
+        NodeState::NotVoting => "ask another node: it knows the state of the cluster",
+        _ => "start the other nodes; a new cluster waits for all of them",
+    };
+    Severity::Error.finding(format!("{} is not part of a cluster: {reason}", node.name), remedy)
+}
+
+fn of_groups(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
+    let is_away = |name: &str| {
+        cluster.nodes.iter().filter(|node| node.name == name).any(|node| {
+            node.rollback.is_some()
+                || matches!(node.state, NodeState::Unreachable | NodeState::NotVoting)
+        })
+    };
+    let (led, leaderless): (Vec<_>, Vec<_>) =
+        cluster.groups.iter().partition(|group| group.leader.is_some());
+    let mut found = Vec::new();
+    if !leaderless.is_empty() {
+        let (mut needed, mut has_lost_majority) = (BTreeSet::new(), false);
+        for group in &leaderless {
+            let away = group.voters.iter().filter(|voter| is_away(&voter.name));
+            if away.clone().count() * 2 >= group.voters.len().max(1) {
+                has_lost_majority = true;
+                needed.extend(away.map(|voter| voter.name.as_str()));
+            }
+        }
+        let ids: Vec<String> = leaderless.iter().map(|group| group.group_id.to_string()).collect();
+        let what = format!(
+            "{} without a leader ({}): writes and strongly consistent reads fail there",
+            counted(ids.len(), "replica group"),
+            ids.join(", ")
+        );
+        let remedy = if cluster.needs_state_choice {
+            "choose a state first".to_owned()
+        } else if cluster.nodes.iter().any(|node| node.lacks_chosen_state) {
+            format!(
+                "only a node with the chosen state can lead; start all nodes. If a volume is lost, give its data up: {} choose-state --discard",
+                commands.stator
+            )
+        } else if cluster.nodes.iter().any(|node| node.rollback == Some(Rollback::Unconfirmed)) {
+            "copied volumes wait for the other nodes; start them".to_owned()
+        } else if has_lost_majority {
+            let needed = Vec::from_iter(needed).join(" or ");
+            format!("a majority is missing: bring back {needed} with its volume")
+        } else {
+            "an election takes a few seconds. If this stays, check the network between the nodes"
+                .to_owned()
+        };
+        found.push(Severity::Error.finding(what, remedy));
+    }
+    let mut behind = BTreeMap::<&str, usize>::new();
+    for voter in led.iter().flat_map(|group| &group.voters) {
+        if !voter.caught_up && !is_away(&voter.name) {
+            *behind.entry(&voter.name).or_default() += 1;
+        }
+    }
+    found.extend(behind.into_iter().map(|(node, groups)| {
+        Severity::Warning.finding(
+            format!("{node} is behind in {}", counted(groups, "replica group")),
+            "it catches up by itself; stop no other node until then. If this stays, its disk or network is too slow",
+        )
+    }));
+    let changing = led
+        .iter()
+        .filter(|group| group.under_replicated && group.voters.iter().all(|voter| voter.caught_up));
+    let changing = changing.count();
+    if changing > 0 {
+        found.push(Severity::Warning.finding(
+            format!("copies of {} are being made or moved", counted(changing, "replica group")),
+            "wait, and stop no node until then",
+        ));
+    }
+    found
+}
+
+fn of_rollback(node: &NodeStatus, cluster: &ClusterStatus, commands: &Commands) -> Option<Finding> {
+    let remedy = match node.rollback? {
+        _ if cluster.needs_state_choice => "keep its volume, and choose a state".to_owned(),
+        Rollback::Outdated => {
+            "it is refilled once the other nodes are ready; stop none of them".to_owned()
+        }
+        Rollback::Unconfirmed => {
+            format!(
+                "start the other nodes. If one is gone for good: {} choose-state --discard",
+                commands.stator
+            )
+        }
+        Rollback::Diverged | Rollback::Paused | Rollback::Other => {
+            "keep its volume, and read its log".to_owned()
+        }
+    };
+    let reason = node.reason.as_deref().unwrap_or("a volume was rolled back");
+    Some(
+        Severity::Warning
+            .finding(format!("{} neither votes nor serves: {reason}", node.name), remedy),
+    )
+}
+
+fn of_state(node: &NodeStatus, cluster: &ClusterStatus, commands: &Commands) -> Option<Finding> {
+    let Commands { stator, kubectl, admin_flag } = commands;
+    let (nodes, region) = (cluster.nodes.len(), shell_word(&cluster.region));
+    let (name, word) = (&node.name, shell_word(&node.name));
+    let reason = node.reason.as_deref().unwrap_or("it gives no reason");
+    let cause = node.effective_cause();
+    let lacks_leader = cluster.groups.iter().any(|group| group.leader.is_none());
+    let (what, remedy) = match (node.state, kubectl) {
+        (NodeState::Ready, _) if node.reason.is_none() => return None,
+        (NodeState::Unreachable, _) if cause == Some(NodeCause::TlsHandshake) => (
+            format!("{name} cannot be called: {reason}"),
+            "give it a certificate of the cluster's authority that names the host of its address; keep its volume".to_owned(),
+        ),
+        (NodeState::Unreachable, Some(kubectl)) => {
+            (format!("{name} does not answer"), format!("{kubectl} describe pod {word}"))
+        }
+        // No node can leave a cluster of three.
+        (NodeState::Unreachable, None) if nodes <= 3 => (
+            format!("{name} does not answer"),
+            "start it with its volume, and it catches up. If it runs, check the network. Only if its volume is lost, start it with an empty one"
+                .to_owned(),
+        ),
+        (NodeState::Unreachable, None) => (
+            format!("{name} does not answer"),
+            format!(
+                "start it with its volume, and it catches up. If it is gone for good: {stator} drain {word} --replicas"
+            ),
+        ),
+        (NodeState::NotVoting, Some(_)) => (
+            format!("{name} does not vote: {reason}"),
+            "the operator replaces it as soon as all other nodes are ready".to_owned(),
+        ),
+        (NodeState::NotVoting, None) => (
+            format!("{name} does not vote: {reason}"),
+            format!("with an empty volume in place: storage-node replace-node {word} {admin_flag} --region {region}"),
+        ),
+        // The finding about the groups has this, with the nodes that they need.
+        _ if cause == Some(NodeCause::NoLeader) && lacks_leader => return None,
+        (NodeState::Ready, _) if cause == Some(NodeCause::NoLeader) => return None,
+        _ if cause == Some(NodeCause::ClockSkew) => (
+            format!("{name}: {reason}"),
+            "set the clocks right, and keep them so with NTP".to_owned(),
+        ),
+        _ if cause == Some(NodeCause::StorageFailure) => (
+            format!("{name}: {reason}"),
+            "check or replace its disk, and start it again".to_owned(),
+        ),
+        (_, Some(_)) => {
+            (format!("{name}: {reason}"), format!("if this stays: {stator} logs {word}"))
+        }
+        (_, None) => (format!("{name}: {reason}"), "if this stays, read its log".to_owned()),
+    };
+    Some(Severity::Warning.finding(what, remedy))
+}
+
+fn of_disk(node: &NodeStatus, commands: &Commands) -> Option<Finding> {
+    let disk = node.disk.as_ref()?;
+    let remedy = match commands.kubectl {
+        Some(_) => "delete tables or items, or raise spec.volume.size of the StorageCluster",
+        None => "delete tables or items, or enlarge the volume",
+    };
+    let usable = disk.free_bytes.saturating_sub(disk.reserved_bytes);
+    let name = &node.name;
+    if disk.is_short {
+        let what = format!("the disk of {name} is full: writes that add data are refused");
+        return Some(Severity::Error.finding(what, remedy));
+    }
+    (usable < disk.size_bytes / 10).then(|| {
+        Severity::Note.finding(format!("the disk of {name} has room for {}", size(usable)), remedy)
+    })
+}
+
+/// Damage, a slow node, and one that leaves.
+fn of_data(node: &NodeStatus, commands: &Commands) -> Vec<Finding> {
+    let name = &node.name;
+    let mut found = Vec::new();
+    if let Some(damage) = node.scrub.as_ref().and_then(|scrub| scrub.damage.as_ref()) {
+        let remedy = match &damage.repair_waits_for {
+            Some(obstacle) => format!("the repair waits: {obstacle}"),
+            None => "it gets new copies from the other nodes; check its disk".to_owned(),
+        };
+        let what = format!("{name} has damaged data: {}", damage.description);
+        found.push(Severity::Warning.finding(what, remedy));
+    }
+    if let Some(reason) = &node.unfit_to_lead {
+        let what = format!("{name} lets other nodes lead: {reason}");
+        found
+            .push(Severity::Warning.finding(what, "if this stays, check its disk and its network"));
+    }
+    if node.is_leaving {
+        let what =
+            format!("{name} is leaving, and still has {}", counted(node.replicas, "replica"));
+        let remedy = match commands.kubectl {
+            Some(_) => "wait; the operator removes its pod afterwards".to_owned(),
+            None => {
+                format!("wait, or keep it: {} drain {} --cancel", commands.stator, shell_word(name))
+            }
+        };
+        found.push(Severity::Note.finding(what, remedy));
+    }
+    found
+}
+
+fn of_the_whole(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
+    let mut found = Vec::new();
+    if let Some(problem) = cluster.backup_store.as_ref().and_then(|store| store.problem.as_ref()) {
+        found.push(Severity::Warning.finding(
+            format!("there can be no backups: {problem}"),
+            "repair the store or its credentials; the nodes notice within a minute",
+        ));
+    }
+    for warning in cluster.backup_store.iter().flat_map(|store| &store.warnings) {
+        found.push(
+            Severity::Warning.finding(
+                warning,
+                "to check all backups now, run `storage-node backup-store check`",
+            ),
+        );
+    }
+    if cluster.backup_store.as_ref().is_some_and(|store| store.is_unknown) {
+        let what = "the state of the backups is unknown";
+        found.push(Severity::Warning.finding(what, "wait until the catalog has a leader"));
+    }
+    if cluster.nodes.len() == 2 {
+        let what = "with two nodes each item still has only one copy";
+        found.push(Severity::Warning.finding(what, "add a third node"));
+    }
+    let versions = cluster.nodes.iter().map(|node| node.version.as_str());
+    let versions: BTreeSet<&str> = versions.filter(|version| !version.is_empty()).collect();
+    let known_to_all = cluster.nodes.iter().map(|node| node.newest_format_level).min().unwrap_or(0);
+    if versions.len() > 1 {
+        let what = format!("the nodes run the versions {}", Vec::from_iter(versions).join(" and "));
+        found.push(Severity::Note.finding(what, "finish the update, one node at a time"));
+    } else if known_to_all > cluster.format_level {
+        let features = match cluster.format_level {
+            1 => "backups, imports, exports, changes of nodes, splits and repairs",
+            2 => {
+                "backups after a rollback or copy of the volumes, and the immediate reuse of a deleted table's name"
+            }
+            _ => "its new features",
+        };
+        let what = format!(
+            "the cluster writes formats of level {}; it needs level {known_to_all} for {features}",
+            cluster.format_level
+        );
+        let flag = match commands.kubectl {
+            Some(_) => "through a port-forward to port 7001",
+            None => &commands.admin_flag,
+        };
+        let region = shell_word(&cluster.region);
+        let remedy = format!(
+            "once you need no way back: storage-node raise-formats {flag} --region {region}"
+        );
+        found.push(Severity::Note.finding(what, remedy));
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_healthy_cluster_differs_from_a_release_without_findings() {
+        let old: ClusterStatus = serde_json::from_str(r#"{"clusterId":"c"}"#).unwrap();
+        assert_eq!(old.findings, None);
+        let json = serde_json::to_string(&old.with_findings()).unwrap();
+        assert!(json.contains(r#""findings":[]"#), "{json}");
+    }
+
+    #[test]
+    fn an_unknown_severity_sorts_as_a_warning() {
+        let mut read: Vec<Severity> = serde_json::from_str(r#"["note","new","error"]"#).unwrap();
+        read.sort_unstable();
+        assert_eq!(serde_json::to_string(&read).unwrap(), r#"["error","warning","note"]"#);
+    }
+}
