@@ -7,6 +7,8 @@
 
 #[path = "tidy/citations.rs"]
 mod citations;
+#[path = "tidy/decisions.rs"]
+mod decisions;
 #[path = "tidy/documents.rs"]
 mod documents;
 #[path = "tidy/markdown.rs"]
