@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read as _, Seek as _, Write as _};
 use std::iter::Peekable;
 use std::path::{Path, PathBuf};
@@ -201,7 +201,7 @@ fn write_run(
     directory: &Path,
     versions: impl Iterator<Item = io::Result<Version>>,
 ) -> io::Result<File> {
-    let mut run = BufWriter::with_capacity(BUFFER_BYTES, nameless_file(directory)?);
+    let mut run = BufWriter::with_capacity(BUFFER_BYTES, tempfile::tempfile_in(directory)?);
     let put_bytes = |run: &mut BufWriter<File>, bytes: &[u8]| {
         let len = u32::try_from(bytes.len()).map_err(io::Error::other)?;
         run.write_all(&len.to_be_bytes())?;
@@ -219,25 +219,6 @@ fn write_run(
     let mut file = run.into_inner().map_err(io::IntoInnerError::into_error)?;
     file.rewind()?;
     Ok(file)
-}
-
-/// A file that the system removes when it is closed.
-fn nameless_file(directory: &Path) -> io::Result<File> {
-    let mut options = OpenOptions::new();
-    options.read(true).write(true).create_new(true);
-    let mut number = 0_u64;
-    loop {
-        let path = directory.join(format!("sorting-{}-{number}", std::process::id()));
-        match options.open(&path) {
-            Ok(file) => {
-                std::fs::remove_file(&path)?;
-                return Ok(file);
-            }
-            // Another merge is about to remove its own.
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
-            Err(error) => return Err(error),
-        }
-    }
 }
 
 struct RunReader(BufReader<File>);
