@@ -1,17 +1,15 @@
 //! Connections of the client: TCP, or TLS on top of it.
 
 use std::io;
-use std::pin::Pin;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use http::Uri;
-use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
+use tokio_util::either::Either;
 
 use crate::tls::ReloadingClientConfig;
 
@@ -23,11 +21,7 @@ pub(super) struct Connector {
     pub(super) tls: Option<ReloadingClientConfig>,
 }
 
-/// A connection of either kind.
-pub(super) enum ClientStream {
-    Plain(TokioIo<TcpStream>),
-    Tls(Box<TokioIo<TlsStream<TcpStream>>>),
-}
+pub(super) type ClientStream = TokioIo<Either<TcpStream, Box<TlsStream<TcpStream>>>>;
 
 impl Connector {
     /// Connects to the host of `uri`.
@@ -57,7 +51,7 @@ pub async fn dial(
 ) -> io::Result<impl AsyncRead + AsyncWrite + Send + Sync + Unpin + use<>> {
     let tls = tls.cloned();
     let stream = Connector { timeout, tls }.connect(&uri).await?;
-    Ok(TokioIo::new(stream))
+    Ok(stream.into_inner())
 }
 
 async fn connect(uri: &Uri, tls: Option<&ReloadingClientConfig>) -> io::Result<ClientStream> {
@@ -74,68 +68,10 @@ async fn connect(uri: &Uri, tls: Option<&ReloadingClientConfig>) -> io::Result<C
     let stream = TcpStream::connect((host, uri.port_u16().unwrap_or(default_port))).await?;
     stream.set_nodelay(true)?;
     let Some(tls) = tls else {
-        return Ok(ClientStream::Plain(TokioIo::new(stream)));
+        return Ok(TokioIo::new(Either::Left(stream)));
     };
     let name = ServerName::try_from(host.to_owned())
         .map_err(|_| invalid("the host is neither a DNS name nor an address"))?;
     let stream = tls.connector().connect(name, stream).await?;
-    Ok(ClientStream::Tls(Box::new(TokioIo::new(stream))))
-}
-
-impl Read for ClientStream {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffer: ReadBufCursor<'_>,
-    ) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_read(cx, buffer),
-            Self::Tls(stream) => Pin::new(stream).poll_read(cx, buffer),
-        }
-    }
-}
-
-impl Write for ClientStream {
-    fn poll_write(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_write(cx, bytes),
-            Self::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
-        }
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_flush(cx),
-            Self::Tls(stream) => Pin::new(stream).poll_flush(cx),
-        }
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_shutdown(cx),
-            Self::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
-        }
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        match self {
-            Self::Plain(stream) => stream.is_write_vectored(),
-            Self::Tls(stream) => stream.is_write_vectored(),
-        }
-    }
-
-    fn poll_write_vectored(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        slices: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_write_vectored(cx, slices),
-            Self::Tls(stream) => Pin::new(stream).poll_write_vectored(cx, slices),
-        }
-    }
+    Ok(TokioIo::new(Either::Right(Box::new(stream))))
 }
