@@ -29,6 +29,7 @@ use http::request::Parts;
 use stator_kit::access::{Principal, authorize};
 use stator_kit::memory::Reservation;
 use stator_kit::task::TaskOwner;
+use stator_kit::trace;
 use stator_model::{ApiError, ErrorCode, Operation, PrimaryKey};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -195,6 +196,7 @@ impl Proxy {
         action: &(impl fmt::Display + ?Sized),
         table_name: &str,
     ) -> Result<(), Answer> {
+        trace::record_table(table_name);
         let resource = TableArn { prefix: &self.table_arn_prefix, name: table_name };
         authorize(principal, action, &resource).map_err(|denied| {
             ApiError::new(ErrorCode::AccessDeniedException, denied.to_string()).into()

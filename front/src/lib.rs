@@ -18,9 +18,13 @@ mod response;
 
 use std::sync::Arc;
 
+use http::HeaderMap;
 use stator_kit::access::Principal;
 use stator_kit::clock::SharedClock;
+use stator_kit::http::RequestId;
 use stator_kit::rng::SharedRandom;
+use stator_kit::trace::Trace;
+use stator_model::Operation;
 
 pub use self::access::{Access, Caller, not_verified};
 pub use self::cost::{REQUEST_COPIES, reserve_for_json, throttled};
@@ -39,5 +43,10 @@ pub struct Front {
 impl Front {
     pub fn new(access: Access, clock: SharedClock, random: SharedRandom) -> Self {
         Self { access, anonymous: Arc::new(Principal::anonymous()), clock, random }
+    }
+
+    pub fn trace(&self, headers: &HeaderMap, operation: Option<Operation>) -> Trace {
+        let new_id = || RequestId::generate(self.random.as_ref());
+        Trace::begin(headers, operation.map(Operation::as_str), new_id)
     }
 }

@@ -95,10 +95,8 @@ impl Front {
         request_id: Option<HeaderValue>,
     ) -> Response<Full<Bytes>> {
         let crc32 = crc32.unwrap_or_else(|| crc32fast::hash(&body));
-        let request_id = request_id.unwrap_or_else(|| {
-            let id = RequestId::generate(self.random.as_ref());
-            HeaderValue::from_str(id.as_str()).unwrap_or(HeaderValue::from_static("0"))
-        });
+        let request_id =
+            request_id.unwrap_or_else(|| RequestId::generate(self.random.as_ref()).header_value());
         let mut headers = HeaderMap::with_capacity(HEADERS);
         headers.insert(SERVER, SERVER_NAME);
         headers.insert(REQUEST_ID_HEADER, request_id);

@@ -98,7 +98,7 @@ class Running:
     def __init__(self, arguments, ops, log, wait=True):
         with open(log, "wb") as output:
             self.process = subprocess.Popen(arguments, stdout=output, stderr=output)
-        self.ops = ops
+        self.ops, self.log = ops, log
         if wait:
             self.wait_until_ready()
 

@@ -1,7 +1,6 @@
 """A real Prometheus, set up from what the chart renders, watches three nodes and a cache."""
 
 import contextlib
-import os
 import re
 import subprocess
 
@@ -41,18 +40,8 @@ UNSEEN = {
 
 
 @pytest.fixture(scope="module")
-def cache(cluster, tmp_path_factory):
-    folder = tmp_path_factory.mktemp("cache")
-    port, ops, peers = conformance.free_ports(3)
-    command = [os.environ["STATOR_DAX_PROXY"], "dev", f"--upstream={cluster.url}", f"--data-dir={folder / 'data'}"]
-    command += [f"--listen=127.0.0.1:{port}", f"--peer-listen=127.0.0.1:{peers}", f"--ops-listen=127.0.0.1:{ops}"]
-    with pytest.MonkeyPatch.context() as environment:
-        environment.setenv("AWS_ACCESS_KEY_ID", conformance.ACCESS_KEY)
-        environment.setenv("AWS_SECRET_ACCESS_KEY", conformance.SECRET_KEY)
-        running = conformance.Running(command, ops, folder / "log")
-    running.url = f"http://127.0.0.1:{port}"
-    yield running
-    running.stop()
+def cache(cluster_cache):
+    return cluster_cache
 
 
 def scrape_config(monitor, cluster_label, ports):

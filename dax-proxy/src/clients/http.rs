@@ -15,7 +15,7 @@ use stator_front::{
 };
 use stator_kit::http::AMZ_JSON;
 use stator_kit::memory::Reservation;
-use tracing::{Instrument as _, debug_span};
+use stator_kit::trace::Trace;
 
 use super::{Clients, SidecarService};
 use crate::answer::Answer;
@@ -49,12 +49,13 @@ impl HttpService {
 
     async fn post(&self, parts: &Parts, body: Incoming) -> Response<Full<Bytes>> {
         let operation = operation(&parts.headers);
+        let trace = self.clients.front.trace(&parts.headers, operation);
         let memory = self.clients.memory.reservation();
         let _place = match self.clients.admit(operation) {
             Ok(place) => place,
             Err(refusal) => {
                 let content_type = content_type(&parts.headers).unwrap_or(AMZ_JSON);
-                return self.respond(content_type, refusal.into(), memory).await;
+                return self.respond(content_type, refusal.into(), memory, &trace).await;
             }
         };
         let received = read_request(&parts.headers, operation, body, &memory).await;
@@ -62,10 +63,10 @@ impl HttpService {
             return self.clients.front.not_found();
         };
         let answer = match call {
-            Ok(call) => self.run(call, parts, &memory).await,
+            Ok(call) => trace.scope(self.run(call, parts, &memory)).await,
             Err(refusal) => refusal.into(),
         };
-        self.respond(content_type, answer, memory).await
+        self.respond(content_type, answer, memory, &trace).await
     }
 
     async fn run(&self, call: ApiCall, parts: &Parts, memory: &Reservation) -> Answer {
@@ -89,9 +90,8 @@ impl HttpService {
             Ok(body) => body,
             Err(refusal) => return refusal.into(),
         };
-        let span = debug_span!("request", operation = operation.as_str());
         let call = Call { principal: caller.principal, operation, body, memory: memory.clone() };
-        proxy.call(call).instrument(span).await
+        proxy.call(call).await
     }
 
     /// Never compresses. That would cost many times what a hit costs, and HTTP clients that decompress by themselves break the
@@ -101,8 +101,10 @@ impl HttpService {
         content_type: HeaderValue,
         answer: Answer,
         memory: Reservation,
+        trace: &Trace,
     ) -> Response<Full<Bytes>> {
-        let Answer { status, body, crc32, outcome, request_id } = answer;
+        let Answer { status, body, crc32, outcome, mut request_id } = answer;
+        trace.record_answer(status, &mut request_id);
         self.clients.proxy.metrics.count_outcome(status);
         let answer = ApiAnswer { status, body, crc32, request_id };
         let mut response =

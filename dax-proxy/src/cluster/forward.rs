@@ -9,6 +9,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Status
 use http_body_util::Full;
 use stator_kit::access::Principal;
 use stator_kit::http::REQUEST_ID_HEADER;
+use stator_kit::trace;
 use stator_model::Operation;
 
 use crate::answer::{Answer, CacheOutcome};
@@ -54,6 +55,7 @@ impl Forward {
         let headers = request.headers_mut();
         headers.insert(OPERATION, value(self.operation.as_str()));
         headers.insert(PRINCIPAL, value(&hex::encode(self.principal.name())));
+        trace::inject(headers);
         request
     }
 

@@ -13,6 +13,7 @@ use stator_kit::http::{BodyError, ServerOptions, read_body_within, serve as serv
 use stator_kit::memory::{Budget, Intake, Reservation};
 use stator_kit::task::TaskOwner;
 use stator_kit::tls::ReloadingServerConfig;
+use stator_kit::trace::Trace;
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -126,7 +127,8 @@ impl PeerServer {
             Ok(request) => request,
             Err(refusal) => return status(refusal),
         };
-        match self.handler.forwarded(request, memory.clone()).await {
+        let trace = Trace::resume(headers);
+        match trace.scope(self.handler.forwarded(request, memory.clone())).await {
             Some(answer) => to_http(Answer { body: memory.attach(answer.body), ..answer }),
             None => status(StatusCode::MISDIRECTED_REQUEST),
         }

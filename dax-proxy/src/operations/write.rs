@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use stator_kit::memory::Reservation;
+use stator_kit::trace::Trace;
 use stator_model::{ApiError, Operation, PrimaryKey};
 use tokio::time::Instant;
 
@@ -115,11 +116,12 @@ impl Proxy {
             self.metrics.throttled.inc();
             return Err(throttled().into());
         };
-        let done = self.tasks.spawn_with_result(name, async move {
+        let task = async move {
             let result = write.await;
             drop(place);
             result
-        });
+        };
+        let done = self.tasks.spawn_with_result(name, Trace::current().scope(task));
         done.await.map_err(|_| ApiError::internal("The request was given up.").into())
     }
 

@@ -19,6 +19,7 @@ use stator_kit::task::TaskOwner;
 use stator_kit::tls::{
     ALPN_HTTP1, MutualTls, RELOAD_INTERVAL, ReloadingClientConfig, TlsError, TlsFiles,
 };
+use stator_kit::trace;
 use stator_model::{ErrorCode, Operation};
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
@@ -250,7 +251,8 @@ impl Upstream {
         }
     }
 
-    async fn send(&self, request: Request<Bytes>) -> Result<StoreAnswer, UpstreamError> {
+    async fn send(&self, mut request: Request<Bytes>) -> Result<StoreAnswer, UpstreamError> {
+        trace::inject(request.headers_mut());
         let started = Instant::now();
         let response = self.client.exchange(request, started + DEADLINE).await;
         self.metrics.seconds.observe(started.elapsed().as_secs_f64());

@@ -49,6 +49,18 @@ impl RequestId {
         Self(text)
     }
 
+    /// Accepts only the length and alphabet of generated ids, so the result is safe to log.
+    pub(crate) fn parse(text: &[u8]) -> Option<Self> {
+        let text = <[u8; LENGTH]>::try_from(text).ok()?;
+        text.iter().all(|digit| matches!(digit, b'0'..=b'9' | b'A'..=b'V')).then_some(Self(text))
+    }
+
+    /// The id as the value of a header.
+    #[must_use]
+    pub fn header_value(&self) -> HeaderValue {
+        HeaderValue::from_str(self.as_str()).unwrap_or(HeaderValue::from_static("0"))
+    }
+
     /// The id as text.
     #[must_use]
     pub fn as_str(&self) -> &str {
@@ -81,6 +93,7 @@ mod tests {
             prop_assert_eq!(first.as_str().len(), 52);
             prop_assert!(first.as_str().bytes().all(|c| matches!(c, b'0'..=b'9' | b'A'..=b'V')));
             prop_assert_eq!(first == second, a == b);
+            prop_assert_eq!(RequestId::parse(first.as_str().as_bytes()), Some(first));
         }
     }
 }

@@ -93,6 +93,7 @@ impl<'a> Gate<'a> {
     /// # Errors
     /// AccessDeniedException.
     pub(super) fn authorize_table(&self, action: &str, name: &str) -> Result<Call<'a>, ApiError> {
+        stator_kit::trace::record_table(name);
         self.authorize(action, &TableResource { gate: self, name })
     }
 

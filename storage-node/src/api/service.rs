@@ -3,6 +3,7 @@
 //! [`stator_front`] reads, verifies and answers requests. This file adds what only the storage node has: the health answer
 //! to `GET /`, CORS for browsers, a database for each Region, and the ways to the admin API and the console.
 
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 
 use axum::Router;
@@ -178,17 +179,20 @@ impl Api {
     async fn post(&self, parts: &Parts, body: Incoming) -> Response<Full<Bytes>> {
         let started = Instant::now();
         let operation = operation(&parts.headers);
+        let trace = self.front.trace(&parts.headers, operation);
         let memory = self.memory.reservation();
         let received = read_request(&parts.headers, operation, body, &memory).await;
         let Some(Received { content_type, call }) = received else {
             return self.front.not_found();
         };
         let result = match call {
-            Ok(call) => self.run(call, parts, &memory).await,
+            Ok(call) => trace.scope(pin!(self.run(call, parts, &memory))).await,
             Err(refusal) => Err(refusal),
         };
         self.metrics.answered(operation, result.as_ref().map(|_| ()), started);
-        self.front.respond(&parts.headers, content_type, result.into(), memory).await
+        let mut answer = stator_front::ApiAnswer::from(result);
+        trace.record_answer(answer.status, &mut answer.request_id);
+        self.front.respond(&parts.headers, content_type, answer, memory).await
     }
 
     async fn run(

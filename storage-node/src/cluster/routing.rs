@@ -108,6 +108,7 @@ impl Cluster {
         deadline: Instant,
         unknown: &mut bool,
     ) -> Result<R::Output, RouteError> {
+        stator_kit::trace::record_group(routed.group().0);
         let mut hint = None;
         let mut back_off = BACK_OFF_FIRST;
         let mut tried = 0_usize;

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::{HeaderMap, StatusCode};
 use parking_lot::Mutex;
 use stator_front::reserve_for_json;
 use stator_kit::access::Principal;
 use stator_kit::memory::Reservation;
+use stator_kit::trace::Trace;
 use stator_model::{ApiError, ErrorCode, KeySchema, Operation};
 use tokio::time::Instant;
-use tracing::{Instrument as _, debug_span};
 
 use super::NativeService;
 use crate::answer::{Answer, CacheOutcome};
@@ -43,9 +44,13 @@ impl NativeService {
         maps: Maps,
         memory: &Reservation,
     ) -> Bytes {
-        match self.try_data(principal, method, request, maps, memory).await {
+        let trace = self.clients.front.trace(&HeaderMap::new(), method.operation());
+        match trace.scope(self.try_data(principal, method, request, maps, memory)).await {
             Ok(bytes) => bytes,
-            Err(refusal) => self.refusal(&refusal),
+            Err(mut refusal) => {
+                trace.record_answer(refusal.status, &mut refusal.request_id);
+                self.refusal(&refusal)
+            }
         }
     }
 
@@ -64,6 +69,7 @@ impl NativeService {
             let hit = self.hit(&principal, request).await?;
             if let Some(bytes) = hit {
                 memory.keep(bytes.len()).await?;
+                Trace::current().record_answer(StatusCode::OK, &mut None);
                 return Ok(bytes);
             }
         }
@@ -75,22 +81,18 @@ impl NativeService {
         let Translated { body, shape } = self.translated(request, &schemas).await?;
         reserve_for_json(&body, memory).await?;
         let call = Call { principal, operation, body, memory: memory.clone() };
-        let answer = match operation {
+        let mut answer = match operation {
             Operation::BatchWriteItem => self.write_whole_batch(call).await?,
-            _ => self.call(call).await,
+            _ => self.clients.proxy.call(call).await,
         };
+        Trace::current().record_answer(answer.status, &mut answer.request_id);
         Ok(self.encode(&shape, maps, &answer).await)
-    }
-
-    async fn call(&self, call: Call) -> Answer {
-        let span = debug_span!("native request", operation = call.operation.as_str());
-        self.clients.proxy.call(call).instrument(span).await
     }
 
     /// Sends a BatchWriteItem again until the store has left nothing unprocessed, because some clients cannot do that.
     async fn write_whole_batch(&self, call: Call) -> Result<Answer, Answer> {
         let mut pauses = PAUSES.into_iter();
-        let mut answer = self.call(call.clone()).await;
+        let mut answer = self.clients.proxy.call(call.clone()).await;
         while let Some(left) = next_part(&call.body, &answer.body) {
             let Some(pause) = pauses.next() else {
                 return Err(ApiError::new(
@@ -102,7 +104,7 @@ impl NativeService {
             };
             tokio::time::sleep(pause).await;
             let earlier = answer.body;
-            answer = self.call(Call { body: left.into(), ..call.clone() }).await;
+            answer = self.clients.proxy.call(Call { body: left.into(), ..call.clone() }).await;
             if answer.status.is_success()
                 && let Some(body) = joined(&earlier, &answer.body)
             {

@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
 use stator_kit::task::TaskOwner;
 use stator_kit::tls::ReloadingClientConfig;
+use stator_kit::trace;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
@@ -261,7 +262,8 @@ impl tower::Service<http::Request<Body>> for Connection {
         self.0.poll_ready(context)
     }
 
-    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
+        trace::inject(request.headers_mut());
         Box::pin(self.0.send_request(request))
     }
 }

@@ -14,6 +14,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use stator_kit::memory::{Budget, PacedWrites, Reservation};
 use stator_kit::task::TaskOwner;
 use stator_kit::tls::ReloadingServerConfig;
+use stator_kit::trace::Trace;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -157,9 +158,10 @@ async fn answer(
 ) -> http::Response<tonic::body::Body> {
     let service = Service::of_path(request.uri().path());
     let meter = Meter::new(memory, service);
+    let trace = Trace::resume(request.headers());
     let request = request.map(|body| meter.request(body));
     let call = tower::service_fn(|request: tonic::Request<Bytes>| {
-        let (handler, meter) = (handler.clone(), meter.clone());
+        let (handler, meter, trace) = (handler.clone(), meter.clone(), trace.clone());
         async move {
             let Some(service) = service else {
                 return Err(Status::unimplemented("no such service in this version"));
@@ -170,7 +172,7 @@ async fn answer(
                 return Err(Status::failed_precondition("the call is meant for another cluster"));
             }
             let to = named(&request);
-            match handler.handle(to, service, request.into_inner()).await {
+            match trace.scope(handler.handle(to, service, request.into_inner())).await {
                 Ok(answer) => meter.admit_answer(&answer).map(|()| tonic::Response::new(answer)),
                 Err(RpcError::Refused(reason)) => Err(Status::failed_precondition(reason)),
                 Err(RpcError::Failed(reason)) => Err(Status::internal(reason)),
