@@ -2,7 +2,7 @@
 //!
 //! [`service`] receives each request and dispatches it to the file of its operation. There the request is parsed,
 //! authorised and validated, in this order (`stator_model::operations` has a type for each stage), before the operation
-//! looks up the table and calls [`Cluster`](crate::cluster::Cluster). Only authorisation yields the cluster: see `call`.
+//! looks up the table and calls [`Database`](crate::cluster::Database). Only authorisation yields the cluster: see `call`.
 
 pub mod admin;
 pub mod service;

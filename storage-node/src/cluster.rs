@@ -1,68 +1,59 @@
 //! One database out of many replica groups.
 //!
-//! Every node holds some of the groups, knows the whole catalog, and routes any request: [`Cluster`] is its handle. A
-//! request finds its table, partition and group in the catalog. The leader of the group answers it.
+//! Every node holds some of the groups, knows the whole catalog, and routes any request. A request finds its table, partition and group
+//! in the catalog. The leader of the group answers it.
 //!
-//! The rooms, from the top down. A room imports only from rooms below it, which `tests/tests/tidy/walls.rs` checks.
-//!
-//! | room | job | what would go there |
-//! |---|---|---|
-//! | `serve` | hands the messages of other nodes to the rooms | |
-//! | `upkeep` | what a node does unasked: expiry, leaders, removal, counts | |
-//! | `reshape` | splits, moves and merges partitions | |
-//! | `backups` | backups, recovery to past seconds, restores | exports, imports and bulk puts |
-//! | [`readers`] | carries changes of items to indexes, streams and the archive | another Region (ADR 0024) |
-//! | [`transactions`] | all actions on several items, or none | |
-//! | [`items`] | single reads and writes, pages of Query and Scan | |
-//! | [`control`] | plans changes of the catalog, such as CreateTable | |
-//! | `throughput` | admits and charges requests | |
-//! | `exposition` | the metrics of all nodes, as text | |
-//! | [`status`] | reports about nodes and the cluster | |
-//! | `routing` | finds the leader, and retries | |
-//! | [`handle`] | what the node holds in memory | |
-//! | [`group`] | leads a replica group: checks, confirms, logs | |
-//! | [`catalog`] | tables, partitions, groups and nodes | |
-//! | [`message`] | what nodes say to each other, as data | |
+//! [`Cluster`] is the core. Each feature is a *room*: a type in its own folder, with its state, loops, plans and metrics.
+//! [`Database`] puts them together. `ARCHITECTURE.md` lists the rooms, and `tests/tests/tidy/walls.rs` checks their order (ADR 0038).
 //!
 //! Invariant: an item changes only by a command in its group's log, which the group's leader evaluated under the item's latch.
 
-pub mod catalog;
-pub mod control;
-pub mod group;
-pub mod handle;
-pub mod items;
-pub mod message;
-pub mod readers;
-pub mod status;
-pub mod transactions;
-
+pub mod archive;
 mod backups;
-mod exposition;
+pub mod catalog;
+mod control;
+mod core;
+mod database;
+mod expiry;
+mod faults;
+mod formats;
+pub mod group;
+mod health;
+mod indexes;
+pub mod items;
+mod membership;
+pub mod message;
+pub mod options;
 mod reshape;
-mod routing;
-mod serve;
+mod rollback;
+mod scrub;
+mod sizes;
+mod status;
+pub mod streams;
+mod tables;
 mod throughput;
-mod upkeep;
+pub mod transactions;
 
 #[cfg(test)]
 mod testing;
 
+pub use self::backups::second_store::state::SecondStoreOptions;
 pub use self::catalog::{Catalog, Table};
-pub use self::control::tables::PARTITIONS_DEFAULT;
+pub use self::core::Cluster;
+pub use self::core::obstacle::{Extent, Obstacle};
+pub use self::core::routing::REQUEST_TIMEOUT;
+pub use self::database::{Database, DatabaseMetrics, DatabaseOptions};
 pub use self::group::state as group_state;
-pub use self::handle::load::PartitionLimits;
-pub use self::handle::metrics::ClusterMetrics;
-pub use self::handle::rollback::RollbackGuard;
-pub use self::handle::scrub::{Scrub, ScrubOptions};
-pub use self::handle::second_store::SecondStoreOptions;
-pub use self::handle::unbacked::UnbackedSettings;
-pub use self::handle::{Cluster, ClusterOptions, Upkeep};
 pub use self::items::page::{Page, PageQuery, PageSource, PageTexts};
 pub use self::items::write::{ItemWrite, WriteTexts};
+pub use self::membership::joining::OwnAddress;
 pub use self::message::transactions::TransactWritten;
-pub use self::readers::streams;
-pub use self::routing::REQUEST_TIMEOUT;
+pub use self::options::{PartitionLimits, ScrubOptions, Upkeep};
+pub use self::rollback::guard::RollbackGuard;
+pub(crate) use self::scrub::startup::Repair;
+pub use self::scrub::state::Scrub;
+pub use self::tables::plan::PARTITIONS_DEFAULT;
+pub use self::tables::unsupported::UnbackedSettings;
 pub use self::transactions::{
     self as transaction, TransactAction, TransactWrite, TransactionToken,
 };
-pub use self::upkeep::joining::OwnAddress;

@@ -13,7 +13,6 @@ mod options;
 mod ports;
 mod ready;
 mod regions;
-mod repair;
 mod rpc_handler;
 mod seats;
 mod transport;
@@ -30,24 +29,22 @@ use stator_kit::task::{TaskFailure, TaskOwner};
 use tokio_util::sync::CancellationToken;
 
 pub use self::backups::{BackupCopies, BackupPlace};
+use self::join::Joining;
 #[cfg(test)]
 pub(crate) use self::join::group_configs;
 pub use self::listeners::Addresses;
-pub use self::options::{DataDir, NodeOptions, Seams, Security};
-pub use self::regions::Regions;
-
-use self::join::Joining;
 use self::listeners::Listeners;
 use self::memory::Budgets;
+pub use self::options::{DataDir, NodeOptions, Seams, Security};
 use self::ports::Ports;
+pub use self::regions::Regions;
 use self::regions::keep_recorded;
-use self::repair::Repair;
 use self::rpc_handler::NodeRpc;
 use self::transport::Ways;
 use self::volume::Volume;
 use crate::api::ApiMetrics;
 use crate::checked_clock::CheckedClock;
-use crate::cluster::{Cluster, ClusterMetrics, OwnAddress, Scrub};
+use crate::cluster::{Database, DatabaseMetrics, OwnAddress, Repair, Scrub};
 use crate::disk::DiskMetrics;
 use crate::engine::Engine;
 use crate::error::StartError;
@@ -73,7 +70,7 @@ pub struct Node {
     /// Keeps the volume locked, and a temporary one in place, for as long as the node runs.
     _volume: Arc<Volume>,
     /// Empty until the node is part of its cluster.
-    cluster: Arc<OnceLock<Arc<Cluster>>>,
+    database: Arc<OnceLock<Arc<Database>>>,
     rpc: Arc<NodeRpc>,
     tasks: Tasks,
 }
@@ -125,7 +122,7 @@ impl Node {
                 clock: Arc::<CheckedClock>::clone(&clock),
             },
             _volume: Arc::clone(&volume),
-            cluster: Arc::default(),
+            database: Arc::default(),
             rpc: Arc::new(NodeRpc::new(Arc::clone(&bootstrap))),
             tasks,
         };
@@ -152,11 +149,11 @@ impl Node {
             addresses: nodes,
             cut_off,
             metrics: metrics.replication,
-            cluster_metrics: metrics.cluster,
+            cluster_metrics: metrics.database,
             registry,
             readiness: node.readiness.clone(),
             stopping: node.stopping.clone(),
-            cluster: Arc::clone(&node.cluster),
+            database: Arc::clone(&node.database),
             rpc: Arc::clone(&node.rpc),
             repair: node.repair.clone(),
             engine: Arc::clone(&node.engine),
@@ -178,8 +175,8 @@ impl Node {
     }
 
     /// The database, once the node is part of it.
-    pub fn cluster(&self) -> Option<Arc<Cluster>> {
-        self.cluster.get().cloned()
+    pub fn database(&self) -> Option<Arc<Database>> {
+        self.database.get().cloned()
     }
 
     /// Resolves when a task of the node has failed and the process has to end.
@@ -210,14 +207,14 @@ impl Node {
     }
 
     async fn stop(self, has_failed: bool) -> bool {
-        let Self { readiness, stopping, _volume, engine, repair, cluster, rpc, tasks, .. } = self;
+        let Self { readiness, stopping, _volume, engine, repair, database, rpc, tasks, .. } = self;
         // A full disk fails the engine, too, and the node should be back soon then.
-        let disk = cluster.get().and_then(|cluster| cluster.node_status().disk);
+        let disk = database.get().and_then(|database| database.status.node_status().disk);
         let is_suspect = has_failed && !disk.is_some_and(|disk| disk.is_short);
         stopping.cancel();
         readiness.set_not_ready("shutting down".to_owned());
-        if let Some(cluster) = cluster.get() {
-            let moved = cluster.drain_leaders().await;
+        if let Some(database) = database.get() {
+            let moved = database.health.drain_leaders().await;
             tracing::info!(moved, "leaderships handed away");
         }
         report("clients", tasks.clients.shutdown(DRAIN_TIMEOUT).await.overdue);
@@ -226,7 +223,7 @@ impl Node {
             replication.shutdown().await;
         }
         // The log's writer ends with the last handle to its groups.
-        drop((cluster, rpc));
+        drop((database, rpc));
         report("groups", tasks.groups.shutdown(DRAIN_TIMEOUT).await.overdue);
         if let Some(engine) = engine.get().filter(|_| is_suspect).cloned() {
             let repair = repair.clone();
@@ -259,7 +256,7 @@ fn report(owner: &str, overdue: Vec<&'static str>) {
 /// The metrics of all parts of a node, registered.
 struct Metrics {
     replication: ReplicationMetrics,
-    cluster: ClusterMetrics,
+    database: DatabaseMetrics,
     disk: DiskMetrics,
     api: ApiMetrics,
     http: ServerMetrics,
@@ -271,7 +268,7 @@ impl Metrics {
         replication.register(registry);
         Self {
             replication,
-            cluster: ClusterMetrics::register(registry),
+            database: DatabaseMetrics::register(registry),
             disk: DiskMetrics::register(registry),
             api: ApiMetrics::register(registry),
             http: ServerMetrics::register(registry.sub_registry_with_prefix("api")),

@@ -15,12 +15,11 @@ mod restore;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use axum::{Json, middleware};
+use axum::{Json, Router, middleware};
 use bytes::Bytes;
 use http::StatusCode;
 use http_body_util::{BodyExt as _, Full};
@@ -37,7 +36,7 @@ use tower::ServiceExt as _;
 pub use self::metrics::Caches;
 use self::permission::{Permitted, verify};
 use super::service::{Access, RegionalDatabases};
-use crate::cluster::Cluster;
+use crate::cluster::Database;
 use crate::formats::FormatLevel;
 use crate::identity::{Bootstrap, Outcome};
 
@@ -47,7 +46,7 @@ const RAISE_TIMEOUT: Duration = Duration::from_secs(10);
 const NODES_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub struct Admin {
-    cluster: Arc<OnceLock<Arc<Cluster>>>,
+    database: Arc<OnceLock<Arc<Database>>>,
     bootstrap: Arc<Bootstrap>,
     access: Access,
     /// The databases of other Regions, which `dev` has beside `cluster`.
@@ -60,7 +59,7 @@ pub struct Admin {
 impl Admin {
     /// The admin API in front of `cluster`, which may be filled in later.
     pub fn new(
-        cluster: Arc<OnceLock<Arc<Cluster>>>,
+        database: Arc<OnceLock<Arc<Database>>>,
         bootstrap: Arc<Bootstrap>,
         access: Access,
         others: Option<Arc<dyn RegionalDatabases>>,
@@ -68,13 +67,13 @@ impl Admin {
         clock: Arc<dyn WallClock>,
     ) -> Arc<Self> {
         let restoring = restore::ClusterRestore::default();
-        Arc::new(Self { cluster, bootstrap, access, others, caches, clock, restoring })
+        Arc::new(Self { database, bootstrap, access, others, caches, clock, restoring })
     }
 
     /// The router has no state: a handler gets the `Admin` only from the permission check.
     pub fn router(self: Arc<Self>) -> Router {
         Router::new()
-            .route("/v1/cluster", get(cluster))
+            .route("/v1/cluster", get(database))
             .route("/v1/node", get(node))
             .route("/v1/metrics", get(metrics::metrics))
             .route("/v1/nodes/{name}/drain-leaders", post(drain_leaders))
@@ -101,8 +100,8 @@ impl Admin {
     }
 
     fn node_status(&self) -> NodeStatus {
-        if let Some(cluster) = self.cluster.get() {
-            return cluster.node_status();
+        if let Some(database) = self.database.get() {
+            return database.status.node_status();
         }
         let (state, reason) = match &*self.bootstrap.outcome().borrow() {
             Outcome::NotVoting(reason) => (NodeState::NotVoting, reason.clone()),
@@ -132,11 +131,13 @@ pub(super) async fn answer(
     http::Response::from_parts(parts, Full::new(body))
 }
 
-async fn cluster(admin: Permitted) -> Response {
-    match admin.cluster.get() {
-        Some(cluster) => {
-            let (status, backup_store) =
-                tokio::join!(cluster.cluster_status(), cluster.backup_store_status());
+async fn database(admin: Permitted) -> Response {
+    match admin.database.get() {
+        Some(database) => {
+            let (status, backup_store) = tokio::join!(
+                database.cluster.cluster_status(),
+                database.backups.backup_store_status()
+            );
             Json(ClusterStatus { backup_store, ..status }.with_findings()).into_response()
         }
         // A node without a cluster only knows itself. The empty cluster id says that there is no cluster.
@@ -153,50 +154,50 @@ async fn node(admin: Permitted) -> Response {
 }
 
 async fn drain_leaders(admin: Permitted, Path(name): Path<String>) -> Response {
-    let Some(cluster) = admin.cluster.get() else {
+    let Some(database) = admin.database.get() else {
         return plain(StatusCode::SERVICE_UNAVAILABLE, "this node is not part of a cluster");
     };
-    let Some(node) = cluster.node_named(&name) else {
+    let Some(node) = database.cluster.node_named(&name) else {
         return plain(StatusCode::NOT_FOUND, "no node of this name");
     };
-    match cluster.drain_leaders_of(node).await {
+    match database.health.drain_leaders_of(node).await {
         Some(moved_leaders) => Json(DrainLeadersResponse { moved_leaders }).into_response(),
         None => plain(StatusCode::BAD_GATEWAY, "the node does not answer"),
     }
 }
 
 async fn partitions(admin: Permitted, Path(name): Path<String>) -> Response {
-    let Some(cluster) = admin.cluster.get() else { return ask_another() };
-    match cluster.partitions_of(&name, Instant::now() + NODES_TIMEOUT).await {
+    let Some(database) = admin.database.get() else { return ask_another() };
+    match database.reshape.partitions_of(&name, Instant::now() + NODES_TIMEOUT).await {
         Ok(None) => plain(StatusCode::NOT_FOUND, "no table of this name"),
         report => answer_with(report),
     }
 }
 
 async fn replace_node(admin: Permitted, Path(name): Path<String>) -> Response {
-    let Some(cluster) = admin.cluster.get() else { return ask_another() };
-    answer_with(cluster.replace_node(&name, Instant::now() + NODES_TIMEOUT).await)
+    let Some(database) = admin.database.get() else { return ask_another() };
+    answer_with(database.membership.replace_node(&name, Instant::now() + NODES_TIMEOUT).await)
 }
 
 async fn remove_node(admin: Permitted, Path(name): Path<String>) -> Response {
-    let Some(cluster) = admin.cluster.get() else { return ask_another() };
-    answer_with(cluster.remove_node(&name, Instant::now() + NODES_TIMEOUT).await)
+    let Some(database) = admin.database.get() else { return ask_another() };
+    answer_with(database.membership.remove_node(&name, Instant::now() + NODES_TIMEOUT).await)
 }
 
 async fn keep_node(admin: Permitted, Path(name): Path<String>) -> Response {
-    let Some(cluster) = admin.cluster.get() else { return ask_another() };
-    answer_with(cluster.keep_node(&name, Instant::now() + NODES_TIMEOUT).await)
+    let Some(database) = admin.database.get() else { return ask_another() };
+    answer_with(database.membership.keep_node(&name, Instant::now() + NODES_TIMEOUT).await)
 }
 
 async fn choose_state(admin: Permitted, body: Bytes) -> Response {
-    let Some(cluster) = admin.cluster.get() else { return ask_another() };
+    let Some(database) = admin.database.get() else { return ask_another() };
     let request = if body.is_empty() {
         Ok(ChooseStateRequest::default())
     } else {
         serde_json::from_slice(&body)
     };
     match request {
-        Ok(request) => answer_with(cluster.choose_state(&request).await),
+        Ok(request) => answer_with(database.rollbacks.choose_state(&request).await),
         Err(problem) => {
             refuse(&ApiError::validation(format!("The body cannot be read: {problem}")))
         }
@@ -204,8 +205,8 @@ async fn choose_state(admin: Permitted, body: Bytes) -> Response {
 }
 
 async fn scrub(admin: Permitted) -> Response {
-    let Some(cluster) = admin.cluster.get() else { return ask_another() };
-    Json(cluster.scrub_now().await).into_response()
+    let Some(database) = admin.database.get() else { return ask_another() };
+    Json(database.scrubber.scrub_now().await).into_response()
 }
 
 fn ask_another() -> Response {
@@ -220,14 +221,14 @@ fn answer_with<T: Serialize>(answer: Result<T, ApiError>) -> Response {
 }
 
 async fn raise_formats(admin: Permitted, Path(level): Path<u8>) -> Response {
-    let Some(cluster) = admin.cluster.get() else {
+    let Some(database) = admin.database.get() else {
         return plain(StatusCode::SERVICE_UNAVAILABLE, "this node is not part of a cluster");
     };
     let Some(level) = FormatLevel::of(level) else {
         return plain(StatusCode::BAD_REQUEST, "format levels begin with 1");
     };
     let deadline = Instant::now() + RAISE_TIMEOUT;
-    match cluster.raise_formats(level, deadline).await {
+    match database.formats.raise_formats(level, deadline).await {
         Ok(raised) => {
             if let Some(others) = &admin.others {
                 others.raise_formats(level, deadline).await;

@@ -24,18 +24,18 @@ pub(super) async fn create(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
 pub(super) async fn describe(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let arn = DescribeBackupRequest::parse(gate.body())?.backup_arn;
     let call = gate.authorize(Operation::DescribeBackup.action(), &arn)?;
-    call.cluster.refresh_store_view().await;
+    call.database.backups.refresh_store_view().await;
     newest_catalog(&call).await?;
-    let backup_description = call.cluster.describe_backup(&arn)?;
+    let backup_description = call.database.backups.describe_backup(&arn)?;
     Ok(DescribeBackupResponse { backup_description }.to_json().into())
 }
 
 pub(super) async fn list(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = ListBackupsRequest::parse(gate.body())?;
     let call = gate.authorize(Operation::ListBackups.action(), "*")?;
-    call.cluster.refresh_store_view().await;
+    call.database.backups.refresh_store_view().await;
     newest_catalog(&call).await?;
-    Ok(call.cluster.list_backups(&request).to_json().into())
+    Ok(call.database.backups.list_backups(&request).to_json().into())
 }
 
 pub(super) async fn delete(gate: &Gate<'_>) -> Result<Bytes, ApiError> {

@@ -83,7 +83,7 @@ async fn read_tables(
             answers.push(TableAnswer::default());
             continue;
         }
-        match call.cluster.admit_many(&read.table, &read.keys) {
+        match call.database.items.admit_many(&read.table, &read.keys) {
             Ok(()) => answers.push(read_table(call, read, &mut rounds).await?),
             Err(error) if error.is_throttled() => {
                 answers.push(TableAnswer::default());
@@ -109,7 +109,8 @@ async fn read_table(
     while !left.is_empty() {
         let (keys, rest) = left.split_at(rounds.reserve(call, left.len()).await?);
         left = rest;
-        let items = call.cluster.get_many(&read.table, keys, consistent, call.deadline).await?;
+        let items =
+            call.database.items.get_many(&read.table, keys, consistent, call.deadline).await?;
         rounds.reserve_for(call, &items).await?;
         for stored in items {
             let size = stored.as_ref().map_or(0, |stored| stored.size_bytes);

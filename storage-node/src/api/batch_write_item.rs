@@ -50,7 +50,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let mut request = request.into_request();
     let mut by_table = std::mem::take(&mut request.request_items);
     let writes = checked_writes(&call, &mut by_table).await?;
-    let running = writes.iter().map(|one| call.cluster.write(&one.write, call.deadline));
+    let running = writes.iter().map(|one| call.database.items.write(&one.write, call.deadline));
     let results = futures::future::join_all(running).await;
 
     let mut done: BTreeMap<&str, Done<'_>> = BTreeMap::new();

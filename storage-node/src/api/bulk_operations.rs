@@ -25,14 +25,14 @@ pub(super) async fn start(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = StartBulkPutItemsRequest::parse(gate.body())?;
     gate.authorize(START, &all(gate))?;
     let call = gate.authorize_table(PUT, gate.table_name(&request.table_name)?)?;
-    call.cluster.start_bulk_put(&request, call.deadline).await
+    call.database.backups.start_bulk_put(&request, call.deadline).await
 }
 
 pub(super) async fn describe(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let arn = DescribeBulkOperationRequest::parse(gate.body())?.bulk_operation_arn;
     let call = gate.authorize(Operation::DescribeBulkOperation.action(), &arn)?;
     newest_catalog(&call).await?;
-    let bulk_operation_description = call.cluster.describe_bulk_put(&arn)?;
+    let bulk_operation_description = call.database.backups.describe_bulk_put(&arn)?;
     Ok(DescribeBulkOperationResponse { bulk_operation_description }.to_json().into())
 }
 
@@ -40,11 +40,11 @@ pub(super) async fn list(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = ListBulkOperationsRequest::parse(gate.body())?;
     let call = gate.authorize(Operation::ListBulkOperations.action(), &all(gate))?;
     newest_catalog(&call).await?;
-    Ok(call.cluster.list_bulk_puts(&request)?.to_json().into())
+    Ok(call.database.backups.list_bulk_puts(&request)?.to_json().into())
 }
 
 pub(super) async fn cancel(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let arn = CancelBulkOperationRequest::parse(gate.body())?.bulk_operation_arn;
     let call = gate.authorize(Operation::CancelBulkOperation.action(), &arn)?;
-    call.cluster.cancel_bulk_put(arn, call.deadline).await
+    call.database.backups.cancel_bulk_put(arn, call.deadline).await
 }

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::cluster::catalog::table::table_arn;
 use crate::cluster::message::ControlOperation;
-use crate::cluster::{Cluster, REQUEST_TIMEOUT};
+use crate::cluster::{Database, REQUEST_TIMEOUT};
 
 /// An authenticated request that is not authorised yet. It shows nothing of the catalog or of any table.
 pub(super) struct Gate<'a>(Call<'a>);
@@ -22,7 +22,7 @@ pub(super) struct Gate<'a>(Call<'a>);
 /// A request that has passed at least one permission check.
 #[derive(Clone)]
 pub(super) struct Call<'a> {
-    pub(super) cluster: &'a Arc<Cluster>,
+    pub(super) database: &'a Arc<Database>,
     pub(super) principal: &'a Principal,
     /// Private, so that no other module can construct a `Call`.
     body: &'a Bytes,
@@ -36,14 +36,14 @@ pub(super) struct Call<'a> {
 impl<'a> Gate<'a> {
     /// Starts the request's timeout.
     pub(super) fn new(
-        cluster: &'a Arc<Cluster>,
+        database: &'a Arc<Database>,
         principal: &'a Principal,
         body: &'a Bytes,
         host: Option<&'a str>,
         memory: &'a Reservation,
     ) -> Self {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        Self(Call { cluster, principal, body, deadline, host, memory })
+        Self(Call { database, principal, body, deadline, host, memory })
     }
 
     pub(super) fn body(&self) -> &'a Bytes {
@@ -55,19 +55,19 @@ impl<'a> Gate<'a> {
     }
 
     pub(super) fn region(&self) -> &str {
-        self.0.cluster.region()
+        self.0.database.cluster.region()
     }
 
     pub(super) fn account_id(&self) -> &str {
-        self.0.cluster.account_id()
+        self.0.database.cluster.account_id()
     }
 
     pub(super) fn cluster_id(&self) -> u128 {
-        self.0.cluster.identity().founding.cluster_id
+        self.0.database.cluster.identity().founding.cluster_id
     }
 
     pub(super) fn now_millis(&self) -> u64 {
-        self.0.cluster.now_millis()
+        self.0.database.cluster.now_millis()
     }
 
     /// See [`Call::table_name`].
@@ -142,7 +142,7 @@ fn nothing_to_authorize() -> ApiError {
 impl Call<'_> {
     /// Runs the operation on the leader of the catalog.
     pub(super) async fn control(&self, operation: ControlOperation) -> Result<Bytes, ApiError> {
-        self.cluster.control(operation, self.body.clone(), self.deadline).await
+        self.database.cluster.control(operation, self.body.clone(), self.deadline).await
     }
 
     /// The table's name in a `TableName` member, which may be a whole ARN.
@@ -155,9 +155,9 @@ impl Call<'_> {
         };
         let ours = rest
             .strip_prefix("aws:dynamodb:")
-            .and_then(|rest| rest.strip_prefix(self.cluster.region()))
+            .and_then(|rest| rest.strip_prefix(self.database.cluster.region()))
             .and_then(|rest| rest.strip_prefix(':'))
-            .and_then(|rest| rest.strip_prefix(self.cluster.account_id()))
+            .and_then(|rest| rest.strip_prefix(self.database.cluster.account_id()))
             .and_then(|rest| rest.strip_prefix(":table/"));
         ours.ok_or_else(ApiError::not_found)
     }

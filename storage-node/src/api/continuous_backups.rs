@@ -16,12 +16,12 @@ pub(super) async fn update(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let name = gate.table_name(&request.table_name)?;
     let call = gate.authorize_table(Operation::UpdateContinuousBackups.action(), name)?;
     call.control(ControlOperation::UpdateContinuousBackups).await?;
-    Ok(call.cluster.continuous_backups_soon(name, call.deadline).await?.to_json().into())
+    Ok(call.database.backups.continuous_backups_soon(name, call.deadline).await?.to_json().into())
 }
 
 pub(super) async fn describe(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let given = DescribeContinuousBackupsRequest::parse(gate.body())?.table_name;
     let operation = Operation::DescribeContinuousBackups;
     let (call, table) = described_table(gate, operation, &given, backup_table_not_found).await?;
-    Ok(call.cluster.continuous_backups(&table).await.to_json().into())
+    Ok(call.database.backups.continuous_backups(&table).await.to_json().into())
 }

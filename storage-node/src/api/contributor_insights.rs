@@ -30,7 +30,7 @@ pub(super) async fn list(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = ListContributorInsightsRequest::parse(gate.body())?;
     let call = gate.authorize(Operation::ListContributorInsights.action(), "*")?;
     newest_catalog(&call).await?;
-    let state = call.cluster.catalog().current();
+    let state = call.database.cluster.catalog().current();
     let tables = match &request.table_name {
         None => state.tables.values().filter(|table| !table.row.is_hidden()).cloned().collect(),
         Some(given) => {

@@ -18,8 +18,9 @@ pub(super) fn limits(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
 pub(super) fn endpoints(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     parse_no_members(gate.body())?;
     let call = gate.authorize(Operation::DescribeEndpoints.action(), "*")?;
-    let address = call
-        .host
-        .map_or_else(|| format!("dynamodb.{}.amazonaws.com", call.cluster.region()), str::to_owned);
+    let address = call.host.map_or_else(
+        || format!("dynamodb.{}.amazonaws.com", call.database.cluster.region()),
+        str::to_owned,
+    );
     Ok(DescribeEndpointsResponse { address }.to_json().into())
 }

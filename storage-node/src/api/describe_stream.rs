@@ -64,7 +64,7 @@ async fn whole_lineage(
     loop {
         newest_catalog(call).await?;
         let source = find_stream(call, arn).await?;
-        let shards = call.cluster.stream_shards(&source, call.deadline).await?;
+        let shards = call.database.streams.stream_shards(&source, call.deadline).await?;
         let shards: BTreeMap<_, _> = shards.into_iter().collect();
         let mut last =
             source.partitions.iter().filter_map(|row| shards.get(&row.partition_id)?.last());

@@ -13,7 +13,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let operation = Operation::DescribeTable;
     let found = described_table(gate, operation, &given, ApiError::table_not_found).await;
     let (call, table) = found.map_err(|error| with_failed_restore(gate, error, &given))?;
-    Ok(DescribeTableResponse { table: call.cluster.describe(&table) }.to_json().into())
+    Ok(DescribeTableResponse { table: call.database.tables.describe(&table) }.to_json().into())
 }
 
 /// Whoever waits for a restored table asks for it until it is active. If it is gone, that is the place to say why.
@@ -22,7 +22,7 @@ fn with_failed_restore(gate: &Gate<'_>, mut error: ApiError, given: &str) -> Api
     let Ok(call) = gate.authorize_table(Operation::DescribeTable.action(), name) else {
         return error;
     };
-    let state = call.cluster.catalog().current();
+    let state = call.database.cluster.catalog().current();
     if error.code == ErrorCode::ResourceNotFoundException
         && let Some(reason) = state.failed_restore(name)
         && let Some(message) = &mut error.message

@@ -17,14 +17,14 @@ pub(super) async fn begin(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
         .table_name(&request.table_arn)
         .map_err(|_| backup_table_not_found(&request.table_arn))?;
     let call = gate.authorize_table(Operation::ExportTableToPointInTime.action(), name)?;
-    call.cluster.export_table(&request, call.deadline).await
+    call.database.backups.export_table(&request, call.deadline).await
 }
 
 pub(super) async fn describe(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let arn = DescribeExportRequest::parse(gate.body())?.export_arn;
     let call = gate.authorize(Operation::DescribeExport.action(), &arn)?;
     newest_catalog(&call).await?;
-    let export_description = call.cluster.describe_export(&arn)?;
+    let export_description = call.database.backups.describe_export(&arn)?;
     Ok(DescribeExportResponse { export_description }.to_json().into())
 }
 
@@ -32,5 +32,5 @@ pub(super) async fn list(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = ListExportsRequest::parse(gate.body())?;
     let call = gate.authorize(Operation::ListExports.action(), "*")?;
     newest_catalog(&call).await?;
-    Ok(call.cluster.list_exports(&request)?.to_json().into())
+    Ok(call.database.backups.list_exports(&request)?.to_json().into())
 }

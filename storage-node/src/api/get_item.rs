@@ -21,7 +21,8 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     if let Some(projection) = &projection {
         projection.check_key_attributes_scalar(&table.key_schema)?;
     }
-    let stored = call.cluster.get(&table, &key, request.consistent_read, call.deadline).await?;
+    let stored =
+        call.database.items.get(&table, &key, request.consistent_read, call.deadline).await?;
     let size = stored.as_ref().map_or(0, |stored| stored.size_bytes);
     // JSON adds quotes, names of types and escapes: about a quarter for typical items.
     let mut body = Body::begin(size + size / 4 + 64);

@@ -30,7 +30,8 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let shard = (place.start_millis, place.partition_id);
     let limit = u32::try_from(request.page_length()).unwrap_or(u32::MAX);
     let page = call
-        .cluster
+        .database
+        .streams
         .stream_records(&source, shard, place.from, place.since_millis, limit, call.deadline)
         .await?;
     let records = page
@@ -54,7 +55,11 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
         next_shard_iterator: (!page.at_end).then(|| next.to_iterator(arn, cluster_id)),
     };
     let answer = Bytes::from(response.to_json());
-    call.cluster.count_returned_records(&source.table_name, response.records.len(), &answer);
+    call.database.throughput.count_returned_records(
+        &source.table_name,
+        response.records.len(),
+        &answer,
+    );
     Ok(answer)
 }
 
@@ -81,7 +86,7 @@ fn record(
             StreamEvent::Modify => RecordEvent::Modify,
             StreamEvent::Remove => RecordEvent::Remove,
         },
-        aws_region: call.cluster.region().to_owned(),
+        aws_region: call.database.cluster.region().to_owned(),
         approximate_creation_date_time: Hlc(stored.hlc).millis() / 1_000,
         keys: decode_attributes(&stored.keys)?,
         new_image: image(&stored.new_image)?,

@@ -17,7 +17,7 @@ use crate::table::shards::{parse_sequence_number, parse_shard_id};
 pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = GetShardIteratorRequest::parse(gate.body())?;
     let call = gate.authorize(Operation::GetShardIterator.action(), &request.stream_arn)?;
-    let now_millis = call.cluster.now_millis();
+    let now_millis = call.database.cluster.now_millis();
     let (place, since_millis) = place(&request.start, now_millis)?;
     let source =
         find_stream(&call, &request.stream_arn).await.map_err(|error| match error.code {
@@ -27,7 +27,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
             _ => error,
         })?;
     let shard = parse_shard_id(&request.shard_id).ok_or_else(no_such_shard)?;
-    let from = call.cluster.stream_place(&source, shard, place, call.deadline).await?;
+    let from = call.database.streams.stream_place(&source, shard, place, call.deadline).await?;
     let place = ShardPlace {
         storage_id: source.storage_id,
         enabled_millis: source.row.enabled_millis,

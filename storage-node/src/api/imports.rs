@@ -14,14 +14,14 @@ pub(super) async fn begin(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = ImportTableRequest::parse(gate.body())?;
     let call =
         gate.authorize_table(Operation::ImportTable.action(), &request.settings.table_name)?;
-    call.cluster.import_table(&request, call.deadline).await
+    call.database.backups.import_table(&request, call.deadline).await
 }
 
 pub(super) async fn describe(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let arn = DescribeImportRequest::parse(gate.body())?.import_arn;
     let call = gate.authorize(Operation::DescribeImport.action(), &arn)?;
     newest_catalog(&call).await?;
-    let import_table_description = call.cluster.describe_import(&arn)?;
+    let import_table_description = call.database.backups.describe_import(&arn)?;
     Ok(DescribeImportResponse { import_table_description }.to_json().into())
 }
 
@@ -29,5 +29,5 @@ pub(super) async fn list(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = ListImportsRequest::parse(gate.body())?;
     let call = gate.authorize(Operation::ListImports.action(), "*")?;
     newest_catalog(&call).await?;
-    Ok(call.cluster.list_imports(&request)?.to_json().into())
+    Ok(call.database.backups.list_imports(&request)?.to_json().into())
 }

@@ -14,7 +14,8 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let table = request.table_name.as_deref().map(|given| gate.table_name(given)).transpose()?;
     newest_catalog(&call).await?;
     let mut streams: Vec<StreamSummary> = call
-        .cluster
+        .database
+        .streams
         .streams(table)
         .iter()
         .map(|source| StreamSummary {

@@ -13,7 +13,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = ListTablesRequest::parse(gate.body())?;
     let call = gate.authorize(Operation::ListTables.action(), "*")?;
     newest_catalog(&call).await?;
-    let state = call.cluster.catalog().current();
+    let state = call.database.cluster.catalog().current();
     let after = match &request.exclusive_start_table_name {
         Some(name) => Bound::Excluded(name.as_str()),
         None => Bound::Unbounded,

@@ -49,13 +49,13 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     )?;
     let range = range_after(hash, range, start, is_forward)?;
     let query = page_query(&options, filter, projection, texts, !is_forward);
-    let mut page = call.cluster.query(source, hash, range, &query, call.deadline).await?;
+    let mut page = call.database.items.query(source, hash, range, &query, call.deadline).await?;
     if index.is_none() && table.key_schema.sort_key.is_none() {
         // There is at most one item, so no next page could begin after it.
         page.last_key = None;
     }
     let answer = response(&page, index, &options, &table_name);
-    call.cluster.count_returned(&table.row.name, "Query", page.count, &answer);
+    call.database.throughput.count_returned(&table.row.name, "Query", page.count, &answer);
     Ok(answer)
 }
 

@@ -37,12 +37,12 @@ pub(super) async fn table_with(
 ) -> Result<Arc<Table>, ApiError> {
     let mut table = active_table(call, name).await?;
     if index(&table, index_name, false).is_err() {
-        call.cluster.barrier(call.deadline).await?;
+        call.database.cluster.barrier(call.deadline).await?;
         table = active_table(call, name).await?;
     }
     let index = index_name.and_then(|name| table.index(name));
     if index.is_some_and(|index| !index.is_local) {
-        call.cluster.indexes_follow(&table).await;
+        call.database.indexes.indexes_follow(&table).await;
     }
     Ok(table)
 }

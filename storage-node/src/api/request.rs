@@ -25,11 +25,14 @@ const NEWEST_WITHIN: Duration = Duration::from_secs(4);
 /// ResourceNotFoundException, or a 500 when the newest catalog is out of reach.
 pub(super) async fn active_table(call: &Call<'_>, given: &str) -> Result<Arc<Table>, ApiError> {
     let name = call.table_name(given)?;
-    if let Some(table) = call.cluster.catalog().table(name).filter(|table| table.is_active()) {
+    if let Some(table) =
+        call.database.cluster.catalog().table(name).filter(|table| table.is_active())
+    {
         return Ok(table);
     }
-    call.cluster.barrier(call.deadline).await?;
-    call.cluster
+    call.database.cluster.barrier(call.deadline).await?;
+    call.database
+        .cluster
         .catalog()
         .table(name)
         .filter(|table| table.is_active())
@@ -43,9 +46,9 @@ pub(super) async fn active_table(call: &Call<'_>, given: &str) -> Result<Arc<Tab
 /// A 500 when this node has never seen a catalog and gets none.
 pub(super) async fn newest_catalog(call: &Call<'_>) -> Result<(), ApiError> {
     let soon = call.deadline.min(Instant::now() + NEWEST_WITHIN);
-    match call.cluster.barrier(soon).await {
+    match call.database.cluster.barrier(soon).await {
         Ok(()) => Ok(()),
-        Err(error) if call.cluster.catalog().current().version == 0 => Err(error),
+        Err(error) if call.database.cluster.catalog().current().version == 0 => Err(error),
         Err(_) => Ok(()),
     }
 }
@@ -63,7 +66,7 @@ pub(super) async fn described_table<'a>(
     let name = gate.table_name(given)?;
     let call = gate.authorize_table(operation.action(), name)?;
     newest_catalog(&call).await?;
-    let table = call.cluster.catalog().table(name).ok_or_else(|| not_found(name))?;
+    let table = call.database.cluster.catalog().table(name).ok_or_else(|| not_found(name))?;
     Ok((call, table))
 }
 

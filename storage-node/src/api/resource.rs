@@ -20,7 +20,7 @@ pub(super) async fn table_of<'a>(
 ) -> Result<Option<(Arc<Table>, &'a str)>, ApiError> {
     newest_catalog(call).await?;
     let parts = ResourceArn::parse(arn);
-    let table = parts.and_then(|arn| call.cluster.catalog().table(arn.table.table_name));
+    let table = parts.and_then(|arn| call.database.cluster.catalog().table(arn.table.table_name));
     Ok(table.and_then(|table| {
         let part = table.part_named(arn)?;
         Some((table, part))

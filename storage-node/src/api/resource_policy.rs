@@ -22,10 +22,11 @@ pub(super) async fn get(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let action = Operation::GetResourcePolicy.action();
     let call = gate.authorize(action, &request.resource_arn)?;
     let arn = &request.resource_arn;
-    let parts = ResourceArn::own(arn, call.cluster.region(), call.cluster.account_id())?;
+    let parts =
+        ResourceArn::own(arn, call.database.cluster.region(), call.database.cluster.account_id())?;
     newest_catalog(&call).await?;
     let name = parts.table.table_name;
-    let table = call.cluster.catalog().table(name);
+    let table = call.database.cluster.catalog().table(name);
     let table = table.ok_or_else(|| ApiError::table_not_found(name))?;
     Ok(table.resource_policy(arn, parts)?.to_json().into())
 }

@@ -16,7 +16,7 @@ pub(super) async fn from_backup(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let action = Operation::RestoreTableFromBackup.action();
     gate.authorize(action, &request.backup_arn)?;
     let call = gate.authorize_table(action, &request.target_table_name)?;
-    call.cluster.restore_from_backup(&request, call.deadline).await
+    call.database.backups.restore_from_backup(&request, call.deadline).await
 }
 
 pub(super) async fn to_point_in_time(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
@@ -26,5 +26,5 @@ pub(super) async fn to_point_in_time(gate: &Gate<'_>) -> Result<Bytes, ApiError>
     let name = gate.table_name(given).map_err(|_| backup_table_not_found(table_name_of(given)))?;
     gate.authorize_table(action, name)?;
     let call = gate.authorize_table(action, &request.target_table_name)?;
-    call.cluster.restore_to_point_in_time(&request, call.deadline).await
+    call.database.backups.restore_to_point_in_time(&request, call.deadline).await
 }

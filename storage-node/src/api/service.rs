@@ -18,8 +18,6 @@ use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
-pub use stator_front::Access;
-pub(crate) use stator_front::not_verified;
 use stator_front::{ApiCall, Front, Received, decompressed, operation, read_request, throttled};
 use stator_kit::clock::WallClock;
 use stator_kit::memory::{Budget, Reservation};
@@ -30,9 +28,12 @@ use tokio::time::Instant;
 
 use super::call::Gate;
 use super::memory::is_large_read;
-pub use super::metrics::ApiMetrics;
-use crate::cluster::Cluster;
+use crate::cluster::Database;
 use crate::formats::FormatLevel;
+pub use stator_front::Access;
+pub(crate) use stator_front::not_verified;
+
+pub use super::metrics::ApiMetrics;
 
 /// Headers of an answer that a browser shows to the program that has called.
 const EXPOSED_HEADERS: HeaderValue =
@@ -44,7 +45,7 @@ const ADMIN_REQUEST_BYTES: usize = 64 * 1024;
 /// Finds the databases of other Regions than the node's own.
 pub trait RegionalDatabases: Send + Sync {
     /// The database of that Region, which is made if there is none.
-    fn database<'a>(&'a self, region: &'a str) -> BoxFuture<'a, Result<Arc<Cluster>, ApiError>>;
+    fn database<'a>(&'a self, region: &'a str) -> BoxFuture<'a, Result<Arc<Database>, ApiError>>;
 
     /// Raises the formats of all of them to `level`, that of the node's own database. Waits for those that are open; the others
     /// follow when they are opened.
@@ -64,7 +65,7 @@ pub enum Port {
 /// What one port of a node answers.
 pub struct Api {
     /// Empty until the node is part of a cluster.
-    cluster: Arc<OnceLock<Arc<Cluster>>>,
+    database: Arc<OnceLock<Arc<Database>>>,
     front: Front,
     /// The Region of `cluster`.
     region: String,
@@ -79,7 +80,7 @@ pub struct Api {
 impl Api {
     /// The API in front of `cluster`, which may be filled in later.
     pub fn new(
-        cluster: Arc<OnceLock<Arc<Cluster>>>,
+        database: Arc<OnceLock<Arc<Database>>>,
         access: Access,
         region: String,
         others: Option<Arc<dyn RegionalDatabases>>,
@@ -95,7 +96,7 @@ impl Api {
         };
         let front = Front::new(access, clock, random);
         let memory = Budget::default();
-        Self { cluster, front, region, others, port: Port::Api, console, metrics, memory }
+        Self { database, front, region, others, port: Port::Api, console, metrics, memory }
     }
 
     /// Bounds the memory of requests in flight.
@@ -206,17 +207,17 @@ impl Api {
         let body = decompressed(&parts.headers, body, memory).await?;
         let elsewhere;
         let region = caller.claimed_region.filter(|region| *region != self.region);
-        let cluster = match (region, &self.others) {
+        let database = match (region, &self.others) {
             (Some(region), Some(others)) => {
                 elsewhere = others.database(&region).await?;
                 &elsewhere
             }
             _ => self
-                .cluster
+                .database
                 .get()
                 .ok_or_else(|| ApiError::unavailable("This node is not part of a cluster yet"))?,
         };
-        let gate = Gate::new(cluster, &caller.principal, &body, host(parts), memory);
+        let gate = Gate::new(database, &caller.principal, &body, host(parts), memory);
         let answer = dispatch(operation, &gate).await?;
         // The body must not stay in memory while the answer waits for room.
         drop(body);

@@ -14,21 +14,23 @@ use crate::cluster::streams::StreamSource;
 /// ValidationException for text that is not a stream's ARN, ResourceNotFoundException for an unknown stream.
 pub(super) async fn find_stream(call: &Call<'_>, arn: &str) -> Result<StreamSource, ApiError> {
     let parts = StreamArn::parse(arn)?;
-    let cluster = call.cluster;
-    let is_ours = parts.region == cluster.region() && parts.account_id == cluster.account_id();
+    let database = call.database;
+    let is_ours = parts.region == database.cluster.region()
+        && parts.account_id == database.cluster.account_id();
     if !is_ours {
         return Err(no_such_stream(arn));
     }
-    if let Some(source) = cluster.stream(parts.table_name, parts.label) {
+    if let Some(source) = database.streams.stream(parts.table_name, parts.label) {
         return Ok(source);
     }
     newest_catalog(call).await?;
-    cluster.stream(parts.table_name, parts.label).ok_or_else(|| no_such_stream(arn))
+    database.streams.stream(parts.table_name, parts.label).ok_or_else(|| no_such_stream(arn))
 }
 
 pub(super) fn stream_arn(call: &Call<'_>, source: &StreamSource) -> String {
-    let cluster = call.cluster;
-    let table = table_arn(cluster.region(), cluster.account_id(), &source.table_name);
+    let database = call.database;
+    let table =
+        table_arn(database.cluster.region(), database.cluster.account_id(), &source.table_name);
     format!("{table}/stream/{}", source.label())
 }
 

@@ -38,7 +38,7 @@ pub(super) async fn list(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
             ErrorCode::AccessDeniedException,
             format!(
                 "User: arn:aws:iam::{}:user/{} is not authorized to perform: {action} on resource: {}",
-                call.cluster.account_id(),
+                call.database.cluster.account_id(),
                 call.principal.name(),
                 request.resource_arn
             ),

@@ -35,7 +35,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let actions =
         parts.map(|((item, expressions), (table, key))| action(item, expressions, table, key));
     let transaction = TransactWrite { actions: actions.collect(), token };
-    let written = call.cluster.transact_write(&transaction, call.deadline).await?;
+    let written = call.database.transactions.transact_write(&transaction, call.deadline).await?;
     let mut body = Body::begin(64);
     transact_capacity::written(&mut body, request.return_consumed_capacity, &names, &written);
     let mut collections = Collections::default();

@@ -139,7 +139,7 @@ pub(super) async fn read<S>(
 ) -> Result<Bytes, ApiError> {
     // The limit of 4 MB is checked only when all items have been read.
     let deadline = call.deadline_after_reserving(keys.len() * ITEM_SIZE_BYTES_MAX).await?;
-    let items = call.cluster.transact_get(keys, deadline).await?;
+    let items = call.database.transactions.transact_get(keys, deadline).await?;
     let sizes = || items.iter().map(|item| item.as_ref().map_or(0, |stored| stored.size_bytes));
     TransactGetItemsRequest::check_returned_sizes(sizes())?;
     let total: usize = sizes().sum();

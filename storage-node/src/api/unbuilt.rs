@@ -18,7 +18,7 @@ pub(super) async fn run(operation: Operation, gate: &Gate<'_>) -> Result<Bytes, 
             gate.table_name(given).map_err(|_| request.table_not_found(table_name_of(given)))?;
         let call = gate.authorize_table(action, name)?;
         newest_catalog(&call).await?;
-        call.cluster.catalog().table(name).ok_or_else(|| request.table_not_found(name))?;
+        call.database.cluster.catalog().table(name).ok_or_else(|| request.table_not_found(name))?;
     } else {
         gate.authorize(action, "*")?;
     }

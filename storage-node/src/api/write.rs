@@ -50,7 +50,7 @@ pub(super) async fn run(mut call: Call<'_>, write: ValidatedWrite) -> Result<Byt
         on_failure: options.return_values_on_condition_check_failure,
     };
     let item_write = terms.write(table, key, action);
-    let outcome = call.cluster.write(&item_write, call.deadline).await?;
+    let outcome = call.database.items.write(&item_write, call.deadline).await?;
     response(&outcome, &item_write, options, &write.table_name)
 }
 

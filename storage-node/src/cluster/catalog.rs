@@ -86,6 +86,10 @@ pub struct Catalog {
     /// Held while the copy is rebuilt, so that an older version never replaces a newer one.
     rebuilding: Mutex<()>,
     versions: watch::Sender<u64>,
+    /// The leader of the meta group holds it while it changes the catalog.
+    pub(super) latch: Arc<tokio::sync::Mutex<()>>,
+    /// Number and bytes of the items of all tables, as last counted.
+    pub(super) sizes: Mutex<Arc<sizes::Sizes>>,
 }
 
 impl Catalog {
@@ -99,6 +103,8 @@ impl Catalog {
             current: RwLock::default(),
             rebuilding: Mutex::new(()),
             versions: watch::channel(0).0,
+            latch: Arc::default(),
+            sizes: Mutex::default(),
         };
         catalog.refresh()?;
         Ok(catalog)

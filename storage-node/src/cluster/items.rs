@@ -11,3 +11,19 @@ pub mod page;
 pub(in crate::cluster) mod read;
 pub(in crate::cluster) mod write;
 pub(in crate::cluster) mod write_message;
+
+use std::sync::Arc;
+
+use crate::cluster::core::Cluster;
+use crate::cluster::throughput::Throughput;
+
+pub struct Items {
+    cluster: Arc<Cluster>,
+    throughput: Arc<Throughput>,
+}
+
+impl Items {
+    pub(super) fn new(cluster: &Arc<Cluster>, throughput: &Arc<Throughput>) -> Arc<Self> {
+        Arc::new(Self { cluster: Arc::clone(cluster), throughput: Arc::clone(throughput) })
+    }
+}

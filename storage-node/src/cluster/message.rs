@@ -10,13 +10,14 @@
 //!   answer is sent only to a new request.
 //! - What a node reports about itself, such as its clock, is a member of the JSON that answers [`DataRequest::NodeInfo`]
 //!   (`status.rs`). Readers ignore unknown members and have defaults for missing ones.
-//! - Everything else waits for the next format level (`upkeep/formats.rs`).
+//! - Everything else waits for the next format level (`formats.rs`).
 
 pub mod archive;
 pub mod count;
 mod items;
 pub mod load;
 mod readers;
+pub(super) mod report;
 pub mod reshape;
 pub mod scrub;
 pub mod store;
@@ -242,17 +243,17 @@ pub enum ControlOperation {
     /// Since format level 2, as all that follow.
     CreateBackup,
     DeleteBackup,
-    /// With a `RestoreOrder` (`control/restore_plan.rs`) as its body.
+    /// With a `RestoreOrder` (`backups/restore/plan.rs`) as its body.
     RestoreTable,
-    /// With a `ReplaceOrder` (`control/replace_plan.rs`) as its body.
+    /// With a `ReplaceOrder` (`membership/replace_plan.rs`) as its body.
     ReplaceNode,
-    /// With a `TransferOrder` (`control/transfer_plan.rs`) as its body.
+    /// With a `TransferOrder` (`backups/transfers/plan.rs`) as its body.
     Transfer,
     /// With an `Applicant` (`identity/bootstrap/joining.rs`) as its body.
     JoinNode,
-    /// With a `LeaveOrder` (`control/leave_plan.rs`) as its body.
+    /// With a `LeaveOrder` (`membership/leave_plan.rs`) as its body.
     SetLeaving,
-    /// With a `NodeOrder` (`control/node_plan.rs`) as its body.
+    /// With a `NodeOrder` (`membership/node_plan.rs`) as its body.
     UpdateNode,
 }
 

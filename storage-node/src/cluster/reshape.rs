@@ -12,12 +12,16 @@
 //! 4. The catalog names the successors. Routers that the sources have refused find them there.
 //!
 //! If step 2 takes too long, the catalog *withdraws* the permission, and the leader of the sources says whether they have ended.
-//! `upkeep/former.rs` tends what is left of the sources, and `upkeep/leftovers.rs` removes items that were copied.
+//! `reshape/ended_partitions.rs` tends what is left of the sources, and `tables/leftovers.rs` removes items that were copied.
 //!
 //! Invariant: at most one partition takes writes of a key, and it has every earlier one.
 
+mod balance;
 mod drive;
+mod ended_partitions;
 pub(in crate::cluster) mod measure;
+pub(super) mod metrics;
+mod plan;
 mod report;
 mod source;
 mod survey;
@@ -31,19 +35,26 @@ mod tests;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use self::metrics::ReshapeMetrics;
+use crate::cluster::backups::Backups;
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{PartitionRow, ReshapeRow};
+use crate::cluster::core::Cluster;
+use crate::cluster::core::room::Room;
 use crate::cluster::group::changes::Changes;
 use crate::cluster::group::leader::Unconfirmed;
 use crate::cluster::group::stage::{Stage, stage_write};
 use crate::cluster::group::state::partition_opened;
-use crate::cluster::handle::Cluster;
+use crate::cluster::message::Refusal;
 use crate::cluster::message::reshape::{ReshapeAnswer, ReshapeAsk, ReshapeMessage, ReshapeName};
-use crate::cluster::message::{DataAnswer, DataRequest, Refusal};
-use crate::cluster::readers::streams::mark_append;
-use crate::cluster::routing::Routed;
+use crate::cluster::options::PartitionLimits;
+use crate::cluster::streams::{Streams, mark_append};
+use crate::cluster::tables::Tables;
+use crate::cluster::throughput::Throughput;
+use crate::cluster::transactions::Transactions;
 use crate::replication::GroupId;
 use crate::table::change_log::{MarkKind, ShardMark};
 use crate::types::Hlc;
@@ -54,7 +65,52 @@ struct Reshape {
     row: ReshapeRow,
 }
 
-impl Cluster {
+pub struct Reshaper {
+    cluster: Arc<Cluster>,
+    throughput: Arc<Throughput>,
+    transactions: Arc<Transactions>,
+    streams: Arc<Streams>,
+    tables: Arc<Tables>,
+    backups: Arc<Backups>,
+    limits: PartitionLimits,
+    /// Set while the cluster needs another group: the number of groups that it has.
+    pub(super) wants_group_beside: Mutex<Option<usize>>,
+    metrics: ReshapeMetrics,
+}
+
+impl Room for Reshaper {
+    fn start(self: Arc<Self>) {
+        self.cluster.run_as_meta_leader("tend former", &self, async |room| {
+            room.tend_former_partitions().await
+        });
+        self.cluster.run("tend partitions", &self, async |room| room.tend_partitions().await);
+        self.cluster.run("watch partitions", &self, async |room| room.watch_partitions().await);
+    }
+}
+
+impl Reshaper {
+    pub(super) fn new(
+        cluster: &Arc<Cluster>,
+        throughput: &Arc<Throughput>,
+        transactions: &Arc<Transactions>,
+        tables: &Arc<Tables>,
+        backups: &Arc<Backups>,
+        limits: PartitionLimits,
+        metrics: ReshapeMetrics,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            cluster: Arc::clone(cluster),
+            throughput: Arc::clone(throughput),
+            transactions: Arc::clone(transactions),
+            streams: Arc::clone(&tables.streams),
+            tables: Arc::clone(tables),
+            backups: Arc::clone(backups),
+            limits,
+            wants_group_beside: Mutex::default(),
+            metrics,
+        })
+    }
+
     /// Answers as the leader of the message's group. In a box, because the leader of the sources may lead the successor, too.
     pub(in crate::cluster) fn reshape_as_leader<'a>(
         &'a self,
@@ -62,7 +118,7 @@ impl Cluster {
         deadline: Instant,
     ) -> BoxFuture<'a, Result<ReshapeAnswer, Refusal>> {
         Box::pin(async move {
-            let leader = self.local_group(GroupId(message.group))?.lead()?;
+            let leader = self.cluster.local_group(GroupId(message.group))?.lead()?;
             match &message.ask {
                 ReshapeAsk::Measure => Ok(ReshapeAnswer::Measured(self.measures(&leader))),
                 ReshapeAsk::Prepare(name) => self.prepare_sources(&leader, name, deadline).await,
@@ -77,7 +133,7 @@ impl Cluster {
                 ReshapeAsk::AwaitsCoordinator(group) => {
                     // That fails if a lock cannot be read.
                     leader.oldest_lock()?;
-                    let awaits = self.running.has_of_group(*group)
+                    let awaits = self.transactions.running.has_of_group(*group)
                         || !leader.locks(|holder| holder.coordinator == *group)?.is_empty();
                     let answer = if awaits { ReshapeAnswer::NotYet } else { ReshapeAnswer::Done };
                     leader.confirm(Unconfirmed::new(answer), deadline).await
@@ -93,12 +149,13 @@ impl Cluster {
         deadline: Instant,
     ) -> Result<ReshapeAnswer, Refusal> {
         let message = ReshapeMessage { group, ask, deadline_millis: 0 };
-        Ok(self.route(&message, deadline).await?)
+        Ok(self.cluster.route(&message, deadline).await?)
     }
 
     /// By this node's catalog as it is.
     fn reshape_named(&self, name: &ReshapeName) -> Option<Reshape> {
-        Reshape::of(self.catalog.table(&name.table)?).filter(|found| found.row.id() == name.id)
+        Reshape::of(self.cluster.catalog.table(&name.table)?)
+            .filter(|found| found.row.id() == name.id)
     }
 
     /// # Errors
@@ -114,13 +171,13 @@ impl Cluster {
         self.newest_reshape(name, deadline).await
     }
 
-    /// As [`Cluster::find_reshape`], with the step that it has now.
+    /// As [`Self::find_reshape`], with the step that it has now.
     async fn newest_reshape(
         &self,
         name: &ReshapeName,
         deadline: Instant,
     ) -> Result<Reshape, Refusal> {
-        self.catch_up(deadline).await?;
+        self.cluster.catch_up(deadline).await?;
         self.reshape_named(name).ok_or(Refusal::StaleRoute)
     }
 }
@@ -161,28 +218,5 @@ impl Reshape {
         });
         let row = partition_opened(partition, self.row.storage_id, self.local_indexes(), &readers);
         Changes::of_rows(vec![row, stage_write(partition, stage)], mark.into_iter().collect())
-    }
-}
-
-impl Routed for ReshapeMessage {
-    type Output = ReshapeAnswer;
-
-    fn group(&self) -> GroupId {
-        GroupId(self.group)
-    }
-
-    async fn local(&self, cluster: &Cluster, deadline: Instant) -> Result<ReshapeAnswer, Refusal> {
-        cluster.reshape_as_leader(self, deadline).await
-    }
-
-    fn request(&self, deadline_millis: u32) -> DataRequest {
-        DataRequest::Reshape(Self { deadline_millis, ..self.clone() })
-    }
-
-    fn output(&self, answer: DataAnswer) -> Option<ReshapeAnswer> {
-        match answer {
-            DataAnswer::Reshape(answer) => Some(answer),
-            _ => None,
-        }
     }
 }

@@ -1,128 +1,143 @@
-//! The status of this node and of its cluster, for the admin API and the readiness port. Nodes ask each other for it.
+//! What this node reports about itself: to its peers, to the readiness probe and in gauges.
+
+mod exposition;
+pub(super) mod gauges;
+mod survey;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
-use stator_model::admin::{
-    BackupStoreStatus, ClusterStatus, GroupStatus, NodeCause, NodeState, NodeStatus, Rollback,
-    VoterStatus,
-};
-use tokio::time::Instant;
+use prometheus_client::registry::Registry;
+use stator_model::admin::{GroupStatus, NodeState, NodeStatus, VoterStatus};
 
-use crate::cluster::handle::Cluster;
-use crate::cluster::handle::backups::StoreReport;
-use crate::cluster::handle::fitness::judge::Vitals;
-pub use crate::cluster::handle::obstacle::{Extent, Obstacle};
-use crate::cluster::message::{DataAnswer, DataRequest};
-use crate::identity::bootstrap::{Standing, hex_id, standing_or_problem};
+use self::gauges::Surveyed;
+use crate::cluster::archive::Archive;
+use crate::cluster::backups::Backups;
+use crate::cluster::core::Cluster;
+use crate::cluster::core::obstacle::{Extent, Obstacle};
+use crate::cluster::core::reports::replicas_of;
+use crate::cluster::core::room::Room;
+use crate::cluster::health::Health;
+use crate::cluster::indexes::Indexes;
+use crate::cluster::membership::Membership;
+use crate::cluster::message::report::NodeReport;
+use crate::cluster::rollback::Rollbacks;
+use crate::cluster::scrub::Scrubber;
 use crate::replication::{GroupId, NodeId};
 
-/// How long another node may take to report.
-const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 /// A follower that lacks no more entries than this has caught up: they are in flight.
 const CAUGHT_UP_ENTRIES_MAX: u64 = 64;
-/// The replicas that placement gives to each group, once the cluster has as many nodes.
-const COPIES: usize = 3;
 
-/// What a node without a report says of itself. If it does not answer at all: what is wrong with TLS, if anything.
-type Unreported = Result<Standing, Option<String>>;
-
-/// What a node reports to another about itself and the groups that it leads, as JSON.
-///
-/// Readers ignore members that they do not know and have defaults for those that are missing, so a member may be added at
-/// any time.
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(super) struct NodeReport {
-    pub(super) node: NodeStatus,
-    led: Vec<GroupStatus>,
-    /// The ids of all nodes that vote in the groups that it leads, by group. Since format level 2.
-    pub(super) voters: BTreeMap<u32, BTreeSet<u64>>,
-    /// The groups of which it has a replica, or remains of one. Since format level 2.
-    pub(super) holds: BTreeSet<u32>,
-    /// The groups whose committed entries it does not apply. Older versions do not report them.
-    stalled: BTreeSet<u32>,
-    /// The node's clock in milliseconds since 1970. Older versions do not report it.
-    pub(super) clock_millis: Option<u64>,
-    /// Older versions do not report them.
-    pub(super) vitals: Option<Vitals>,
-    /// What it knows of the object store for backups. Since format level 2.
-    pub(super) backup_store: StoreReport,
-    /// Whether the cluster can back up. Only the leader of the meta group knows.
-    pub(super) backups: Option<BackupStoreStatus>,
+pub struct Status {
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) archive: Arc<Archive>,
+    pub(super) indexes: Arc<Indexes>,
+    pub(super) backups: Arc<Backups>,
+    pub(super) membership: Arc<Membership>,
+    pub(super) health: Arc<Health>,
+    pub(super) scrubber: Arc<Scrubber>,
+    pub(super) rollbacks: Arc<Rollbacks>,
+    pub(super) surveyed: Surveyed,
+    /// All metrics of the node.
+    pub(super) registry: Arc<Registry>,
 }
 
-impl Cluster {
+impl Room for Status {
+    fn start(self: Arc<Self>) {
+        self.cluster.run("survey", &self, async |room| room.survey_for_metrics().await);
+    }
+}
+
+impl Status {
+    /// What keeps this node from serving, if anything.
+    pub fn obstacle(&self) -> Option<Obstacle> {
+        self.health.obstacle_with(self.rollbacks.as_obstacle())
+    }
+
+    /// A warning about a node that serves: its disk is short of room, or its data is damaged.
+    pub fn remark(&self) -> Option<String> {
+        // Without numbers: every change of the text is logged, and numbers change all the time.
+        let name = &self.cluster.identity.name;
+        let text = || format!("the disk of storage node {name} is short of room for new data");
+        self.cluster
+            .disks
+            .own
+            .status()
+            .is_short
+            .then(text)
+            .or_else(|| self.scrubber.state()?.remark(name))
+    }
+
     pub fn node_status(&self) -> NodeStatus {
         let obstacle = self.obstacle();
-        let disk = self.disk.status();
+        let disk = self.cluster.disks.own.status();
         let state = match &obstacle {
             Some(obstacle) if obstacle.extent != Extent::Part => NodeState::Bootstrapping,
             _ => NodeState::Ready,
         };
         NodeStatus {
-            name: self.identity.name.clone(),
-            node_id: self.identity.node_id,
-            incarnation: self.identity.incarnation,
-            rack: self.rack.clone(),
+            name: self.cluster.identity.name.clone(),
+            node_id: self.cluster.identity.node_id,
+            incarnation: self.cluster.identity.incarnation,
+            rack: self.membership.rack.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             state,
             cause: obstacle.as_ref().map(|obstacle| obstacle.cause),
             reason: obstacle.map(|obstacle| obstacle.reason),
-            unfit_to_lead: self.trouble().map(|trouble| trouble.text().to_owned()),
+            unfit_to_lead: self.health.trouble().map(|trouble| trouble.text().to_owned()),
             disk: (disk.size_bytes > 0).then_some(disk),
-            format_level: self.volume_level().number(),
-            newest_format_level: self.newest_level.number(),
+            format_level: self.cluster.volume_level().number(),
+            newest_format_level: self.cluster.levels.newest.number(),
             is_leaving: self
+                .cluster
                 .catalog
                 .current()
                 .nodes
-                .get(&self.identity.node_id)
+                .get(&self.cluster.identity.node_id)
                 .is_some_and(|row| row.extras.is_leaving),
-            scrub: self.scrub.get().map(|scrub| scrub.status()),
-            rollback: self.rollback().map(|(rollback, _)| rollback),
-            lacks_chosen_state: self.lacks_chosen_state(),
+            scrub: self.scrubber.state().map(|scrub| scrub.status()),
+            rollback: self.rollbacks.rollback().map(|(rollback, _)| rollback),
+            lacks_chosen_state: self.rollbacks.lacks_chosen_state(),
             replicas: replicas_of(
-                self.identity.node_id,
-                &self.voters_of_groups(),
+                self.cluster.identity.node_id,
+                &self.cluster.voters_of_groups(),
                 &BTreeMap::new(),
             ),
         }
     }
 
-    pub(super) fn node_report_json(&self) -> Bytes {
+    pub(in crate::cluster) fn node_report_json(&self) -> Bytes {
         Bytes::from(serde_json::to_vec(&self.node_report()).unwrap_or_default())
     }
 
-    fn node_report(&self) -> NodeReport {
-        let groups = self.groups.all();
+    pub(super) fn node_report(&self) -> NodeReport {
+        let groups = self.cluster.groups.all();
         let led = groups.values().map(|local| &local.replica);
         let led = led.filter(|replica| replica.leads() && replica.is_led());
         let led: Vec<_> = led.map(|replica| replica.status()).collect();
         let ids = |status: &crate::replication::GroupStatus| {
             status.voters.iter().map(|voter| voter.node.0).collect()
         };
-        let stalled = self.metrics.surveyed.stalled();
-        let own = stalled.iter().filter(|(_, node)| *node == self.node_id());
+        let stalled = self.surveyed.stalled();
+        let own = stalled.iter().filter(|(_, node)| *node == self.cluster.node_id());
         NodeReport {
             stalled: own.map(|(group, _)| group.0).collect(),
             node: self.node_status(),
             voters: led.iter().map(|status| (status.id.0, ids(status))).collect(),
             led: led.iter().map(|status| self.group_status(status, &stalled)).collect(),
-            holds: self.replication.held_groups().into_iter().map(|group| group.0).collect(),
-            clock_millis: Some(self.clock.wall_millis()),
-            vitals: Some(self.fitness.lock().vitals()),
-            backup_store: self.store_seen.report(),
-            backups: self.backups_as_leader(),
+            holds: self
+                .cluster
+                .replication
+                .held_groups()
+                .into_iter()
+                .map(|group| group.0)
+                .collect(),
+            clock_millis: Some(self.cluster.clock.wall_millis()),
+            vitals: Some(self.health.vitals()),
+            backup_store: self.archive.store_state.report(),
+            backups: self.backups.backups_as_leader(),
         }
-    }
-
-    /// The fewest voters with which a group has all its copies. A growing cluster gives them to one group after the other.
-    pub(super) fn copies_min(&self) -> usize {
-        let staying = self.nodes().iter().filter(|node| !node.extras.is_leaving).count();
-        if staying >= COPIES { COPIES } else { 1 }
     }
 
     fn group_status(
@@ -137,7 +152,7 @@ impl Cluster {
                 let lag = voter.lag_entries;
                 let advances = voter.is_heard && !stalled.contains(&(status.id, voter.node));
                 VoterStatus {
-                    name: self.name_of(voter.node),
+                    name: self.cluster.name_of(voter.node),
                     caught_up: advances && lag.is_some_and(|lag| lag <= CAUGHT_UP_ENTRIES_MAX),
                     lag_entries: lag.unwrap_or(u64::MAX),
                 }
@@ -145,192 +160,9 @@ impl Cluster {
             .collect();
         GroupStatus {
             group_id: status.id.0,
-            leader: status.leader.map(|node| self.name_of(node)),
+            leader: status.leader.map(|node| self.cluster.name_of(node)),
             under_replicated: status.is_joint || voters.iter().any(|voter| !voter.caught_up),
             voters,
         }
-    }
-
-    /// The cluster's status, put together from the reports of all nodes. A group without a leader counts as
-    /// under-replicated.
-    pub async fn cluster_status(&self) -> ClusterStatus {
-        let founding = &self.identity.founding;
-        let known = self.nodes();
-        let reports = known.iter().map(|node| self.report_or_standing(NodeId(node.node_id)));
-        let reports = futures::future::join_all(reports).await;
-        let wanted = self.voters_of_groups();
-        let mut groups: BTreeMap<u32, GroupStatus> =
-            wanted.iter().map(|(id, voters)| (id.0, self.leaderless(id.0, voters))).collect();
-        let state = self.catalog.current();
-        let mut voters = BTreeMap::new();
-        let mut nodes = Vec::new();
-        let mut silent = Vec::new();
-        let mut stalled = BTreeSet::new();
-        for (node, report) in known.iter().zip(reports) {
-            match report {
-                Ok(report) => {
-                    if report.node.rollback.is_some() {
-                        silent.push(node.name.as_str());
-                    }
-                    stalled.extend(report.stalled.iter().map(|group| (*group, node.name.as_str())));
-                    nodes.push(report.node);
-                    let led = report.led.into_iter().map(|group| (group.group_id, group));
-                    groups.extend(led.filter(|(id, _)| !state.has_ended(GroupId(*id))));
-                    voters.extend(report.voters);
-                }
-                Err(standing) => {
-                    silent.push(node.name.as_str());
-                    let status = NodeStatus {
-                        name: node.name.clone(),
-                        node_id: node.node_id,
-                        incarnation: node.incarnation,
-                        rack: node.rack.clone(),
-                        ..NodeStatus::default()
-                    };
-                    nodes.push(without_report(status, standing));
-                }
-            }
-        }
-        for (node, status) in known.iter().zip(&mut nodes) {
-            status.is_leaving = node.extras.is_leaving;
-            status.replicas = replicas_of(node.node_id, &wanted, &voters);
-        }
-        // A leader knows how far a follower was when it last answered. A node that answers nobody, or came back with an
-        // empty or old volume, has not caught up however short the log is.
-        let copies_min = self.copies_min();
-        for group in groups.values_mut() {
-            for voter in &mut group.voters {
-                let name = voter.name.as_str();
-                voter.caught_up &=
-                    !silent.contains(&name) && !stalled.contains(&(group.group_id, name));
-            }
-            group.under_replicated |= group.voters.len() < copies_min;
-            group.under_replicated |= group.voters.iter().any(|voter| !voter.caught_up);
-        }
-        // While the members of a group change, it may lack a copy that it should have.
-        for (id, wanted) in &wanted {
-            let is_other = |voters: &BTreeSet<u64>| {
-                *voters != wanted.iter().copied().collect::<BTreeSet<u64>>()
-            };
-            if let Some(group) = groups.get_mut(&id.0) {
-                group.under_replicated |= voters.get(&id.0).is_some_and(is_other);
-            }
-        }
-        let under_replicated = groups.values().filter(|group| group.under_replicated).count();
-        let leaderless = groups.values().filter(|group| group.leader.is_none()).count();
-        let groups: Vec<GroupStatus> = groups.into_values().collect();
-        ClusterStatus {
-            needs_state_choice: needs_state_choice(&nodes, &groups),
-            leaderless_groups: u32::try_from(leaderless).unwrap_or(u32::MAX),
-            cluster_id: hex_id(founding.cluster_id),
-            region: founding.region.clone(),
-            account_id: founding.account_id.clone(),
-            nodes,
-            groups,
-            format_level: self.format_level().number(),
-            // See `Cluster::backup_store_status`.
-            backup_store: None,
-            findings: None,
-            under_replicated_groups: u32::try_from(under_replicated).unwrap_or(u32::MAX),
-        }
-    }
-
-    /// The status of a group that no node reports to lead.
-    fn leaderless(&self, group_id: u32, voters: &[u64]) -> GroupStatus {
-        let voter = |node: &u64| VoterStatus {
-            name: self.name_of(NodeId(*node)),
-            caught_up: false,
-            lag_entries: 0,
-        };
-        let voters = voters.iter().map(voter).collect();
-        GroupStatus { group_id, leader: None, voters, under_replicated: true }
-    }
-
-    /// The report of a node. One that is no member now has at least a [`Standing`], if it runs.
-    async fn report_or_standing(&self, node: NodeId) -> Result<NodeReport, Unreported> {
-        let deadline = Instant::now() + ASK_TIMEOUT;
-        match self.report_of(node).await {
-            Some(report) => Ok(report),
-            None => Err(standing_or_problem(&*self.transport, node, deadline).await),
-        }
-    }
-
-    pub(super) async fn report_of(&self, node: NodeId) -> Option<NodeReport> {
-        if node == self.node_id() {
-            return Some(self.node_report());
-        }
-        self.report_within(node, ASK_TIMEOUT).await
-    }
-
-    /// The report of another node, if it comes in time.
-    pub(super) async fn report_within(&self, node: NodeId, limit: Duration) -> Option<NodeReport> {
-        let deadline = Instant::now() + limit;
-        match self.call(node, &DataRequest::NodeInfo, deadline).await {
-            Ok(DataAnswer::NodeInfo(json)) => serde_json::from_slice(&json).ok(),
-            _ => None,
-        }
-    }
-}
-
-/// In how many groups a node votes: as far as their leaders have `reported` that, and else as the catalog wants it.
-fn replicas_of(
-    node: u64,
-    wanted: &[(GroupId, Vec<u64>)],
-    reported: &BTreeMap<u32, BTreeSet<u64>>,
-) -> u32 {
-    let votes = |(group, wanted): &&(GroupId, Vec<u64>)| match reported.get(&group.0) {
-        Some(voters) => voters.contains(&node),
-        None => wanted.contains(&node),
-    };
-    u32::try_from(wanted.iter().filter(votes).count()).unwrap_or(u32::MAX)
-}
-
-/// Whether the cluster has two histories, or an outdated volume that cannot be refilled: that takes two other current replicas in each
-/// of its groups.
-fn needs_state_choice(nodes: &[NodeStatus], groups: &[GroupStatus]) -> bool {
-    let is_outdated = |voter: &&VoterStatus| {
-        nodes
-            .iter()
-            .any(|node| node.name == voter.name && node.rollback == Some(Rollback::Outdated))
-    };
-    let lacks_sources = |group: &GroupStatus| {
-        let outdated = group.voters.iter().filter(is_outdated).count();
-        outdated > 0 && group.voters.len() - outdated < 2
-    };
-    nodes.iter().any(|node| matches!(node.rollback, Some(Rollback::Diverged | Rollback::Paused)))
-        || groups.iter().any(lacks_sources)
-}
-
-fn without_report(status: NodeStatus, unreported: Unreported) -> NodeStatus {
-    let Standing { is_out, reason, version, newest_level, .. } = match unreported {
-        Ok(standing) => standing,
-        Err(problem) => {
-            let cause =
-                Some(problem.as_ref().map_or(NodeCause::Other, |_| NodeCause::TlsHandshake));
-            let reason = Some(problem.unwrap_or_else(|| "no answer".to_owned()));
-            return NodeStatus { state: NodeState::Unreachable, reason, cause, ..status };
-        }
-    };
-    NodeStatus {
-        state: if is_out { NodeState::NotVoting } else { NodeState::Bootstrapping },
-        reason: Some(reason.unwrap_or_else(|| "starting".to_owned())),
-        cause: Some(NodeCause::Other),
-        version,
-        newest_format_level: newest_level.number(),
-        ..status
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_node_has_a_replica_until_the_leader_of_the_group_says_otherwise() {
-        let wanted =
-            [(GroupId(1), vec![1, 2, 3]), (GroupId(2), vec![1, 2, 3]), (GroupId(3), vec![4])];
-        let reported = [(1, [1, 2, 4].into()), (2, [1, 2, 3, 4].into())].into();
-        let replicas = |node| replicas_of(node, &wanted, &reported);
-        assert_eq!([1, 2, 3, 4, 5].map(replicas), [2, 2, 1, 3, 0]);
     }
 }

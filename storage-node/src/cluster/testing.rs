@@ -26,11 +26,11 @@ pub(in crate::cluster) use self::simulation::{assert_repeats, simulate};
 use self::wires::Wires;
 use super::catalog::rows::{ArchiveReaderRow, GroupRow, LastChange, group_key, table_key};
 use super::catalog::{CatalogState, Table};
-use super::control::{Change, catalog_write};
 use super::items::write::{ItemWrite, WriteTexts};
 use super::message::ControlOperation;
-use super::{Cluster, Upkeep};
+use super::{Database, Upkeep};
 use crate::backup_files::BackupStore;
+use crate::cluster::core::change::{Change, catalog_write};
 use crate::engine::testing::Written;
 use crate::formats::FormatLevel;
 use crate::identity::volume::{Founding, FoundingNode};
@@ -74,7 +74,7 @@ impl Default for Surroundings {
 /// Nodes that share a process. They stop when this is dropped.
 pub(in crate::cluster) struct TestNodes {
     /// The first processes. After nodes have come or gone, see [`TestNodes::running`].
-    pub(in crate::cluster) nodes: Vec<Arc<Cluster>>,
+    pub(in crate::cluster) nodes: Vec<Arc<Database>>,
     pub(in crate::cluster) store: BackupStore,
     /// Backups are copied there.
     pub(in crate::cluster) second_store: BackupStore,
@@ -127,7 +127,7 @@ impl TestNodes {
             .eventually("led", || {
                 let mut groups = [GroupId::META].into_iter().chain(GROUPS);
                 let are_led = groups.all(|group| nodes.leader_of(group).is_some());
-                are_led && nodes.nodes[0].catalog.current().cluster.is_some()
+                are_led && nodes.nodes[0].cluster.catalog.current().cluster.is_some()
             })
             .await;
         nodes
@@ -165,20 +165,25 @@ impl TestNodes {
     }
 
     /// A node that leads `group` and may evaluate. Right after a cut there may be two.
-    pub(in crate::cluster) fn leader_of(&self, group: GroupId) -> Option<Arc<Cluster>> {
-        let leads =
-            |node: &Arc<Cluster>| node.groups.get(group).is_some_and(|local| local.replica.leads());
+    pub(in crate::cluster) fn leader_of(&self, group: GroupId) -> Option<Arc<Database>> {
+        let leads = |node: &Arc<Database>| {
+            node.cluster.groups.get(group).is_some_and(|local| local.replica.leads())
+        };
         self.running().into_iter().find(leads)
     }
 
     /// Cuts a node off from the others, or connects it again.
     pub(in crate::cluster) fn cut_off(&self, at: usize, is_cut: bool) {
-        self.wires.cut_off(self.nodes[at].node_id(), is_cut);
+        self.wires.cut_off(self.nodes[at].cluster.node_id(), is_cut);
     }
 
     /// Drops the calls of one node to another, or delivers them again. Calls in the other direction go on.
     pub(in crate::cluster) fn cut_calls(&self, from: usize, to: usize, is_cut: bool) {
-        self.wires.cut_calls(self.nodes[from].node_id(), self.nodes[to].node_id(), is_cut);
+        self.wires.cut_calls(
+            self.nodes[from].cluster.node_id(),
+            self.nodes[to].cluster.node_id(),
+            is_cut,
+        );
     }
 
     /// Cuts the store off from all nodes, or connects it again.
@@ -222,8 +227,8 @@ impl TestNodes {
         self.eventually("led", || self.leader_of(GroupId::META).is_some()).await;
         let meta = self.leader_of(GroupId::META).unwrap();
         let row = GroupRow { group_id: group.0, voters: voters.to_vec() };
-        let (request, deadline) = (RequestId(meta.request_id()), Instant::now() + SOON);
-        let changed = meta.change_catalog(request, deadline, |_, _| {
+        let (request, deadline) = (RequestId(meta.cluster.request_id()), Instant::now() + SOON);
+        let changed = meta.cluster.change_catalog(request, deadline, |_, _| {
             let writes = vec![catalog_write(group_key(group.0), &row)];
             Ok(Change { writes, ..Change::default() })
         });
@@ -240,16 +245,16 @@ impl TestNodes {
         });
         let (body, deadline) = (Bytes::from(body.to_string()), Instant::now() + SOON);
         let node = &self.nodes[0];
-        node.control(ControlOperation::CreateTable, body, deadline).await.unwrap();
+        node.cluster.control(ControlOperation::CreateTable, body, deadline).await.unwrap();
         self.table(name).await
     }
 
     /// A table, once all nodes have its newest row.
     pub(in crate::cluster) async fn table(&self, name: &str) -> Arc<Table> {
         for node in &self.nodes {
-            node.barrier(Instant::now() + SOON).await.unwrap();
+            node.cluster.barrier(Instant::now() + SOON).await.unwrap();
         }
-        self.nodes[0].catalog.table(name).unwrap()
+        self.nodes[0].cluster.catalog.table(name).unwrap()
     }
 
     /// Begins a span of a table's archive, or ends the archive, and waits until the partitions know.
@@ -261,8 +266,8 @@ impl TestNodes {
         let archive = span_millis.map(|span_millis| ArchiveReaderRow { span_millis });
         self.eventually("led", || self.leader_of(GroupId::META).is_some()).await;
         let meta = self.leader_of(GroupId::META).unwrap();
-        let (request, deadline) = (RequestId(meta.request_id()), Instant::now() + SOON);
-        let changed = meta.change_catalog(request, deadline, |state, counters| {
+        let (request, deadline) = (RequestId(meta.cluster.request_id()), Instant::now() + SOON);
+        let changed = meta.cluster.change_catalog(request, deadline, |state, counters| {
             let mut row = state.tables[name].row.clone();
             row.set_archive(archive, counters.version + 1);
             let last_change = LastChange::Table(name.to_owned());
@@ -271,7 +276,7 @@ impl TestNodes {
         });
         changed.await.unwrap();
         let is_settled = || {
-            let table = self.nodes[0].catalog.table(name).unwrap();
+            let table = self.nodes[0].cluster.catalog.table(name).unwrap();
             table.row.readers_settled && table.row.extras.archive == archive
         };
         self.eventually("settled", is_settled).await;
@@ -310,7 +315,7 @@ pub(in crate::cluster) fn write(
 }
 
 /// Has the leader of the meta group add a group as if all were busy. Nothing happens if it refuses.
-pub(in crate::cluster) async fn ask_for_group(meta: &Cluster, state: &CatalogState) {
-    *meta.wants_group_beside.lock() = Some(state.groups.len());
-    let _added = meta.add_group_if_wanted(state).await;
+pub(in crate::cluster) async fn ask_for_group(meta: &Database, state: &CatalogState) {
+    *meta.reshape.wants_group_beside.lock() = Some(state.groups.len());
+    let _added = meta.membership.add_group_if_wanted(state).await;
 }

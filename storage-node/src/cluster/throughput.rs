@@ -5,19 +5,60 @@
 //! the rules.
 
 mod shares;
+pub(super) mod traffic;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use stator_model::error::{ApiError, Usage};
+use tokio::time::Instant;
 
+use self::traffic::Traffic;
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{IndexBillingRow, TableRow, WarmRow};
-use crate::cluster::handle::Cluster;
+use crate::cluster::core::Cluster;
+use crate::cluster::core::room::Room;
+use crate::cluster::options::PartitionLimits;
 use crate::replication::GroupId;
 use crate::table::IndexUnits;
-use crate::throttle::{Consumer, Limits};
+use crate::throttle::{Consumer, Limits, Throttle, Throttling};
 
-impl Cluster {
+pub struct Throughput {
+    cluster: Arc<Cluster>,
+    throttle: Throttle,
+    /// Zero of the throttle's clock.
+    opened_at: Instant,
+    pub(super) traffic: Traffic,
+}
+
+impl Room for Throughput {
+    fn start(self: Arc<Self>) {
+        if self.throttle.is_on() {
+            self.cluster.run("share throughput", &self, async |room| room.share_throughput().await);
+        }
+    }
+
+    fn catalog_changed(&self) {
+        self.throttle.set_nodes(self.cluster.node_count());
+    }
+}
+
+impl Throughput {
+    pub(super) fn new(
+        cluster: &Arc<Cluster>,
+        throttling: Throttling,
+        limits: PartitionLimits,
+    ) -> Arc<Self> {
+        let throttle = Throttle::new(throttling, 1);
+        throttle.set_nodes(cluster.node_count());
+        Arc::new(Self {
+            cluster: Arc::clone(cluster),
+            throttle,
+            opened_at: Instant::now(),
+            traffic: Traffic::new(limits),
+        })
+    }
+
     /// Whether the table has capacity for another request on `partition`.
     ///
     /// # Errors
@@ -31,12 +72,12 @@ impl Cluster {
         let consumer = table.consumer();
         self.throttle
             .admit(&consumer, usage, partition, self.throttle_now())
-            .inspect_err(|error| self.metrics.throttled(table, "", usage, error))
+            .inspect_err(|error| self.cluster.metrics.throttled(table, "", usage, error))
     }
 
     /// Charges the table for a request.
     pub(super) fn charge(&self, table: &Table, usage: Usage, partition: u64, units: f64) {
-        self.metrics.consumed(table, usage, units);
+        self.cluster.metrics.consumed(table, usage, units);
         let consumer = table.consumer();
         let now = self.throttle_now();
         self.throttle.charge(&consumer, usage, partition, units, now);
@@ -57,9 +98,9 @@ impl Cluster {
             None => Ok(()),
             Some(consumer) => {
                 let now = self.throttle_now();
-                self.throttle
-                    .admit(&consumer, usage, partition, now)
-                    .inspect_err(|error| self.metrics.throttled(table, index_name, usage, error))
+                self.throttle.admit(&consumer, usage, partition, now).inspect_err(|error| {
+                    self.cluster.metrics.throttled(table, index_name, usage, error)
+                })
             }
         }
     }
@@ -74,7 +115,7 @@ impl Cluster {
         units: f64,
     ) {
         if let Some(consumer) = table.index_consumer(index_name) {
-            self.metrics.consumed_of_index(table, index_name, usage, units);
+            self.cluster.metrics.consumed_of_index(table, index_name, usage, units);
             let now = self.throttle_now();
             self.throttle.charge(&consumer, usage, partition, units, now);
         }
@@ -113,13 +154,13 @@ impl Cluster {
 
     /// Counts a page of Query or Scan in the metrics.
     pub fn count_returned(&self, table: &str, operation: &'static str, items: u32, answer: &[u8]) {
-        self.metrics.returned(table, operation, items, answer.len());
+        self.cluster.metrics.returned(table, operation, items, answer.len());
     }
 
     /// Counts a page of a stream in the metrics. A stream outlives its table, but the table's series must not return.
     pub fn count_returned_records(&self, table: &str, records: usize, answer: &[u8]) {
-        if self.catalog.table(table).is_some() {
-            self.metrics.returned_records(table, records, answer.len());
+        if self.cluster.catalog.table(table).is_some() {
+            self.cluster.metrics.returned_records(table, records, answer.len());
         }
     }
 

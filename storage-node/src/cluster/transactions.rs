@@ -4,7 +4,7 @@
 //! *participate*:
 //!
 //! 1. The router sends the whole transaction to the coordinator (`route.rs`). The coordinator registers the *attempt* in
-//!    memory (`handle/running.rs`) and runs it (`coordinate.rs`).
+//!    memory (`transactions/running.rs`) and runs it (`coordinate.rs`).
 //! 2. Each participant decides its actions under the latches of their items (`decide.rs`), and logs a *lock* for each item
 //!    with the change to make (`participate.rs`). It never waits for another lock but reports a conflict at once, so there is
 //!    no deadlock.
@@ -26,18 +26,24 @@ mod participate;
 mod read;
 mod recover;
 mod route;
+pub(super) mod running;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use stator_model::error::ApiError;
 
-use crate::cluster::handle::Cluster;
+use self::running::Running;
+use crate::cluster::core::Cluster;
+use crate::cluster::core::room::Room;
+use crate::cluster::core::routing::deadline_in;
+use crate::cluster::group::LocalGroup;
+use crate::cluster::items::Items;
 use crate::cluster::items::write::ItemWrite;
 use crate::cluster::message::Refusal;
 pub use crate::cluster::message::transactions::Charge;
 use crate::cluster::message::transactions::{TransactionAnswer, TransactionRequest};
-use crate::cluster::routing::deadline_in;
+use crate::cluster::throughput::Throughput;
 
 /// How long a repeated request finds a transaction by its token after the decision.
 pub const TOKEN_KEPT_FOR: Duration = Duration::from_secs(600);
@@ -74,7 +80,44 @@ impl TransactionToken {
     }
 }
 
-impl Cluster {
+pub struct Transactions {
+    cluster: Arc<Cluster>,
+    throughput: Arc<Throughput>,
+    items: Arc<Items>,
+    /// The transactions that this node coordinates.
+    pub(super) running: Arc<Running>,
+    /// For tasks that outlive their request.
+    this: Weak<Self>,
+}
+
+impl Room for Transactions {
+    fn start(self: Arc<Self>) {
+        self.cluster.run("sweep transactions", &self, async |room| room.sweep_transactions().await);
+    }
+
+    fn start_group(self: Arc<Self>, local: &LocalGroup) {
+        let (group, tasks) = (local.replica.id(), self.cluster.tasks.clone());
+        local
+            .tasks
+            .spawn(&tasks, "tend transactions", async move { self.tend_transactions(group).await });
+    }
+}
+
+impl Transactions {
+    pub(super) fn new(
+        cluster: &Arc<Cluster>,
+        throughput: &Arc<Throughput>,
+        items: &Arc<Items>,
+    ) -> Arc<Self> {
+        Arc::new_cyclic(|this| Self {
+            cluster: Arc::clone(cluster),
+            throughput: Arc::clone(throughput),
+            items: Arc::clone(items),
+            running: Arc::default(),
+            this: Weak::clone(this),
+        })
+    }
+
     /// Answers another node.
     pub(super) async fn transaction_for_router(
         &self,

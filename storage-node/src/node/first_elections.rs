@@ -12,7 +12,7 @@ use std::time::Duration;
 use stator_kit::task::TaskOwner;
 use tokio::time::sleep;
 
-use crate::cluster::Cluster;
+use crate::cluster::Database;
 use crate::replication::{GroupHandle, NodeId};
 
 /// The pause between two attempts. The peers are starting, too, and a living leader is heard within two heartbeats.
@@ -22,7 +22,7 @@ const ATTEMPTS: u32 = 10;
 
 /// Stands for election in those of `groups` that this node led last, or that prefer it, and that have no leader.
 pub(super) fn begin(
-    cluster: Arc<Cluster>,
+    database: Arc<Database>,
     groups: Vec<GroupHandle>,
     me: NodeId,
     tasks: &TaskOwner,
@@ -35,10 +35,10 @@ pub(super) fn begin(
                 () = token.cancelled() => return,
                 () = sleep(ATTEMPT_EVERY) => {}
             }
-            if !cluster.may_lead() {
+            if !database.cluster.may_lead() {
                 continue;
             }
-            let catalog = cluster.catalog().current();
+            let catalog = database.cluster.catalog().current();
             let is_first = |group: &&GroupHandle| {
                 let row = catalog.groups.get(&group.id().0);
                 group.led_last() || row.is_some_and(|row| row.voters.first() == Some(&me.0))

@@ -10,14 +10,13 @@ use stator_kit::task::TaskOwner;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::repair::Repair;
 use super::rpc_handler::NodeRpc;
 use super::seats::Follower;
 use super::volume::{Volume, timing};
 use super::{NodeOptions, Seams, first_elections, ready};
 use crate::checked_clock::CheckedClock;
 use crate::cluster::group_state::GroupRanges;
-use crate::cluster::{Cluster, ClusterMetrics, ClusterOptions, RollbackGuard};
+use crate::cluster::{Database, DatabaseMetrics, DatabaseOptions, Repair, RollbackGuard};
 use crate::disk::Disk;
 use crate::engine::Engine;
 use crate::error::StartError;
@@ -45,12 +44,12 @@ pub(super) struct Joining {
     /// Why no other node can reach this one, if that is so.
     pub(super) cut_off: Option<String>,
     pub(super) metrics: ReplicationMetrics,
-    pub(super) cluster_metrics: ClusterMetrics,
+    pub(super) cluster_metrics: DatabaseMetrics,
     pub(super) registry: Arc<Registry>,
     pub(super) readiness: Readiness,
     pub(super) stopping: CancellationToken,
     /// Filled once the cluster is open.
-    pub(super) cluster: Arc<OnceLock<Arc<Cluster>>>,
+    pub(super) database: Arc<OnceLock<Arc<Database>>>,
     pub(super) rpc: Arc<NodeRpc>,
     pub(super) repair: Repair,
     /// Filled once the engine is open.
@@ -90,23 +89,23 @@ impl Joining {
             self.start_groups(&identity, &engine, &guard, disk_size_bytes).await.map_err(refuse)?;
         record_start(self.volume.path())?;
         self.repair.note_start();
-        let cluster = self.open_cluster(&identity, engine, &replication)?;
-        self.check_place(&identity, &cluster)?;
-        self.follow_seats(&cluster);
-        cluster.start_scrub(Arc::clone(&self.repair.scrub), self.bootstrap.has_peers());
-        self.rpc.begin(replication.clone(), Arc::clone(&cluster));
-        cluster.start_rollback_guard(Arc::clone(&guard), self.bootstrap.has_peers());
+        let database = self.open_cluster(&identity, engine, &replication)?;
+        self.check_place(&identity, &database)?;
+        self.follow_seats(&database);
+        database.scrubber.start_scrub(Arc::clone(&self.repair.scrub), self.bootstrap.has_peers());
+        self.rpc.begin(replication.clone(), Arc::clone(&database));
+        database.rollbacks.start_rollback_guard(Arc::clone(&guard), self.bootstrap.has_peers());
         if !guard.follows_choice() {
-            begin_groups(&identity, &replication, &cluster, &self.tasks).await?;
+            begin_groups(&identity, &replication, &database, &self.tasks).await?;
         }
-        self.take_name(&identity, &cluster).await?;
-        cluster.start();
-        self.update_own_row(&cluster);
+        self.take_name(&identity, &database).await?;
+        database.start();
+        self.update_own_row(&database);
         let (groups, me) = (replication.groups(), NodeId(identity.node_id));
-        first_elections::begin(Arc::clone(&cluster), groups, me, &self.tasks);
-        let _first = self.cluster.set(Arc::clone(&cluster));
+        first_elections::begin(Arc::clone(&database), groups, me, &self.tasks);
+        let _first = self.database.set(Arc::clone(&database));
         let Self { bootstrap, readiness, stopping, tasks, .. } = self;
-        ready::watch(cluster, bootstrap, readiness, stopping, &tasks);
+        ready::watch(database, bootstrap, readiness, stopping, &tasks);
         Ok(())
     }
 
@@ -139,8 +138,12 @@ impl Joining {
     }
 
     /// Refuses what only a node that is alone may do: to have another name than before, and to be cut off from others.
-    fn check_place(&self, identity: &VolumeIdentity, cluster: &Cluster) -> Result<(), StartError> {
-        let Some((name, true)) = cluster.own_place() else { return Ok(()) };
+    fn check_place(
+        &self,
+        identity: &VolumeIdentity,
+        database: &Database,
+    ) -> Result<(), StartError> {
+        let Some((name, true)) = database.membership.own_place() else { return Ok(()) };
         if name != identity.name {
             let (found, configured) = (format!("node {name}"), format!("node {}", identity.name));
             return Err(IdentityError::Mismatch { found, configured }.into());
@@ -152,12 +155,12 @@ impl Joining {
     async fn take_name(
         &self,
         identity: &VolumeIdentity,
-        cluster: &Cluster,
+        database: &Database,
     ) -> Result<(), StartError> {
-        while let Some((name, _)) = cluster.own_place()
+        while let Some((name, _)) = database.membership.own_place()
             && name != identity.name
         {
-            match cluster.update_own_row(&self.options.own_address()).await {
+            match database.membership.update_own_row(&self.options.own_address()).await {
                 Ok(_) => {
                     tracing::info!(before = name, now = identity.name, "this node has another name")
                 }
@@ -174,14 +177,14 @@ impl Joining {
     }
 
     /// Tells the catalog when this node was started with another rack or address than before.
-    fn update_own_row(&self, cluster: &Arc<Cluster>) {
-        let (token, cluster) = (self.tasks.token(), Arc::clone(cluster));
+    fn update_own_row(&self, database: &Arc<Database>) {
+        let (token, database) = (self.tasks.token(), Arc::clone(database));
         let address = self.options.own_address();
         let update = async move {
-            let mut versions = cluster.catalog().versions();
-            while cluster.own_place().is_none() && versions.changed().await.is_ok() {}
+            let mut versions = database.cluster.catalog().versions();
+            while database.membership.own_place().is_none() && versions.changed().await.is_ok() {}
             loop {
-                match cluster.update_own_row(&address).await {
+                match database.membership.update_own_row(&address).await {
                     Ok(_) => return,
                     Err(refused) if refused.code.http_status() < 500 => {
                         tracing::warn!(%refused, "the catalog keeps the rack and the address that this node had before");
@@ -200,13 +203,13 @@ impl Joining {
         });
     }
 
-    fn follow_seats(&self, cluster: &Arc<Cluster>) {
+    fn follow_seats(&self, database: &Arc<Database>) {
         // `dev` has no other nodes, ever.
         if self.options.rpc_listen.is_none() {
             return;
         }
         let follower = Follower {
-            cluster: Arc::clone(cluster),
+            database: Arc::clone(database),
             bootstrap: Arc::clone(&self.bootstrap),
             addresses: self.addresses.clone(),
             peers: self.options.peers.clone(),
@@ -253,7 +256,7 @@ impl Joining {
         identity: &VolumeIdentity,
         engine: Arc<dyn Engine>,
         replication: &Replication,
-    ) -> Result<Arc<Cluster>, StartError> {
+    ) -> Result<Arc<Database>, StartError> {
         let (backup_store, backup_store_problem) = match self
             .options
             .backups
@@ -266,7 +269,7 @@ impl Joining {
                 (None, Some(problem.to_string()))
             }
         };
-        let cluster = Cluster::open(ClusterOptions {
+        let database = Database::open(DatabaseOptions {
             identity: identity.clone(),
             rack: self.options.rack.clone(),
             engine,
@@ -289,7 +292,7 @@ impl Joining {
             metrics: self.cluster_metrics.clone(),
             registry: Arc::clone(&self.registry),
         })?;
-        Ok(cluster)
+        Ok(database)
     }
 }
 
@@ -300,12 +303,12 @@ impl Joining {
 async fn begin_groups(
     identity: &VolumeIdentity,
     replication: &Replication,
-    cluster: &Arc<Cluster>,
+    database: &Arc<Database>,
     tasks: &TaskOwner,
 ) -> Result<(), StartError> {
     let (me, founder) = (identity.node_id, node_id_at(0).0);
     if identity.complete && me == founder {
-        let has_others = cluster.own_place().is_some_and(|(_, has_others)| has_others);
+        let has_others = database.membership.own_place().is_some_and(|(_, has_others)| has_others);
         let is_alone = identity.founding.nodes.len() == 1 && !has_others;
         begin_as_founder(identity, replication, is_alone).await?;
     }
@@ -315,7 +318,7 @@ async fn begin_groups(
         .map(|(id, _)| GroupId(id))
         .collect();
     if !mine.is_empty() {
-        begin_with_catalog(mine, replication.clone(), Arc::clone(cluster), tasks);
+        begin_with_catalog(mine, replication.clone(), Arc::clone(database), tasks);
     }
     Ok(())
 }
@@ -344,13 +347,13 @@ async fn begin_as_founder(
 fn begin_with_catalog(
     groups: Vec<GroupId>,
     replication: Replication,
-    cluster: Arc<Cluster>,
+    database: Arc<Database>,
     tasks: &TaskOwner,
 ) {
     let (token, owner) = (tasks.token(), tasks.clone());
     tasks.spawn("begin groups", async move {
-        let mut versions = cluster.catalog().versions();
-        while cluster.catalog().current().cluster.is_none() {
+        let mut versions = database.cluster.catalog().versions();
+        while database.cluster.catalog().current().cluster.is_none() {
             tokio::select! {
                 biased;
                 () = token.cancelled() => return,

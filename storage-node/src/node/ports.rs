@@ -74,7 +74,7 @@ impl Ports<'_> {
 
     fn admin(&self, others: Option<Arc<dyn RegionalDatabases>>) -> Router {
         let admin = Admin::new(
-            Arc::clone(&self.node.cluster),
+            Arc::clone(&self.node.database),
             Arc::clone(self.bootstrap),
             self.access("stator-admin"),
             others,
@@ -106,7 +106,7 @@ impl Ports<'_> {
 
     fn api(&self, others: Option<Arc<dyn RegionalDatabases>>, metrics: ApiMetrics) -> Api {
         Api::new(
-            Arc::clone(&self.node.cluster),
+            Arc::clone(&self.node.database),
             self.access("dynamodb"),
             self.options.region.clone(),
             others,
@@ -137,7 +137,7 @@ impl Ports<'_> {
         if !self.regions_are_apart || self.credentials.is_some() {
             return None;
         }
-        let own = Arc::clone(&self.node.cluster);
+        let own = Arc::clone(&self.node.database);
         let tasks = self.node.tasks.node.clone();
         Some(Arc::new(OtherRegions::new(self.options.clone(), self.seams.clone(), own, tasks)))
     }

@@ -8,8 +8,7 @@ use stator_kit::task::TaskOwner;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::Cluster;
-use crate::cluster::status::{Extent, Obstacle};
+use crate::cluster::{Database, Extent, Obstacle};
 use crate::identity::{Bootstrap, Outcome};
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -88,7 +87,7 @@ pub(super) fn show_bootstrap(bootstrap: &Bootstrap, readiness: &Readiness, tasks
 /// Follows the cluster. The node is ready once it has the catalog and each of its groups has a leader. It is not ready when
 /// the store has failed, when all leaders have been missing for long, or when it is `stopping`.
 pub(super) fn watch(
-    cluster: Arc<Cluster>,
+    database: Arc<Database>,
     bootstrap: Arc<Bootstrap>,
     readiness: Readiness,
     stopping: CancellationToken,
@@ -98,23 +97,23 @@ pub(super) fn watch(
         let mut recorded = false;
         let mut lately = Lately::starting(Instant::now());
         loop {
-            if !recorded && cluster.catalog().current().cluster.is_some() {
+            if !recorded && database.cluster.catalog().current().cluster.is_some() {
                 match bootstrap.record_complete() {
                     Ok(()) => recorded = true,
                     Err(problem) => tracing::error!(%problem, "completion cannot be recorded"),
                 }
             }
-            let demanded = cluster.demanded_level();
-            if cluster.volume_level() < demanded {
+            let demanded = database.cluster.demanded_level();
+            if database.cluster.volume_level() < demanded {
                 match bootstrap.record_level(demanded) {
-                    Ok(()) => cluster.volume_was_raised(demanded),
+                    Ok(()) => database.cluster.volume_was_raised(demanded),
                     Err(problem) => {
                         tracing::error!(%problem, "the format level cannot be recorded")
                     }
                 }
             }
-            match lately.judge(cluster.obstacle(), Instant::now()) {
-                Shown::Ready => match cluster.remark() {
+            match lately.judge(database.status.obstacle(), Instant::now()) {
+                Shown::Ready => match database.status.remark() {
                     Some(remark) => readiness.set_ready_but(remark),
                     None => readiness.set_ready(),
                 },

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::volume::Volume;
 use super::{DataDir, Node, NodeOptions, Seams};
 use crate::api::{RegionalDatabases, not_verified};
-use crate::cluster::{Cluster, REQUEST_TIMEOUT};
+use crate::cluster::{Database, REQUEST_TIMEOUT};
 use crate::config::is_region;
 use crate::error::StartError;
 use crate::formats::FormatLevel;
@@ -38,7 +38,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(2);
 const STOPPED: &str = "This node is shutting down";
 
 /// A database that was asked for: `None` while it starts, then the handle, or the reason why it cannot start.
-type Opening = watch::Receiver<Option<Result<Arc<Cluster>, String>>>;
+type Opening = watch::Receiver<Option<Result<Arc<Database>, String>>>;
 
 /// Which Regions a node serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,7 +57,7 @@ pub(super) struct OtherRegions {
     options: NodeOptions,
     seams: Seams,
     /// The node's own database, once it is open.
-    own: Arc<OnceLock<Arc<Cluster>>>,
+    own: Arc<OnceLock<Arc<Database>>>,
     /// The databases end when this owner shuts down.
     tasks: TaskOwner,
     opened: Mutex<BTreeMap<String, Opening>>,
@@ -67,7 +67,7 @@ impl OtherRegions {
     pub(super) fn new(
         options: NodeOptions,
         seams: Seams,
-        own: Arc<OnceLock<Arc<Cluster>>>,
+        own: Arc<OnceLock<Arc<Database>>>,
         tasks: TaskOwner,
     ) -> Self {
         Self { options, seams, own, tasks, opened: Mutex::default() }
@@ -117,7 +117,7 @@ impl OtherRegions {
 }
 
 impl RegionalDatabases for OtherRegions {
-    fn database<'a>(&'a self, region: &'a str) -> BoxFuture<'a, Result<Arc<Cluster>, ApiError>> {
+    fn database<'a>(&'a self, region: &'a str) -> BoxFuture<'a, Result<Arc<Database>, ApiError>> {
         Box::pin(async move {
             let opening = self.opening(region)?;
             opened(opening, Instant::now() + REQUEST_TIMEOUT).await
@@ -128,8 +128,8 @@ impl RegionalDatabases for OtherRegions {
         let openings: Vec<Opening> = self.opened.lock().values().cloned().collect();
         let raised = openings.into_iter().map(move |opening| async move {
             // One that cannot be opened now is raised when it is.
-            if let Ok(cluster) = opened(opening, deadline).await {
-                raise(&cluster, level, deadline).await;
+            if let Ok(database) = opened(opening, deadline).await {
+                raise(&database, level, deadline).await;
             }
         });
         Box::pin(async move {
@@ -139,7 +139,7 @@ impl RegionalDatabases for OtherRegions {
 }
 
 /// Waits for a database that was asked for.
-async fn opened(mut opening: Opening, deadline: Instant) -> Result<Arc<Cluster>, ApiError> {
+async fn opened(mut opening: Opening, deadline: Instant) -> Result<Arc<Database>, ApiError> {
     let late = |_| ApiError::unavailable("The database of this Region is being started");
     timeout_at(deadline, opening.wait_for(Option::is_some))
         .await
@@ -151,12 +151,12 @@ async fn opened(mut opening: Opening, deadline: Instant) -> Result<Arc<Cluster>,
 }
 
 /// Raises the formats of another Region's database to `level`, unless they are there already.
-async fn raise(cluster: &Cluster, level: FormatLevel, deadline: Instant) {
-    if cluster.format_level() >= level {
+async fn raise(database: &Database, level: FormatLevel, deadline: Instant) {
+    if database.cluster.format_level() >= level {
         return;
     }
-    let region = cluster.region();
-    match cluster.raise_formats(level, deadline).await {
+    let region = database.cluster.region();
+    match database.formats.raise_formats(level, deadline).await {
         Ok(_) => tracing::info!(region, %level, "the formats of another Region's database follow"),
         Err(problem) => {
             tracing::error!(region, %level, %problem, "the formats of another Region's database stay as they are");
@@ -166,10 +166,12 @@ async fn raise(cluster: &Cluster, level: FormatLevel, deadline: Instant) {
 
 /// The format level of the node's own volume, once its database is open. If a crash has interrupted a raise, the level to which
 /// that goes on.
-async fn own_level(own: &OnceLock<Arc<Cluster>>) -> FormatLevel {
+async fn own_level(own: &OnceLock<Arc<Database>>) -> FormatLevel {
     loop {
         match own.get() {
-            Some(cluster) => return cluster.volume_level().max(cluster.demanded_level()),
+            Some(database) => {
+                return database.cluster.volume_level().max(database.cluster.demanded_level());
+            }
             None => sleep(LOOK_EVERY).await,
         }
     }
@@ -216,8 +218,8 @@ pub(super) fn keep_recorded(
 fn run(
     options: NodeOptions,
     seams: Seams,
-    own: Arc<OnceLock<Arc<Cluster>>>,
-    tell: watch::Sender<Option<Result<Arc<Cluster>, String>>>,
+    own: Arc<OnceLock<Arc<Database>>>,
+    tell: watch::Sender<Option<Result<Arc<Database>, String>>>,
     owner: TaskOwner,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
@@ -239,17 +241,17 @@ fn run(
         };
         let serves = async {
             loop {
-                match node.cluster() {
-                    Some(cluster) if cluster.obstacle().is_none() => return cluster,
+                match node.database() {
+                    Some(database) if database.status.obstacle().is_none() => return database,
                     _ => sleep(LOOK_EVERY).await,
                 }
             }
         };
         let until_told = async {
-            let cluster = serves.await;
+            let database = serves.await;
             // The node's own volume may have been raised while this one was closed.
-            raise(&cluster, own_level(&own).await, Instant::now() + REQUEST_TIMEOUT).await;
-            tell.send_replace(Some(Ok(cluster)));
+            raise(&database, own_level(&own).await, Instant::now() + REQUEST_TIMEOUT).await;
+            tell.send_replace(Some(Ok(database)));
             std::future::pending::<()>().await;
         };
         let failure = tokio::select! {
@@ -259,7 +261,7 @@ fn run(
             () = until_told => None,
         };
         if let Some(problem) = failure {
-            if node.cluster().is_none() {
+            if node.database().is_none() {
                 // Its volume does not open. The other Regions go on, and the next request for this one tries again.
                 tracing::error!(region, problem, "the database of another Region cannot start");
                 node.shutdown().await;

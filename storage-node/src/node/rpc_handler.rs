@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
 
-use crate::cluster::Cluster;
+use crate::cluster::Database;
 use crate::identity::bootstrap::{applicant_in, lineage_question_in, renewal_in};
 use crate::identity::{Bootstrap, VolumeIdentity};
 use crate::replication::Replication;
@@ -23,7 +23,7 @@ pub(super) struct NodeRpc {
 #[derive(Clone)]
 struct Serving {
     replication: Replication,
-    cluster: Arc<Cluster>,
+    database: Arc<Database>,
 }
 
 impl NodeRpc {
@@ -32,8 +32,8 @@ impl NodeRpc {
     }
 
     /// Begins to answer calls for Raft and for data.
-    pub(super) fn begin(&self, replication: Replication, cluster: Arc<Cluster>) {
-        *self.serving.write() = Some(Serving { replication, cluster });
+    pub(super) fn begin(&self, replication: Replication, database: Arc<Database>) {
+        *self.serving.write() = Some(Serving { replication, database });
     }
 
     /// Stops answering them. Returns the groups, which the caller has to stop.
@@ -45,7 +45,7 @@ impl NodeRpc {
 impl RpcHandler for NodeRpc {
     fn cluster(&self) -> Option<u128> {
         let serving = self.serving.read();
-        serving.as_ref().map(|serving| serving.cluster.identity().founding.cluster_id)
+        serving.as_ref().map(|serving| serving.database.cluster.identity().founding.cluster_id)
     }
 
     fn handle(
@@ -56,23 +56,25 @@ impl RpcHandler for NodeRpc {
     ) -> BoxFuture<'static, Result<Bytes, RpcError>> {
         let serving = self.serving.read().clone();
         if service == Service::Bootstrap {
-            if let Some(Serving { cluster, .. }) = serving.clone()
+            if let Some(Serving { database, .. }) = serving.clone()
                 && let Some(renewal) = renewal_in(&payload)
             {
-                return Box::pin(
-                    async move { Ok(cluster.renew_node(&renewal).await.into_bytes()) },
-                );
+                return Box::pin(async move {
+                    Ok(database.scrubber.renew_node(&renewal).await.into_bytes())
+                });
             }
-            if let Some(Serving { cluster, .. }) = serving.clone()
+            if let Some(Serving { database, .. }) = serving.clone()
                 && let Some(question) = lineage_question_in(&payload)
             {
-                return Box::pin(async move { Ok(cluster.answer_about_volumes(&question).await) });
+                return Box::pin(async move {
+                    Ok(database.rollbacks.answer_about_volumes(&question).await)
+                });
             }
             if let Some(serving) = serving
                 && let Some(applicant) = applicant_in(&payload)
             {
                 return Box::pin(async move {
-                    Ok(serving.cluster.admit_node(&applicant).await.into_bytes())
+                    Ok(serving.database.membership.admit_node(&applicant).await.into_bytes())
                 });
             }
             let answer = self.bootstrap.answer(&payload);
@@ -82,13 +84,13 @@ impl RpcHandler for NodeRpc {
             let reason = "this node is not part of a cluster".to_owned();
             return Box::pin(async move { Err(RpcError::Refused(reason)) });
         };
-        if !is_meant(to, serving.cluster.identity()) {
+        if !is_meant(to, serving.database.cluster.identity()) {
             let reason = "the call is meant for a node that was here before".to_owned();
             return Box::pin(async move { Err(RpcError::Refused(reason)) });
         }
         match service {
             Service::Raft => Box::pin(async move { serving.replication.handle_rpc(payload).await }),
-            Service::Data => Box::pin(serving.cluster.handle(payload)),
+            Service::Data => Box::pin(serving.database.handle(payload)),
             Service::Bootstrap => unreachable!("answered above"),
         }
     }

@@ -8,7 +8,7 @@ use stator_kit::task::TaskOwner;
 use tokio::time::sleep;
 
 use super::Node;
-use crate::cluster::Cluster;
+use crate::cluster::Database;
 use crate::cluster::catalog::CatalogState;
 use crate::config::Peer;
 use crate::identity::Bootstrap;
@@ -30,7 +30,7 @@ impl Node {
 /// What follows the seats.
 #[derive(Clone)]
 pub(super) struct Follower {
-    pub(super) cluster: Arc<Cluster>,
+    pub(super) database: Arc<Database>,
     pub(super) bootstrap: Arc<Bootstrap>,
     pub(super) addresses: AddressBook,
     pub(super) peers: Vec<Peer>,
@@ -42,7 +42,7 @@ impl Follower {
     /// next start it takes no part.
     pub(super) fn begin(self, tasks: &TaskOwner) {
         // Before anything calls another node.
-        let first = self.take(&self.cluster.catalog().current());
+        let first = self.take(&self.database.cluster.catalog().current());
         let (asking, token, owner) = (self.clone(), tasks.token(), tasks.clone());
         tasks.spawn("ask for a successor", async move {
             tokio::select! {
@@ -65,7 +65,7 @@ impl Follower {
         if let Err(problem) = self.bootstrap.retire(reason) {
             tracing::error!(%problem, "the next start has to ask the other nodes again");
         }
-        if reason == has_left(self.cluster.identity()) {
+        if reason == has_left(self.database.cluster.identity()) {
             tracing::info!(reason, "this node has left its cluster");
             self.bootstrap.departure().cancel();
         } else {
@@ -79,10 +79,10 @@ impl Follower {
         let mut is_sure = false;
         loop {
             sleep(ASK_AGAIN_AFTER).await;
-            let state = self.cluster.catalog().current();
-            let own = state.nodes.get(&self.cluster.identity().node_id);
+            let state = self.database.cluster.catalog().current();
+            let own = state.nodes.get(&self.database.cluster.identity().node_id);
             let is_leaving = own.is_none_or(|row| row.extras.is_leaving);
-            if is_sure && !is_leaving && self.cluster.obstacle().is_none() {
+            if is_sure && !is_leaving && self.database.status.obstacle().is_none() {
                 continue;
             }
             match self.bootstrap.tenure(&*self.transport).await {
@@ -95,7 +95,7 @@ impl Follower {
 
     /// Follows the catalog. Returns why this node takes no part any more.
     async fn is_out(&self, first: Taken) -> String {
-        let mut versions = self.cluster.catalog().versions();
+        let mut versions = self.database.cluster.catalog().versions();
         let mut taken = first;
         loop {
             if let Some(reason) = taken.is_out {
@@ -108,7 +108,7 @@ impl Follower {
                 },
                 () = self.find(&taken.not_found), if !taken.not_found.is_empty() => {}
             }
-            taken = self.take(&self.cluster.catalog().current());
+            taken = self.take(&self.database.cluster.catalog().current());
         }
     }
 
@@ -131,7 +131,7 @@ impl Follower {
         if state.cluster.is_none() {
             return taken;
         }
-        let identity = self.cluster.identity();
+        let identity = self.database.cluster.identity();
         for node in state.nodes.values() {
             let id = NodeId(node.node_id);
             let listed = || self.peers.iter().find(|peer| peer.name == node.name);

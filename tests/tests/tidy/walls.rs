@@ -16,29 +16,40 @@ const LAYERS: &[(&str, &str)] = &[
     ("api", "table identity cluster"),
 ];
 
-/// The rooms inside `cluster`, and what each may use of the others. The first two hold data only.
-const ROOMS: &[(&str, &str)] = &[
+/// The modules of `cluster` below the rooms, and what each may use of the others. The first four hold data only.
+const BASE: &[(&str, &str)] = &[
+    ("options", ""),
+    ("faults", ""),
     ("catalog::rows", ""),
     ("message", "catalog::rows"),
     ("catalog", "catalog::rows message"),
-    ("group", "catalog::rows message catalog"),
-    ("handle", "catalog::rows message catalog group"),
-    ("routing", "catalog::rows message catalog handle"),
-    ("status", "message handle routing"),
-    ("exposition", "message handle routing"),
-    ("throughput", "catalog::rows message catalog handle routing"),
-    ("control", "catalog::rows message catalog group handle routing"),
-    ("items", "catalog::rows message catalog group handle routing throughput"),
-    ("transactions", "catalog::rows message catalog group handle routing throughput items"),
-    ("readers", "catalog::rows message catalog group handle routing control"),
-    ("backups", "catalog::rows message catalog group handle routing status control items readers"),
-    ("reshape", "catalog::rows message catalog group handle routing control readers"),
-    (
-        "upkeep",
-        "catalog::rows message catalog group handle routing status control items readers backups reshape",
-    ),
-    ("serve", "message handle routing"),
+    ("group", "faults catalog::rows message catalog"),
+    ("core", "catalog::rows message catalog group"),
 ];
+
+/// The rooms, and what each may use beside [`BASE`]. Only `database` may use all of them.
+const ROOMS: &[(&str, &str)] = &[
+    ("throughput", ""),
+    ("items", "throughput"),
+    ("transactions", "throughput items"),
+    ("streams", ""),
+    ("archive", ""),
+    ("tables", "streams archive::store_state"),
+    ("expiry", "items tables"),
+    ("indexes", "throughput items tables"),
+    ("backups", "items archive tables"),
+    ("reshape", "throughput transactions streams tables backups"),
+    ("sizes", "reshape"),
+    ("membership", "reshape"),
+    ("formats", "membership"),
+    ("health", ""),
+    ("scrub", "membership health"),
+    ("rollback", "health scrub"),
+    ("control", "archive tables expiry backups membership"),
+    ("status", "archive indexes backups membership health scrub rollback"),
+];
+
+const CORE_FIELDS_MAX: usize = 15;
 
 /// The modules of the replication crate, from the bottom up. Each may use those before it.
 const REPLICATION: &str = "rpc ids entry directory command metrics blocking runtime gate state snapshot raft log resources \
@@ -73,6 +84,39 @@ fn no_module_reaches_through_a_wall() {
     assert!(problems.is_empty(), "{}", problems.join("\n"));
 }
 
+/// Paths do not show calls of methods. So only its own folder may give a type methods, and with them access to its state.
+#[test]
+fn the_core_is_small_and_each_room_has_its_methods_in_its_folder() {
+    let source = super::root().join("storage-node/src/cluster");
+    let head = |folder: &str| fs::read_to_string(source.join(folder).with_extension("rs")).unwrap();
+    let core = head("core");
+    let fields = core
+        .lines()
+        .skip_while(|line| *line != "pub struct Cluster {")
+        .skip(1)
+        .take_while(|line| *line != "}");
+    let fields = fields.filter(|line| !line.trim_start().starts_with("//")).count();
+    assert!((1..=CORE_FIELDS_MAX).contains(&fields), "`Cluster` has {fields} fields");
+
+    let files =
+        super::files(".rs").into_iter().filter(|file| file.starts_with(source.parent().unwrap()));
+    let files: Vec<_> =
+        files.map(|file| (fs::read_to_string(&file).unwrap(), file.with_extension(""))).collect();
+    for folder in ROOMS.iter().map(|(room, _)| *room).chain(["core", "database"]) {
+        let head = head(folder);
+        let types: Vec<_> = head
+            .lines()
+            .filter_map(|line| Some(line.strip_prefix("pub")?.split_once(" struct ")?.1))
+            .collect();
+        assert!(!types.is_empty(), "{folder} has no type");
+        for block in types.iter().map(|rest| format!("\nimpl {rest}")) {
+            for (_, file) in files.iter().filter(|(text, _)| text.contains(&block)) {
+                assert!(file.starts_with(source.join(folder)), "{} has{block}", file.display());
+            }
+        }
+    }
+}
+
 #[test]
 fn replication_has_no_circle() {
     let source = super::root().join("storage-node/replication/src");
@@ -96,7 +140,7 @@ fn replication_has_no_circle() {
 
 #[test]
 fn the_layers_and_the_rooms_have_no_circle() {
-    for table in [LAYERS, ROOMS] {
+    for table in [LAYERS, BASE, ROOMS] {
         for (at, (room, uses)) in table.iter().enumerate() {
             for used in uses.split_whitespace() {
                 let is_below = table[..at].iter().any(|(below, _)| is_in(used, below));
@@ -125,6 +169,12 @@ fn a_path_through_a_wall_is_noticed() {
     check("cluster::group::guard", "use super::super::items::decide;", &["cluster::items::decide"]);
     check("cluster::group::guard", "let x = super::state::y();", &[]);
     check("cluster::items", "fn f(x: crate::cluster::Table) {}", &["cluster::Table"]);
+    check(
+        "cluster::items",
+        "use crate::cluster::backups::Backups;",
+        &["cluster::backups::Backups"],
+    );
+    check("cluster::unlisted", "use crate::cluster::core::Cluster;", &["cluster::core::Cluster"]);
     check("cluster::items", "pub(in crate::cluster) fn f() {}", &[]);
     check(
         "cluster::catalog::rows",
@@ -146,16 +196,25 @@ fn a_path_through_a_wall_is_noticed() {
 fn problem(module: &str, name: &str) -> Option<String> {
     let inside = |path: &str| path.strip_prefix("cluster::").map(str::to_owned);
     let is_allowed = match (inside(module), inside(name)) {
-        // Rooms name each other, and not what `cluster` exports for other layers.
-        (Some(module), Some(name)) => {
-            room(ROOMS, &name).is_some() && may_use(ROOMS, &module, &name)
-        }
+        (Some(module), Some(name)) => may_use_in_cluster(&module, &name),
         _ => may_use(LAYERS, module, name),
     };
     let is_foreign = OWNED.iter().any(|(owned, owners)| {
         is_in(name, owned) && !owners.split_whitespace().any(|owner| is_in(module, owner))
     });
     (!is_allowed || is_foreign).then(|| format!("{module} uses {name}"))
+}
+
+/// Refuses a module that no table lists, and the names that `cluster` exports for other layers.
+fn may_use_in_cluster(module: &str, name: &str) -> bool {
+    let has = |table, path| room(table, path).is_some();
+    if is_in(module, "database") {
+        has(BASE, name) || has(ROOMS, name) || is_in(name, "database")
+    } else if has(ROOMS, module) {
+        has(BASE, name) || (has(ROOMS, name) && may_use(ROOMS, module, name))
+    } else {
+        has(BASE, module) && has(BASE, name) && may_use(BASE, module, name)
+    }
 }
 
 fn may_use(table: &[(&str, &str)], module: &str, name: &str) -> bool {

@@ -16,20 +16,26 @@ pub(super) struct CheckQuery {
 }
 
 pub(super) async fn check(admin: Permitted, Query(query): Query<CheckQuery>) -> Response {
-    let Some(cluster) = admin.cluster.get() else { return ask_another() };
-    let begun = cluster.check_backup_store(query.contents, Instant::now() + NODES_TIMEOUT).await;
+    let Some(database) = admin.database.get() else { return ask_another() };
+    let begun =
+        database.backups.check_backup_store(query.contents, Instant::now() + NODES_TIMEOUT).await;
     answer_with(begun.map(|requested_at_millis| BackupCheckResponse { requested_at_millis }))
 }
 
 pub(super) async fn begin_history(admin: Permitted) -> Response {
-    let Some(cluster) = admin.cluster.get() else { return ask_another() };
+    let Some(database) = admin.database.get() else { return ask_another() };
     answer_with(
-        cluster.begin_backup_history(Instant::now() + NODES_TIMEOUT).await.map(|()| json!({})),
+        database
+            .backups
+            .begin_backup_history(Instant::now() + NODES_TIMEOUT)
+            .await
+            .map(|()| json!({})),
     )
 }
 
 pub(super) async fn abandon_last_backup(admin: Permitted, Path(table): Path<String>) -> Response {
-    let Some(cluster) = admin.cluster.get() else { return ask_another() };
-    let abandoned = cluster.abandon_last_backup(&table, Instant::now() + NODES_TIMEOUT).await;
+    let Some(database) = admin.database.get() else { return ask_another() };
+    let abandoned =
+        database.backups.abandon_last_backup(&table, Instant::now() + NODES_TIMEOUT).await;
     answer_with(abandoned.map(|()| json!({})))
 }

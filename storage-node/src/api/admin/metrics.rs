@@ -70,7 +70,7 @@ fn of_one_family(addresses: BTreeSet<SocketAddr>) -> impl Iterator<Item = Socket
 }
 
 pub(super) async fn metrics(admin: Permitted) -> Response {
-    let Some(cluster) = admin.cluster.get() else { return ask_another() };
-    let (nodes, caches) = tokio::join!(cluster.metrics_of_nodes(), admin.caches.metrics());
+    let Some(database) = admin.database.get() else { return ask_another() };
+    let (nodes, caches) = tokio::join!(database.status.metrics_of_nodes(), admin.caches.metrics());
     Json(MetricsResponse { nodes, caches }).into_response()
 }

@@ -78,9 +78,9 @@ pub(super) async fn restore_table(
     admin: Permitted,
     Json(request): Json<RestoreTableRequest>,
 ) -> Response {
-    let Some(cluster) = admin.cluster.get() else { return no_cluster() };
+    let Some(database) = admin.database.get() else { return no_cluster() };
     let deadline = Instant::now() + RESTORE_TIMEOUT;
-    answer(cluster.restore_from_location(&request, deadline).await)
+    answer(database.backups.restore_from_location(&request, deadline).await)
 }
 
 #[derive(Debug, Deserialize)]
@@ -95,30 +95,30 @@ pub(super) async fn restored(
     admin: Permitted,
     Query(Question { table, compare }): Query<Question>,
 ) -> Response {
-    let Some(cluster) = admin.cluster.get() else { return no_cluster() };
-    match cluster.restored(&table, compare, Instant::now() + REQUEST_TIMEOUT).await {
+    let Some(database) = admin.database.get() else { return no_cluster() };
+    match database.backups.restored(&table, compare, Instant::now() + REQUEST_TIMEOUT).await {
         Ok(None) => plain(StatusCode::NOT_FOUND, "no table of this name was restored lately"),
         found => answer(found),
     }
 }
 
 pub(super) async fn recoverable(admin: Permitted, Query(at): Query<At>) -> Response {
-    let Some(cluster) = admin.cluster.get() else { return no_cluster() };
-    answer(cluster.recoverable(&at.location).await)
+    let Some(database) = admin.database.get() else { return no_cluster() };
+    answer(database.backups.recoverable(&at.location).await)
 }
 
 pub(super) async fn restore_cluster(
     admin: Permitted,
     Json(request): Json<RestoreClusterRequest>,
 ) -> Response {
-    let Some(cluster) = admin.cluster.get() else { return no_cluster() };
-    let start = |request| cluster.restore_cluster(request).boxed();
+    let Some(database) = admin.database.get() else { return no_cluster() };
+    let start = |request| database.backups.restore_cluster(request).boxed();
     answer(admin.restoring.join_or_start(request, start).await)
 }
 
 pub(super) async fn backup_copy(admin: Permitted, Path(id): Path<String>) -> Response {
-    let Some(cluster) = admin.cluster.get() else { return no_cluster() };
-    match JobId::parse(&id).and_then(|id| cluster.backup_copy(id)) {
+    let Some(database) = admin.database.get() else { return no_cluster() };
+    match JobId::parse(&id).and_then(|id| database.backups.backup_copy(id)) {
         Some(copy) => Json(copy).into_response(),
         None => plain(StatusCode::NOT_FOUND, "no backup with this id"),
     }

@@ -154,8 +154,8 @@ impl Reader<'_> {
         let source = self.source.page_source(Reading::Scan, &query)?;
         let deadline = self.call.deadline;
         let everywhere = (0, u64::MAX);
-        let cluster = self.call.cluster;
-        let page = cluster.scan(source, everywhere, start, &query, deadline).await?;
+        let database = self.call.database;
+        let page = database.items.scan(source, everywhere, start, &query, deadline).await?;
         let mut selected = Selected::default();
         self.add(&mut selected, &page, 0);
         Ok(selected)
@@ -192,8 +192,9 @@ impl Reader<'_> {
             let query = self.page_query(range.texts, backward, left)?;
             let source = self.source.page_source(Reading::Query, &query)?;
             let deadline = self.call.deadline;
-            let cluster = self.call.cluster;
-            let page = cluster.query(source, range.hash, range.range, &query, deadline).await?;
+            let database = self.call.database;
+            let page =
+                database.items.query(source, range.hash, range.range, &query, deadline).await?;
             size_bytes += page.scanned_size_bytes;
             left = left.map(|left| left.saturating_sub(page.scanned_count));
             self.add(&mut selected, &page, at);

@@ -10,10 +10,12 @@ use futures::future::try_join_all;
 use stator_model::error::ApiError;
 use tokio::time::Instant;
 
+use super::Backups;
+use super::describe::table_uuid;
 use super::driver::Done;
 use super::due::{archive_is_as_needed, lacks_default, settings_hash};
 use super::lineage::last_marks;
-use super::patience::{Later, Obstacle};
+use super::retry::{Later, Obstacle};
 use crate::backup_files::manifest::{TableManifest, write};
 use crate::backup_files::names;
 use crate::cluster::catalog::rows::{
@@ -21,10 +23,9 @@ use crate::cluster::catalog::rows::{
     UnaskedRecoveryRow, archive_key, table_key,
 };
 use crate::cluster::catalog::{CatalogState, Table};
-use crate::cluster::control::{Change, table_uuid};
-use crate::cluster::handle::Cluster;
+use crate::cluster::core::change::Change;
+use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::message::archive::{Gap, GroupProgress};
-use crate::cluster::routing::REQUEST_TIMEOUT;
 use crate::replication::{GroupId, RequestId};
 use crate::types::Hlc;
 
@@ -36,7 +37,7 @@ const DEFAULTS_AT_ONCE: usize = 100;
 /// The last timestamp of spans, by their table and beginning.
 pub(super) type SpanEnds = BTreeMap<(u128, u64), u64>;
 
-impl Cluster {
+impl Backups {
     /// Changes the catalog, as the leader of the meta group.
     pub(super) async fn change_for_backups(
         &self,
@@ -46,7 +47,7 @@ impl Cluster {
         let plan = |state: &CatalogState, counters: &mut CountersRow| -> Result<Change, ApiError> {
             Ok(plan(state, counters))
         };
-        self.change_catalog(RequestId(self.request_id()), deadline, plan).await?;
+        self.cluster.change_catalog(RequestId(self.cluster.request_id()), deadline, plan).await?;
         Ok(())
     }
 
@@ -70,7 +71,7 @@ impl Cluster {
 
     /// Begins an archive or a new span of it, or ends it.
     pub(super) async fn switch_archive(&self, table_id: u128) -> Result<Done, Later> {
-        let now = self.now_millis();
+        let now = self.cluster.now_millis();
         let switched = self.change_for_backups(|state, counters| {
             switched(state, table_id, now, counters.version + 1).unwrap_or_default()
         });
@@ -83,7 +84,7 @@ impl Cluster {
     /// The write may happen without being noted. If the settings then changed back, the old hash would vouch for a file with other
     /// groups, and a partition could move to a group for which no restore waits.
     async fn doubt_settings(&self, table_id: u128) -> Result<(), Obstacle> {
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         let Some(table) = state.table_by_id(table_id) else { return Ok(()) };
         let hash = settings_hash(table, &state);
         self.change_archive(table_id, |row| {
@@ -99,7 +100,7 @@ impl Cluster {
     /// Writes the table's settings beside its archive, for a time when there is no catalog.
     pub(super) async fn tell_settings(&self, table_id: u128) -> Result<Done, Later> {
         self.doubt_settings(table_id).await?;
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         let found = (state.table_by_id(table_id), state.archives.get(&table_id));
         let (Some(table), Some(archive)) = found else { return Ok(Done::default()) };
         let hash = settings_hash(table, &state);
@@ -111,7 +112,7 @@ impl Cluster {
             let folder = names::span(&table_uuid(table_id), span.began_millis);
             let partitions = match span.ended {
                 Some(_) => {
-                    let store = self.standing_permit().await.map_err(Obstacle::from)?.store;
+                    let store = self.archive.standing_permit().await.map_err(Obstacle::from)?.store;
                     last_marks(&store, &folder).await.map_err(Obstacle::from)?
                 }
                 None => Vec::new(),
@@ -124,7 +125,8 @@ impl Cluster {
                 partitions,
             };
             let path = names::within(&folder, "table.json");
-            self.put_in_span(span.began_millis, &path, write(&manifest))
+            self.archive
+                .put_in_span(span.began_millis, &path, write(&manifest))
                 .await
                 .map_err(Obstacle::from)?;
         }
@@ -144,12 +146,14 @@ impl Cluster {
 
     /// Ends the spans that have lost changes.
     pub(super) async fn find_gaps(&self) -> Result<Done, Later> {
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         let mut gaps = Vec::new();
         for group in state.archived_groups() {
             let deadline = Instant::now() + REQUEST_TIMEOUT;
             // A group without a leader loses nothing, because nobody writes there.
-            if let Ok(progress) = self.archive_progress(GroupId(group), Hlc::ZERO, deadline).await {
+            if let Ok(progress) =
+                self.archive.archive_progress(GroupId(group), Hlc::ZERO, deadline).await
+            {
                 gaps.extend(progress.gaps);
             }
         }
@@ -188,8 +192,9 @@ impl Cluster {
             spans.iter().flat_map(|(table, _)| table.groups_for_store()).collect();
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         // Only the published progress of the groups counts, not their idle time since then.
-        let asked =
-            groups.iter().map(|group| self.archive_progress(GroupId(*group), Hlc(1), deadline));
+        let asked = groups
+            .iter()
+            .map(|group| self.archive.archive_progress(GroupId(*group), Hlc(1), deadline));
         let answers = try_join_all(Vec::from_iter(asked)).await?;
         let progress: BTreeMap<u32, GroupProgress> = groups.into_iter().zip(answers).collect();
         let ends = spans.into_iter().map(|(table, span)| {
@@ -205,7 +210,7 @@ impl Cluster {
 
     /// Switches recovery on for tables that never set it.
     pub(super) async fn apply_default_recovery(&self) -> Result<Done, Later> {
-        let (now, default) = (self.now_millis(), self.recovery_days);
+        let (now, default) = (self.cluster.now_millis(), self.recovery_days);
         let applied = self.change_for_backups(|state, _| {
             let lacking =
                 state.tables.values().filter(|table| lacks_default(table, state, default));

@@ -2,7 +2,7 @@
 //!
 //! 1. The table's changes go to the archive from now on, if they did not already.
 //! 2. All partitions are copied into the backup's folder while clients write, and the changes up to the backup's moment beside them. There
-//!    are two ways. In the first ([`held`](super::held)), the moment is at the beginning, and changes are recorded only until then. If
+//!    are two ways. In the first ([`held`]), the moment is at the beginning, and changes are recorded only until then. If
 //!    that breaks off, the backup begins anew in the second way: the moment is the stamp at which the copies were complete, or a later one.
 //!    The last backup of a deleted table also goes the second way, and takes the newest copy of its archive if there is one.
 //! 3. `backup.json` names all files. It is written once and last, and read back.
@@ -11,17 +11,22 @@
 //! Whoever begins anew finds the copies of partitions that are complete. If `backup.json` is there, only the row is left to do. If two
 //! leaders work on the same backup for a moment, the first `backup.json` counts, and all files that it does not name are removed.
 
+mod assemble;
+mod held;
+mod plan;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use stator_model::operations::JobId;
 use tokio::time::timeout;
 
-use super::assemble::{Folder, find_manifest, finish};
+use self::assemble::{Folder, find_manifest, finish};
+use super::Backups;
 use super::copying::TableCopy;
 use super::driver::Done;
-use super::patience::{Failure, Later, Obstacle, Patience, persist};
 use super::recovery::copy_job;
+use super::retry::{Failure, Later, Obstacle, Patience, persist};
 use crate::backup_files::check::{self, Depth};
 use crate::backup_files::manifest::BackupManifest;
 use crate::backup_files::{BackupStore, names};
@@ -30,9 +35,8 @@ use crate::cluster::catalog::rows::{
     BackupIdRow, BackupMakerRow, BackupRow, BackupStateRow, FilesRow, RecordingRow, Row as _,
     SubjectRow, backup_key, files_key,
 };
-use crate::cluster::control::Change;
-use crate::cluster::handle::Cluster;
-use crate::cluster::routing::REQUEST_TIMEOUT;
+use crate::cluster::core::change::Change;
+use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::types::Hlc;
 
 /// By then the leaders of the partitions have forgotten the copies of a failed attempt.
@@ -56,10 +60,10 @@ pub(super) fn job_of(id: BackupIdRow, span_millis: u64) -> u128 {
     copy_job(span_millis, id.millis) ^ u128::from(id.random) << 96
 }
 
-impl Cluster {
+impl Backups {
     /// Makes a backup. If that is impossible, the backup is removed, and its row says why.
     pub(super) async fn make_backup(&self, id: BackupIdRow) -> Result<Done, Later> {
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         let Some(row) = state.backups.get(&id) else { return Ok(Done::default()) };
         let history = state.history_number();
         self.move_to_history(id, history).await?;
@@ -81,7 +85,7 @@ impl Cluster {
         let next = match &made {
             Ok(_) => BackupStateRow::Available,
             Err(Failure(reason)) => BackupStateRow::Removed {
-                since_millis: self.now_millis(),
+                since_millis: self.cluster.now_millis(),
                 failure: Some(reason.clone()),
             },
         };
@@ -104,7 +108,7 @@ impl Cluster {
     /// Notes where the files will be, if the backup was requested in an earlier history.
     async fn move_to_history(&self, id: BackupIdRow, history: u32) -> Result<(), Obstacle> {
         let subject = SubjectRow::Backup(id);
-        if self.catalog.current().is_in_present_history(subject) {
+        if self.cluster.catalog.current().is_in_present_history(subject) {
             return Ok(());
         }
         let row = FilesRow { subject, history, checked_in: history, defect: None };
@@ -118,13 +122,13 @@ impl Cluster {
         let attempt = |takes_copy| async move {
             let made = async {
                 let counted = Box::pin(self.try_backup(row, history, takes_copy)).await?;
-                let store = persist(|| self.permit_in(history)).await?.store;
+                let store = persist(|| self.archive.permit_in(history)).await?.store;
                 persist(|| check::backup(&store, path, Depth::Contents)).await.map(|()| counted)
             };
             let made = made.await;
             if made.is_err() {
                 persist(|| async {
-                    self.permit_in(history).await?.store.delete_folder(path).await
+                    self.archive.permit_in(history).await?.store.delete_folder(path).await
                 })
                 .await?;
             }
@@ -150,7 +154,7 @@ impl Cluster {
         takes_copy: bool,
     ) -> Result<Counted, Failure> {
         let record = row.record().map_err(|error| Failure(error.to_string()))?;
-        let store = &persist(|| self.permit_in(history)).await?.store;
+        let store = &persist(|| self.archive.permit_in(history)).await?.store;
         let path = names::backup(&JobId::from(row.id).to_string());
         if let Some(manifest) = persist(|| find_manifest(store, &path)).await? {
             return Ok(finish(self, history, &path, &manifest).await?.into());
@@ -199,7 +203,7 @@ impl Cluster {
                 // Such a copy may be old. The changes behind it have to reach the table's last write.
                 Some(copy) => {
                     let groups = Vec::from_iter(table.groups_for_store());
-                    (Some(copy), persist(|| self.stamp_after_writes(&groups)).await?)
+                    (Some(copy), persist(|| self.archive.stamp_after_writes(&groups)).await?)
                 }
                 None => {
                     let (items, job) = (names::within(path, "items"), job_of(row.id, span_millis));
@@ -218,7 +222,7 @@ impl Cluster {
     }
 
     pub(super) fn backup_arn(&self, row: &BackupRow) -> String {
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         state.cluster.as_deref().map(|cluster| row.arn(cluster)).unwrap_or_default()
     }
 
@@ -228,10 +232,10 @@ impl Cluster {
         row: &BackupRow,
         lost: Option<u64>,
     ) -> Result<(Arc<Table>, u64), Failure> {
-        let mut versions = self.catalog.versions();
+        let mut versions = self.cluster.catalog.versions();
         let mut patience = Patience::new();
         loop {
-            let state = self.catalog.current();
+            let state = self.cluster.catalog.current();
             let table = state.table_by_id(row.table_id);
             let table = table.ok_or_else(|| Failure("the table was deleted".to_owned()))?;
             let archive = state.archives.get(&row.table_id);
@@ -246,7 +250,7 @@ impl Cluster {
                 return Ok((Arc::clone(table), span));
             }
             if timeout(REQUEST_TIMEOUT, versions.changed()).await.is_err() {
-                let unavailable = self.store_seen.unavailable().map(|why| why.reason);
+                let unavailable = self.archive.store_state.unavailable().map(|why| why.reason);
                 let reason = unavailable
                     .unwrap_or_else(|| "the table's partitions do not answer".to_owned());
                 patience.wait(Obstacle::Passing(reason)).await?;

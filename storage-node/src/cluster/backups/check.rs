@@ -15,10 +15,12 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use self::growth::Growth;
 pub(super) use self::span::SpanFiles;
-use super::disaster::TablesManifest;
+use super::Backups;
 use super::driver::Done;
-use super::patience::{Later, Obstacle};
+use super::restore_cluster::TablesManifest;
+use super::retry::{Later, Obstacle};
 use super::source::{GroupFiles, unless_damaged};
+use super::store_work::CheckTimes;
 use crate::backup_files::check::{self, Depth};
 use crate::backup_files::manifest::{ClusterManifest, load, write};
 use crate::backup_files::names;
@@ -28,10 +30,8 @@ use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{
     BackupStateRow, DefectRow, FilesRow, Row as _, StoreFaultRow, SubjectRow, files_key,
 };
-use crate::cluster::control::Change;
-use crate::cluster::group::close::faults::{self, Fault};
-use crate::cluster::handle::Cluster;
-use crate::cluster::handle::store_work::CheckTimes;
+use crate::cluster::core::change::Change;
+use crate::cluster::faults::{self, Fault};
 use crate::replication::GroupId;
 use crate::types::Hlc;
 
@@ -51,18 +51,20 @@ struct Pass {
     pause: Duration,
 }
 
-impl Cluster {
+impl Backups {
     /// Runs until the driver stops it, which it also does while the store lacks the cluster's files.
     pub(super) async fn check_store(&self) -> Result<Done, Later> {
-        let (work, timing) = (&self.store_work, self.upkeep.store);
+        let (work, timing) = (&self.store_work, self.timing);
         let (mut pass, mut next_pass_at) = (None::<Pass>, Instant::now());
         let mut growth = Growth::default();
         loop {
             let requests = work.checks.take();
             if requests.all.is_some() || Instant::now() >= next_pass_at {
                 let depth = requests.all.max(pass.map(|pass| pass.depth)).unwrap_or(Depth::Listing);
-                let (began_millis, state) =
-                    (self.now_millis().max(requests.at_millis), self.catalog.current());
+                let (began_millis, state) = (
+                    self.cluster.now_millis().max(requests.at_millis),
+                    self.cluster.catalog.current(),
+                );
                 pass = Some(Pass {
                     began_millis,
                     depth,
@@ -79,7 +81,7 @@ impl Cluster {
                 if self.go_on_checking(running).await {
                     *work.checked.lock() =
                         CheckTimes { complete: Some(running.began_millis), due: None };
-                    self.note_warnings(&self.catalog.current());
+                    self.note_warnings(&self.cluster.catalog.current());
                     pass = None;
                 } else {
                     wake_at = wake_at.min(Instant::now() + running.pause);
@@ -109,11 +111,11 @@ impl Cluster {
 
     /// Rewrites the files that the cluster can derive from its own state: those of the groups, `cluster.json` and `tables.json`.
     async fn renew_shared_files(&self) -> Result<(), Obstacle> {
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         if state.store_fault() == Some(StoreFaultRow::OtherWriter) {
             return Ok(());
         }
-        let permit = self.permit_in(state.history_number()).await?;
+        let permit = self.archive.permit_in(state.history_number()).await?;
         if is_lost(load::<ClusterManifest>(&permit.store, "cluster.json").await)? {
             permit.store.put("cluster.json", write(&self.own_manifest())).await?;
         }
@@ -124,10 +126,12 @@ impl Cluster {
             // The first store is checked all the same.
             tracing::warn!(%problem, "the list of tables in the second store is out of date");
         }
-        let (now, deadline) = (Hlc(self.now_millis() << 16), Instant::now() + PUBLISH_WITHIN);
+        let (now, deadline) =
+            (Hlc(self.cluster.now_millis() << 16), Instant::now() + PUBLISH_WITHIN);
         let groups = state.archived_groups().into_iter();
         // A group that does not answer leaves its old file, and the check goes as far as that reaches.
-        join_all(groups.map(|group| self.archive_progress(GroupId(group), now, deadline))).await;
+        join_all(groups.map(|group| self.archive.archive_progress(GroupId(group), now, deadline)))
+            .await;
         Ok(())
     }
 
@@ -152,7 +156,7 @@ impl Cluster {
         depth: Depth,
         groups: &GroupFiles,
     ) -> Result<(), Obstacle> {
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         let known = state.files.get(&subject).and_then(|row| row.defect.as_ref());
         let depth =
             if known.is_some_and(|known| known.is_in_contents) { Depth::Contents } else { depth };
@@ -164,7 +168,7 @@ impl Cluster {
                 sleep(CONFIRM_AFTER).await;
                 defect = self.find_defect(subject, depth, &GroupFiles::default()).await?;
                 if state.store_fault().is_none() {
-                    self.standing_permit().await?;
+                    self.archive.standing_permit().await?;
                 }
             }
             self.note_finding(subject, state.history_number(), defect).await?;
@@ -183,8 +187,8 @@ impl Cluster {
         depth: Depth,
         groups: &GroupFiles,
     ) -> Result<Option<DefectRow>, Obstacle> {
-        let state = self.catalog.current();
-        let store = self.store_of(&state, subject)?;
+        let state = self.cluster.catalog.current();
+        let store = self.archive.store_of(&state, subject)?;
         let defect = match subject {
             SubjectRow::Backup(id) if is_available(&state, subject) => {
                 let folder = names::backup(&JobId::from(id).to_string());
@@ -196,7 +200,7 @@ impl Cluster {
                 self.check_span(&state, &store, (table_id, began_millis), depth, groups).await?
             }
         };
-        let (found_millis, is_in_contents) = (self.now_millis(), depth == Depth::Contents);
+        let (found_millis, is_in_contents) = (self.cluster.now_millis(), depth == Depth::Contents);
         Ok(defect.map(|defect| DefectRow { found_millis, is_in_contents, ..defect }))
     }
 
@@ -207,7 +211,7 @@ impl Cluster {
         defect: Option<DefectRow>,
     ) -> Result<(), Obstacle> {
         let plan = |state: &CatalogState| finding(state, subject, checked_in, defect.clone());
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         let Some(row) = plan(&state) else { return Ok(()) };
         match &row.defect {
             Some(DefectRow { reason, .. }) => {
@@ -232,7 +236,7 @@ impl Cluster {
             let stale = state.files.keys().filter(|subject| !state.has_subject(**subject));
             stale.take(1_000).map(|subject| (files_key(*subject), None)).collect()
         };
-        if stale(&self.catalog.current()).is_empty() {
+        if stale(&self.cluster.catalog.current()).is_empty() {
             return Ok(());
         }
         self.change_for_backups(|state, _| Change::of_rows(stale(state), Vec::new())).await

@@ -15,17 +15,17 @@ use stator_model::admin::{RestoreState, RestoredResponse, TableContents};
 use stator_model::error::ApiError;
 use tokio::time::Instant;
 
+use super::Backups;
 use super::driver::Done;
-use super::patience::{Failure, Later, Obstacle, Patience};
+use super::retry::{Failure, Later, Obstacle, Patience};
 use crate::cluster::catalog::rows::{
     ComparisonRow, ContentsRow, CountersRow, JobRow, JobStateRow, PartitionRow, Row as _, job_key,
 };
 use crate::cluster::catalog::{CatalogState, Table};
-use crate::cluster::control::Change;
-use crate::cluster::handle::Cluster;
+use crate::cluster::core::change::Change;
+use crate::cluster::core::routing::{REQUEST_TIMEOUT, RouteError};
+use crate::cluster::message::Refusal;
 use crate::cluster::message::count::{CompareMessage, CountAnswer, CountMessage};
-use crate::cluster::message::{DataAnswer, DataRequest, Refusal};
-use crate::cluster::routing::{REQUEST_TIMEOUT, RouteError, Routed};
 use crate::engine::{Direction, Engine, Keyspace};
 use crate::replication::{GroupId, RequestId};
 use crate::table::StoredItem;
@@ -36,7 +36,7 @@ const PARTITIONS_AT_ONCE: usize = 4;
 /// How long a leader counts for one question. A router asks again after little more than a second.
 const STEP_TIME: Duration = Duration::from_millis(300);
 
-impl Cluster {
+impl Backups {
     /// Tells how far the restore of a table is. `compare` has the finished table compared with its files: the first call begins that, and
     /// later ones tell its result. `None` if no such table was restored in the last days.
     ///
@@ -48,11 +48,13 @@ impl Cluster {
         compare: bool,
         deadline: Instant,
     ) -> Result<Option<RestoredResponse>, ApiError> {
-        self.barrier(deadline).await?;
-        let state = self.catalog.current();
+        self.cluster.barrier(deadline).await?;
+        let state = self.cluster.catalog.current();
         let Some(job) = state.restore_of(table_name) else { return Ok(None) };
         if compare && comparison(job) == Some(ComparisonRow::Unasked) {
-            self.route(&CompareMessage { job: job.id, deadline_millis: 0 }, deadline).await?;
+            self.cluster
+                .route(&CompareMessage { job: job.id, deadline_millis: 0 }, deadline)
+                .await?;
         }
         Ok(Some(told(table_name, job, compare)))
     }
@@ -66,13 +68,13 @@ impl Cluster {
         let plan = |state: &CatalogState, _: &mut CountersRow| -> Result<Change, ApiError> {
             Ok(compared(state, message.job, ComparisonRow::Unasked, ComparisonRow::Running))
         };
-        self.change_catalog(RequestId(self.request_id()), deadline, plan).await?;
+        self.cluster.change_catalog(RequestId(self.cluster.request_id()), deadline, plan).await?;
         Ok(())
     }
 
     /// Counts what a restored table has.
     pub(super) async fn compare_restored(&self, id: u128) -> Result<Done, Later> {
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         let found = state.table_by_id(id).zip(state.jobs.get(&id));
         let found = found.filter(|(table, _)| !table.row.is_handing_over());
         let Some((table, job)) = found else { return Ok(Done::default()) };
@@ -110,19 +112,20 @@ impl Cluster {
         };
         let (mut contents, mut patience) = (ContentsRow::default(), Patience::new());
         loop {
-            let obstacle = match self.route(&message, Instant::now() + REQUEST_TIMEOUT).await {
-                Ok(CountAnswer { contents: more, next }) => {
-                    contents += more;
-                    if next.is_none() {
-                        return Ok(contents);
+            let obstacle =
+                match self.cluster.route(&message, Instant::now() + REQUEST_TIMEOUT).await {
+                    Ok(CountAnswer { contents: more, next }) => {
+                        contents += more;
+                        if next.is_none() {
+                            return Ok(contents);
+                        }
+                        message.after = next;
+                        patience.renew();
+                        continue;
                     }
-                    message.after = next;
-                    patience.renew();
-                    continue;
-                }
-                Err(RouteError::Stale) => Obstacle::Final("the table is gone".to_owned()),
-                Err(RouteError::Api(error)) => Obstacle::Passing(error.to_string()),
-            };
+                    Err(RouteError::Stale) => Obstacle::Final("the table is gone".to_owned()),
+                    Err(RouteError::Api(error)) => Obstacle::Passing(error.to_string()),
+                };
             patience.wait(obstacle).await?;
         }
     }
@@ -134,15 +137,15 @@ impl Cluster {
         deadline: Instant,
     ) -> Result<CountAnswer, Refusal> {
         let (table, partition) =
-            self.resolve_route(&message.table, message.route, deadline).await?;
-        let local = self.local_group(GroupId(partition.group_id))?;
+            self.cluster.resolve_route(&message.table, message.route, deadline).await?;
+        let local = self.cluster.local_group(GroupId(partition.group_id))?;
         local.replica.read_index(deadline).await?;
         let leader = local.lead()?;
         leader.check(&partition)?;
         let term = leader.term();
         let range = partition.stored_range(table.storage_id());
-        let (engine, after) = (Arc::clone(&self.engine), message.after.clone());
-        let counted = self.tasks.spawn_blocking("count items", move || {
+        let (engine, after) = (Arc::clone(&self.cluster.engine), message.after.clone());
+        let counted = self.cluster.tasks.spawn_blocking("count items", move || {
             count(&*engine, &range, after.as_deref(), STEP_TIME)
         });
         let counted = counted.await.map_err(|_| Refusal::NotExecuted)??;
@@ -228,49 +231,6 @@ fn count(
         }
     }
     Ok(answer)
-}
-
-impl Routed for CompareMessage {
-    type Output = ();
-
-    fn group(&self) -> GroupId {
-        GroupId::META
-    }
-
-    async fn local(&self, cluster: &Cluster, deadline: Instant) -> Result<(), Refusal> {
-        cluster.compare_as_leader(*self, deadline).await
-    }
-
-    fn request(&self, deadline_millis: u32) -> DataRequest {
-        DataRequest::Compare(Self { deadline_millis, ..*self })
-    }
-
-    fn output(&self, answer: DataAnswer) -> Option<()> {
-        matches!(answer, DataAnswer::Done).then_some(())
-    }
-}
-
-impl Routed for CountMessage {
-    type Output = CountAnswer;
-
-    fn group(&self) -> GroupId {
-        GroupId(self.route.group_id)
-    }
-
-    async fn local(&self, cluster: &Cluster, deadline: Instant) -> Result<CountAnswer, Refusal> {
-        cluster.count_as_leader(self, deadline).await
-    }
-
-    fn request(&self, deadline_millis: u32) -> DataRequest {
-        DataRequest::Count(Self { deadline_millis, ..self.clone() })
-    }
-
-    fn output(&self, answer: DataAnswer) -> Option<CountAnswer> {
-        match answer {
-            DataAnswer::Counted(answer) => Some(answer),
-            _ => None,
-        }
-    }
 }
 
 #[cfg(test)]

@@ -7,14 +7,14 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::patience::{Failure, Patience};
+use super::Backups;
+use super::retry::{Failure, Patience};
 use crate::backup_files::manifest::PartitionFiles;
+use crate::cluster::archive::{CopyPartition, CopyProgress, PartitionCopy};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::PartitionRow;
-use crate::cluster::handle::Cluster;
+use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::message::archive::CopyPeriod;
-use crate::cluster::readers::archive::{CopyPartition, CopyProgress, PartitionCopy};
-use crate::cluster::routing::REQUEST_TIMEOUT;
 use crate::types::Hlc;
 
 /// Partitions that are asked for side by side. Each node makes two copies at a time, whoever asks.
@@ -63,7 +63,7 @@ impl Held {
     }
 }
 
-impl Cluster {
+impl Backups {
     /// Copies all partitions of a table. Another call with the same folder and job goes on with the same copies. With `held`, their
     /// leaders hold the items, and `None` means that one of them had to begin anew.
     pub(super) async fn copy_table(
@@ -122,7 +122,7 @@ impl Cluster {
         let mut copied = 0;
         loop {
             let deadline = Instant::now() + REQUEST_TIMEOUT;
-            match self.copy_partition(&copy, deadline).await {
+            match self.archive.copy_partition(&copy, deadline).await {
                 Ok(CopyProgress::Done(done)) if is_held(done.period) => return Ok((id, done)),
                 Ok(CopyProgress::Done(_) | CopyProgress::Lost) => return Err(None),
                 Ok(CopyProgress::Running { bytes, held, .. }) => {

@@ -17,15 +17,15 @@ use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::disaster::TablesManifest;
+use super::Backups;
 use super::due::copies::uncopied_since;
 use super::due::{Memory, Terms, Work, due};
-use super::patience::Later;
+use super::restore_cluster::TablesManifest;
+use super::retry::Later;
+use super::store_work::CheckTimes;
 use super::transfers::due::TRANSFERS;
 use crate::cluster::catalog::CatalogState;
-use crate::cluster::handle::Cluster;
-use crate::cluster::handle::store_work::CheckTimes;
-use crate::cluster::routing::REQUEST_TIMEOUT;
+use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::formats::FormatLevel;
 
 /// How often the leader looks for work if nothing in the catalog changes.
@@ -66,17 +66,17 @@ enum Doing {
     Resting { until: Instant },
 }
 
-impl Cluster {
+impl Backups {
     /// Does the work whenever this node leads the meta group, until it stops.
     pub(in crate::cluster) async fn tend_backups(self: &Arc<Self>) {
-        let token = self.tasks.token();
-        let mut versions = self.catalog.versions();
+        let token = self.cluster.tasks.token();
+        let mut versions = self.cluster.catalog.versions();
         let mut driver = Driver::default();
         loop {
-            let leads = self.leads_meta()
+            let leads = self.cluster.leads_meta()
                 && self.archive.has_store()
-                && self.format_level() >= FormatLevel::BACKUPS;
-            let (state, now) = (self.catalog.current(), self.now_millis());
+                && self.cluster.format_level() >= FormatLevel::BACKUPS;
+            let (state, now) = (self.cluster.catalog.current(), self.cluster.now_millis());
             let mut wanted = BTreeSet::new();
             // Work that began in an earlier history has to end before any begins in this one.
             if driver.works.is_empty() {
@@ -85,7 +85,7 @@ impl Cluster {
             self.note_warnings(&state);
             if leads && driver.history == state.history_number() {
                 let terms = Terms {
-                    may_begin: self.store_seen.unavailable().is_none()
+                    may_begin: self.archive.store_state.unavailable().is_none()
                         && state.store_fault().is_none(),
                     recovery_days: self.recovery_days,
                     second_store: self.second.mark(),
@@ -129,7 +129,7 @@ impl Cluster {
 impl Driver {
     /// Starts what is due, and stops what is not. Work may so be stopped by its own last change of the catalog: it has to count
     /// and log its end before that change.
-    fn go_on(&mut self, cluster: &Arc<Cluster>, due: BTreeSet<Work>) {
+    fn go_on(&mut self, backups: &Arc<Backups>, due: BTreeSet<Work>) {
         self.works.retain(|work, doing| match doing {
             _ if due.contains(work) => true,
             Doing::Running(stop) => {
@@ -153,7 +153,7 @@ impl Driver {
                 running.insert(known.unwrap_or_else(|| (work, self.running_like(work))));
             if may_start && *count < work.side_by_side_max() {
                 *count += 1;
-                self.start(cluster, work);
+                self.start(backups, work);
             } else if may_start {
                 match self.queues.last_mut().filter(|queue| is_queue_of(queue, work)) {
                     Some(queue) => queue.push_back(work),
@@ -166,30 +166,30 @@ impl Driver {
     /// Replaces tasks that end with queued work, until it is time for the next plan. Returns whether a task has ended.
     async fn follow_plan(
         &mut self,
-        cluster: &Arc<Cluster>,
+        backups: &Arc<Backups>,
         planned: &CatalogState,
         until: Instant,
     ) -> bool {
-        let (mut versions, mut has_ended) = (cluster.catalog.versions(), false);
+        let (mut versions, mut has_ended) = (backups.cluster.catalog.versions(), false);
         // A new history or a fault of the store stops work at once.
         let terms = |state: &CatalogState| (state.history_number(), state.store_fault());
         while Instant::now() < until {
             let (work, done) = tokio::select! {
                 biased;
-                _ = versions.wait_for(|_| terms(&cluster.catalog.current()) != terms(planned)) => break,
+                _ = versions.wait_for(|_| terms(&backups.cluster.catalog.current()) != terms(planned)) => break,
                 Some(ended) = self.ends.next() => ended,
                 () = sleep_until(until) => break,
             };
             self.ended(work, done);
             has_ended = true;
             let (now, queue) = (
-                cluster.catalog.current(),
+                backups.cluster.catalog.current(),
                 self.queues.iter_mut().find(|queue| is_queue_of(queue, work)),
             );
             let mut queued =
                 queue.into_iter().flat_map(|queue| std::iter::from_fn(|| queue.pop_front()));
             if let Some(next) = queued.find(|next| next.has_same_rows(planned, &now)) {
-                self.start(cluster, next);
+                self.start(backups, next);
             }
         }
         has_ended
@@ -215,13 +215,13 @@ impl Driver {
         running.count()
     }
 
-    fn start(&mut self, cluster: &Arc<Cluster>, work: Work) {
+    fn start(&mut self, backups: &Arc<Backups>, work: Work) {
         if work == Work::ListTables {
             self.memory.doubt_listed();
         }
-        let stop = cluster.tasks.token().child_token();
-        let (node, stopped) = (Arc::clone(cluster), stop.clone());
-        let ended = cluster.tasks.spawn_with_result("backup work", async move {
+        let stop = backups.cluster.tasks.token().child_token();
+        let (node, stopped) = (Arc::clone(backups), stop.clone());
+        let ended = backups.cluster.tasks.spawn_with_result("backup work", async move {
             tokio::select! {
                 biased;
                 () = stopped.cancelled() => None,
@@ -251,11 +251,11 @@ fn is_queue_of(queue: &VecDeque<Work>, work: Work) -> bool {
     queue.front().is_some_and(|first| first.is_like(work))
 }
 
-impl Cluster {
+impl Backups {
     async fn do_backup_work(self: Arc<Self>, work: Work) -> Done {
         // A leader that was deposed, or has just been elected, may have seen older rows than those that count.
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        if self.barrier(deadline).await.is_err() || !self.leads_meta() {
+        if self.cluster.barrier(deadline).await.is_err() || !self.cluster.leads_meta() {
             return Done::for_now(RETRY_AFTER);
         }
         let done: BoxFuture<'_, Result<Done, Later>> = match work {

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::disaster::TablesManifest;
+use super::restore_cluster::TablesManifest;
 use super::transfers::due::due_transfers;
 use crate::cluster::catalog::rows::{
     ArchiveRow, BackupIdRow, BackupStateRow, CopyRow, JobStateRow, RecordingRow, SourceRow,

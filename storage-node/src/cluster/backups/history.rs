@@ -19,21 +19,21 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
+use super::Backups;
 use super::driver::Done;
-use super::patience::{Later, Obstacle};
+use super::retry::{Later, Obstacle};
+use super::store_work::Demand;
 use crate::backup_files::claim::claim;
 use crate::backup_files::writers::{self, Marker, Sighting};
 use crate::backup_files::{BackupStore, StoreError};
 use crate::cluster::catalog::rows::{HistoryCauseRow, StoreFaultRow, StoreRow};
-use crate::cluster::control::Change;
-use crate::cluster::group::close::faults::{self, Fault};
-use crate::cluster::handle::Cluster;
-use crate::cluster::handle::store_work::Demand;
+use crate::cluster::core::change::Change;
+use crate::cluster::faults::{self, Fault};
 
 /// The pause between two checks of a store that has a fault.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-impl Cluster {
+impl Backups {
     /// Runs until the driver stops it.
     pub(super) async fn keep_history(&self) -> Result<Done, Later> {
         let work = &self.store_work;
@@ -48,7 +48,7 @@ impl Cluster {
             if has_failed {
                 look_at = Instant::now() + RETRY_AFTER;
             } else if demand.looks {
-                look_at = Instant::now() + self.upkeep.store.look_every;
+                look_at = Instant::now() + self.timing.look_every;
             }
             work.outcomes.send_modify(|held| *held = outcome);
             tokio::select! {
@@ -60,7 +60,7 @@ impl Cluster {
     }
 
     async fn serve_demand(&self, demand: Demand) -> Result<(), Obstacle> {
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         if state.store.is_none() {
             // A cluster without backups writes nothing.
             if demand.sequence == 0 && demand.other_writer.is_none() && !state.expects_files() {
@@ -69,7 +69,7 @@ impl Cluster {
             self.change_for_backups(|state, _| plan::first_row(state)).await?;
         }
         let mut row = self.store_row()?;
-        if row.cluster_id != self.identity.founding.cluster_id {
+        if row.cluster_id != self.cluster.identity.founding.cluster_id {
             return self.begin_history(&row, HistoryCauseRow::NewIdentity).await;
         }
         let is_reported = demand.other_writer == Some(row.history.number);
@@ -85,7 +85,7 @@ impl Cluster {
         if is_served(&row) && !demand.looks && row.fault.is_none() {
             return Ok(());
         }
-        let store = self.history_store(&self.catalog.current())?;
+        let store = self.archive.history_store(&self.cluster.catalog.current())?;
         let mut sighting = self.sight(&row, &store, demand.looks).await?;
         loop {
             match sighting {
@@ -129,7 +129,7 @@ impl Cluster {
         let needs_manifest = row.markers.confirmed.is_none()
             && row.history.cause == HistoryCauseRow::First
             && sighting != Sighting::OtherWriter
-            && self.catalog.current().expects_files();
+            && self.cluster.catalog.current().expects_files();
         if needs_manifest && !writers::exists(store, "cluster.json").await? {
             return Ok(Sighting::Missing);
         }
@@ -163,11 +163,11 @@ impl Cluster {
     }
 
     fn next_marker(&self, row: &StoreRow) -> Marker {
-        Marker { sequence: row.markers.sequence() + 1, nonce: self.random.next_u64() }
+        Marker { sequence: row.markers.sequence() + 1, nonce: self.cluster.random.next_u64() }
     }
 
     fn store_row(&self) -> Result<Arc<StoreRow>, Obstacle> {
-        let row = self.catalog.current().store.clone();
+        let row = self.cluster.catalog.current().store.clone();
         row.ok_or_else(|| Obstacle::Passing("the catalog is being founded".to_owned()))
     }
 

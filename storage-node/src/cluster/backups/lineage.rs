@@ -9,9 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::Backups;
 use super::changes::{Wanted, choose, find, for_each_file};
+use super::describe::table_uuid;
 use super::due::settings_hash;
-use super::patience::Obstacle;
+use super::retry::Obstacle;
 use super::source::groups;
 use crate::backup_files::manifest::{
     GroupManifest, PartitionFiles, PartitionMark, SuccessorManifest, load, write,
@@ -19,11 +21,9 @@ use crate::backup_files::manifest::{
 use crate::backup_files::{BackupStore, FileEntry, StoreError, names};
 use crate::cluster::catalog::rows::{FormerRow, FormerStateRow, JobStateRow, ReshapeRow};
 use crate::cluster::catalog::{CatalogState, Table};
-use crate::cluster::control::table_uuid;
-use crate::cluster::group::close::faults::{self, Fault};
-use crate::cluster::handle::Cluster;
+use crate::cluster::core::routing::REQUEST_TIMEOUT;
+use crate::cluster::faults::{self, Fault};
 use crate::cluster::message::Refusal;
-use crate::cluster::routing::REQUEST_TIMEOUT;
 use crate::replication::GroupId;
 use crate::table::change_log::ChangePosition;
 use crate::types::Hlc;
@@ -193,7 +193,7 @@ impl CatalogState {
     }
 }
 
-impl Cluster {
+impl Backups {
     /// Writes the files that name the successors, if the changes of the sources are archived.
     pub(in crate::cluster) async fn tell_successors(
         &self,
@@ -208,7 +208,8 @@ impl Cluster {
             for successor in reshape.successors.iter().map(|successor| successor.partition_id) {
                 let path = names::lineage_successor(&span, partition, successor);
                 let body = write(&SuccessorManifest { partition, successor });
-                self.put_in_span(archive.span_millis, &path, body)
+                self.archive
+                    .put_in_span(archive.span_millis, &path, body)
                     .await
                     .map_err(|_| Refusal::NotExecuted)?;
             }
@@ -225,19 +226,22 @@ impl Cluster {
             return Ok(());
         };
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let old =
-            self.archive_progress(GroupId(reshape.source_group()), Hlc::ZERO, deadline).await?;
+        let old = self
+            .archive
+            .archive_progress(GroupId(reshape.source_group()), Hlc::ZERO, deadline)
+            .await?;
         let wanted = Hlc(old.through.max(1));
-        let new = self.archive_progress(GroupId(copy.group_id), wanted, deadline).await?;
+        let new = self.archive.archive_progress(GroupId(copy.group_id), wanted, deadline).await?;
         if new.through >= wanted.0 { Ok(()) } else { Err(Refusal::NotExecuted) }
     }
 
     /// Has groups replace their files in the store, which are missing or older than the groups say. Returns the obstacle for the caller.
     pub(super) async fn publish_again(&self, groups: &[u32]) -> Obstacle {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        if let Ok(stamp) = self.stamp_after_writes(groups).await {
-            let asked =
-                groups.iter().map(|group| self.archive_progress(GroupId(*group), stamp, deadline));
+        if let Ok(stamp) = self.archive.stamp_after_writes(groups).await {
+            let asked = groups
+                .iter()
+                .map(|group| self.archive.archive_progress(GroupId(*group), stamp, deadline));
             futures::future::join_all(Vec::from_iter(asked)).await;
         }
         Obstacle::Passing("the backup store lacks the newest file of a group".to_owned())
@@ -253,20 +257,23 @@ impl Cluster {
         let Some(span_millis) = span.filter(|_| span == former.span_millis) else { return Ok(()) };
         let (id, group) = (former.partition.partition_id, former.partition.group_id);
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let progress = self.archive_progress(GroupId(group), Hlc(former.ended), deadline).await?;
+        let progress =
+            self.archive.archive_progress(GroupId(group), Hlc(former.ended), deadline).await?;
         // A gap ends the span.
         if progress.through < former.ended || progress.gaps.iter().any(|gap| gap.partition_id == id)
         {
             return Err(Refusal::NotExecuted);
         }
         let noted = async {
-            let groups = groups(&self.standing_permit().await?.store, &[group]).await?;
+            let groups = groups(&self.archive.standing_permit().await?.store, &[group]).await?;
             if groups.iter().any(|group| group.closed < Hlc(former.ended)) {
                 return Err(self.publish_again(&[group]).await);
             }
             if let Some(mark) = mark_of(&groups, id) {
                 let span = names::span(&table_uuid(table.row.table_id), span_millis);
-                self.put_in_span(span_millis, &names::lineage_end(&span, id), write(&mark)).await?;
+                self.archive
+                    .put_in_span(span_millis, &names::lineage_end(&span, id), write(&mark))
+                    .await?;
             }
             Ok::<(), Obstacle>(())
         };

@@ -1,6 +1,6 @@
 //! Filling a table past the request path: one log entry for a batch of items.
 //!
-//! Restores and imports gather rows in [`Batches`], each for one partition, and hand them to [`Cluster::load`]. The leader of the
+//! Restores and imports gather rows in [`Batches`], each for one partition, and hand them to [`Backups::load`]. The leader of the
 //! partition writes them as any other change: with the entries of local indexes, and with records for global ones. Nobody else writes
 //! the table, because it is still being created. So one latch for each partition is enough, and no capacity is consumed.
 
@@ -18,16 +18,16 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::patience::{Failure, Obstacle, Patience};
+use super::Backups;
+use super::retry::{Failure, Obstacle, Patience};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{ContentsRow, PartitionRow, TableStatusRow};
+use crate::cluster::core::routing::{REQUEST_TIMEOUT, RouteError};
 use crate::cluster::group::changes::Changes;
 use crate::cluster::group::leader::{Entry, Unconfirmed};
 use crate::cluster::group::partition::{DecidedChange, LedPartition};
-use crate::cluster::handle::Cluster;
+use crate::cluster::message::Refusal;
 use crate::cluster::message::load::{LoadAnswer, LoadMessage, LoadedItem};
-use crate::cluster::message::{DataAnswer, DataRequest, Refusal};
-use crate::cluster::routing::{REQUEST_TIMEOUT, RouteError, Routed};
 use crate::replication::{Cause, GroupId};
 use crate::table::StoredItem;
 use crate::table::codec::{attributes_to_bytes, decode_attributes};
@@ -40,7 +40,7 @@ const BATCH_SIZE_BYTES: usize = 1 << 20;
 const WRITTEN_SIZE_BYTES: usize = 4 << 20;
 /// Items and entries of indexes. Also a slow leader prepares as many well before a router asks again, or it would never get further.
 const WRITTEN_MAX: usize = 2_048;
-/// Partitions that get a batch at the same time, for each call of [`Cluster::load`].
+/// Partitions that get a batch at the same time, for each call of [`Backups::load`].
 const PARTITIONS_AT_ONCE: usize = 4;
 /// While more changes than this wait for a global index, its table gets no more items. Writers are refused only at more than twice
 /// as many.
@@ -132,7 +132,7 @@ impl Batches {
     }
 }
 
-impl Cluster {
+impl Backups {
     /// Puts batches into the table that `job` fills, until the sender is dropped. A partition gets its batches one after the other, in
     /// their order. Returns the number of items.
     ///
@@ -234,7 +234,8 @@ impl Cluster {
         patience: &mut Patience,
     ) -> Result<LoadAnswer, Failure> {
         loop {
-            let obstacle = match self.route(message, Instant::now() + REQUEST_TIMEOUT).await {
+            let obstacle = match self.cluster.route(message, Instant::now() + REQUEST_TIMEOUT).await
+            {
                 Ok(answer) => return Ok(answer),
                 Err(RouteError::Stale) => Obstacle::Final("the table is gone".to_owned()),
                 // Also a disk without room.
@@ -251,22 +252,22 @@ impl Cluster {
         deadline: Instant,
     ) -> Result<LoadAnswer, Refusal> {
         let (table, partition) = self.loaded_partition(message, deadline).await?;
-        let local = self.local_group(GroupId(partition.group_id))?;
+        let local = self.cluster.local_group(GroupId(partition.group_id))?;
         let id = partition.partition_id;
         let first = hash_prefix(table.storage_id(), partition.first_hash);
         let latch = local.latch(&first, deadline).await?;
         let leader = local.lead()?;
-        let led = leader.check(&partition)?.with_readers(&self.catalog, &table)?;
+        let led = leader.check(&partition)?.with_readers(&self.cluster.catalog, &table)?;
         let waiting = local.backlog.waiting(id);
         if message.items.is_empty() {
             // The count may be late. The records are not.
-            let is_left = local.backlog.oldest(&*self.engine, id)?.is_some();
+            let is_left = local.backlog.oldest(&*self.cluster.engine, id)?.is_some();
             return Ok(LoadAnswer { taken: true, waiting: waiting.max(u64::from(is_left)) });
         }
         if waiting > WAITING_MAX {
             return Ok(LoadAnswer { taken: false, waiting });
         }
-        self.check_room(&table, &partition).map_err(|error| Refusal::api(&error))?;
+        self.cluster.check_room(&table, &partition).map_err(|error| Refusal::api(&error))?;
         let changes = self.loaded(&led, &message.items, local.replica.next_hlc())?;
         let entry = Entry::new(&partition, changes);
         leader.log(entry, Unconfirmed::new(()), latch, deadline).await?;
@@ -280,7 +281,7 @@ impl Cluster {
         deadline: Instant,
     ) -> Result<(Arc<Table>, PartitionRow), Refusal> {
         let find = || {
-            let table = self.catalog.table(&message.table)?;
+            let table = self.cluster.catalog.table(&message.table)?;
             let is_loaded = table.row.extras.loading == Some(message.job)
                 && table.row.status == TableStatusRow::Creating;
             let partition = table.partition_at(message.route).filter(|_| is_loaded)?.clone();
@@ -289,7 +290,7 @@ impl Cluster {
         if let Some(found) = find() {
             return Ok(found);
         }
-        self.catch_up(deadline).await?;
+        self.cluster.catch_up(deadline).await?;
         find().ok_or(Refusal::StaleRoute)
     }
 
@@ -312,7 +313,7 @@ impl Cluster {
         }
         let mut changes = led.opening();
         for item in items {
-            let old = self.stored(&item.key)?;
+            let old = self.items.stored(&item.key)?;
             // No item is newer than the clock of its group, so that a later write always has a later stamp.
             let hlc = item.hlc.map_or(hlc, |own| Hlc(own).min(hlc));
             if item.hlc.is_some() && old.as_ref().is_some_and(|old| old.hlc >= hlc) {
@@ -330,29 +331,6 @@ impl Cluster {
             changes.extend(led.item_writes(&change)?.changes);
         }
         Ok(changes)
-    }
-}
-
-impl Routed for LoadMessage {
-    type Output = LoadAnswer;
-
-    fn group(&self) -> GroupId {
-        GroupId(self.route.group_id)
-    }
-
-    async fn local(&self, cluster: &Cluster, deadline: Instant) -> Result<LoadAnswer, Refusal> {
-        cluster.load_as_leader(self, deadline).await
-    }
-
-    fn request(&self, deadline_millis: u32) -> DataRequest {
-        DataRequest::Load(Self { deadline_millis, ..self.clone() })
-    }
-
-    fn output(&self, answer: DataAnswer) -> Option<LoadAnswer> {
-        match answer {
-            DataAnswer::Loaded(answer) => Some(answer),
-            _ => None,
-        }
     }
 }
 

@@ -6,12 +6,12 @@ use bytes::Bytes;
 use stator_kit::task::blocking;
 use tokio::sync::mpsc;
 
-use super::patience::{Failure, Obstacle, persist};
+use super::Backups;
+use super::retry::{Failure, Obstacle, persist};
 use super::source::Source;
 use crate::backup_files::FileEntry;
 use crate::backup_files::manifest::PartitionFiles;
 use crate::backup_files::merge::{Merge, Merged, Row, Scratch};
-use crate::cluster::handle::Cluster;
 
 /// Files that are read ahead.
 const FILES_AHEAD: usize = 2;
@@ -37,7 +37,7 @@ enum Read {
     End,
 }
 
-impl Cluster {
+impl Backups {
     /// Reads a partition to its end. `merge` begins a merge, such as `Merge::until`.
     ///
     /// # Errors
@@ -52,8 +52,10 @@ impl Cluster {
         let (read, to_merge) = mpsc::channel(FILES_AHEAD);
         let scratch = Scratch { directory: self.scratch.clone(), memory_bytes: SORTED_BYTES };
         let merge = merge(scratch);
-        let merging =
-            self.tasks.spawn_blocking("merge files", move || merge_files(merge, to_merge, rows));
+        let merging = self
+            .cluster
+            .tasks
+            .spawn_blocking("merge files", move || merge_files(merge, to_merge, rows));
         let merging = async {
             let stopped = || Err(Obstacle::Final("the storage node is stopping".to_owned()));
             merging.await.unwrap_or_else(|_| stopped())

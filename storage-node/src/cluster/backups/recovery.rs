@@ -3,32 +3,34 @@
 //! A restore to a past second begins with a copy and adds the changes since then. So the archive gets a new copy every day, when
 //! the changes have outgrown the last one, or when files of the last one are missing.
 
+mod plan;
+
 use std::time::Duration;
 
+use super::Backups;
 use super::check::damage;
+use super::describe::table_uuid;
 use super::driver::Done;
-use super::patience::{Later, Obstacle, persist};
+use super::retry::{Later, Obstacle, persist};
 use crate::backup_files::check::{self, Depth};
 use crate::backup_files::manifest::{CopyManifest, load, write};
 use crate::backup_files::names;
 use crate::cluster::catalog::rows::CopyRow;
-use crate::cluster::control::table_uuid;
-use crate::cluster::handle::Cluster;
 
 /// Pause after a copy whose files did not arrive in the store.
 const COPY_AGAIN_AFTER: Duration = Duration::from_secs(60);
 
-impl Cluster {
+impl Backups {
     /// Makes a copy of a table, for restores to later moments.
     pub(super) async fn copy_for_recovery(&self, table_id: u128) -> Result<Done, Later> {
-        let now = self.now_millis();
+        let now = self.cluster.now_millis();
         self.change_archive(table_id, |row| {
             if let Some(span) = row.open_span_mut() {
                 span.copying_millis.get_or_insert(now);
             }
         })
         .await?;
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         let archive = state.archives.get(&table_id);
         let span = archive.and_then(|row| row.open_span());
         let begun = span.and_then(|span| Some((span.began_millis, span.copying_millis?)));
@@ -47,7 +49,7 @@ impl Cluster {
         let own = CopyManifest { partitions: copied.partitions };
         // A leader that was deposed may have finished the same copy. Then that one counts.
         let finish = || async {
-            let store = self.permit_in_span(span, own.ended()).await?.store;
+            let store = self.archive.permit_in_span(span, own.ended()).await?.store;
             store.put_new(&path, write(&own)).await?;
             let manifest: CopyManifest = load(&store, &path).await?;
             let items = Vec::from_iter(manifest.partitions.iter().flat_map(|files| &files.items));

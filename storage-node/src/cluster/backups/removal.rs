@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use stator_model::operations::JobId;
 
+use super::Backups;
 use super::changes::for_each_file;
+use super::describe::table_uuid;
 use super::driver::Done;
 use super::due::needs_archive_files;
 use super::lineage::Lineage;
-use super::patience::{Later, Obstacle};
 use super::recovery::copy_folder;
+use super::retry::{Later, Obstacle};
 use crate::backup_files::manifest::{CopyManifest, load, write};
 use crate::backup_files::notes::{DELETED, DeletionNote, EXPIRED};
 use crate::backup_files::retention::{is_in_copy, oldest};
@@ -23,22 +25,21 @@ use crate::cluster::catalog::rows::{
     UnaskedRecoveryRow, archive_key, backup_key, files_key,
 };
 use crate::cluster::catalog::store::Files;
-use crate::cluster::control::{Change, table_uuid};
-use crate::cluster::handle::Cluster;
+use crate::cluster::core::change::Change;
 use crate::types::Hlc;
 
 const HOUR_MILLIS: u64 = 60 * 60 * 1_000;
 /// The pause before a retry to write a deletion note to the second store.
 const SECOND_STORE_AGAIN: Duration = Duration::from_secs(300);
 
-impl Cluster {
+impl Backups {
     /// Removes a backup that was deleted, has failed or has expired.
     pub(super) async fn remove_backup(&self, id: BackupIdRow) -> Result<Done, Later> {
-        let (state, subject) = (self.catalog.current(), SubjectRow::Backup(id));
+        let (state, subject) = (self.cluster.catalog.current(), SubjectRow::Backup(id));
         let Some(row) = state.backups.get(&id) else { return Ok(Done::default()) };
         let BackupStateRow::Removed { since_millis, .. } = row.state else {
             let removed =
-                BackupStateRow::Removed { since_millis: self.now_millis(), failure: None };
+                BackupStateRow::Removed { since_millis: self.cluster.now_millis(), failure: None };
             self.change_backup(id, &row.state, removed, None).await?;
             return Ok(Done::default());
         };
@@ -58,7 +59,7 @@ impl Cluster {
 
     /// Marks all spans of an archive that nobody needs as removed.
     pub(super) async fn forget_archive(&self, table_id: u128) -> Result<Done, Later> {
-        let now = self.now_millis();
+        let now = self.cluster.now_millis();
         self.change_for_backups(|state, _| {
             let held = state.archives.get(&table_id).filter(|row| !needs_archive_files(state, row));
             let Some(held) = held else { return Change::default() };
@@ -80,7 +81,7 @@ impl Cluster {
         began_millis: u64,
     ) -> Result<Done, Later> {
         let (state, subject) =
-            (self.catalog.current(), SubjectRow::Span { table_id, began_millis });
+            (self.cluster.catalog.current(), SubjectRow::Span { table_id, began_millis });
         let folder = names::span(&table_uuid(table_id), began_millis);
         if let Some(rest) = self.delete_after_note(&state, subject, &folder, "table.json").await? {
             return Ok(Done::for_now(rest));
@@ -107,15 +108,15 @@ impl Cluster {
         if !state.may_delete(subject) {
             return Ok(None);
         }
-        let (path, delay) = (names::within(folder, DELETED), self.upkeep.store.deletion_delay);
-        let note = DeletionNote::find(&self.history_store(state)?, &path).await?;
-        let rest = note.map(|note| note.remaining(delay, self.now_millis()));
+        let (path, delay) = (names::within(folder, DELETED), self.timing.deletion_delay);
+        let note = DeletionNote::find(&self.archive.history_store(state)?, &path).await?;
+        let rest = note.map(|note| note.remaining(delay, self.cluster.now_millis()));
         if rest.is_some_and(|rest| !rest.is_zero()) {
             return Ok(rest);
         }
-        let store = self.permit_in(state.history_number()).await?.store;
+        let store = self.archive.permit_in(state.history_number()).await?.store;
         if note.is_none() {
-            let note = DeletionNote { noted_millis: self.now_millis(), before_copy: None };
+            let note = DeletionNote { noted_millis: self.cluster.now_millis(), before_copy: None };
             self.archive.put_in(&store, &path, write(&note)).await?;
             return Ok(Some(delay));
         }
@@ -131,7 +132,7 @@ impl Cluster {
         table_id: u128,
         began_millis: u64,
     ) -> Result<(), Obstacle> {
-        let (state, now) = (self.catalog.current(), self.now_millis());
+        let (state, now) = (self.cluster.catalog.current(), self.cluster.now_millis());
         let subject = SubjectRow::Span { table_id, began_millis };
         let (Some(span), Some(oldest)) =
             (state.span(table_id, began_millis), oldest_needed(&state, table_id, now))
@@ -146,12 +147,11 @@ impl Cluster {
         let Some(base) = base else { return Ok(()) };
         let folder = names::span(&table_uuid(table_id), began_millis);
         let path = names::within(&folder, EXPIRED);
-        let note = DeletionNote::find(&self.history_store(&state)?, &path).await?;
-        if note.is_some_and(|note| !note.remaining(self.upkeep.store.deletion_delay, now).is_zero())
-        {
+        let note = DeletionNote::find(&self.archive.history_store(&state)?, &path).await?;
+        if note.is_some_and(|note| !note.remaining(self.timing.deletion_delay, now).is_zero()) {
             return Ok(());
         }
-        let store = self.permit_in(state.history_number()).await?.store;
+        let store = self.archive.permit_in(state.history_number()).await?.store;
         // The window may have grown since the note.
         let noted = note.and_then(|note| note.before_copy).unwrap_or(0).min(base.began_millis);
         if let Some(kept) = span.copies.iter().skip(1).find(|copy| copy.began_millis == noted)

@@ -3,40 +3,41 @@
 use bytes::Bytes;
 use stator_model::admin::{RestoreTableRequest, RestoreTableResponse};
 use stator_model::error::{ApiError, ErrorCode};
-use stator_model::operations::{BackupDescription, BackupStatus, JobId};
 use stator_model::operations::{
-    CreateTableRequest, ListBackupsRequest, ListBackupsResponse, RestoreTableFromBackupRequest,
-    RestoreTableFromBackupResponse, RestoreTableToPointInTimeRequest, TableOverrides,
-    backup_table_not_found, stream_label,
+    BackupDescription, BackupStatus, CreateTableRequest, JobId, ListBackupsRequest,
+    ListBackupsResponse, RestoreTableFromBackupRequest, RestoreTableFromBackupResponse,
+    RestoreTableToPointInTimeRequest, TableOverrides, backup_table_not_found, stream_label,
 };
 use stator_model::table::{TableSettings, table_name_of};
 use tokio::time::Instant;
 
-use super::patience::Obstacle;
+use super::Backups;
+use super::describe::{no_backup, table_uuid};
+use super::restore::plan::{RestoreOrder, check_target};
+use super::retry::Obstacle;
 use super::source::Source;
 use super::window::second_at;
 use crate::backup_files::read::FileError;
 use crate::backup_files::{StoreError, names};
+use crate::cluster::archive::store_state::STORE_LACKS_FILES;
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{
     BackupIdRow, BackupStateRow, JobRow, LaterSettingsRow, RestoreRow, SourceRow, SpanRow,
     StoreFaultRow, SubjectRow,
 };
 use crate::cluster::catalog::store::Files;
-use crate::cluster::control::{RestoreOrder, check_target, no_backup, seconds, table_uuid};
-use crate::cluster::handle::Cluster;
-use crate::cluster::handle::backups::STORE_LACKS_FILES;
 use crate::cluster::message::ControlOperation;
+use crate::cluster::tables::describe::seconds;
 use crate::formats::message::encode;
 use crate::types::Hlc;
 
-impl Cluster {
+impl Backups {
     /// The answer of DescribeBackup, by this node's catalog. DynamoDB has no status for a backup without its files, so that is DELETED.
     ///
     /// # Errors
     /// BackupNotFoundException.
     pub fn describe_backup(&self, arn: &str) -> Result<BackupDescription, ApiError> {
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         let found = state.backup(arn).zip(state.cluster.as_deref());
         let (row, cluster) = found.ok_or_else(|| no_backup(&state, arn))?;
         let mut description = row.description(cluster)?;
@@ -48,7 +49,7 @@ impl Cluster {
 
     /// The answer of ListBackups, by this node's catalog.
     pub fn list_backups(&self, request: &ListBackupsRequest) -> ListBackupsResponse {
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         let cluster = state.cluster.as_deref();
         let visible = state.backups.values().filter(|row| row.is_visible());
         request.page(visible.filter_map(|row| {
@@ -70,8 +71,8 @@ impl Cluster {
         deadline: Instant,
     ) -> Result<Bytes, ApiError> {
         self.refresh_store_view().await;
-        self.barrier(deadline).await?;
-        let (state, arn) = (self.catalog.current(), &request.backup_arn);
+        self.cluster.barrier(deadline).await?;
+        let (state, arn) = (self.cluster.catalog.current(), &request.backup_arn);
         let row = state.backup(arn).ok_or_else(|| no_backup(&state, arn))?;
         if row.state == BackupStateRow::Creating {
             let message = format!("Backup is being created: {arn}");
@@ -103,9 +104,9 @@ impl Cluster {
         request: &RestoreTableToPointInTimeRequest,
         deadline: Instant,
     ) -> Result<Bytes, ApiError> {
-        self.barrier(deadline).await?;
+        self.cluster.barrier(deadline).await?;
         let name = table_name_of(&request.source_table);
-        let table = self.catalog.table(name).filter(|table| table.is_active());
+        let table = self.cluster.catalog.table(name).filter(|table| table.is_active());
         let table = table.ok_or_else(|| backup_table_not_found(name))?;
         let window = self.window_at(&table, request.restore_date_time).await?;
         let time = request.restore_time(name, window)?;
@@ -155,7 +156,7 @@ impl Cluster {
         deadline: Instant,
     ) -> Result<Bytes, ApiError> {
         // DynamoDB looks for the table before it looks at overrides.
-        check_target(&self.catalog.current(), &restore)?;
+        check_target(&self.cluster.catalog.current(), &restore)?;
         let settings = overrides.restore(source, &restore.table_name)?;
         self.order(CreateTableRequest::from(settings), restore, false, deadline).await
     }
@@ -170,7 +171,7 @@ impl Cluster {
     ) -> Result<Bytes, ApiError> {
         let create_table = String::from_utf8_lossy(&request.to_json()).into_owned();
         let order = RestoreOrder { create_table, restore, is_one_of_all };
-        self.control(ControlOperation::RestoreTable, encode(&order), deadline).await
+        self.cluster.control(ControlOperation::RestoreTable, encode(&order), deadline).await
     }
 
     /// The files that a job reads.
@@ -187,9 +188,9 @@ impl Cluster {
 
     /// A backup of this cluster, from the second store if the first lacks files of it.
     pub(super) async fn source_of_backup(&self, id: BackupIdRow) -> Result<Source, Obstacle> {
-        let (state, subject) = (self.catalog.current(), SubjectRow::Backup(id));
+        let (state, subject) = (self.cluster.catalog.current(), SubjectRow::Backup(id));
         let folder = names::backup(&JobId::from(id).to_string());
-        let mut stores = vec![self.store_of(&state, subject)?];
+        let mut stores = vec![self.archive.store_of(&state, subject)?];
         stores.extend(self.second_stores_of(&state, subject));
         if state.files_of(subject) != Files::Complete {
             stores.rotate_left(1);
@@ -214,7 +215,7 @@ impl Cluster {
         since: Hlc,
         cut: Hlc,
     ) -> Result<Source, Obstacle> {
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         if matches!(state.store_fault(), Some(StoreFaultRow::Missing { .. })) {
             return Err(Obstacle::Passing(format!(
                 "the backup store cannot be used: {STORE_LACKS_FILES}"
@@ -230,8 +231,9 @@ impl Cluster {
         if span.told == 0 {
             return Err(Obstacle::Passing("table.json is being written".to_owned()));
         }
-        let store =
-            self.store_of(&state, SubjectRow::Span { table_id, began_millis: span.began_millis })?;
+        let store = self
+            .archive
+            .store_of(&state, SubjectRow::Span { table_id, began_millis: span.began_millis })?;
         let folder = names::span(&table_uuid(table_id), span.began_millis);
         match (Source::of_span_in(&store, folder, since, cut).await?, state.table_by_id(table_id)) {
             (Some(source), _) => Ok(source),
@@ -247,7 +249,7 @@ impl Cluster {
         let subject = match *source {
             SourceRow::Backup(id) => Some(SubjectRow::Backup(id)),
             SourceRow::Table { table_id, cut } => {
-                let state = self.catalog.current();
+                let state = self.cluster.catalog.current();
                 let span = span_with(&state, table_id, Hlc(cut), Hlc(cut));
                 span.map(|span| SubjectRow::Span { table_id, began_millis: span.began_millis })
             }

@@ -1,11 +1,13 @@
 //! Filling a new table from files.
 //!
 //! A unit of work is a partition of the old table. Its files are merged on a thread of its own: the copy of its items with the changes up
-//! to the moment of the restore. The rows go into the new table by [`Cluster::load`]. A unit that is done is noted in the job's row, so
+//! to the moment of the restore. The rows go into the new table by [`Backups::load`]. A unit that is done is noted in the job's row, so
 //! the next leader of the meta group does only the others. Doing one twice changes nothing.
 //!
 //! Only when all units are done, and global indexes have all their entries, the table becomes active. If a file is damaged or missing, the
 //! table is removed, and the job's row keeps the reason for some days.
+
+pub(super) mod plan;
 
 use std::sync::Arc;
 
@@ -15,32 +17,33 @@ use stator_model::error::ApiError;
 use stator_model::key::KeySchema;
 use tokio::sync::mpsc;
 
+use self::plan::{failed_restore, finished_restore};
+use super::Backups;
 use super::driver::Done;
 use super::load::{Batch, Batches, LoadRow};
-use super::patience::{Failure, Later, Obstacle, persist, persist_long};
 use super::reading::Rows;
+use super::retry::{Failure, Later, Obstacle, persist, persist_long};
 use super::source::Source;
 use crate::backup_files::manifest::PartitionFiles;
 use crate::backup_files::merge::{Merge, Row};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{ContentsRow, JobRow, JobStateRow, Row as _, job_key};
-use crate::cluster::control::{Change, failed_restore, finished_restore};
-use crate::cluster::handle::Cluster;
+use crate::cluster::core::change::Change;
 
 /// Partitions that are restored side by side, for each table. Each takes a thread, and memory for files and changes.
 const UNITS_AT_ONCE: usize = 2;
 /// Batches that wait for their partition.
 const BATCHES_AHEAD: usize = 4;
 
-impl Cluster {
+impl Backups {
     /// Does the work of a job, or goes on with it.
     pub(super) async fn run_job(&self, id: u128) -> Result<Done, Later> {
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         let Some(job) = state.jobs.get(&id) else { return Ok(Done::default()) };
         let Some(restore) = job.restore() else { return Ok(Done::default()) };
         let name = &restore.table_name;
         let filled = self.fill(job, name).await;
-        let now = self.now_millis();
+        let now = self.cluster.now_millis();
         match filled {
             Ok(items) => {
                 self.change_for_backups(|state, counters| {
@@ -71,7 +74,7 @@ impl Cluster {
 
     /// Returns the number of items.
     async fn fill(&self, job: &JobRow, table_name: &str) -> Result<u64, Failure> {
-        let table = self.catalog.table(table_name);
+        let table = self.cluster.catalog.table(table_name);
         let table = table.filter(|table| table.row.extras.loading == Some(job.id));
         let table = table.ok_or_else(|| Failure("the new table was removed".to_owned()))?;
         let source = persist(|| self.source_of(job)).await?;

@@ -6,16 +6,19 @@
 //! A copy stays for some days after its backup was deleted: somebody may have done that by mistake, or on purpose. A note in the second
 //! store says when it goes. So the catalog forgets the backup as soon as the first store has.
 
+pub(in crate::cluster) mod state;
+
 use std::time::Duration;
 
 use stator_model::admin::BackupCopyResponse;
 use stator_model::operations::JobId;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::Backups;
 use super::check::damage;
-use super::disaster::TablesManifest;
 use super::driver::Done;
-use super::patience::{Later, Obstacle};
+use super::restore_cluster::TablesManifest;
+use super::retry::{Later, Obstacle};
 use crate::backup_files::check::{self, Depth};
 use crate::backup_files::claim::claim;
 use crate::backup_files::manifest::write;
@@ -28,8 +31,8 @@ use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{
     BackupCopyRow, BackupIdRow, BackupRow, BackupStateRow, Row as _, SubjectRow, backup_key,
 };
-use crate::cluster::control::{Change, seconds};
-use crate::cluster::handle::Cluster;
+use crate::cluster::core::change::Change;
+use crate::cluster::tables::describe::seconds;
 use crate::formats::FormatLevel;
 
 /// After a failed write to the second store, a node checks it again within this time. No other write is tried before.
@@ -41,15 +44,15 @@ const SOON: Duration = Duration::from_secs(1);
 /// How often the leader looks for copies whose time is over.
 const TEND_EVERY: Duration = Duration::from_secs(600);
 
-impl Cluster {
+impl Backups {
     /// Looks at the second store now and then, until the node stops.
     pub(in crate::cluster) async fn watch_second_store(&self) {
-        let (token, mut versions) = (self.tasks.token(), self.catalog.versions());
+        let (token, mut versions) = (self.cluster.tasks.token(), self.cluster.catalog.versions());
         let mut seen = None;
         while self.second.is_set() {
-            let history = self.catalog.current().history_number();
+            let history = self.cluster.catalog.current().history_number();
             let is_known = |(known, at): (u32, Instant)| {
-                known == history && at.elapsed() < self.upkeep.store.look_every
+                known == history && at.elapsed() < self.timing.look_every
             };
             let mut pause = LOOK_EVERY;
             if self.second.mark().is_none() || !seen.is_some_and(is_known) {
@@ -59,7 +62,7 @@ impl Cluster {
             tokio::select! {
                 biased;
                 () = token.cancelled() => return,
-                _ = versions.wait_for(|_| self.catalog.current().history_number() != history) => {}
+                _ = versions.wait_for(|_| self.cluster.catalog.current().history_number() != history) => {}
                 () = sleep(pause) => {}
             }
         }
@@ -67,13 +70,14 @@ impl Cluster {
 
     /// The folder in the second store with the same name as that of the present history.
     fn second_history(&self) -> Result<BackupStore, StoreError> {
-        Ok(self.second.store()?.with_suffix(self.catalog.current().history_suffix()))
+        Ok(self.second.store()?.with_suffix(self.cluster.catalog.current().history_suffix()))
     }
 
     async fn look_at_second_store(&self) -> Duration {
         // Only the token of the first store shows that the second is another place, whatever their URLs say.
-        let first = self.store_seen.report().token;
-        let Some(first) = first.filter(|_| self.format_level() >= FormatLevel::BACKUPS) else {
+        let first = self.archive.store_state.report().token;
+        let Some(first) = first.filter(|_| self.cluster.format_level() >= FormatLevel::BACKUPS)
+        else {
             return SOON;
         };
         let mut found = self.claim_second_store(&first).await;
@@ -81,7 +85,7 @@ impl Cluster {
         // At the start, after a failure, and when the store is another one.
         if let (Ok(mark), Ok(store)) = (&found, self.second_history())
             && self.second.mark() != Some(*mark)
-            && let Err(failure) = store.probe(Rights::AppendOnly, &self.identity.name).await
+            && let Err(failure) = store.probe(Rights::AppendOnly, &self.cluster.identity.name).await
         {
             found = Err(failure.to_string());
         }
@@ -105,13 +109,13 @@ impl Cluster {
     pub(super) async fn copy_backup(&self, id: BackupIdRow) -> Result<Done, Later> {
         // A store that was emptied needs its `cluster.json` again, and then has another mark.
         self.look_at_second_store().await;
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         let Some((row, mark)) = state.backups.get(&id).zip(self.second.mark()) else {
             return Ok(Done::default());
         };
         let second = &self.second_history().map_err(Obstacle::from)?;
         let copied = self.try_to_copy(id, second).await;
-        let (since_millis, mut refused) = (self.now_millis(), None);
+        let (since_millis, mut refused) = (self.cluster.now_millis(), None);
         let copy = match copied {
             Ok(()) => BackupCopyRow::Complete { since_millis, store: mark },
             Err(CopyError::Source(problem)) => match Obstacle::from(problem) {
@@ -171,7 +175,7 @@ impl Cluster {
     /// Brings the names of all tables in the second store up to date.
     async fn list_tables_in(&self, store: &BackupStore) -> Result<(), StoreError> {
         let mut listed = self.second.listed.lock().await;
-        let list = write(&TablesManifest::of(&self.catalog.current()));
+        let list = write(&TablesManifest::of(&self.cluster.catalog.current()));
         let wanted = Some((self.second.mark(), xxhash_rust::xxh3::xxh3_64(&list)));
         if *listed != wanted {
             // A write that fails or is stopped may have happened all the same.
@@ -188,7 +192,7 @@ impl Cluster {
         id: BackupIdRow,
         depth: Depth,
     ) -> Result<(), Obstacle> {
-        let (state, subject) = (self.catalog.current(), SubjectRow::Backup(id));
+        let (state, subject) = (self.cluster.catalog.current(), SubjectRow::Backup(id));
         let row = state.backups.get(&id).filter(|row| row.state == BackupStateRow::Available);
         let Some(row) = row.filter(|row| matches!(row.copy, BackupCopyRow::Complete { .. })) else {
             return Ok(());
@@ -227,8 +231,8 @@ impl Cluster {
 
     async fn try_to_copy(&self, id: BackupIdRow, second: &BackupStore) -> Result<(), CopyError> {
         let first = async {
-            self.standing_permit().await?;
-            self.store_of(&self.catalog.current(), SubjectRow::Backup(id))
+            self.archive.standing_permit().await?;
+            self.archive.store_of(&self.cluster.catalog.current(), SubjectRow::Backup(id))
         };
         let first = &first.await.map_err(|problem| CopyError::Source(problem.into()))?;
         // Without its table in the list, the copy would not be found after the loss of the cluster.
@@ -238,14 +242,15 @@ impl Cluster {
 
     /// Brings the names of all tables up to date, and removes copies whose time is over. Returns when either is due again.
     pub(super) async fn tend_second_store(&self) -> Result<Done, Later> {
-        if self.catalog.current().store_fault().is_some() {
+        if self.cluster.catalog.current().store_fault().is_some() {
             return Ok(Done::for_now(RETRY_AFTER));
         }
         let store = &self.second_history().map_err(Obstacle::from)?;
-        let keep = self.second.keep_deleted().max(self.upkeep.store.deletion_delay).as_millis();
-        let until = self.now_millis().saturating_sub(u64::try_from(keep).unwrap_or(u64::MAX));
-        let mut versions = self.catalog.paced_versions();
-        let (tables, mut pause) = (TablesManifest::of(&self.catalog.current()), TEND_EVERY);
+        let keep = self.second.keep_deleted().max(self.timing.deletion_delay).as_millis();
+        let until =
+            self.cluster.now_millis().saturating_sub(u64::try_from(keep).unwrap_or(u64::MAX));
+        let mut versions = self.cluster.catalog.paced_versions();
+        let (tables, mut pause) = (TablesManifest::of(&self.cluster.catalog.current()), TEND_EVERY);
         // Another leader may have written the list since this node has.
         *self.second.listed.lock().await = None;
         if let Err(problem) = self.list_tables_in(store).await {
@@ -262,7 +267,7 @@ impl Cluster {
             Err(problem) => tracing::warn!(%problem, "copies of deleted backups stay for now"),
         }
         let changed = async {
-            while TablesManifest::of(&self.catalog.current()) == tables {
+            while TablesManifest::of(&self.cluster.catalog.current()) == tables {
                 versions.changed().await;
             }
         };
@@ -311,7 +316,7 @@ impl Cluster {
 
     /// The copy of a backup, by this node's catalog. `None` if there is no such backup.
     pub fn backup_copy(&self, id: JobId) -> Option<BackupCopyResponse> {
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         let row = state.backups.get(&id.into()).filter(|row| row.is_visible())?;
         let mark = self.second.mark();
         let waiting = |problem| BackupCopyResponse { problem, ..BackupCopyResponse::default() };

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use stator_model::operations::stream_label;
 
 use super::lineage::Lineage;
-use super::patience::Obstacle;
+use super::retry::Obstacle;
 use crate::backup_files::manifest::{
     BackupManifest, CopyManifest, GroupManifest, PartitionFiles, TableManifest, TableRecord, load,
 };

@@ -10,20 +10,21 @@ use futures::future::join_all;
 use stator_model::admin::BackupStoreStatus;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::Backups;
+use super::describe::table_uuid;
 use super::driver::Done;
 use crate::backup_files::claim::claim;
 use crate::backup_files::manifest::{ClusterManifest, load};
 use crate::backup_files::store::Rights;
 use crate::backup_files::{FileError, StoreError};
+use crate::cluster::archive::store_state::{
+    BackupsUnavailable, NO_STORE, Outlook, STORE_LACKS_FILES,
+};
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::HistoryCauseRow;
-use crate::cluster::control::table_uuid;
-use crate::cluster::handle::Cluster;
-use crate::cluster::handle::backups::{
-    BackupsUnavailable, NO_STORE, Outlook, STORE_LACKS_FILES, Sight, StoreReport,
-};
+use crate::cluster::core::routing::REQUEST_TIMEOUT;
+use crate::cluster::message::report::{Sight, StoreReport};
 use crate::cluster::message::store::StoreRequest;
-use crate::cluster::routing::REQUEST_TIMEOUT;
 use crate::formats::FormatLevel;
 use crate::replication::{GroupId, NodeId};
 
@@ -39,7 +40,7 @@ const DIRECTORY_VIEW_AGE_MAX: Duration = Duration::from_secs(1);
 /// How long such an answer waits for the check.
 const LOOK_WITHIN: Duration = Duration::from_secs(1);
 
-impl Cluster {
+impl Backups {
     /// Checks the store periodically, on request, and when its row in the catalog changes, until the node stops.
     pub(in crate::cluster) async fn watch_backup_store(&self) {
         let news = |state: &CatalogState| {
@@ -47,12 +48,13 @@ impl Cluster {
             (state.formats.level, state.history_number(), state.store_fault(), is_marked)
         };
         let watch = async {
-            let (mut versions, mut probe_at) = (self.catalog.versions(), Some(Instant::now()));
+            let (mut versions, mut probe_at) =
+                (self.cluster.catalog.versions(), Some(Instant::now()));
             loop {
-                let known = news(&self.catalog.current());
+                let known = news(&self.cluster.catalog.current());
                 // Nothing is written to the store before the formats were raised.
                 let is_well = known.0 < FormatLevel::BACKUPS || self.look_at_backup_store().await;
-                self.store_seen.looked.send_replace(());
+                self.archive.store_state.looked.send_replace(());
                 let may_probe = is_well && known.0 >= FormatLevel::BACKUPS && known.2.is_none();
                 if may_probe && probe_at.is_some_and(|at| at <= Instant::now()) {
                     probe_at = (!self.probe_backup_store().await)
@@ -61,55 +63,57 @@ impl Cluster {
                 let pause = match (is_well, probe_at) {
                     (false, _) => RETRY_AFTER,
                     (true, Some(_)) => PROBE_AGAIN_AFTER,
-                    (true, None) => self.upkeep.store.look_every,
+                    (true, None) => self.timing.look_every,
                 };
                 tokio::select! {
                     biased;
-                    _ = versions.wait_for(|_| news(&self.catalog.current()) != known) => {}
-                    () = self.store_seen.look.notified() => {}
+                    _ = versions.wait_for(|_| news(&self.cluster.catalog.current()) != known) => {}
+                    () = self.archive.store_state.look.notified() => {}
                     () = sleep_until(Instant::now() + pause) => {}
                 }
             }
         };
-        self.tasks.token().run_until_cancelled(watch).await;
+        self.cluster.tasks.token().run_until_cancelled(watch).await;
     }
 
     /// Checks the store before an answer about backups, unless this node has just done so.
     pub async fn refresh_store_view(&self) {
         let Ok(store) = self.archive.store() else { return };
         let age = if store.is_directory() { DIRECTORY_VIEW_AGE_MAX } else { VIEW_AGE_MAX };
-        if self.catalog.current().store.is_some() && self.store_seen.is_due(age) {
-            let mut looked = self.store_seen.looked.subscribe();
-            self.store_seen.look_again();
+        if self.cluster.catalog.current().store.is_some() && self.archive.store_state.is_due(age) {
+            let mut looked = self.archive.store_state.looked.subscribe();
+            self.archive.store_state.look_again();
             let _in_time = timeout(LOOK_WITHIN, looked.changed()).await.is_ok();
         }
     }
 
     /// Tries all that the cluster needs of the store. Returns whether it works.
     async fn probe_backup_store(&self) -> bool {
-        let Ok(store) = self.history_store(&self.catalog.current()) else { return true };
-        let failure = store.probe(Rights::Full, &self.identity.name).await.err();
+        let Ok(store) = self.archive.history_store(&self.cluster.catalog.current()) else {
+            return true;
+        };
+        let failure = store.probe(Rights::Full, &self.cluster.identity.name).await.err();
         let failure = failure.map(|failure| failure.to_string());
-        if failure.is_some() && failure != self.store_seen.report().probe_failure {
+        if failure.is_some() && failure != self.archive.store_state.report().probe_failure {
             tracing::warn!(failure, "the backup store cannot do all that backups need");
         }
-        self.store_seen.note_own(|own| own.probe_failure.clone_from(&failure));
+        self.archive.store_state.note_own(|own| own.probe_failure.clone_from(&failure));
         failure.is_none()
     }
 
     /// Returns whether the store is healthy.
     async fn look_at_backup_store(&self) -> bool {
         let Ok(store) = self.archive.store() else { return !self.archive.has_store() };
-        let mut state = self.catalog.current();
+        let mut state = self.cluster.catalog.current();
         let is_marked = state.store.as_ref().is_some_and(|row| row.markers.confirmed.is_some());
         let mut found =
             if is_marked { self.see_store(&state).await } else { Ok((Sight::Lacking, None)) };
         // An old catalog may name a marker that is gone, or not know that the cluster has files.
         if matches!(found, Ok((Sight::Lacking, _))) {
-            if self.catch_up(Instant::now() + REQUEST_TIMEOUT).await.is_err() {
+            if self.cluster.catch_up(Instant::now() + REQUEST_TIMEOUT).await.is_err() {
                 return false;
             }
-            state = self.catalog.current();
+            state = self.cluster.catalog.current();
             let is_beginning = state.store.as_ref().is_some_and(|row| {
                 row.markers.confirmed.is_none() && row.history.cause != HistoryCauseRow::First
             });
@@ -119,7 +123,7 @@ impl Cluster {
             found = self.see_store(&state).await;
         }
         let sight = found.as_ref().ok().map(|(sight, _)| *sight);
-        self.store_seen.note_own(|own| {
+        self.archive.store_state.note_own(|own| {
             own.location = Some(store.to_string());
             match found {
                 Ok((sight, token)) => {
@@ -132,8 +136,8 @@ impl Cluster {
         });
         if sight.is_some_and(|sight| (sight == Sight::Lacking) != state.store_fault().is_some()) {
             let deadline = Instant::now() + REQUEST_TIMEOUT;
-            if self.ask_about_store(StoreRequest::Look, deadline).await.is_ok() {
-                let _is_newest = self.catch_up(deadline).await.is_ok();
+            if self.archive.ask_about_store(StoreRequest::Look, deadline).await.is_ok() {
+                let _is_newest = self.cluster.catch_up(deadline).await.is_ok();
             }
         }
         sight.is_some_and(|sight| sight != Sight::Lacking)
@@ -141,7 +145,7 @@ impl Cluster {
 
     /// What the folder of the present history shows, and its token.
     async fn see_store(&self, state: &CatalogState) -> Result<(Sight, Option<String>), FileError> {
-        let store = self.history_store(state)?;
+        let store = self.archive.history_store(state)?;
         let marker = state.store.as_ref().and_then(|row| row.markers.confirmed);
         match marker {
             Some(marker) if !marker.is_in(&store).await? => return Ok((Sight::Lacking, None)),
@@ -153,7 +157,7 @@ impl Cluster {
             }
             _ => {}
         }
-        let known = self.store_seen.report();
+        let known = self.archive.store_state.report();
         if marker.is_some() && known.history == state.history_number() && known.token.is_some() {
             return Ok((Sight::Marked, known.token));
         }
@@ -172,19 +176,19 @@ impl Cluster {
 
     /// The `cluster.json` of a store that has none yet.
     pub(super) fn own_manifest(&self) -> ClusterManifest {
-        let founding = &self.identity.founding;
+        let founding = &self.cluster.identity.founding;
         ClusterManifest {
             cluster_id: table_uuid(founding.cluster_id),
             region: founding.region.clone(),
             account_id: founding.account_id.clone(),
-            token: table_uuid(self.random.next_u128()),
+            token: table_uuid(self.cluster.random.next_u128()),
         }
     }
 
     /// What the nodes that answer know of the store, by their names.
     async fn store_reports(&self) -> Vec<(String, StoreReport)> {
-        let reports = self.nodes().into_iter().map(|node| async move {
-            Some((node.name, self.report_of(NodeId(node.node_id)).await?.backup_store))
+        let reports = self.cluster.nodes().into_iter().map(|node| async move {
+            Some((node.name, self.cluster.report_of(NodeId(node.node_id)).await?.backup_store))
         });
         join_all(Vec::from_iter(reports)).await.into_iter().flatten().collect()
     }
@@ -210,17 +214,18 @@ impl Cluster {
         let reports = self.store_reports().await;
         let reports: Vec<_> =
             reports.iter().map(|(name, report)| (name.as_str(), report.clone())).collect();
-        *self.store_seen.probe_failure.lock() = reports.iter().find_map(|(name, report)| {
-            Some(format!("On storage node {name}, {}", report.probe_failure.as_ref()?))
-        });
-        let found = unavailable(&reports, self.catalog.current().history_number());
+        *self.archive.store_state.probe_failure.lock() =
+            reports.iter().find_map(|(name, report)| {
+                Some(format!("On storage node {name}, {}", report.probe_failure.as_ref()?))
+            });
+        let found = unavailable(&reports, self.cluster.catalog.current().history_number());
         let rest = match &found {
             None => COMPARE_EVERY,
             Some(found) if found.outlook == Outlook::Settling => COMPARE_SOON,
             Some(_) => RETRY_AFTER,
         };
         let news = found.as_ref().map(|found| found.reason.clone());
-        if self.store_seen.note_of_all(found) {
+        if self.archive.store_state.note_of_all(found) {
             match news {
                 Some(reason) => tracing::info!(reason, "there are no backups now"),
                 None => tracing::info!("all storage nodes see the same backup store"),
@@ -232,14 +237,15 @@ impl Cluster {
     /// The state of the backup store, as the leader of the meta group knows it. `None` if nobody wants backups.
     pub async fn backup_store_status(&self) -> Option<BackupStoreStatus> {
         self.refresh_store_view().await;
-        let report = match self.groups.get(GroupId::META).and_then(|meta| meta.replica.leader()) {
-            Some(leader) => self.report_of(leader).await,
-            None => None,
-        };
+        let report =
+            match self.cluster.groups.get(GroupId::META).and_then(|meta| meta.replica.leader()) {
+                Some(leader) => self.cluster.report_of(leader).await,
+                None => None,
+            };
         let unknown = BackupStoreStatus { is_unknown: true, ..BackupStoreStatus::default() };
         match report {
             Some(report) => report.backups,
-            None => self.store_seen.report().is_set.then_some(unknown),
+            None => self.archive.store_state.report().is_set.then_some(unknown),
         }
     }
 }

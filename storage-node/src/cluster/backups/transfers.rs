@@ -14,7 +14,10 @@
 //! Each is a row of the catalog and a piece of work of the leader of the meta group, as backups are. The row says where the next
 //! leader goes on.
 
+mod describe;
 pub(in crate::cluster::backups) mod due;
+pub(super) mod metrics;
+mod plan;
 
 mod bucket;
 mod bulk_put;
@@ -29,18 +32,18 @@ mod tests;
 use std::time::Duration;
 
 use self::bucket::Trouble;
+use super::Backups;
 use super::driver::Done;
-use super::patience::{Later, Obstacle};
+use super::retry::{Later, Obstacle};
 use crate::cluster::catalog::rows::{
     BackupIdRow, Row as _, TransferCountsRow, TransferRow, TransferStateRow, transfer_key,
 };
-use crate::cluster::control::Change;
-use crate::cluster::handle::Cluster;
+use crate::cluster::core::change::Change;
 
 /// How often the row of a transfer tells how far it is. Each time is a change of the catalog.
 const NOTE_EVERY: Duration = Duration::from_secs(3);
 
-impl Cluster {
+impl Backups {
     /// Changes the row of a transfer, if there is one.
     async fn change_transfer(
         &self,

@@ -1,12 +1,14 @@
 //! Warnings about backups and recovery windows, for the status and the metrics.
 
+use stator_model::admin::BackupStoreStatus;
 use stator_model::operations::stream_label;
 
+use super::Backups;
+use crate::cluster::archive::metrics::WarningKind;
+use crate::cluster::archive::store_state::{BackupsUnavailable, NO_STORE};
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{BackupStateRow, HistoryCauseRow, StoreFaultRow, SubjectRow};
 use crate::cluster::catalog::store::Files;
-use crate::cluster::handle::Cluster;
-use crate::cluster::handle::archive::metrics::WarningKind;
 
 /// How long the status keeps a warning about a resolved problem. It outlasts a weekend.
 const TOLD_FOR_MILLIS: u64 = 3 * 24 * 60 * 60 * 1_000;
@@ -22,11 +24,11 @@ struct Warning {
     text: String,
 }
 
-impl Cluster {
+impl Backups {
     /// Renews the warnings. Only the leader of the meta group has any.
     pub(super) fn note_warnings(&self, state: &CatalogState) {
-        let (mut found, mut kinds, now) = (Vec::new(), Vec::new(), self.now_millis());
-        if self.leads_meta() {
+        let (mut found, mut kinds, now) = (Vec::new(), Vec::new(), self.cluster.now_millis());
+        if self.cluster.leads_meta() {
             let store = self.archive.store().ok();
             let location = |suffix: &str| store.map(|store| store.with_suffix(suffix).to_string());
             found = warnings(state, |suffix| location(suffix).unwrap_or_default(), now);
@@ -37,7 +39,8 @@ impl Cluster {
                     stream_label(due)
                 )
             });
-            let of_checks = self.store_seen.probe_failure.lock().clone().into_iter().chain(overdue);
+            let of_checks =
+                self.archive.store_state.probe_failure.lock().clone().into_iter().chain(overdue);
             found.splice(..0, of_checks.map(|text| Warning { kind: WarningKind::Check, text }));
             // The status already reports this one as the store's problem.
             kinds.extend(state.store_fault().map(|_| WarningKind::Stopped));
@@ -49,6 +52,28 @@ impl Cluster {
         let more = more
             .map(|more| format!("There are {more} more warnings about backups; the log has them"));
         *self.store_work.warnings.lock() = told.chain(more).collect();
+    }
+
+    /// The status of the backup store, which only the leader of the meta group knows. `None` if the nodes were given no store.
+    pub(in crate::cluster) fn backups_as_leader(&self) -> Option<BackupStoreStatus> {
+        let (state, work) = (self.cluster.catalog.current(), &self.store_work);
+        let warnings = work.warnings.lock().clone();
+        let seen = self.archive.store_state.status(state.formats.level);
+        // A deleted table may wait for a store that the nodes no longer have.
+        let seen = seen.or_else(|| {
+            let problem = Some(NO_STORE.to_owned());
+            (!warnings.is_empty())
+                .then(|| BackupStoreStatus { problem, ..BackupStoreStatus::default() })
+        })?;
+        let fault = state.store_fault().map(|fault| BackupsUnavailable::of_fault(fault).reason);
+        let store = self.archive.store().ok();
+        Some(BackupStoreStatus {
+            problem: fault.or(seen.problem).or_else(|| work.outcomes.borrow().clone().err()),
+            is_unknown: false,
+            location: store.map(|store| store.with_suffix(state.history_suffix()).to_string()),
+            checked_at_millis: work.checked.lock().complete,
+            warnings,
+        })
     }
 }
 

@@ -6,14 +6,14 @@ use stator_model::error::ApiError;
 use stator_model::operations::{ContinuousBackupsResponse, PointInTimeRecovery};
 use tokio::time::{Instant, timeout_at};
 
+use super::Backups;
 use super::due::copies_since;
 use super::source::last_of;
+use crate::cluster::archive::store_state::BackupsUnavailable;
 use crate::cluster::catalog::rows::{ArchiveRow, SpanRow, StoreFaultRow, SubjectRow};
 use crate::cluster::catalog::store::Files;
 use crate::cluster::catalog::{CatalogState, Table};
-use crate::cluster::control::seconds;
-use crate::cluster::handle::Cluster;
-use crate::cluster::handle::backups::BackupsUnavailable;
+use crate::cluster::tables::describe::seconds;
 use crate::types::Hlc;
 
 const DAY_MILLIS: u64 = 24 * 60 * 60 * 1_000;
@@ -107,13 +107,13 @@ impl Known {
     }
 }
 
-impl Cluster {
+impl Backups {
     /// The answer of DescribeContinuousBackups.
     pub async fn continuous_backups(&self, table: &Table) -> ContinuousBackupsResponse {
-        if self.catalog.current().recovery_of(table).is_some() {
+        if self.cluster.catalog.current().recovery_of(table).is_some() {
             self.refresh_store_view().await;
         }
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         let Some((days, since)) = state.recovery_of(table) else {
             return ContinuousBackupsResponse::default();
         };
@@ -123,8 +123,8 @@ impl Cluster {
         let recovery = match known {
             Some(known) => {
                 // The idle time of groups counts only while they can publish it to the store.
-                let is_usable =
-                    self.store_seen.report().problem.is_none() && state.store_fault().is_none();
+                let is_usable = self.archive.store_state.report().problem.is_none()
+                    && state.store_fault().is_none();
                 let through = match known.ended {
                     Some(ended) => ended,
                     None => {
@@ -147,14 +147,14 @@ impl Cluster {
         table_name: &str,
         deadline: Instant,
     ) -> Result<ContinuousBackupsResponse, ApiError> {
-        self.barrier(deadline).await?;
-        let mut versions = self.catalog.versions();
+        self.cluster.barrier(deadline).await?;
+        let mut versions = self.cluster.catalog.versions();
         let until = deadline.min(Instant::now() + FIRST_COPY_WITHIN);
         loop {
-            let Some(table) = self.catalog.table(table_name) else {
+            let Some(table) = self.cluster.catalog.table(table_name) else {
                 return Ok(ContinuousBackupsResponse::default());
             };
-            let state = self.catalog.current();
+            let state = self.cluster.catalog.current();
             let recovery = state.recovery_of(&table).filter(|_| self.archive.has_store());
             let waits = recovery.is_some_and(|(days, since)| {
                 self.windows_of(&state, &table, days, since).is_empty()
@@ -174,14 +174,14 @@ impl Cluster {
             })
         };
         archive.map_or_else(Vec::new, |row| {
-            known_windows(row, files_of, (days, since), self.now_millis())
+            known_windows(row, files_of, (days, since), self.cluster.now_millis())
         })
     }
 
     /// Until when all changes of a table are archived, once that is `wanted` or some time has passed.
     async fn archived(&self, table: &Table, wanted: Hlc) -> Result<Hlc, ApiError> {
         let deadline = Instant::now() + ASK_WITHIN;
-        let archived = self.table_archived_through(table, wanted, deadline).await;
+        let archived = self.archive.table_archived_through(table, wanted, deadline).await;
         archived.map(|archived| archived.through).map_err(|_| {
             let name = &table.row.name;
             ApiError::unavailable(format!("The recovery window of table {name} is unknown, because one of its replica groups does not answer"))
@@ -197,14 +197,14 @@ impl Cluster {
         wanted: Option<f64>,
     ) -> Result<Option<PointInTimeRecovery>, ApiError> {
         self.refresh_store_view().await;
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         let Some((days, since)) = state.recovery_of(table) else { return Ok(None) };
         if let Some(fault @ StoreFaultRow::Missing { .. }) = state.store_fault() {
             return Err(BackupsUnavailable::of_fault(fault).to_error());
         }
         let known = self.windows_of(&state, table, days, since);
         // The present second is over in a moment. Later ones are not waited for.
-        let now = second_at(seconds(self.now_millis()));
+        let now = second_at(seconds(self.cluster.now_millis()));
         let cut = wanted.map_or(now, |wanted| second_at(wanted).min(now));
         // Times before a gap are as good, although the description only shows those after it.
         let older = known

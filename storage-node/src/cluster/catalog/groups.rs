@@ -1,4 +1,4 @@
-//! Which replica groups take partitions, and which are ending or have ended (`upkeep/ending.rs`).
+//! Which replica groups take partitions, and which are ending or have ended (`membership/ending.rs`).
 
 use super::CatalogState;
 use crate::replication::GroupId;

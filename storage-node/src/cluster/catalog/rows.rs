@@ -31,15 +31,12 @@ mod store;
 mod table_parts;
 mod transfers;
 
-use std::collections::BTreeMap;
-
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-
-use crate::formats::FormatLevel;
 
 pub use self::backups::{
     ARCHIVE_PREFIX, ArchiveRow, BACKUP_PREFIX, BackupCopyRow, BackupIdRow, BackupMakerRow,
@@ -66,6 +63,7 @@ pub use self::transfers::{
     TRANSFER_PREFIX, TransferCountsRow, TransferKind, TransferProgressRow, TransferRow,
     TransferStateRow, TransferWorkRow, WrittenBytesRow, transfer_key,
 };
+use crate::formats::FormatLevel;
 
 const CLUSTER: u8 = 0x01;
 const COUNTERS: u8 = 0x02;
@@ -413,7 +411,7 @@ pub struct TableRow {
     /// The catalog version that last changed the readers of the table's changes.
     pub readers_version: u64,
     /// Whether every partition knows the readers of `readers_version`. If not, the leader of the meta group is telling them
-    /// (`readers/tell.rs`).
+    /// (`tables/readers.rs`).
     pub readers_settled: bool,
     /// What format level 2 has added. Nothing on level 1.
     #[serde(skip)]

@@ -1,4 +1,4 @@
-//! Number and bytes of the items of each table and index, as DescribeTable reports them. `upkeep/sizes.rs` counts them.
+//! Number and bytes of the items of each table and index, as DescribeTable reports them. `sizes.rs` counts them.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! How far the archive is in one group (`readers/archive`), as the group's leader knows it.
+//! How far the archive is in one group (`archive`), as the group's leader knows it.
 
 use std::sync::Arc;
 

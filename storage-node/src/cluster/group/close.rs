@@ -38,6 +38,7 @@ use tokio::time::{Instant, sleep};
 
 use super::changes::Changes;
 use super::leader::{Entry, Leader, Place, Unconfirmed};
+use crate::cluster::faults;
 use crate::cluster::message::Refusal;
 use crate::types::Hlc;
 
@@ -139,51 +140,6 @@ impl Leader {
             self.log(entry, Unconfirmed::new(()), held, deadline).await?;
         }
         Ok(closing.stamp)
-    }
-}
-
-/// Bugs that tests put in, to see that they would notice them.
-pub(in crate::cluster) mod faults {
-    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-    pub(in crate::cluster) enum Fault {
-        LatchesIgnored,
-        LocksIgnored,
-        NothingLogged,
-        /// The leader of a partition copies its items as they are later, although no changes are recorded then.
-        NothingHeld,
-        /// A partition ends while a transaction has a lock in it.
-        HandedOverLocked,
-        /// A copy serves without the writes that came just before the hand-over.
-        LastWritesNotCopied,
-        /// A restore reads the changes of a partition, but not those of its successors.
-        SuccessorsIgnored,
-        /// A node removes a replica as soon as the catalog wants it elsewhere.
-        MembersNotAsked,
-        /// The cluster writes into the backup store whatever its markers show.
-        MarkersIgnored,
-        /// The daily check looks at no file.
-        NothingChecked,
-    }
-
-    #[cfg(test)]
-    thread_local! {
-        static PRESENT: std::cell::Cell<Option<Fault>> = const { std::cell::Cell::new(None) };
-    }
-
-    /// Puts a bug into all groups of this thread, or takes it out.
-    #[cfg(test)]
-    pub(in crate::cluster) fn set(fault: Option<Fault>) {
-        PRESENT.set(fault);
-    }
-
-    #[cfg(test)]
-    pub(in crate::cluster) fn has(fault: Fault) -> bool {
-        PRESENT.get() == Some(fault)
-    }
-
-    #[cfg(not(test))]
-    pub(in crate::cluster) const fn has(_fault: Fault) -> bool {
-        false
     }
 }
 

@@ -117,7 +117,7 @@ impl Checked {
             Known::New => {
                 let table = newest()?;
                 if !table.row.readers_settled {
-                    // The partition is about to be told its readers (`readers/tell.rs`). A row that comes with a write
+                    // The partition is about to be told its readers (`tables/readers.rs`). A row that comes with a write
                     // could be logged on the wrong side of that.
                     return Err(Refusal::NotExecuted);
                 }

@@ -1,5 +1,5 @@
 //! Emptying a partition that is closed for ever: everything that its group keeps for it beside the items. Each node removes
-//! the items by itself (`upkeep/leftovers.rs`).
+//! the items by itself (`tables/leftovers.rs`).
 //!
 //! A removed row leaves a tombstone until a compaction meets it, and a scan passes over every tombstone on its way. So each
 //! batch begins where the one before ended, and the removal takes time in proportion to the rows. Nothing is written to a

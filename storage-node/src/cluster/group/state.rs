@@ -6,8 +6,8 @@
 //! 0x81 | group id 4 | partition id 8          PartitionStateRow (catalog/rows.rs)
 //! 0x82 | group id 4 | partition id 8          retired: version 1
 //! 0x83 | partition id 8 | source 8            delivery mark: version 1, ChangePosition
-//! 0x88 | partition id 8 | index 8             BackfillRow (readers/indexes/backfill.rs)
-//! 0x8a | group id 4                           ArchivedRow (readers/archive/rows.rs), since format level 2
+//! 0x88 | partition id 8 | index 8             BackfillRow (indexes/backfill.rs)
+//! 0x8a | group id 4                           ArchivedRow (archive/rows.rs), since format level 2
 //! 0x8b | group id 4 | partition id 8          StageRow (stage.rs), since format level 2
 //! ```
 //! `transaction_rows.rs` has the keys between. A partition row comes with the first write to the partition. A retirement has a
@@ -18,7 +18,7 @@
 //! mark is written under the latch that names it, so it never runs backwards.
 //!
 //! A *delivery mark* is the position up to which a partition of a global index has taken the changes of one partition of its
-//! table (`readers/indexes/delivery.rs`).
+//! table (`indexes/delivery.rs`).
 //!
 //! All these rows are part of the group's replicated state. [`GroupRanges`] derives from the partition rows which keys a
 //! snapshot of the group contains.
@@ -289,7 +289,7 @@ pub fn retired_of(state: &dyn EngineSnapshot, group: GroupId) -> Result<Vec<u64>
 }
 
 /// The keys of items and index entries that `group` holds. Each node removes those of other partitions by itself
-/// (`upkeep/leftovers.rs`).
+/// (`tables/leftovers.rs`).
 ///
 /// # Errors
 /// The engine's, or a row that cannot be read.

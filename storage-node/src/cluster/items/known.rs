@@ -5,12 +5,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use stator_model::error::{ApiError, Usage};
 
+use super::Items;
 use super::decide::Knowledge;
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::PartitionRow;
 use crate::cluster::group::leader::Leader;
 use crate::cluster::group::partition::{Checked, LedPartition};
-use crate::cluster::handle::Cluster;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::transactions::Attempt;
 use crate::engine::Keyspace;
@@ -19,14 +19,14 @@ use crate::types::Hlc;
 
 /// The leader's knowledge of one item, whose latch the caller holds.
 pub(in crate::cluster) struct Known<'a> {
-    cluster: &'a Cluster,
+    items: &'a Items,
     leader: &'a Leader,
     table: &'a Arc<Table>,
     checked: Checked,
     key: &'a Bytes,
 }
 
-impl Cluster {
+impl Items {
     /// Checks the item's partition, and offers what the decision about the item needs.
     ///
     /// # Errors
@@ -39,12 +39,12 @@ impl Cluster {
         key: &'a Bytes,
     ) -> Result<Known<'a>, Refusal> {
         let checked = leader.admit(partition)?;
-        Ok(Known { cluster: self, leader, table, checked, key })
+        Ok(Known { items: self, leader, table, checked, key })
     }
 
     /// A stored item as this node has it.
     pub(in crate::cluster) fn stored(&self, key: &[u8]) -> Result<Option<StoredItem>, Refusal> {
-        let bytes = self.engine.get(Keyspace::Items, key)?;
+        let bytes = self.cluster.engine.get(Keyspace::Items, key)?;
         Ok(bytes.map(StoredItem::open).transpose()?)
     }
 }
@@ -55,11 +55,11 @@ impl Knowledge for Known<'_> {
     }
 
     fn partition(&self) -> Result<LedPartition, Refusal> {
-        self.checked.with_readers(&self.cluster.catalog, self.table)
+        self.checked.with_readers(&self.items.cluster.catalog, self.table)
     }
 
     fn capacity(&self, led: &LedPartition) -> Result<(), ApiError> {
-        self.cluster.admit(&led.table, Usage::Write, led.partition().partition_id)
+        self.items.throughput.admit(&led.table, Usage::Write, led.partition().partition_id)
     }
 
     fn backlog(&self, led: &LedPartition) -> Result<(), ApiError> {
@@ -67,16 +67,16 @@ impl Knowledge for Known<'_> {
         checked.inspect_err(|error| {
             // The index that the error names.
             let index = led.table.global_indexes.first().map_or("", |index| &index.name);
-            self.cluster.metrics.throttled(&led.table, index, Usage::Write, error);
+            self.items.cluster.metrics.throttled(&led.table, index, Usage::Write, error);
         })
     }
 
     fn item(&self) -> Result<Option<StoredItem>, Refusal> {
-        self.cluster.stored(self.key)
+        self.items.stored(self.key)
     }
 
     fn room(&self, led: &LedPartition) -> Result<(), ApiError> {
-        self.cluster.check_room(&led.table, led.partition())
+        self.items.cluster.check_room(&led.table, led.partition())
     }
 
     fn next_hlc(&self) -> Hlc {
@@ -84,6 +84,6 @@ impl Knowledge for Known<'_> {
     }
 
     fn index_capacity(&self, led: &LedPartition, units: &[IndexUnits]) -> Result<(), ApiError> {
-        self.cluster.admit_index_writes(&led.table, led.partition().partition_id, units)
+        self.items.throughput.admit_index_writes(&led.table, led.partition().partition_id, units)
     }
 }

@@ -25,11 +25,11 @@ use tokio::time::Instant;
 use self::evaluate::Room;
 use self::routed::RoutedPage;
 pub use self::source::PageSource;
+use super::Items;
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::bounds::holders_of;
 use crate::cluster::catalog::rows::PartitionRow;
-use crate::cluster::handle::Cluster;
-use crate::cluster::routing::{REQUEST_TIMEOUT, RouteError};
+use crate::cluster::core::routing::{REQUEST_TIMEOUT, RouteError};
 use crate::table::keys::{KeyRange, beyond, common, hash_range};
 
 /// A page that is late ends only after so many partitions, which is more than a small table has. Many programs read a small table
@@ -104,7 +104,7 @@ impl Page {
     }
 }
 
-impl Cluster {
+impl Items {
     /// A page of the items in `range`, which all have `hash`.
     ///
     /// # Errors
@@ -124,7 +124,7 @@ impl Cluster {
     /// order.
     ///
     /// # Errors
-    /// As [`Cluster::query`].
+    /// As [`Self::query`].
     pub async fn scan(
         &self,
         source: PageSource<'_>,
@@ -167,7 +167,7 @@ impl Cluster {
                     let gone = |error: ApiError| {
                         if error.http_status() < 500 { ApiError::not_found() } else { error }
                     };
-                    newer = Some(self.renewed(source.table, deadline).await.map_err(gone)?);
+                    newer = Some(self.cluster.renewed(source.table, deadline).await.map_err(gone)?);
                 }
             }
         }
@@ -228,8 +228,8 @@ impl Cluster {
         let room = Room { limit: 1, size_bytes: u32::MAX, first_always: true };
         let is_empty = |partition| async move {
             let Some(range) = source.part_in(partition, range) else { return Ok(true) };
-            let probe = RoutedPage { query, source, partition, range, room };
-            self.route(&probe, deadline).await.map(|outcome| outcome.scanned_count == 0)
+            let probe = RoutedPage { items: self, query, source, partition, range, room };
+            self.cluster.route(&probe, deadline).await.map(|outcome| outcome.scanned_count == 0)
         };
         let probes: Vec<_> = partitions.into_iter().map(is_empty).collect();
         Ok(try_join_all(probes).await?.into_iter().take_while(|is_empty| *is_empty).count())
@@ -257,8 +257,8 @@ impl Cluster {
             size_bytes: u32::try_from(left).unwrap_or(u32::MAX),
             first_always: page.scanned_count == 0,
         };
-        let routed = RoutedPage { query, source, partition, range, room };
-        let outcome = self.route(&routed, deadline).await?;
+        let routed = RoutedPage { items: self, query, source, partition, range, room };
+        let outcome = self.cluster.route(&routed, deadline).await?;
         let size = page.scanned_size_bytes + u64::from(outcome.scanned_size_bytes);
         // The units of a page are rounded once, however many partitions it reads.
         let total = read_units(usize::try_from(size).unwrap_or(usize::MAX), query.consistent);
@@ -289,8 +289,10 @@ impl Cluster {
     /// Whether there is capacity for a page. A global index has its own, and everything else draws on the table's.
     fn admit_page(&self, source: PageSource<'_>, partition: u64) -> Result<(), ApiError> {
         match source.global_index() {
-            Some(index) => self.admit_index(source.table, &index.name, Usage::Read, partition),
-            None => self.admit(source.table, Usage::Read, partition),
+            Some(index) => {
+                self.throughput.admit_index(source.table, &index.name, Usage::Read, partition)
+            }
+            None => self.throughput.admit(source.table, Usage::Read, partition),
         }
     }
 
@@ -298,8 +300,10 @@ impl Cluster {
     fn charge_page(&self, source: PageSource<'_>, partition: u64, units: f64, fetched_units: f64) {
         let table = source.table;
         match source.global_index() {
-            Some(index) => self.charge_index(table, &index.name, Usage::Read, partition, units),
-            None => self.charge(table, Usage::Read, partition, units + fetched_units),
+            Some(index) => {
+                self.throughput.charge_index(table, &index.name, Usage::Read, partition, units)
+            }
+            None => self.throughput.charge(table, Usage::Read, partition, units + fetched_units),
         }
     }
 }

@@ -12,12 +12,13 @@ use stator_model::error::{ApiError, Usage};
 use stator_model::key::PrimaryKey;
 use tokio::time::Instant;
 
+use super::Items;
 use crate::cluster::catalog::Table;
+use crate::cluster::core::Cluster;
+use crate::cluster::core::routing::{RouteError, Routed, deadline_in};
 use crate::cluster::group::LocalGroup;
 use crate::cluster::group::stage::check_whole;
-use crate::cluster::handle::Cluster;
 use crate::cluster::message::{DataAnswer, DataRequest, ReadMessage, Refusal};
-use crate::cluster::routing::{RouteError, Routed, deadline_in};
 use crate::engine::Keyspace;
 use crate::replication::GroupId;
 use crate::table::StoredItem;
@@ -26,14 +27,15 @@ use crate::table::keys::epoch_of;
 const UNREADABLE: &str = "a stored item cannot be read";
 
 /// Reads of one group.
-struct RoutedRead {
+struct RoutedRead<'a> {
+    items: &'a Items,
     group: GroupId,
     consistent: bool,
     /// Partition and engine key of each item.
     keys: Vec<(u64, Bytes)>,
 }
 
-impl Cluster {
+impl Items {
     /// Reads one item.
     ///
     /// # Errors
@@ -46,7 +48,7 @@ impl Cluster {
         deadline: Instant,
     ) -> Result<Option<StoredItem>, ApiError> {
         let partition = table.partition_for(key)?.partition_id;
-        self.admit(table, Usage::Read, partition)?;
+        self.throughput.admit(table, Usage::Read, partition)?;
         let item = self.get_admitted(table, key, consistent, deadline).await?;
         self.charge_read(table, partition, item.as_ref(), consistent);
         Ok(item)
@@ -61,7 +63,7 @@ impl Cluster {
     ) {
         let size = item.map_or(0, |item| item.size_bytes);
         let units = read_units(size, consistent);
-        self.charge(table, Usage::Read, partition, units);
+        self.throughput.charge(table, Usage::Read, partition, units);
     }
 
     async fn get_admitted(
@@ -79,21 +81,22 @@ impl Cluster {
                 match self.read_key(&local, partition.partition_id, &engine_key) {
                     // A snapshot may have begun to replace the group's data meanwhile.
                     Ok(bytes) if local.replica.is_readable() => return open(bytes),
-                    Err(Refusal::StorageFailed) if self.is_alone() => {
+                    Err(Refusal::StorageFailed) if self.cluster.is_alone() => {
                         return Err(ApiError::internal(UNREADABLE));
                     }
                     Ok(_) | Err(_) => {}
                 }
             }
             let routed = RoutedRead {
+                items: self,
                 group: GroupId(partition.group_id),
                 consistent,
                 keys: vec![(partition.partition_id, engine_key.into())],
             };
-            match self.route(&routed, deadline).await {
+            match self.cluster.route(&routed, deadline).await {
                 Ok(items) => return open(items.into_iter().next().flatten()),
                 Err(RouteError::Api(error)) => return Err(error),
-                Err(RouteError::Stale) => table = self.renewed(&table, deadline).await?,
+                Err(RouteError::Stale) => table = self.cluster.renewed(&table, deadline).await?,
             }
         }
     }
@@ -105,28 +108,30 @@ impl Cluster {
         partition: u64,
         key: &[u8],
     ) -> Result<Option<Bytes>, Refusal> {
-        self.loads.read(partition, key);
-        if let Some(item) = self.engine.get(Keyspace::Items, key)? {
+        self.throughput.traffic.read(partition, key);
+        if let Some(item) = self.cluster.engine.get(Keyspace::Items, key)? {
             return Ok(Some(item));
         }
         // The partition may be on its way to this replica, or from it.
-        let state = self.engine.snapshot();
+        let state = self.cluster.engine.snapshot();
         check_whole(&*state, local.replica.id(), partition, epoch_of(key))?;
         Ok(state.get(Keyspace::Items, key)?)
     }
 
     /// This node's replica of `group`, if it may be read now.
     fn readable(&self, group: GroupId) -> Option<Arc<LocalGroup>> {
-        self.groups.get(group).filter(|local| local.replica.is_readable())
+        self.cluster.groups.get(group).filter(|local| local.replica.is_readable())
     }
 
-    /// Whether the table has capacity for a batch of reads, which may then take several calls of [`Cluster::get_many`].
+    /// Whether the table has capacity for a batch of reads, which may then take several calls of [`Self::get_many`].
     ///
     /// # Errors
     /// A throttling error.
     pub fn admit_many(&self, table: &Table, keys: &[PrimaryKey]) -> Result<(), ApiError> {
         match keys.first() {
-            Some(first) => self.admit(table, Usage::Read, table.partition_for(first)?.partition_id),
+            Some(first) => {
+                self.throughput.admit(table, Usage::Read, table.partition_for(first)?.partition_id)
+            }
             None => Ok(()),
         }
     }
@@ -147,7 +152,7 @@ impl Cluster {
             match self.get_many_of(&newest, keys, consistent, deadline).await {
                 Ok(items) => break items,
                 Err(RouteError::Api(error)) => return Err(error),
-                Err(RouteError::Stale) => newest = self.renewed(&newest, deadline).await?,
+                Err(RouteError::Stale) => newest = self.cluster.renewed(&newest, deadline).await?,
             }
         };
         for (key, item) in keys.iter().zip(&items) {
@@ -165,7 +170,7 @@ impl Cluster {
         deadline: Instant,
     ) -> Result<Vec<Option<StoredItem>>, RouteError> {
         // One read for each group, with the places of its keys in the answer.
-        let mut groups: Vec<(RoutedRead, Vec<usize>)> = Vec::new();
+        let mut groups: Vec<(RoutedRead<'_>, Vec<usize>)> = Vec::new();
         for (at, key) in keys.iter().enumerate() {
             let partition = table.partition_for(key)?;
             let group = GroupId(partition.group_id);
@@ -176,11 +181,14 @@ impl Cluster {
                     places.push(at);
                 }
                 None => {
-                    groups.push((RoutedRead { group, consistent, keys: vec![key] }, vec![at]));
+                    groups.push((
+                        RoutedRead { items: self, group, consistent, keys: vec![key] },
+                        vec![at],
+                    ));
                 }
             }
         }
-        let reads = groups.iter().map(|(read, _)| self.route(read, deadline));
+        let reads = groups.iter().map(|(read, _)| self.cluster.route(read, deadline));
         let answers = futures::future::try_join_all(reads).await?;
         let mut items = vec![None; keys.len()];
         for ((_, places), answer) in groups.iter().zip(answers) {
@@ -200,7 +208,7 @@ impl Cluster {
         keys: &[(u64, Bytes)],
         deadline: Instant,
     ) -> Result<Vec<Option<Bytes>>, Refusal> {
-        let local = self.local_group(group)?;
+        let local = self.cluster.local_group(group)?;
         if consistent {
             local.replica.read_index(deadline).await?;
             let leader = local.lead()?;
@@ -231,7 +239,7 @@ impl Cluster {
     }
 }
 
-impl Routed for RoutedRead {
+impl Routed for RoutedRead<'_> {
     type Output = Vec<Option<Bytes>>;
 
     fn group(&self) -> GroupId {
@@ -242,12 +250,8 @@ impl Routed for RoutedRead {
         !self.consistent
     }
 
-    async fn local(
-        &self,
-        cluster: &Cluster,
-        deadline: Instant,
-    ) -> Result<Vec<Option<Bytes>>, Refusal> {
-        cluster.read_here(self.group, self.consistent, &self.keys, deadline).await
+    async fn local(&self, _: &Cluster, deadline: Instant) -> Result<Vec<Option<Bytes>>, Refusal> {
+        self.items.read_here(self.group, self.consistent, &self.keys, deadline).await
     }
 
     fn request(&self, deadline_millis: u32) -> DataRequest {

@@ -18,14 +18,15 @@ use stator_model::key::PrimaryKey;
 use stator_model::value::AttributeValue;
 use tokio::time::Instant;
 
+use super::Items;
 use super::decide::{Allowed, Asker, Refused, Verdict, Why, decide};
 use super::write_message::{from_message, to_message};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::PartitionRow;
+use crate::cluster::core::Cluster;
+use crate::cluster::core::routing::{RouteError, Routed, deadline_in};
 use crate::cluster::group::leader::{Entry, Leader};
-use crate::cluster::handle::Cluster;
 use crate::cluster::message::{DataAnswer, DataRequest, Refusal, WriteMessage, WriteOutcome};
-use crate::cluster::routing::{RouteError, Routed, deadline_in};
 use crate::replication::{GroupId, RequestId};
 use crate::table::WriteOperation;
 
@@ -54,6 +55,7 @@ pub struct WriteTexts {
 
 /// A write on its way to the leader of the item's group.
 struct RoutedWrite<'a> {
+    items: &'a Items,
     write: &'a ItemWrite,
     /// By the newest catalog that the router has seen.
     table: Arc<Table>,
@@ -72,7 +74,7 @@ struct LedWrite<'a> {
     operation: &'a WriteOperation,
 }
 
-impl Cluster {
+impl Items {
     /// Writes one item.
     ///
     /// # Errors
@@ -85,15 +87,21 @@ impl Cluster {
         write: &ItemWrite,
         deadline: Instant,
     ) -> Result<WriteOutcome, ApiError> {
-        let request_id = RequestId(self.request_id());
+        let request_id = RequestId(self.cluster.request_id());
         let mut table = Arc::clone(&write.table);
         loop {
             let partition = table.partition_for(&write.key)?.clone();
-            let routed = RoutedWrite { write, table: Arc::clone(&table), partition, request_id };
-            match self.route(&routed, deadline).await {
+            let routed = RoutedWrite {
+                items: self,
+                write,
+                table: Arc::clone(&table),
+                partition,
+                request_id,
+            };
+            match self.cluster.route(&routed, deadline).await {
                 Ok(outcome) => return Ok(outcome),
                 Err(RouteError::Api(error)) => return Err(error),
-                Err(RouteError::Stale) => table = self.renewed(&table, deadline).await?,
+                Err(RouteError::Stale) => table = self.cluster.renewed(&table, deadline).await?,
             }
         }
     }
@@ -104,13 +112,13 @@ impl Cluster {
         message: WriteMessage,
     ) -> Result<WriteOutcome, Refusal> {
         let deadline = deadline_in(message.deadline_millis);
-        let (table, partition) = match self
-            .resolve_route(&message.table, message.route, deadline)
-            .await
-        {
-            Err(Refusal::StaleRoute) => return self.answer_of_the_past(&message, deadline).await,
-            resolved => resolved?,
-        };
+        let (table, partition) =
+            match self.cluster.resolve_route(&message.table, message.route, deadline).await {
+                Err(Refusal::StaleRoute) => {
+                    return self.answer_of_the_past(&message, deadline).await;
+                }
+                resolved => resolved?,
+            };
         let (key, operation) =
             from_message(&table, &message).map_err(|error| Refusal::api(&error))?;
         let write = LedWrite {
@@ -130,7 +138,7 @@ impl Cluster {
         message: &WriteMessage,
         deadline: Instant,
     ) -> Result<WriteOutcome, Refusal> {
-        let local = self.local_group(GroupId(message.route.group_id))?;
+        let local = self.cluster.local_group(GroupId(message.route.group_id))?;
         local.replica.read_index(deadline).await?;
         local.lead()?.repeated(RequestId(message.request_id))?.ok_or(Refusal::StaleRoute)
     }
@@ -141,7 +149,7 @@ impl Cluster {
         deadline: Instant,
     ) -> Result<WriteOutcome, Refusal> {
         let LedWrite { table, partition, key, request_id, operation } = write;
-        let local = self.local_group(GroupId(partition.group_id))?;
+        let local = self.cluster.local_group(GroupId(partition.group_id))?;
         let latch = local.latch(&key, deadline).await?;
         let leader = local.lead()?;
         if let Some(first) = leader.repeated(request_id)? {
@@ -159,15 +167,15 @@ impl Cluster {
             };
         let partition_id = partition.partition_id;
         let size_bytes = entry.as_ref().map_or(0, |entry| entry.changes.size_bytes());
-        self.loads.wrote(partition_id, &key, size_bytes);
+        self.throughput.traffic.wrote(partition_id, &key, size_bytes);
         if entry.is_some() {
-            self.charge_write(&led.table, partition_id, units, &index_units);
+            self.throughput.charge_write(&led.table, partition_id, units, &index_units);
         }
         let outcome = attributes.map(|attributes| WriteOutcome { attributes, units, index_units });
         match entry {
             None => {
                 let outcome = leader.confirm(outcome, deadline).await?;
-                self.charge(&led.table, Usage::Write, partition_id, units);
+                self.throughput.charge(&led.table, Usage::Write, partition_id, units);
                 Ok(outcome)
             }
             Some(entry) => {
@@ -187,12 +195,17 @@ impl Cluster {
         deadline: Instant,
     ) -> Refusal {
         if refused.why == Why::Locked {
-            self.metrics.conflicted(&table.row.name);
+            self.cluster.metrics.conflicted(&table.row.name);
         }
         match leader.confirm(refused.error, deadline).await {
             Ok(error) => {
                 if refused.units > 0.0 {
-                    self.charge(table, Usage::Write, partition.partition_id, refused.units);
+                    self.throughput.charge(
+                        table,
+                        Usage::Write,
+                        partition.partition_id,
+                        refused.units,
+                    );
                 }
                 Refusal::api(&error)
             }
@@ -208,7 +221,7 @@ impl Routed for RoutedWrite<'_> {
         GroupId(self.partition.group_id)
     }
 
-    async fn local(&self, cluster: &Cluster, deadline: Instant) -> Result<WriteOutcome, Refusal> {
+    async fn local(&self, _: &Cluster, deadline: Instant) -> Result<WriteOutcome, Refusal> {
         let write = LedWrite {
             table: &self.table,
             partition: &self.partition,
@@ -216,7 +229,7 @@ impl Routed for RoutedWrite<'_> {
             request_id: self.request_id,
             operation: &self.write.operation,
         };
-        cluster.write_as_leader(write, deadline).await
+        self.items.write_as_leader(write, deadline).await
     }
 
     fn request(&self, deadline_millis: u32) -> DataRequest {

@@ -5,16 +5,13 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::Reshape;
+use super::plan::{finished, given_up, handing_over, withdrawing, withdrawn};
+use super::{Reshape, Reshaper};
 use crate::cluster::catalog::rows::{StepRow, TableRow};
 use crate::cluster::catalog::{CatalogState, Table};
-use crate::cluster::control::reshape_plan::{
-    finished, given_up, handing_over, withdrawing, withdrawn,
-};
-use crate::cluster::handle::Cluster;
+use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::reshape::{ReshapeAnswer, ReshapeAsk, ReshapeName};
-use crate::cluster::routing::REQUEST_TIMEOUT;
 
 /// A reshape is given up that gets no further for so long, unless it waits for a backup.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -40,11 +37,11 @@ enum Stepped {
     Ended(End),
 }
 
-impl Cluster {
+impl Reshaper {
     /// Returns when the reshape is over, or this node no longer leads.
     pub(super) async fn drive_reshape(&self, name: &ReshapeName) -> End {
         let mut patient_until = Instant::now() + PATIENCE;
-        while let Some(reshape) = self.reshape_named(name).filter(|_| self.leads_meta()) {
+        while let Some(reshape) = self.reshape_named(name).filter(|_| self.cluster.leads_meta()) {
             let is_stuck = Instant::now() >= patient_until;
             let stepped = match reshape.row.step {
                 StepRow::Preparing if is_stuck => self.give_up(&reshape, End::Stuck).await,
@@ -87,12 +84,12 @@ impl Cluster {
         let is_free = |state: &CatalogState, table: &Table| {
             table.row.is_at_rest() && !state.is_being_copied(table)
         };
-        if !is_free(&self.catalog.current(), table) {
+        if !is_free(&self.cluster.catalog.current(), table) {
             *patient_until = Instant::now() + PATIENCE;
             return Ok(Stepped::Waits(PAUSE));
         }
-        self.tell_successors(table, &reshape.row).await?;
-        let has_begun = self.change_table(&table.row, |state, newest, _| {
+        self.backups.tell_successors(table, &reshape.row).await?;
+        let has_begun = self.cluster.change_table(&table.row, |state, newest, _| {
             let may_begin = is_free(state, newest)
                 && self.may_go_on(reshape, &newest.row)
                 && newest.row.extras.archive == table.row.extras.archive
@@ -104,7 +101,7 @@ impl Cluster {
 
     /// A stream or an archive may have begun since the merge did.
     fn may_go_on(&self, reshape: &Reshape, table: &TableRow) -> bool {
-        reshape.row.sources.len() == 1 || table.may_merge(self.stream_horizon_millis())
+        reshape.row.sources.len() == 1 || table.may_merge(self.streams.stream_horizon_millis())
     }
 
     async fn hand_to_successors(&self, reshape: &Reshape) -> Result<Stepped, Refusal> {
@@ -114,7 +111,9 @@ impl Cluster {
             return self.finish_reshape(reshape, ended).await;
         }
         let id = reshape.row.id();
-        self.change_table(&reshape.table.row, |_, newest, _| withdrawing(&newest.row, id)).await?;
+        self.cluster
+            .change_table(&reshape.table.row, |_, newest, _| withdrawing(&newest.row, id))
+            .await?;
         Ok(Stepped::Further)
     }
 
@@ -125,7 +124,7 @@ impl Cluster {
         match self.ask_sources(reshape, ReshapeAsk::Withdraw).await? {
             ReshapeAnswer::Ended(ended) => self.finish_reshape(reshape, ended).await,
             _ => {
-                let is_withdrawn = self.change_table(&reshape.table.row, |_, newest, _| {
+                let is_withdrawn = self.cluster.change_table(&reshape.table.row, |_, newest, _| {
                     withdrawn(&newest.row, reshape.row.id()).filter(|_| is_same(newest))
                 });
                 let is_withdrawn = is_withdrawn.await?;
@@ -140,7 +139,11 @@ impl Cluster {
             self.ask_group(copy.group_id, open, Instant::now() + REQUEST_TIMEOUT).await?;
         }
         let (table, id) = (&reshape.table.row, reshape.row.id());
-        if !self.change_table(table, |_, newest, _| finished(&newest.row, id, ended)).await? {
+        if !self
+            .cluster
+            .change_table(table, |_, newest, _| finished(&newest.row, id, ended))
+            .await?
+        {
             return Ok(Stepped::Waits(PAUSE));
         }
         let (table, kind) = (&table.name, reshape.row.kind());
@@ -151,7 +154,7 @@ impl Cluster {
 
     async fn give_up(&self, reshape: &Reshape, end: End) -> Result<Stepped, Refusal> {
         let (table, id) = (&reshape.table.row, reshape.row.id());
-        if !self.change_table(table, |_, newest, _| given_up(&newest.row, id)).await? {
+        if !self.cluster.change_table(table, |_, newest, _| given_up(&newest.row, id)).await? {
             return Ok(Stepped::Waits(PAUSE));
         }
         let (table, kind) = (&table.name, reshape.row.kind());

@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use super::Reshaper;
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{LayoutRow, PartitionRow};
 use crate::cluster::catalog::sizes::Size;
 use crate::cluster::group::leader::Leader;
-use crate::cluster::handle::Cluster;
-use crate::cluster::handle::load::Counted;
-use crate::cluster::handle::load::samples::Samples;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::reshape::Measure;
+use crate::cluster::throughput::traffic::Counted;
+use crate::cluster::throughput::traffic::samples::Samples;
 use crate::engine::{Direction, Keyspace};
 use crate::replication::GroupId;
 use crate::table::StoredItem;
@@ -50,14 +50,17 @@ impl Table {
     }
 }
 
-impl Cluster {
+impl Reshaper {
     pub(super) fn measures(&self, leader: &Leader) -> Vec<(u64, Measure)> {
         let group = leader.local.replica.id();
-        let knows_heat = self.loads.knows_heat(group, leader.term());
+        let knows_heat = self.throughput.traffic.knows_heat(group, leader.term());
         let mut measures = Vec::new();
-        for table in self.catalog.current().tables.values() {
+        for table in self.cluster.catalog.current().tables.values() {
             for (owner, row) in table.all_partitions().filter(|(_, row)| row.group_id == group.0) {
-                let measure = self.loads.measure(row.partition_id, table.may_cut_within_key(owner));
+                let measure = self
+                    .throughput
+                    .traffic
+                    .measure(row.partition_id, table.may_cut_within_key(owner));
                 measures.extend(measure.map(|measure| {
                     let heat = measure.heat.filter(|_| knows_heat);
                     (row.partition_id, Measure { heat, ..measure })
@@ -71,26 +74,26 @@ impl Cluster {
     pub(in crate::cluster) async fn watch_partitions(&self) {
         let watching = async {
             loop {
-                sleep(self.upkeep.partitions.look_every()).await;
+                sleep(self.limits.look_every()).await;
                 self.forget_what_is_over();
                 if let Err(refusal) = self.count_changed_partitions().await {
                     tracing::warn!(?refusal, "the sizes of partitions stay as they are");
                 }
             }
         };
-        self.tasks.token().run_until_cancelled(watching).await;
+        self.cluster.tasks.token().run_until_cancelled(watching).await;
     }
 
     fn forget_what_is_over(&self) {
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         let all = state.tables.values().flat_map(|table| table.all_partitions());
         let living: BTreeSet<u64> = all.map(|(_, row)| row.partition_id).collect();
-        self.loads.retain(|partition| living.contains(&partition));
-        for local in self.groups.all().values() {
+        self.throughput.traffic.retain(|partition| living.contains(&partition));
+        for local in self.cluster.groups.all().values() {
             let Ok(mut turn) = local.reshaping.try_lock() else { continue };
             // Read within the turn, so that it is not older than the catalog of the copier.
             turn.take_if(|copier| {
-                let state = self.catalog.current();
+                let state = self.cluster.catalog.current();
                 let rows = state.tables.values().map(|table| &table.row.extras.layout.reshape);
                 rows.flatten().all(|row| row.id() != copier.reshape)
             });
@@ -99,12 +102,12 @@ impl Cluster {
 
     async fn count_changed_partitions(&self) -> Result<(), Refusal> {
         let mut pace = Pace::default();
-        for table in self.catalog.current().tables.values() {
+        for table in self.cluster.catalog.current().tables.values() {
             let is_reshaped = table.row.extras.layout != LayoutRow::default();
             for (owner, row) in table.all_partitions() {
-                let local = self.groups.get(GroupId(row.group_id));
+                let local = self.cluster.groups.get(GroupId(row.group_id));
                 if local.is_some_and(|local| local.replica.leads())
-                    && self.loads.needs_count(row.partition_id, is_reshaped)
+                    && self.throughput.traffic.needs_count(row.partition_id, is_reshaped)
                 {
                     self.count_and_measure(table, owner, row, &mut pace).await?;
                 }
@@ -121,11 +124,11 @@ impl Cluster {
         partition: &PartitionRow,
         pace: &mut Pace,
     ) -> Result<Size, Refusal> {
-        self.loads.begins_counting(partition.partition_id);
-        let limit = self.upkeep.partitions.size_bytes;
+        self.throughput.traffic.begins_counting(partition.partition_id);
+        let limit = self.limits.size_bytes;
         let (size, samples) = self.count_range(partition.stored_range(owner), pace).await?;
         let cut = samples.cut(table.may_cut_within_key(owner)).filter(|_| size.bytes > limit);
-        self.loads.counted(
+        self.throughput.traffic.counted(
             partition.partition_id,
             Counted { size_bytes: size.bytes, items: size.items, cut },
         );
@@ -139,7 +142,7 @@ impl Cluster {
         pace: &mut Pace,
     ) -> Result<(Size, Samples), Refusal> {
         let mut size = Size::default();
-        let mut samples = Samples::expecting(self.upkeep.partitions.size_bytes);
+        let mut samples = Samples::expecting(self.limits.size_bytes);
         loop {
             let (started, before) = (Instant::now(), size.items);
             let Some(last) = self.count_step(&range, &mut size, &mut samples)? else {
@@ -161,7 +164,7 @@ impl Cluster {
         samples: &mut Samples,
     ) -> Result<Option<Vec<u8>>, Refusal> {
         let (lower, upper) = borrowed(range);
-        let items = self.engine.scan(Keyspace::Items, lower, upper, Direction::Forward);
+        let items = self.cluster.engine.scan(Keyspace::Items, lower, upper, Direction::Forward);
         let mut bytes = 0;
         for (read, entry) in (1..).zip(items) {
             let (key, value) = entry?;

@@ -6,8 +6,8 @@ use serde::Serialize;
 use stator_model::error::ApiError;
 use tokio::time::Instant;
 
+use super::Reshaper;
 use crate::cluster::catalog::rows::{Cuts, PartitionRow, ReshapeRow, StepRow};
-use crate::cluster::handle::Cluster;
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -47,7 +47,7 @@ struct ChangeReport {
     to: Vec<u64>,
 }
 
-impl Cluster {
+impl Reshaper {
     /// `None` if there is no such table. Size and load are missing where no leader knows them.
     ///
     /// # Errors
@@ -57,8 +57,8 @@ impl Cluster {
         table_name: &str,
         deadline: Instant,
     ) -> Result<Option<PartitionsReport>, ApiError> {
-        self.barrier(deadline).await?;
-        let Some(table) = self.catalog.table(table_name) else { return Ok(None) };
+        self.cluster.barrier(deadline).await?;
+        let Some(table) = self.cluster.catalog.table(table_name) else { return Ok(None) };
         let groups: BTreeSet<u32> = table.all_partitions().map(|(_, row)| row.group_id).collect();
         let measures = self.measure_groups(groups.into_iter()).await;
         let measures: BTreeMap<_, _> = measures.into_values().flatten().collect();

@@ -9,16 +9,15 @@ use std::time::Duration;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::Reshape;
+use super::{Reshape, Reshaper};
 use crate::cluster::catalog::rows::{PartitionRow, StepRow};
+use crate::cluster::faults::{self, Fault};
 use crate::cluster::group::changes::Changes;
-use crate::cluster::group::close::faults::{self, Fault};
 use crate::cluster::group::copying::Copier;
 use crate::cluster::group::guard::Known;
 use crate::cluster::group::leader::{Entry, Leader, Place, Unconfirmed};
 use crate::cluster::group::stage::Stage;
 use crate::cluster::group::state::{delivery_mark, delivery_marks_of};
-use crate::cluster::handle::Cluster;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::reshape::{ItemParcel, ReshapeAnswer, ReshapeAsk, ReshapeName};
 use crate::table::change_log::ChangePosition;
@@ -36,7 +35,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(2);
 
 type Turn = OwnedMutexGuard<Option<Copier>>;
 
-impl Cluster {
+impl Reshaper {
     pub(super) async fn prepare_sources(
         &self,
         leader: &Leader,
@@ -73,7 +72,8 @@ impl Cluster {
         }
         let copying = leader.local.watch.begin(ranges);
         leader.local.settle_writes(deadline).await?;
-        let (reshape, term, id) = (reshape.row.id(), leader.term(), self.random.below(u64::MAX));
+        let (reshape, term, id) =
+            (reshape.row.id(), leader.term(), self.cluster.random.below(u64::MAX));
         Ok(Copier { reshape, term, id, parcels: 0, copying })
     }
 
@@ -86,7 +86,7 @@ impl Cluster {
     ) -> Result<ReshapeAnswer, Refusal> {
         let until = Instant::now() + COPY_FOR;
         loop {
-            let room = self.check_room_in(&self.catalog.current(), [copy.group_id]);
+            let room = self.cluster.check_room_in(&self.cluster.catalog.current(), [copy.group_id]);
             if copier.copying.has_overflowed() || room.is_err() {
                 return Ok(ReshapeAnswer::Lost);
             }
@@ -123,7 +123,7 @@ impl Cluster {
         marks: Vec<(u64, ChangePosition)>,
         deadline: Instant,
     ) -> Result<(), Refusal> {
-        let entries = copier.copying.next(&*self.engine)?;
+        let entries = copier.copying.next(&*self.cluster.engine)?;
         copier.parcels += 1;
         let parcel = ItemParcel { copier: copier.id, number: copier.parcels, entries, marks };
         self.ask_group(copy.group_id, ReshapeAsk::Fill(reshape.name(), parcel), deadline).await?;
@@ -199,8 +199,9 @@ impl Cluster {
         let mut marks = Vec::new();
         for id in sources.iter().map(|source| source.partition_id) {
             // A later change of an item must not reach an index before this one.
-            wait_while(|| Ok(local.backlog.oldest(&*self.engine, id)?.is_some()), until).await?;
-            marks.extend(delivery_marks_of(&*self.engine, id)?);
+            wait_while(|| Ok(local.backlog.oldest(&*self.cluster.engine, id)?.is_some()), until)
+                .await?;
+            marks.extend(delivery_marks_of(&*self.cluster.engine, id)?);
         }
         let Some((copy, copier)) = reshape.row.copy().zip(copier) else { return Ok(marks) };
         if faults::has(Fault::LastWritesNotCopied) {

@@ -1,4 +1,4 @@
-//! Looking at all partitions and beginning reshapes, as the leader of the meta group. `control/balance.rs` has the rules.
+//! Looking at all partitions and beginning reshapes, as the leader of the meta group. `reshape/balance.rs` has the rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,13 +8,12 @@ use futures::future::{join, join_all};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
-use super::Reshape;
+use super::balance::{Seen, needs_group, wishes};
 use super::drive::End;
+use super::plan::{Shape, Wish, begun};
+use super::{Reshape, Reshaper};
 use crate::cluster::catalog::rows::ReshapeRow;
 use crate::cluster::catalog::{CatalogState, Table};
-use crate::cluster::control::balance::{Seen, needs_group, wishes};
-use crate::cluster::control::reshape_plan::{Shape, Wish, begun};
-use crate::cluster::handle::Cluster;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::reshape::{Measure, ReshapeAnswer, ReshapeAsk};
 use crate::formats::FormatLevel;
@@ -41,17 +40,18 @@ struct Memory {
     lost: BTreeSet<u64>,
 }
 
-impl Cluster {
+impl Reshaper {
     /// Splits, moves and merges partitions whenever this node leads the meta group, until it stops.
     pub(in crate::cluster) async fn tend_partitions(&self) {
         let (memory, ended) = (Mutex::default(), tokio::sync::Notify::new());
         let deciding = async {
-            let every = self.upkeep.partitions.look_every();
+            let every = self.limits.look_every();
             let mut next_look = Instant::now() + every;
             loop {
                 // The end of one reshape may allow the next, by what is known already.
                 let is_due = tokio::time::timeout_at(next_look, ended.notified()).await.is_err();
-                if !self.leads_meta() || self.format_level() < FormatLevel::RESHAPES {
+                if !self.cluster.leads_meta() || self.cluster.format_level() < FormatLevel::RESHAPES
+                {
                     *memory.lock() = Memory::default();
                 } else {
                     if is_due {
@@ -65,16 +65,16 @@ impl Cluster {
             }
         };
         let both = join(deciding, self.drive_reshapes(&memory, &ended));
-        self.tasks.token().run_until_cancelled(Box::pin(both)).await;
+        self.cluster.tasks.token().run_until_cancelled(Box::pin(both)).await;
     }
 
     async fn drive_reshapes(&self, memory: &Mutex<Memory>, ended: &tokio::sync::Notify) {
-        let mut versions = self.catalog.paced_versions();
+        let mut versions = self.cluster.catalog.paced_versions();
         let mut running = futures::stream::FuturesUnordered::new();
         let (mut driven, mut looked_at) = (BTreeSet::new(), None);
         loop {
-            let state = self.catalog.current();
-            let now = self.leads_meta().then_some(state.version);
+            let state = self.cluster.catalog.current();
+            let now = self.cluster.leads_meta().then_some(state.version);
             if now.is_some() && now != looked_at {
                 for reshape in state.tables.values().cloned().filter_map(Reshape::of) {
                     if driven.insert(reshape.row.id()) {
@@ -115,29 +115,30 @@ impl Cluster {
     }
 
     async fn look_at_partitions(&self, memory: &Mutex<Memory>) {
-        let groups = Vec::from_iter(self.catalog.current().groups.keys().copied());
+        let groups = Vec::from_iter(self.cluster.catalog.current().groups.keys().copied());
         let answers =
             self.measure_groups(groups.into_iter().filter(|group| *group != GroupId::META.0)).await;
         let mut memory = memory.lock();
         memory.answering = answers.keys().copied().collect();
         answers.into_values().flatten().for_each(|(id, measure)| memory.take(id, measure));
-        memory.forget(&self.catalog.current());
+        memory.forget(&self.cluster.catalog.current());
     }
 
     async fn begin_reshapes(&self, memory: &Mutex<Memory>) {
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         let wishes = {
             let memory = memory.lock();
             let is_open = |group: &u32| {
-                memory.answering.contains(group) && self.check_room_in(&state, [*group]).is_ok()
+                memory.answering.contains(group)
+                    && self.cluster.check_room_in(&state, [*group]).is_ok()
             };
             let seen = Seen {
-                limits: self.upkeep.partitions,
+                limits: self.limits,
                 measures: &memory.measures,
                 open_groups: &state.receiving_groups().filter(is_open).collect(),
                 shunned: &memory.shunned.keys().copied().collect(),
-                now_millis: self.now_millis(),
-                stream_horizon_millis: self.stream_horizon_millis(),
+                now_millis: self.cluster.now_millis(),
+                stream_horizon_millis: self.streams.stream_horizon_millis(),
             };
             *self.wants_group_beside.lock() =
                 needs_group(&state, seen).then_some(state.groups.len());
@@ -160,7 +161,7 @@ impl Cluster {
             Shape::Move(group) if !state.receiving_groups().any(|id| id == group) => None,
             _ => begun(&newest.row, wish, counters),
         };
-        let has_begun = self.change_table(&table.row, plan).await?;
+        let has_begun = self.cluster.change_table(&table.row, plan).await?;
         if has_begun {
             let (table, partition, reason) = (&table.row.name, wish.partition_id, wish.reason);
             tracing::info!(table, partition, reason, "a change of partitions begins");

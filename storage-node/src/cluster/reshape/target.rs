@@ -2,18 +2,17 @@
 
 use tokio::time::Instant;
 
-use super::Reshape;
+use super::{Reshape, Reshaper};
 use crate::cluster::catalog::rows::PartitionRow;
 use crate::cluster::group::latch::Latch;
 use crate::cluster::group::leader::{Entry, Leader, Unconfirmed};
 use crate::cluster::group::stage::{Stage, stage_of};
 use crate::cluster::group::state::delivery_mark;
-use crate::cluster::handle::Cluster;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::reshape::{ItemParcel, ReshapeAnswer, ReshapeName};
 use crate::types::Hlc;
 
-impl Cluster {
+impl Reshaper {
     /// # Errors
     /// [`Refusal::StaleRoute`] if the successor has begun with another copier, or is gone.
     pub(super) async fn fill_copy(
@@ -80,6 +79,6 @@ impl Cluster {
         let copy = reshape.row.copy().filter(|copy| copy.group_id == group.0);
         let copy = copy.ok_or(Refusal::StaleRoute)?;
         let latch = leader.local.latch(&copy.partition_id.to_be_bytes(), deadline).await?;
-        Ok((copy, stage_of(&*self.engine.snapshot(), group, copy.partition_id)?, latch))
+        Ok((copy, stage_of(&*self.cluster.engine.snapshot(), group, copy.partition_id)?, latch))
     }
 }

@@ -6,10 +6,10 @@ use bytes::Bytes;
 use stator_kit::rng::RandomSource as _;
 use tokio::time::{sleep, timeout};
 
+use super::plan::{Shape, Wish};
+use crate::cluster::Database;
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::PartitionRow;
-use crate::cluster::control::reshape_plan::{Shape, Wish};
-use crate::cluster::handle::Cluster;
 use crate::cluster::testing::TestNodes;
 use crate::engine::{Direction, Keyspace};
 use crate::replication::GroupId;
@@ -19,8 +19,8 @@ impl TestNodes {
     /// Begins a split, move or merge in the table or one of its global indexes, unless one is under way or nobody leads.
     pub(in crate::cluster) async fn reshape_at_random(&self, name: &str) {
         let Some(meta) = self.leader_of(GroupId::META) else { return };
-        let table = meta.catalog.table(name).unwrap();
-        let groups: Vec<u32> = meta.catalog.current().receiving_groups().collect();
+        let table = meta.cluster.catalog.table(name).unwrap();
+        let groups: Vec<u32> = meta.cluster.catalog.current().receiving_groups().collect();
         let all: Vec<_> = table.all_partitions().collect();
         let pick = |count: usize| usize::try_from(self.random.below(count as u64)).unwrap();
         let (owner, row) = all[pick(all.len())];
@@ -36,7 +36,8 @@ impl TestNodes {
         let wish =
             Wish { storage_id: owner.0, partition_id: row.partition_id, shape, reason: "test" };
         // The node may have been cut off.
-        let _begun = timeout(Duration::from_millis(300), meta.begin_reshape(&table, &wish)).await;
+        let _begun =
+            timeout(Duration::from_millis(300), meta.reshape.begin_reshape(&table, &wish)).await;
     }
 
     /// Reshapes the partition of the table itself at the place `at`, and waits until all nodes know the successors.
@@ -54,25 +55,25 @@ impl TestNodes {
             sleep(Duration::from_millis(10)).await;
         }
         assert_eq!(
-            self.leader_of(GroupId::META).unwrap().begin_reshape(&table, &wish).await,
+            self.leader_of(GroupId::META).unwrap().reshape.begin_reshape(&table, &wish).await,
             Ok(true)
         );
     }
 
     /// Whether no node knows of a reshape in the table.
     pub(in crate::cluster) fn rests(&self, name: &str) -> bool {
-        let mut tables = self.nodes.iter().map(|node| node.catalog.table(name).unwrap());
+        let mut tables = self.nodes.iter().map(|node| node.cluster.catalog.table(name).unwrap());
         tables.all(|table| table.row.extras.layout.reshape.is_none())
     }
 
     pub(in crate::cluster) fn has_split_and_moved(&self, name: &str) -> bool {
-        let row = &self.nodes[0].catalog.table(name).unwrap().row;
+        let row = &self.nodes[0].cluster.catalog.table(name).unwrap().row;
         row.extras.layout.split_millis > 0 && row.partitions.iter().any(|row| row.epoch > 1)
     }
 }
 
 /// The positions of the items that `node` has in a partition, and the middle of its hashes.
-fn cuts(node: &Cluster, table: &Table, owner: StorageId, row: &PartitionRow) -> Vec<Bytes> {
+fn cuts(node: &Database, table: &Table, owner: StorageId, row: &PartitionRow) -> Vec<Bytes> {
     let range = row.stored_range(owner);
     let (lower, upper) = borrowed(&range);
     let within_key = owner != table.storage_id() || table.local_indexes.is_empty();
@@ -80,6 +81,7 @@ fn cuts(node: &Cluster, table: &Table, owner: StorageId, row: &PartitionRow) -> 
         let position = position_of_key(&key);
         Bytes::copy_from_slice(if within_key { position } else { &position[..8] })
     };
-    let keys = node.engine.scan(Keyspace::Items, lower, upper, Direction::Forward).flatten();
+    let keys =
+        node.cluster.engine.scan(Keyspace::Items, lower, upper, Direction::Forward).flatten();
     keys.map(position).chain([row.middle().unwrap_or_default()]).collect()
 }

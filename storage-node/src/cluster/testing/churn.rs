@@ -14,10 +14,10 @@ use stator_kit::rng::RandomSource as _;
 use tokio::time::{Instant, sleep};
 
 use super::TestNodes;
-use crate::cluster::Cluster;
+use crate::cluster::Database;
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{EndingRow, Row as _, ending_key};
-use crate::cluster::control::Change;
+use crate::cluster::core::change::Change;
 use crate::replication::{GroupId, NodeId, RequestId};
 
 const NODES_MAX: usize = 5;
@@ -92,31 +92,33 @@ impl<'a> Churn<'a> {
         let (nodes, state) = (self.nodes, self.catalog());
         let (asked, running) = (nodes.any_node().await, nodes.running());
         let victim = &running[usize::try_from(self.random(running.len() as u64)).unwrap()];
-        let (id, name) = (victim.node_id(), &victim.identity.name);
+        let (id, name) = (victim.cluster.node_id(), &victim.cluster.identity.name);
         let deadline = Instant::now() + ORDER_WITHIN;
         let is_leaving = state.nodes.get(&id.0).is_none_or(|row| row.extras.is_leaving);
         let done = match self.random(16) {
             0..3 => self.crash(&[id], "crashes").await,
             3 => {
-                let all: Vec<NodeId> = running.iter().map(|node| node.node_id()).collect();
+                let all: Vec<NodeId> = running.iter().map(|node| node.cluster.node_id()).collect();
                 self.crash(&all, "crashes of all nodes").await
             }
-            4..6 => self.cut(id, asked.node_id()).await,
+            4..6 => self.cut(id, asked.cluster.node_id()).await,
             6..9 if running.len() < NODES_MAX => {
                 let number = 4 + self.seen.lock().counts.get("joins").unwrap_or(&0);
                 nodes.join(&format!("node-{number}"), &format!("rack-{}", number % 3 + 1)).await;
                 Some("joins")
             }
             6..11 if is_leaving => {
-                asked.keep_node(name, deadline).await.ok().map(|_| "drains called off")
+                asked.membership.keep_node(name, deadline).await.ok().map(|_| "drains called off")
             }
-            6..11 => asked.remove_node(name, deadline).await.ok().map(|_| "drains"),
+            6..11 => asked.membership.remove_node(name, deadline).await.ok().map(|_| "drains"),
             11 if !is_leaving && self.may_lose_volume(&state) => {
-                let successor = nodes.lose_volume(id).await.node_id();
+                let successor = nodes.lose_volume(id).await.cluster.node_id();
                 self.seen.lock().successor = Some(successor);
                 Some("lost volumes")
             }
-            12 => (victim.drain_leaders().await > 0).then_some("hand-overs of all leaderships"),
+            12 => {
+                (victim.health.drain_leaders().await > 0).then_some("hand-overs of all leaderships")
+            }
             13 if self.lack().is_none() => self.roll_back(id).await,
             _ => self.change_groups(deadline).await,
         };
@@ -138,8 +140,11 @@ impl<'a> Churn<'a> {
     async fn roll_back(&self, victim: NodeId) -> Option<&'static str> {
         let (nodes, snapshot) = (self.nodes, self.nodes.snapshot(victim));
         sleep(self.millis(500, 2_000)).await;
-        let mut peers =
-            nodes.running().into_iter().map(|node| node.node_id()).filter(|node| *node != victim);
+        let mut peers = nodes
+            .running()
+            .into_iter()
+            .map(|node| node.cluster.node_id())
+            .filter(|node| *node != victim);
         // No refill begins while a replica is on its way to the node.
         if !peers.any(|peer| nodes.has_seen_past(peer, &snapshot)) || self.lack().is_some() {
             return None;
@@ -154,11 +159,14 @@ impl<'a> Churn<'a> {
         while began.elapsed() < RECOVER_WITHIN {
             sleep(Duration::from_millis(100)).await;
             if let Some(successor) = nodes.restart_if_asked(&process).await {
-                self.seen.lock().successor = Some(successor.node_id());
+                self.seen.lock().successor = Some(successor.cluster.node_id());
                 return Some("rollbacks");
             }
         }
-        self.seen.lock().violations.insert(format!("no refill: {:?}", process.rollback()));
+        self.seen
+            .lock()
+            .violations
+            .insert(format!("no refill: {:?}", process.rollbacks.rollback()));
         None
     }
 
@@ -186,7 +194,7 @@ impl<'a> Churn<'a> {
     /// Asks for another group, or ends one that was added. The real rules would need far more load and time for that.
     async fn change_groups(&self, deadline: Instant) -> Option<&'static str> {
         let meta = self.nodes.leader_of(GroupId::META)?;
-        let state = meta.catalog.current();
+        let state = meta.cluster.catalog.current();
         let added = state.receiving_groups().skip(super::GROUPS.len()).last();
         let wanted = state.groups.len() <= GROUPS_MAX && (added.is_none() || self.random(3) == 0);
         if wanted {
@@ -196,8 +204,9 @@ impl<'a> Churn<'a> {
         let row = EndingRow { group_id: added? };
         let change =
             Change::of_rows(vec![(ending_key(row.group_id), Some(row.encode()))], Vec::new());
-        let request = RequestId(meta.request_id());
-        meta.change_catalog(request, deadline, |_, _| Ok(change))
+        let request = RequestId(meta.cluster.request_id());
+        meta.cluster
+            .change_catalog(request, deadline, |_, _| Ok(change))
             .await
             .ok()
             .map(|_| "groups emptied")
@@ -206,7 +215,7 @@ impl<'a> Churn<'a> {
     /// A real process ends by itself when it has left, and the operator deletes its volume.
     async fn switch_off_leavers(&self) {
         let state = self.catalog();
-        for node in self.nodes.running().iter().map(|node| node.node_id()) {
+        for node in self.nodes.running().iter().map(|node| node.cluster.node_id()) {
             if state.replacements.values().any(|row| row.replaced.contains(&node.0)) {
                 self.nodes.crash(&[node]).await;
                 self.seen.lock().left.insert(node);
@@ -229,13 +238,14 @@ impl<'a> Churn<'a> {
             |group: &&u32| state.groups.contains_key(group) && state.is_vacated(GroupId(**group));
         let vacated = state.ending.iter().find(is_due);
         let running = self.nodes.running();
-        let behind = running.iter().find(|node| node.catalog.current().version < state.version);
+        let behind =
+            running.iter().find(|node| node.cluster.catalog.current().version < state.version);
         let lack = (leaving.map(|row| format!("{} has not left", row.name)))
             .or_else(|| Some(format!("{} is not replaced", replaced?.name)))
             .or_else(|| Some(format!("{:?} has no leader", state.forming.as_ref()?)))
             .or_else(|| Some(format!("{:?} has other voters", lacks_voters?)))
             .or_else(|| Some(format!("group {} has not ended", vacated?)))
-            .or_else(|| Some(format!("{} has an old catalog", behind?.identity.name)))?;
+            .or_else(|| Some(format!("{} has an old catalog", behind?.cluster.identity.name)))?;
         Some(format!(
             "{lack}; wanted {:?}, seen {:?}, forming {:?}",
             state.groups, seen.groups, state.forming
@@ -252,7 +262,7 @@ impl<'a> Churn<'a> {
 
     fn catalog(&self) -> Arc<CatalogState> {
         let mut seen = self.seen.lock();
-        for state in self.nodes.running().iter().map(|node| node.catalog.current()) {
+        for state in self.nodes.running().iter().map(|node| node.cluster.catalog.current()) {
             if state.version > seen.catalog.version {
                 seen.catalog = state;
             }
@@ -274,15 +284,18 @@ impl<'a> Churn<'a> {
 }
 
 impl Seen {
-    fn look(&mut self, state: &CatalogState, running: &[Arc<Cluster>]) {
-        let holds: BTreeMap<NodeId, BTreeSet<GroupId>> =
-            running.iter().map(|node| (node.node_id(), node.replication.held_groups())).collect();
+    fn look(&mut self, state: &CatalogState, running: &[Arc<Database>]) {
+        let holds: BTreeMap<NodeId, BTreeSet<GroupId>> = running
+            .iter()
+            .map(|node| (node.cluster.node_id(), node.cluster.replication.held_groups()))
+            .collect();
         for node in running {
-            let (id, is_old) = (node.node_id(), self.rolled_back.contains(&node.node_id()));
-            if let Some((_, reason)) = node.rollback().filter(|_| !is_old) {
+            let (id, is_old) =
+                (node.cluster.node_id(), self.rolled_back.contains(&node.cluster.node_id()));
+            if let Some((_, reason)) = node.rollbacks.rollback().filter(|_| !is_old) {
                 self.violations.insert(format!("false alarm on node {id}: {reason}"));
             }
-            for (group, local) in &*node.groups.all() {
+            for (group, local) in &*node.cluster.groups.all() {
                 if is_old && (local.replica.is_readable() || local.replica.leads()) {
                     self.violations
                         .insert(format!("node {id} serves group {group} from an old volume"));

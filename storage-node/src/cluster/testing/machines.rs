@@ -19,12 +19,12 @@ use super::rollbacks::{Guarding, StoredRecord};
 use super::wires::Wire;
 use super::{GROUPS, SOON, Surroundings, TestNodes};
 use crate::checked_clock::CheckedClock;
-use crate::cluster::control::replace_plan::ReplaceOrder;
+use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::group_state::GroupRanges;
+use crate::cluster::membership::replace_plan::ReplaceOrder;
 use crate::cluster::message::{ControlOperation, encode};
-use crate::cluster::routing::REQUEST_TIMEOUT;
 use crate::cluster::{
-    Cluster, ClusterMetrics, ClusterOptions, RollbackGuard, Scrub, SecondStoreOptions,
+    Database, DatabaseMetrics, DatabaseOptions, RollbackGuard, Scrub, SecondStoreOptions,
     UnbackedSettings, Upkeep,
 };
 use crate::disk::{Disk, DiskMetrics};
@@ -152,15 +152,15 @@ impl Site {
 
 impl TestNodes {
     /// The processes that run now, by the ids of their nodes.
-    pub(in crate::cluster) fn running(&self) -> Vec<Arc<Cluster>> {
+    pub(in crate::cluster) fn running(&self) -> Vec<Arc<Database>> {
         self.wires.serving.lock().values().cloned().collect()
     }
 
     /// A process that runs and has a catalog.
-    pub(in crate::cluster) async fn any_node(&self) -> Arc<Cluster> {
+    pub(in crate::cluster) async fn any_node(&self) -> Arc<Database> {
         loop {
             let mut all = self.running();
-            all.retain(|node| node.catalog.current().cluster.is_some());
+            all.retain(|node| node.cluster.catalog.current().cluster.is_some());
             if !all.is_empty() {
                 return all
                     .swap_remove(usize::try_from(self.random.below(all.len() as u64)).unwrap());
@@ -178,7 +178,7 @@ impl TestNodes {
         let mut dead = Vec::new();
         for node in nodes {
             let Some(process) = self.wires.serving.lock().remove(node) else { continue };
-            process.tasks.token().cancel();
+            process.cluster.tasks.token().cancel();
             // The next process gets copies, so this one cannot touch them while it ends.
             let mut machines = self.site.machines.lock();
             let machine = machines.get_mut(node).unwrap();
@@ -186,7 +186,7 @@ impl TestNodes {
             dead.push(process);
         }
         for process in dead {
-            process.tasks.clone().shutdown(Duration::ZERO).await;
+            process.cluster.tasks.clone().shutdown(Duration::ZERO).await;
             end(process).await;
         }
     }
@@ -197,14 +197,14 @@ impl TestNodes {
         engine.is_damaged.store(true, std::sync::atomic::Ordering::Relaxed);
     }
 
-    pub(in crate::cluster) async fn restart(&self, node: NodeId) -> Arc<Cluster> {
+    pub(in crate::cluster) async fn restart(&self, node: NodeId) -> Arc<Database> {
         let process = self.open(node).await;
         process.start();
         process
     }
 
     /// Lets a new node join, and starts it. It has no catalog yet.
-    pub(in crate::cluster) async fn join(&self, name: &str, rack: &str) -> Arc<Cluster> {
+    pub(in crate::cluster) async fn join(&self, name: &str, rack: &str) -> Arc<Database> {
         let applicant = Applicant {
             name: name.to_owned(),
             rack: rack.to_owned(),
@@ -216,7 +216,7 @@ impl TestNodes {
         };
         let deadline = Instant::now() + SOON;
         loop {
-            match self.any_node().await.admit_node(&applicant).await {
+            match self.any_node().await.membership.admit_node(&applicant).await {
                 Admission::Granted { seat, .. } => {
                     let node = self.give_volume(name, rack, seat.node_id, seat.incarnation);
                     return self.restart(node).await;
@@ -228,14 +228,15 @@ impl TestNodes {
     }
 
     /// Takes the volume of a node away, has the node replaced, and starts its successor.
-    pub(in crate::cluster) async fn lose_volume(&self, node: NodeId) -> Arc<Cluster> {
+    pub(in crate::cluster) async fn lose_volume(&self, node: NodeId) -> Arc<Database> {
         self.crash(&[node]).await;
         let Machine { identity, rack, .. } = self.site.machines.lock().remove(&node).unwrap();
         let order = ReplaceOrder { name: identity.name, token: self.random.next_u128() };
         let deadline = Instant::now() + SOON;
         loop {
             let (asked, until) = (self.any_node().await, Instant::now() + REQUEST_TIMEOUT);
-            match asked.control(ControlOperation::ReplaceNode, encode(&order), until).await {
+            match asked.cluster.control(ControlOperation::ReplaceNode, encode(&order), until).await
+            {
                 Ok(answer) => {
                     let new: ReplaceNodeResponse = serde_json::from_slice(&answer).unwrap();
                     let node = self.give_volume(&order.name, &rack, new.node_id, new.incarnation);
@@ -247,16 +248,16 @@ impl TestNodes {
         }
     }
 
-    pub(super) async fn start_founders(&self) -> Vec<Arc<Cluster>> {
+    pub(super) async fn start_founders(&self) -> Vec<Arc<Database>> {
         let mut founders = Vec::new();
         for founder in &self.site.founding.nodes {
             let node = self.give_volume(&founder.name, &founder.rack, founder.node_id, 1);
             founders.push(self.open(node).await);
         }
         for group in [GroupId::META].into_iter().chain(GROUPS) {
-            founders[0].replication.initialize_group(group).await.unwrap();
+            founders[0].cluster.replication.initialize_group(group).await.unwrap();
         }
-        founders.iter().for_each(Cluster::start);
+        founders.iter().for_each(|founder| founder.start());
         founders
     }
 
@@ -306,7 +307,7 @@ impl TestNodes {
     }
 
     /// Starts a process that answers other nodes, and does no work of its own yet.
-    async fn open(&self, node_id: NodeId) -> Arc<Cluster> {
+    async fn open(&self, node_id: NodeId) -> Arc<Database> {
         let (site, owner) = (&self.site, TaskOwner::new("node"));
         let guard = self.open_guard(node_id);
         let Machine { identity, rack, engine, log, .. } = site.machines.lock()[&node_id].clone();
@@ -338,7 +339,7 @@ impl TestNodes {
         };
         let gate = guard.as_ref().map(|(guard, _)| Arc::clone(guard.gate()));
         let started = Replication::start_behind(options, gate.unwrap_or_default());
-        let opened = Cluster::open(ClusterOptions {
+        let opened = Database::open(DatabaseOptions {
             identity,
             rack,
             engine,
@@ -361,13 +362,13 @@ impl TestNodes {
             },
             recovery_days: None,
             scratch: std::env::temp_dir(),
-            metrics: ClusterMetrics::default(),
+            metrics: DatabaseMetrics::default(),
             registry: Arc::default(),
         });
         let process = opened.unwrap();
         if let Some((guard, scrub)) = guard {
-            process.start_scrub(scrub, true);
-            process.start_rollback_guard(guard, true);
+            process.scrubber.start_scrub(scrub, true);
+            process.rollbacks.start_rollback_guard(guard, true);
         }
         self.wires.serving.lock().insert(node_id, Arc::clone(&process));
         process
@@ -375,9 +376,9 @@ impl TestNodes {
 }
 
 /// Ends a process. The test fails if one of its tasks has.
-pub(super) async fn end(process: Arc<Cluster>) {
-    let failure = process.tasks.failed().now_or_never();
-    assert!(failure.is_none(), "{}: {failure:?}", process.identity.name);
-    process.tasks.clone().shutdown(Duration::from_secs(5)).await;
-    process.replication.clone().shutdown().await;
+pub(super) async fn end(process: Arc<Database>) {
+    let failure = process.cluster.tasks.failed().now_or_never();
+    assert!(failure.is_none(), "{}: {failure:?}", process.cluster.identity.name);
+    process.cluster.tasks.clone().shutdown(Duration::from_secs(5)).await;
+    process.cluster.replication.clone().shutdown().await;
 }

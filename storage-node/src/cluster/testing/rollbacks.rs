@@ -12,9 +12,9 @@ use tokio::time::{Instant, sleep};
 
 use super::machines::Machine;
 use super::{SOON, TestNodes};
-use crate::cluster::Cluster;
-use crate::cluster::handle::rollback::file::RecordStore;
-use crate::cluster::handle::rollback::record::Record;
+use crate::cluster::Database;
+use crate::cluster::rollback::file::RecordStore;
+use crate::cluster::rollback::record::Record;
 use crate::identity::bootstrap::{Admission, Renewal};
 use crate::replication::NodeId;
 
@@ -81,31 +81,31 @@ impl TestNodes {
     /// Restarts a node that asks for it, as a real process restarts itself. Returns the new process, which has a new id after a refill.
     pub(in crate::cluster) async fn restart_if_asked(
         &self,
-        process: &Cluster,
-    ) -> Option<Arc<Cluster>> {
-        if !process.rollback.get()?.restart.is_cancelled() {
+        process: &Database,
+    ) -> Option<Arc<Database>> {
+        if !process.rollbacks.guard.get()?.restart.is_cancelled() {
             return None;
         }
-        let node = process.node_id();
+        let node = process.cluster.node_id();
         self.crash(&[node]).await;
-        let Some((_, damage)) = process.scrub.get()?.damage() else {
+        let Some((_, damage)) = process.scrubber.state()?.damage() else {
             return Some(self.restart(node).await);
         };
         let renewal = Renewal {
-            cluster_id: process.identity.founding.cluster_id,
-            name: process.identity.name.clone(),
+            cluster_id: process.cluster.identity.founding.cluster_id,
+            name: process.cluster.identity.name.clone(),
             node_id: node.0,
             token: self.random.next_u128(),
             found_at_millis: damage.found_at_millis,
         };
         let deadline = Instant::now() + SOON;
         loop {
-            match self.any_node().await.renew_node(&renewal).await {
+            match self.any_node().await.scrubber.renew_node(&renewal).await {
                 Admission::Granted { seat, .. } => {
                     self.site.machines.lock().remove(&node);
                     let new = self.give_volume(
                         &renewal.name,
-                        &process.rack,
+                        &process.membership.rack,
                         seat.node_id,
                         seat.incarnation,
                     );

@@ -12,14 +12,14 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::simulation::record;
-use crate::cluster::Cluster;
+use crate::cluster::Database;
 use crate::identity::bootstrap::lineage_question_in;
 use crate::replication::NodeId;
 use crate::rpc::{RpcError, Service, Transport, TransportError};
 
 #[derive(Default)]
 pub(super) struct Wires {
-    pub(super) serving: Mutex<BTreeMap<NodeId, Arc<Cluster>>>,
+    pub(super) serving: Mutex<BTreeMap<NodeId, Arc<Database>>>,
     cut_off: Mutex<BTreeSet<NodeId>>,
     /// Calls that get no answer: from, to.
     cut_calls: Mutex<BTreeSet<(NodeId, NodeId)>>,
@@ -45,7 +45,7 @@ impl Wires {
         set(&mut self.cut_calls.lock(), (from, to), is_cut);
     }
 
-    pub(super) fn take_all(&self) -> Vec<Arc<Cluster>> {
+    pub(super) fn take_all(&self) -> Vec<Arc<Database>> {
         std::mem::take(&mut *self.serving.lock()).into_values().collect()
     }
 
@@ -86,14 +86,16 @@ impl Transport for Wire {
                 let Some(node) = serving.filter(|_| is_sent && wires.connects(from, to)) else {
                     return std::future::pending().await;
                 };
-                let owner = node.tasks.clone();
+                let owner = node.cluster.tasks.clone();
                 // A call goes on without its caller.
                 let answer = owner.spawn_with_result("call", async move {
                     match service {
-                        Service::Raft => node.replication.handle_rpc(payload).await,
+                        Service::Raft => node.cluster.replication.handle_rpc(payload).await,
                         Service::Data => node.handle(payload).await,
                         Service::Bootstrap => match lineage_question_in(&payload) {
-                            Some(question) => Ok(node.answer_about_volumes(&question).await),
+                            Some(question) => {
+                                Ok(node.rollbacks.answer_about_volumes(&question).await)
+                            }
                             None => Err(RpcError::Refused("not simulated".to_owned())),
                         },
                     }

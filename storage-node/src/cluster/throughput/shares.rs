@@ -9,9 +9,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::handle::Cluster;
-use crate::cluster::message::{DataAnswer, DataRequest, Refusal, ThroughputMessage};
-use crate::cluster::routing::Routed;
+use super::Throughput;
+use crate::cluster::message::{Refusal, ThroughputMessage};
 use crate::replication::GroupId;
 use crate::throttle::Share;
 
@@ -23,15 +22,15 @@ const REPORT_PAUSE: Duration = Duration::from_millis(20);
 /// A later answer is worth little, and the next reports wait for it.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(500);
 
-impl Cluster {
+impl Throughput {
     /// Reports what this node consumes, until it stops.
     pub(in crate::cluster) async fn share_throughput(&self) {
-        let token = self.tasks.token();
+        let token = self.cluster.tasks.token();
         loop {
             tokio::select! {
                 biased;
                 () = token.cancelled() => return,
-                () = self.has_company() => {}
+                () = self.cluster.has_company() => {}
             }
             tokio::select! {
                 biased;
@@ -41,7 +40,11 @@ impl Cluster {
             }
             let reports = self.throttle.report().into_iter();
             join_all(reports.map(|(group_id, requests)| {
-                self.ask_shares(ThroughputMessage { group_id, node_id: self.node_id().0, requests })
+                self.ask_shares(ThroughputMessage {
+                    group_id,
+                    node_id: self.cluster.node_id().0,
+                    requests,
+                })
             }))
             .await;
             sleep(REPORT_PAUSE).await;
@@ -50,7 +53,7 @@ impl Cluster {
 
     async fn ask_shares(&self, message: ThroughputMessage) {
         let asked_at = self.throttle_now();
-        match self.route(&message, Instant::now() + REPORT_TIMEOUT).await {
+        match self.cluster.route(&message, Instant::now() + REPORT_TIMEOUT).await {
             Ok(shares) => {
                 let now = self.throttle_now();
                 self.throttle.accept(&message.requests, &shares, asked_at, now);
@@ -70,31 +73,8 @@ impl Cluster {
         message: &ThroughputMessage,
     ) -> Result<Vec<Share>, Refusal> {
         // Shares need no confirmation: two keepers at once deal too much for a moment.
-        self.local_group(GroupId(message.group_id))?.lead()?;
+        self.cluster.local_group(GroupId(message.group_id))?.lead()?;
         let now = self.throttle_now();
         Ok(self.throttle.share(message.node_id, &message.requests, now))
-    }
-}
-
-impl Routed for ThroughputMessage {
-    type Output = Vec<Share>;
-
-    fn group(&self) -> GroupId {
-        GroupId(self.group_id)
-    }
-
-    async fn local(&self, cluster: &Cluster, _: Instant) -> Result<Vec<Share>, Refusal> {
-        cluster.share_as_leader(self)
-    }
-
-    fn request(&self, _: u32) -> DataRequest {
-        DataRequest::Throughput(self.clone())
-    }
-
-    fn output(&self, answer: DataAnswer) -> Option<Vec<Share>> {
-        match answer {
-            DataAnswer::Shares(shares) if shares.len() == self.requests.len() => Some(shares),
-            _ => None,
-        }
     }
 }

@@ -4,27 +4,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use stator_kit::trace::Trace;
 use stator_model::error::ApiError;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::TOKEN_KEPT_FOR;
 use super::decide::Denial;
 use super::gather::{ByGroup, by_group, gather};
 use super::participate::{COMMAND_SIZE_BYTES_MAX, items_of};
+use super::running::{Entered, Ran, Registration};
+use super::{TOKEN_KEPT_FOR, Transactions};
+use crate::cluster::core::routing::RouteError;
 use crate::cluster::group::changes::Changes;
 use crate::cluster::group::leader::{Entry, Leader, Place, Unconfirmed};
 use crate::cluster::group::transaction_rows::{
     RecordRow, commit_hlc, decode, lock_write, record_key, record_writes,
 };
-use crate::cluster::handle::Cluster;
-use crate::cluster::handle::running::{Entered, Ran, Registration};
 use crate::cluster::message::Refusal;
 use crate::cluster::message::transactions::{
     Attempt, Charge, FinishMessage, Outcome, OutcomeMessage, PrepareMessage, Prepared, RunMessage,
     TransactWritten,
 };
-use crate::cluster::routing::RouteError;
 use crate::engine::Keyspace;
 use crate::replication::GroupId;
 use crate::types::Hlc;
@@ -41,14 +41,14 @@ const ABORT_WITHIN: Duration = Duration::from_secs(1);
 /// An answer gets so much time to reach the router.
 const ANSWER_BEFORE: Duration = Duration::from_millis(200);
 
-impl Cluster {
+impl Transactions {
     /// Runs a transaction, or waits for the attempt that runs already for the same request.
     pub(super) async fn run_as_coordinator(
         &self,
         message: Arc<RunMessage>,
         deadline: Instant,
     ) -> Ran {
-        let local = self.local_group(GroupId(message.coordinator))?;
+        let local = self.cluster.local_group(GroupId(message.coordinator))?;
         let entered = loop {
             let attempt = Attempt {
                 record: message.record,
@@ -91,22 +91,23 @@ impl Cluster {
         message: Arc<RunMessage>,
         registration: Arc<Registration>,
     ) -> Result<(), Refusal> {
-        let cluster = self.this.upgrade().ok_or(Refusal::NotExecuted)?;
-        self.tasks.spawn("transaction", async move {
-            let ran = Box::pin(cluster.drive(&message, &registration)).await;
+        let transactions = self.this.upgrade().ok_or(Refusal::NotExecuted)?;
+        let drive = async move {
+            let ran = Box::pin(transactions.drive(&message, &registration)).await;
             registration.publish(ran);
-        });
+        };
+        self.cluster.tasks.spawn("transaction", Trace::current().scope(drive));
         Ok(())
     }
 
     async fn drive(&self, message: &RunMessage, registration: &Arc<Registration>) -> Ran {
         let attempt = registration.attempt;
-        let local = self.local_group(GroupId(message.coordinator))?;
+        let local = self.cluster.local_group(GroupId(message.coordinator))?;
         let leader = local.lead_in(attempt.term)?;
         if let Some(record) = self.record(local.replica.id(), message.record)? {
             // A record whose time is over is finished, too: none of its locks may be left when it is replaced.
             self.finish_everywhere(&record, Instant::now() + FINISH_WITHIN).await?;
-            if record.expires_millis > self.now_millis() {
+            if record.expires_millis > self.cluster.now_millis() {
                 return replay(message, record);
             }
         }
@@ -145,14 +146,14 @@ impl Cluster {
         Ok(TransactWritten { replayed: false, charges: record.charges })
     }
 
-    /// A group ends only when it is vacated and runs no transaction, so it must not begin one then (`upkeep/ending.rs`). One with
+    /// A group ends only when it is vacated and runs no transaction, so it must not begin one then (`membership/ending.rs`). One with
     /// an item in the group itself needs no check: it cannot lock that item.
     async fn check_not_vacated(&self, group: u32) -> Result<(), Refusal> {
-        if (group as usize) < self.identity.founding.groups.len() {
+        if (group as usize) < self.cluster.identity.founding.groups.len() {
             return Ok(());
         }
-        self.catch_up(Instant::now() + DECIDE_WITHIN).await?;
-        match self.catalog.current().is_vacated(GroupId(group)) {
+        self.cluster.catch_up(Instant::now() + DECIDE_WITHIN).await?;
+        match self.cluster.catalog.current().is_vacated(GroupId(group)) {
             true => Err(Refusal::StaleRoute),
             false => Ok(()),
         }
@@ -215,7 +216,7 @@ impl Cluster {
             hlc: hlc.0,
             participants: groups.keys().copied().collect(),
             charges,
-            expires_millis: self.now_millis().max(hlc.millis()).saturating_add(kept_for),
+            expires_millis: self.cluster.now_millis().max(hlc.millis()).saturating_add(kept_for),
         }
     }
 
@@ -260,7 +261,7 @@ impl Cluster {
                 deadline_millis: 0,
             })
             .collect();
-        let asked = messages.iter().map(|message| self.route(message, deadline));
+        let asked = messages.iter().map(|message| self.cluster.route(message, deadline));
         join_all(asked).await
     }
 
@@ -294,11 +295,11 @@ impl Cluster {
             .iter()
             .map(|group| FinishMessage { group: *group, attempt, outcome, deadline_millis: 0 })
             .collect();
-        let asked = messages.iter().map(|message| self.route(message, deadline));
+        let asked = messages.iter().map(|message| self.cluster.route(message, deadline));
         // Nobody may learn that the transaction happened before it is visible in all groups.
         for (group, finished) in groups.iter().zip(join_all(asked).await) {
             // The partitions of a group that has ended have left it without locks.
-            if finished.is_err() && !self.catalog.current().has_ended(GroupId(*group)) {
+            if finished.is_err() && !self.cluster.catalog.current().has_ended(GroupId(*group)) {
                 return Err(Refusal::Unknown);
             }
         }
@@ -306,7 +307,7 @@ impl Cluster {
     }
 
     fn record(&self, group: GroupId, record: u128) -> Result<Option<RecordRow>, Refusal> {
-        let value = self.engine.get(Keyspace::System, &record_key(group, record))?;
+        let value = self.cluster.engine.get(Keyspace::System, &record_key(group, record))?;
         Ok(value.map(|value| decode(&value)).transpose()?)
     }
 
@@ -316,7 +317,7 @@ impl Cluster {
         message: OutcomeMessage,
         deadline: Instant,
     ) -> Result<Outcome, Refusal> {
-        let local = self.local_group(GroupId(message.coordinator))?;
+        let local = self.cluster.local_group(GroupId(message.coordinator))?;
         let leader = local.lead()?;
         let attempt = message.attempt;
         // Look at the running attempts first: an attempt writes its record before it ends.

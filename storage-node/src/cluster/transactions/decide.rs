@@ -7,6 +7,7 @@ use stator_model::error::{ApiError, CancellationReason};
 use stator_model::value::{Item, item_size_bytes};
 use tokio::time::Instant;
 
+use super::Transactions;
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::PartitionRow;
 use crate::cluster::group::changes::Changes;
@@ -14,7 +15,6 @@ use crate::cluster::group::leader::{Leader, Unconfirmed};
 use crate::cluster::group::partition::{DecidedChange, LedPartition};
 use crate::cluster::group::state::deletion_mark_of;
 use crate::cluster::group::transaction_rows::LockedChange;
-use crate::cluster::handle::Cluster;
 use crate::cluster::items::decide::{Asker, Refused, Verdict, Why, decide};
 use crate::cluster::items::write_message::from_message;
 use crate::cluster::message::Refusal;
@@ -22,9 +22,8 @@ use crate::cluster::message::transactions::{ActionMessage, Attempt, Charge};
 use crate::replication::Cause;
 use crate::table::codec::{attributes_to_bytes, decode_attributes};
 use crate::table::evaluate::Mutation;
-use crate::types::Hlc;
-
 use crate::table::{StoredItem, WriteOperation};
+use crate::types::Hlc;
 
 /// An action, parsed, with the partition of its item.
 pub(super) struct ReadyAction {
@@ -55,7 +54,7 @@ pub(super) enum Denial {
     Refused(ApiError),
 }
 
-impl Cluster {
+impl Transactions {
     /// Parses the actions of a message.
     ///
     /// # Errors
@@ -68,7 +67,7 @@ impl Cluster {
         let mut ready = Vec::with_capacity(actions.len());
         for ActionMessage { write, check_only } in actions {
             let (table, partition) =
-                self.resolve_route(&write.table, write.route, deadline).await?;
+                self.cluster.resolve_route(&write.table, write.route, deadline).await?;
             let (key, operation) =
                 from_message(&table, write).map_err(|error| Refusal::api(&error))?;
             ready.push(ReadyAction {
@@ -118,23 +117,28 @@ impl Cluster {
         action: &ReadyAction,
     ) -> Result<Result<Decided, Refused>, Refusal> {
         let ReadyAction { table, partition, key, operation, check_only } = action;
-        let known = self.known(leader, table, partition, key)?;
+        let known = self.items.known(leader, table, partition, key)?;
         let asker = Asker::Transaction { attempt, check_only: *check_only };
         let allowed = match decide(asker, operation, key, &known)? {
             Verdict::Allowed(allowed) => allowed,
             Verdict::Refused(refused) => {
                 if refused.why == Why::Locked {
-                    self.metrics.conflicted(&table.row.name);
+                    self.cluster.metrics.conflicted(&table.row.name);
                 }
                 return Ok(Err(refused));
             }
         };
         // Whatever becomes of the transaction: its work is done twice, now and when it is carried out.
         let (units, index_units) = (2.0 * allowed.units, allowed.index_units);
-        self.charge_write(&allowed.led.table, partition.partition_id, units, &index_units);
+        self.throughput.charge_write(
+            &allowed.led.table,
+            partition.partition_id,
+            units,
+            &index_units,
+        );
         let old_size = allowed.old.as_ref().map_or(0, |stored| stored.size_bytes);
         let new_size = allowed.mutation.item().map_or(0, item_size_bytes);
-        self.loads.wrote(partition.partition_id, key, new_size);
+        self.throughput.traffic.wrote(partition.partition_id, key, new_size);
         let size_bytes = u32::try_from(old_size.max(new_size)).unwrap_or(u32::MAX);
         Ok(Ok(Decided {
             led: allowed.led,
@@ -151,7 +155,7 @@ impl Cluster {
 
     /// All that these actions write, with one stamp.
     pub(super) fn changes(&self, decided: &[Decided], hlc: Hlc) -> Result<Changes, Refusal> {
-        let state = self.engine.snapshot();
+        let state = self.cluster.engine.snapshot();
         let mut changes = Changes::default();
         for one in decided {
             let mut written = one.changes(hlc)?;

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use stator_model::error::{ApiError, CancellationReason};
 
 use super::not_executed;
+use crate::cluster::core::routing::RouteError;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::transactions::{ActionMessage, Charge, Prepared};
-use crate::cluster::routing::RouteError;
 
 /// The places of each group's actions in the client's order.
 pub(super) type ByGroup = BTreeMap<u32, Vec<usize>>;

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::Transactions;
 use super::decide::{Decided, Denial};
 use crate::cluster::group::changes::Changes;
 use crate::cluster::group::latch::Latch;
@@ -17,7 +18,6 @@ use crate::cluster::group::leader::{Entry, Leader, Place, Unconfirmed};
 use crate::cluster::group::transaction_rows::{
     LockRow, LockedChange, decode, lock_key, lock_write,
 };
-use crate::cluster::handle::Cluster;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::transactions::{
     Attempt, FinishMessage, Outcome, PrepareMessage, Prepared,
@@ -30,14 +30,14 @@ use crate::types::Hlc;
 /// item with all its index entries and images is at most some 10 MiB.
 pub(super) const COMMAND_SIZE_BYTES_MAX: usize = 8 << 20;
 
-impl Cluster {
+impl Transactions {
     /// Decides the actions of one group and locks their items.
     pub(super) async fn prepare_as_leader(
         &self,
         message: &PrepareMessage,
         deadline: Instant,
     ) -> Result<Prepared, Refusal> {
-        let local = self.local_group(GroupId(message.group))?;
+        let local = self.cluster.local_group(GroupId(message.group))?;
         let ready = self.ready_actions(&message.actions, deadline).await?;
         let latches = local.latch_all(ready.iter().map(|action| &*action.key), deadline).await?;
         let leader = local.lead()?;
@@ -81,7 +81,7 @@ impl Cluster {
         message: FinishMessage,
         deadline: Instant,
     ) -> Result<(), Refusal> {
-        let local = self.local_group(GroupId(message.group))?;
+        let local = self.cluster.local_group(GroupId(message.group))?;
         let leader = local.lead()?;
         let held = leader.locks(|holder| holder.attempt == message.attempt)?;
         if held.is_empty() {
@@ -158,26 +158,27 @@ impl Cluster {
         if row.change == LockedChange::Nothing {
             return Ok(None);
         }
-        let (table, partition) = match self.resolve_route(&row.table, row.route, deadline).await {
-            Ok(found) => found,
-            Err(Refusal::StaleRoute) => return Ok(None),
-            Err(refusal) => return Err(refusal),
-        };
+        let (table, partition) =
+            match self.cluster.resolve_route(&row.table, row.route, deadline).await {
+                Ok(found) => found,
+                Err(Refusal::StaleRoute) => return Ok(None),
+                Err(refusal) => return Err(refusal),
+            };
         let checked = match leader.check(&partition) {
             Err(Refusal::StaleRoute) => return Ok(None),
             checked => checked?,
         };
         Ok(Some(Decided {
-            led: checked.with_readers(&self.catalog, &table)?,
+            led: checked.with_readers(&self.cluster.catalog, &table)?,
             key: key.clone(),
-            old: self.stored(key)?,
+            old: self.items.stored(key)?,
             change: row.change.clone(),
             charge: Default::default(),
         }))
     }
 
     fn lock_row(&self, partition_id: u64, key: &[u8]) -> Result<Option<LockRow>, Refusal> {
-        let value = self.engine.get(Keyspace::System, &lock_key(partition_id, key))?;
+        let value = self.cluster.engine.get(Keyspace::System, &lock_key(partition_id, key))?;
         Ok(value.map(|value| decode(&value)).transpose()?)
     }
 }

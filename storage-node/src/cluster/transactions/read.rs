@@ -16,15 +16,14 @@ use stator_model::error::{ApiError, CancellationReason, Usage};
 use stator_model::key::PrimaryKey;
 use tokio::time::Instant;
 
+use super::Transactions;
 use crate::cluster::catalog::Table;
-
+use crate::cluster::core::routing::RouteError;
 use crate::cluster::group::state::deletion_mark_of;
 use crate::cluster::group::transaction_rows::lock_key;
-use crate::cluster::handle::Cluster;
 use crate::cluster::items::read::unreadable;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::transactions::{ReadVersionsMessage, Version};
-use crate::cluster::routing::RouteError;
 use crate::engine::{EngineSnapshot, Keyspace};
 use crate::replication::GroupId;
 use crate::table::StoredItem;
@@ -35,7 +34,7 @@ struct GroupReads {
     places: Vec<usize>,
 }
 
-impl Cluster {
+impl Transactions {
     /// Reads items of any tables as they were at one moment. The answer has one entry for each key, in their order.
     ///
     /// # Errors
@@ -53,7 +52,7 @@ impl Cluster {
                 Err(RouteError::Stale) => {
                     let mut renewed: BTreeMap<u64, Arc<Table>> = BTreeMap::new();
                     for (table, _) in &mut keys {
-                        *table = self.renewed_once(&mut renewed, table, deadline).await?;
+                        *table = self.cluster.renewed_once(&mut renewed, table, deadline).await?;
                     }
                 }
             }
@@ -81,7 +80,7 @@ impl Cluster {
         }
         if conflicts.contains(&true) {
             for ((table, _), _) in keys.iter().zip(&conflicts).filter(|(_, conflict)| **conflict) {
-                self.metrics.conflicted(&table.row.name);
+                self.cluster.metrics.conflicted(&table.row.name);
             }
             let reasons = conflicts.into_iter().map(|conflict| match conflict {
                 true => CancellationReason::conflict(),
@@ -98,7 +97,7 @@ impl Cluster {
             let size = item.as_ref().map_or(0, |stored| stored.size_bytes);
             if let Ok(partition) = table.partition_for(key) {
                 let units = 2.0 * read_units(size, true);
-                self.charge(table, Usage::Read, partition.partition_id, units);
+                self.throughput.charge(table, Usage::Read, partition.partition_id, units);
             }
         }
         Ok(items)
@@ -109,9 +108,9 @@ impl Cluster {
         let mut is_throttled = false;
         let mut reasons = Vec::with_capacity(keys.len());
         for (table, key) in keys {
-            let admitted = table
-                .partition_for(key)
-                .map_or(Ok(()), |partition| self.admit(table, Usage::Read, partition.partition_id));
+            let admitted = table.partition_for(key).map_or(Ok(()), |partition| {
+                self.throughput.admit(table, Usage::Read, partition.partition_id)
+            });
             is_throttled |= admitted.is_err();
             reasons
                 .push(admitted.err().map_or_else(CancellationReason::none, CancellationReason::of));
@@ -128,7 +127,7 @@ impl Cluster {
         count: usize,
         deadline: Instant,
     ) -> Result<Vec<Version>, RouteError> {
-        let asked = groups.iter().map(|group| self.route(&group.message, deadline));
+        let asked = groups.iter().map(|group| self.cluster.route(&group.message, deadline));
         let answers = try_join_all(asked).await?;
         let mut versions = vec![Version::default(); count];
         for (group, answer) in groups.iter().zip(answers) {
@@ -147,16 +146,16 @@ impl Cluster {
         message: &ReadVersionsMessage,
         deadline: Instant,
     ) -> Result<Vec<Version>, Refusal> {
-        let local = self.local_group(GroupId(message.group))?;
+        let local = self.cluster.local_group(GroupId(message.group))?;
         local.replica.read_index(deadline).await?;
         let leader = local.lead()?;
         // Before the check, so that it has the items of every partition that has not ended.
-        let state = self.engine.snapshot();
+        let state = self.cluster.engine.snapshot();
         for (partition, key) in &message.keys {
             if leader.known(*partition)?.is_over() {
                 return Err(Refusal::StaleRoute);
             }
-            self.loads.read(*partition, key);
+            self.throughput.traffic.read(*partition, key);
         }
         message
             .keys

@@ -10,14 +10,14 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
-use super::route::OldestLock;
+use super::Transactions;
+use crate::cluster::core::routing::calls::OldestLock;
 use crate::cluster::group::changes::Changes;
 use crate::cluster::group::leader::{Leader, Place, Unconfirmed};
 use crate::cluster::group::locks::Holder;
 use crate::cluster::group::transaction_rows::{
     Due, RecordRow, decode, due_records, due_removal, record_key, record_removal,
 };
-use crate::cluster::handle::Cluster;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::transactions::{Attempt, FinishMessage, Outcome, OutcomeMessage};
 use crate::engine::Keyspace;
@@ -39,12 +39,12 @@ const SWEPT_AT_ONCE: usize = 500;
 /// Commands of one group in a row. They remove 10,000 records a second, which is more than a group adds.
 const SWEEPS_MAX: usize = 200;
 
-impl Cluster {
+impl Transactions {
     /// Looks after the locks of one group while this node leads it. Each group has its own task, so that a coordinator that
     /// does not answer delays no other group.
     pub(in crate::cluster) async fn tend_transactions(&self, group: GroupId) {
-        let token = self.tasks.token();
-        let Some(local) = self.groups.get(group) else {
+        let token = self.cluster.tasks.token();
+        let Some(local) = self.cluster.groups.get(group) else {
             return;
         };
         loop {
@@ -65,17 +65,17 @@ impl Cluster {
     /// Removes records whose time is over, in the groups that this node leads. A task of its own, because locks must not
     /// wait for it.
     pub(in crate::cluster) async fn sweep_transactions(&self) {
-        let token = self.tasks.token();
+        let token = self.cluster.tasks.token();
         loop {
             tokio::select! {
                 biased;
                 () = token.cancelled() => return,
                 () = sleep(SWEEP_EVERY) => {}
             }
-            if !self.may_delete_by_time() {
+            if !self.cluster.may_delete_by_time() {
                 continue;
             }
-            for leader in self.groups.all().values().filter_map(|local| local.lead().ok()) {
+            for leader in self.cluster.groups.all().values().filter_map(|local| local.lead().ok()) {
                 // Each command begins where the last one ended, behind the tombstones of the removed records.
                 let mut swept = None;
                 for _ in 0..SWEEPS_MAX {
@@ -118,10 +118,10 @@ impl Cluster {
     ) -> Result<(), Refusal> {
         let deadline = Instant::now() + ASK_WITHIN;
         let question = OutcomeMessage { coordinator, attempt, deadline_millis: 0 };
-        let outcome = match self.catalog.current().has_ended(GroupId(coordinator)) {
+        let outcome = match self.cluster.catalog.current().has_ended(GroupId(coordinator)) {
             // It has ended after all groups had carried out its commits.
             true => Outcome::Aborted,
-            false => self.route(&question, deadline).await?,
+            false => self.cluster.route(&question, deadline).await?,
         };
         if outcome == Outcome::Pending {
             return Ok(());
@@ -135,8 +135,13 @@ impl Cluster {
     /// may be more.
     async fn sweep(&self, leader: &Leader, swept: Option<Due>) -> Result<Option<Due>, Refusal> {
         let group = leader.local.replica.id();
-        let due =
-            due_records(&*self.engine.snapshot(), group, swept, self.now_millis(), SWEPT_AT_ONCE)?;
+        let due = due_records(
+            &*self.cluster.engine.snapshot(),
+            group,
+            swept,
+            self.cluster.now_millis(),
+            SWEPT_AT_ONCE,
+        )?;
         let more = due.last().copied().filter(|_| due.len() == SWEPT_AT_ONCE);
         if due.is_empty() {
             return Ok(None);
@@ -167,7 +172,7 @@ impl Cluster {
 
     /// The record that is due. `None` if its token was used again and has a newer record.
     fn due_record(&self, group: GroupId, due: Due) -> Result<Option<RecordRow>, Refusal> {
-        let value = self.engine.get(Keyspace::System, &record_key(group, due.record))?;
+        let value = self.cluster.engine.get(Keyspace::System, &record_key(group, due.record))?;
         let record = value.map(|value| decode::<RecordRow>(&value)).transpose()?;
         Ok(record.filter(|row| row.expires_millis == due.millis))
     }
@@ -183,11 +188,11 @@ impl Cluster {
             .flat_map(|record| record.participants.iter().copied())
             .collect();
         let deadline = Instant::now() + ASK_WITHIN;
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         let (ended, groups): (Vec<u32>, Vec<u32>) =
             groups.into_iter().partition(|group| state.has_ended(GroupId(*group)));
         let questions: Vec<OldestLock> = groups.into_iter().map(OldestLock).collect();
-        let asked = questions.iter().map(|question| self.route(question, deadline));
+        let asked = questions.iter().map(|question| self.cluster.route(question, deadline));
         let answers = join_all(asked).await;
         questions
             .iter()
@@ -203,7 +208,7 @@ impl Cluster {
         group: u32,
         deadline: Instant,
     ) -> Result<Option<u64>, Refusal> {
-        let local = self.local_group(GroupId(group))?;
+        let local = self.cluster.local_group(GroupId(group))?;
         let leader = local.lead()?;
         let oldest = leader.oldest_lock()?.map(|hlc| hlc.0);
         leader.confirm(Unconfirmed::new(oldest), deadline).await

@@ -7,20 +7,18 @@ use stator_model::error::ApiError;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
-use super::{TransactAction, TransactWrite};
+use super::{TransactAction, TransactWrite, Transactions};
 use crate::cluster::catalog::Table;
-use crate::cluster::handle::Cluster;
+use crate::cluster::core::Cluster;
+use crate::cluster::core::routing::{RouteError, Routed};
 use crate::cluster::items::write_message::to_message;
 use crate::cluster::message::transactions::{
-    ActionMessage, FinishMessage, Outcome, OutcomeMessage, PrepareMessage, Prepared,
-    ReadVersionsMessage, RunMessage, TransactWritten, TransactionAnswer, TransactionRequest,
-    Version,
+    ActionMessage, RunMessage, TransactWritten, TransactionAnswer, TransactionRequest,
 };
 use crate::cluster::message::{DataAnswer, DataRequest, Refusal};
-use crate::cluster::routing::{RouteError, Routed};
 use crate::replication::GroupId;
 
-impl Cluster {
+impl Transactions {
     /// Makes all changes of a transaction, or none.
     ///
     /// # Errors
@@ -34,7 +32,7 @@ impl Cluster {
         request: &TransactWrite,
         deadline: Instant,
     ) -> Result<TransactWritten, ApiError> {
-        let mut request_id = self.request_id();
+        let mut request_id = self.cluster.request_id();
         let (mut record, fingerprint) = match &request.token {
             Some(token) => (record_of_token(&token.token), token.fingerprint),
             None => (request_id, 0),
@@ -47,29 +45,31 @@ impl Cluster {
         loop {
             let actions = messages(&request.actions, &tables)?;
             // If surely none has, the request begins anew without a group that is ending. The group of a token never is.
-            if !unknown && coordinator.is_some_and(|id| self.catalog.current().ending.contains(&id))
+            if !unknown
+                && coordinator.is_some_and(|id| self.cluster.catalog.current().ending.contains(&id))
             {
                 // The attempts of one record are ordered by the terms of one group.
-                request_id = self.request_id();
+                request_id = self.cluster.request_id();
                 (record, coordinator) = (request_id, None);
             }
             coordinator =
                 coordinator.or_else(|| actions.first().map(|action| action.write.route.group_id));
-            let routed = RoutedRun(Arc::new(RunMessage {
+            let message = Arc::new(RunMessage {
                 request_id,
                 record,
                 fingerprint,
                 coordinator: coordinator.unwrap_or(GroupId::META.0),
                 actions,
                 deadline_millis: 0,
-            }));
-            match Box::pin(self.route_on(&routed, deadline, &mut unknown)).await {
+            });
+            let routed = RoutedRun { transactions: self, message };
+            match Box::pin(self.cluster.route_on(&routed, deadline, &mut unknown)).await {
                 Ok(written) => return Ok(written),
                 Err(RouteError::Api(error)) => return Err(error),
                 Err(RouteError::Stale) => {
                     let mut renewed = BTreeMap::new();
                     for table in &mut tables {
-                        *table = self.renewed_once(&mut renewed, table, deadline).await?;
+                        *table = self.cluster.renewed_once(&mut renewed, table, deadline).await?;
                     }
                 }
             }
@@ -80,7 +80,7 @@ impl Cluster {
     /// the first one. Each data group hashes the record with its own id, and the greatest hash wins. Only the groups with which the
     /// cluster began take part: a later one would not know the tokens that are in use.
     fn group_of_token(&self, record: u128) -> Option<u32> {
-        let groups = (0_u32..).take(self.identity.founding.groups.len());
+        let groups = (0_u32..).take(self.cluster.identity.founding.groups.len());
         groups.filter(|group| *group != GroupId::META.0).max_by_key(|group| {
             let mut bytes = record.to_be_bytes().to_vec();
             bytes.extend_from_slice(&group.to_be_bytes());
@@ -111,160 +111,32 @@ fn messages(
         .collect()
 }
 
-struct RoutedRun(Arc<RunMessage>);
+struct RoutedRun<'a> {
+    transactions: &'a Transactions,
+    message: Arc<RunMessage>,
+}
 
-impl Routed for RoutedRun {
+impl Routed for RoutedRun<'_> {
     type Output = TransactWritten;
 
     fn group(&self) -> GroupId {
-        GroupId(self.0.coordinator)
+        GroupId(self.message.coordinator)
     }
 
-    async fn local(
-        &self,
-        cluster: &Cluster,
-        deadline: Instant,
-    ) -> Result<TransactWritten, Refusal> {
-        cluster.run_as_coordinator(Arc::clone(&self.0), deadline).await
+    async fn local(&self, _: &Cluster, deadline: Instant) -> Result<TransactWritten, Refusal> {
+        self.transactions.run_as_coordinator(Arc::clone(&self.message), deadline).await
     }
 
     fn request(&self, deadline_millis: u32) -> DataRequest {
         DataRequest::Transaction(TransactionRequest::Run(RunMessage {
             deadline_millis,
-            ..(*self.0).clone()
+            ..(*self.message).clone()
         }))
     }
 
     fn output(&self, answer: DataAnswer) -> Option<TransactWritten> {
         match answer {
             DataAnswer::Transaction(TransactionAnswer::Ran(written)) => Some(written),
-            _ => None,
-        }
-    }
-}
-
-impl Routed for PrepareMessage {
-    type Output = Prepared;
-
-    fn group(&self) -> GroupId {
-        GroupId(self.group)
-    }
-
-    async fn local(&self, cluster: &Cluster, deadline: Instant) -> Result<Prepared, Refusal> {
-        Box::pin(cluster.prepare_as_leader(self, deadline)).await
-    }
-
-    fn request(&self, deadline_millis: u32) -> DataRequest {
-        DataRequest::Transaction(TransactionRequest::Prepare(Self {
-            deadline_millis,
-            ..self.clone()
-        }))
-    }
-
-    fn output(&self, answer: DataAnswer) -> Option<Prepared> {
-        match answer {
-            DataAnswer::Transaction(TransactionAnswer::Prepared(prepared)) => Some(prepared),
-            _ => None,
-        }
-    }
-}
-
-impl Routed for FinishMessage {
-    type Output = ();
-
-    fn group(&self) -> GroupId {
-        GroupId(self.group)
-    }
-
-    async fn local(&self, cluster: &Cluster, deadline: Instant) -> Result<(), Refusal> {
-        Box::pin(cluster.finish_as_leader(*self, deadline)).await
-    }
-
-    fn request(&self, deadline_millis: u32) -> DataRequest {
-        DataRequest::Transaction(TransactionRequest::Finish(Self { deadline_millis, ..*self }))
-    }
-
-    fn output(&self, answer: DataAnswer) -> Option<()> {
-        let finished = matches!(answer, DataAnswer::Transaction(TransactionAnswer::Finished));
-        finished.then_some(())
-    }
-}
-
-impl Routed for OutcomeMessage {
-    type Output = Outcome;
-
-    fn group(&self) -> GroupId {
-        GroupId(self.coordinator)
-    }
-
-    async fn local(&self, cluster: &Cluster, deadline: Instant) -> Result<Outcome, Refusal> {
-        cluster.outcome_as_coordinator(*self, deadline).await
-    }
-
-    fn request(&self, deadline_millis: u32) -> DataRequest {
-        DataRequest::Transaction(TransactionRequest::Outcome(Self { deadline_millis, ..*self }))
-    }
-
-    fn output(&self, answer: DataAnswer) -> Option<Outcome> {
-        match answer {
-            DataAnswer::Transaction(TransactionAnswer::Outcome(outcome)) => Some(outcome),
-            _ => None,
-        }
-    }
-}
-
-impl Routed for ReadVersionsMessage {
-    type Output = Vec<Version>;
-
-    fn group(&self) -> GroupId {
-        GroupId(self.group)
-    }
-
-    async fn local(&self, cluster: &Cluster, deadline: Instant) -> Result<Vec<Version>, Refusal> {
-        cluster.versions_as_leader(self, deadline).await
-    }
-
-    fn request(&self, deadline_millis: u32) -> DataRequest {
-        DataRequest::Transaction(TransactionRequest::Read(Self {
-            deadline_millis,
-            keys: self.keys.clone(),
-            ..*self
-        }))
-    }
-
-    fn output(&self, answer: DataAnswer) -> Option<Vec<Version>> {
-        match answer {
-            DataAnswer::Transaction(TransactionAnswer::Versions(versions))
-                if versions.len() == self.keys.len() =>
-            {
-                Some(versions)
-            }
-            _ => None,
-        }
-    }
-}
-
-/// Asks for the stamp of a group's oldest lock.
-pub(super) struct OldestLock(pub(super) u32);
-
-impl Routed for OldestLock {
-    type Output = Option<u64>;
-
-    fn group(&self) -> GroupId {
-        GroupId(self.0)
-    }
-
-    async fn local(&self, cluster: &Cluster, deadline: Instant) -> Result<Option<u64>, Refusal> {
-        cluster.oldest_lock_as_leader(self.0, deadline).await
-    }
-
-    fn request(&self, deadline_millis: u32) -> DataRequest {
-        DataRequest::Transaction(TransactionRequest::OldestLock { group: self.0, deadline_millis })
-    }
-
-    fn output(&self, answer: DataAnswer) -> Option<Option<u64>> {
-        match answer {
-            DataAnswer::Transaction(TransactionAnswer::OldestLock(oldest)) => Some(oldest),
             _ => None,
         }
     }

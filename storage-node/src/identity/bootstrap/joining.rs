@@ -1,6 +1,6 @@
 //! How a process with an empty volume becomes a node of a cluster that exists.
 //!
-//! It tells a member who it is, and the member asks the catalog (`cluster/upkeep/joining.rs`). If the name is new, the process gets an
+//! It tells a member who it is, and the member asks the catalog (`cluster/membership/joining.rs`). If the name is new, the process gets an
 //! id that nobody had. If the name has a node, that one has lost its volume, and only a request by a person gives the process its
 //! place. Either way the id is for this process alone ([`Seat::token`]), and it asks until it has one.
 

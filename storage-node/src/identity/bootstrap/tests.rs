@@ -21,7 +21,7 @@ struct Loopback {
 }
 
 impl Loopback {
-    /// What the catalog says to an applicant, in place of `cluster/upkeep/joining.rs`.
+    /// What the catalog says to an applicant, in place of `cluster/membership/joining.rs`.
     fn admission(&self, applicant: &Applicant) -> Option<Admission> {
         let (seat, founding) = self.admitted.lock().clone()?;
         Some(if seat.token == Some(applicant.token) {

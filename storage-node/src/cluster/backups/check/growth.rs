@@ -7,14 +7,14 @@ use tokio::time::Instant;
 
 use crate::backup_files::manifest::{CopyManifest, load};
 use crate::backup_files::{BackupStore, names};
+use crate::cluster::backups::Backups;
 use crate::cluster::backups::changes::size_behind;
+use crate::cluster::backups::describe::table_uuid;
 use crate::cluster::backups::lineage::Lineage;
-use crate::cluster::backups::patience::Obstacle;
 use crate::cluster::backups::recovery::copy_folder;
+use crate::cluster::backups::retry::Obstacle;
 use crate::cluster::backups::source::groups;
 use crate::cluster::catalog::rows::SpanRow;
-use crate::cluster::control::table_uuid;
-use crate::cluster::handle::Cluster;
 use crate::table::change_log::ChangePosition;
 
 const MEASURE_EVERY: Duration = Duration::from_secs(3_600);
@@ -33,7 +33,7 @@ impl Default for Growth {
     }
 }
 
-impl Cluster {
+impl Backups {
     /// Measures if that is due. Returns when it is due next.
     pub(super) async fn measure_growth(&self, growth: &mut Growth) -> Instant {
         if Instant::now() >= growth.next_at {
@@ -46,12 +46,12 @@ impl Cluster {
     }
 
     async fn measure_written_tables(&self, growth: &mut Growth) -> Result<(), Obstacle> {
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         let reach = state.store.as_ref().map_or(0, |row| row.reach);
         if reach == growth.reach {
             return Ok(());
         }
-        let store = self.history_store(&state)?;
+        let store = self.archive.history_store(&state)?;
         let files = groups(&store, &Vec::from_iter(state.archived_groups())).await?;
         let marks = files.iter().flat_map(|group| &group.partitions);
         let marks: BTreeMap<_, _> = marks.map(|mark| (mark.partition, mark.through)).collect();

@@ -6,22 +6,22 @@ use super::damage;
 use crate::backup_files::check::{self, Depth};
 use crate::backup_files::manifest::{CopyManifest, GroupManifest, TableManifest, load};
 use crate::backup_files::{BackupStore, names};
+use crate::cluster::backups::Backups;
+use crate::cluster::backups::describe::table_uuid;
 use crate::cluster::backups::lineage::Lineage;
-use crate::cluster::backups::patience::Obstacle;
 use crate::cluster::backups::recovery::copy_folder;
+use crate::cluster::backups::retry::Obstacle;
 use crate::cluster::backups::source::GroupFiles;
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{DefectRow, SpanRow};
-use crate::cluster::control::table_uuid;
-use crate::cluster::handle::Cluster;
-use crate::cluster::routing::REQUEST_TIMEOUT;
+use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::types::Hlc;
 
 fn later<T>(reason: &str) -> Result<T, Obstacle> {
     Err(Obstacle::Passing(reason.to_owned()))
 }
 
-impl Cluster {
+impl Backups {
     pub(super) async fn check_span(
         &self,
         state: &CatalogState,
@@ -64,7 +64,7 @@ impl Cluster {
             let deadline = Instant::now() + REQUEST_TIMEOUT;
             // Changes that were dropped look like a missing file until the span has ended.
             if defect.is_some()
-                && self.table_archived_through(table, Hlc::ZERO, deadline).await?.has_gap
+                && self.archive.table_archived_through(table, Hlc::ZERO, deadline).await?.has_gap
             {
                 return later("the span is about to end");
             }

@@ -6,15 +6,15 @@ use std::time::Duration;
 use super::plan::{self, NewHistory};
 use crate::backup_files::StoreError;
 use crate::backup_files::writers::{self, exists};
-use crate::cluster::backups::patience::Obstacle;
+use crate::cluster::archive::store_state::{OTHER_WRITER, STORE_LACKS_FILES};
+use crate::cluster::backups::Backups;
+use crate::cluster::backups::describe::table_uuid;
+use crate::cluster::backups::retry::Obstacle;
+use crate::cluster::backups::store_work::Demand;
 use crate::cluster::catalog::rows::{HistoryCauseRow, StoreFaultRow, StoreRow};
-use crate::cluster::control::table_uuid;
-use crate::cluster::handle::Cluster;
-use crate::cluster::handle::backups::{OTHER_WRITER, STORE_LACKS_FILES};
-use crate::cluster::handle::store_work::Demand;
 use crate::formats::FormatLevel;
 
-impl Cluster {
+impl Backups {
     pub(super) async fn leave_to_other_writer(&self, row: &Arc<StoreRow>) -> Result<(), Obstacle> {
         let fault = Some(StoreFaultRow::OtherWriter);
         let is_news = row.fault != fault;
@@ -24,7 +24,7 @@ impl Cluster {
                 "the cluster stops writing into its folder of the backup store: {OTHER_WRITER}"
             );
         }
-        if self.format_level() >= FormatLevel::HISTORIES {
+        if self.cluster.format_level() >= FormatLevel::HISTORIES {
             return self.begin_history(&row, HistoryCauseRow::OtherWriter).await;
         }
         Err(Obstacle::Passing(OTHER_WRITER.to_owned()))
@@ -36,7 +36,7 @@ impl Cluster {
         row: &Arc<StoreRow>,
         demand: Demand,
     ) -> Result<(), Obstacle> {
-        let (store, now) = (self.archive.store()?, self.now_millis());
+        let (store, now) = (self.archive.store()?, self.cluster.now_millis());
         let since_millis = match row.fault {
             Some(StoreFaultRow::Missing { since_millis }) => since_millis,
             _ => now,
@@ -50,7 +50,7 @@ impl Cluster {
         let is_other = row.location.as_ref().is_some_and(|known| *known != store.to_string());
         let waited = Duration::from_millis(now.saturating_sub(since_millis));
         let is_given_up = demand.given_up == Some(row.history.number)
-            || waited >= self.upkeep.store.patience(store.is_directory());
+            || waited >= self.timing.patience(store.is_directory());
         if !is_other && !is_given_up {
             return Err(Obstacle::Passing(STORE_LACKS_FILES.to_owned()));
         }
@@ -65,7 +65,7 @@ impl Cluster {
         row: &Arc<StoreRow>,
         cause: HistoryCauseRow,
     ) -> Result<(), Obstacle> {
-        let (store, now_millis) = (self.archive.store()?, self.now_millis());
+        let (store, now_millis) = (self.archive.store()?, self.cluster.now_millis());
         let is_taken = match cause {
             HistoryCauseRow::OtherWriter => true,
             HistoryCauseRow::NewIdentity => false,
@@ -73,21 +73,22 @@ impl Cluster {
         };
         // The second store has no markers. The original of a copied cluster may still write into the old folder there.
         let may_share_second = self.second.is_set() && cause != HistoryCauseRow::NewIdentity;
-        let suffix =
-            match (is_taken || may_share_second) && self.format_level() >= FormatLevel::HISTORIES {
-                true => format!(".{now_millis:014}-{:08x}", self.random.below(1 << 32)),
-                false => String::new(),
-            };
+        let suffix = match (is_taken || may_share_second)
+            && self.cluster.format_level() >= FormatLevel::HISTORIES
+        {
+            true => format!(".{now_millis:014}-{:08x}", self.cluster.random.below(1 << 32)),
+            false => String::new(),
+        };
         let folder = store.with_suffix(&suffix);
         let new = NewHistory {
-            cluster_id: self.identity.founding.cluster_id,
+            cluster_id: self.cluster.identity.founding.cluster_id,
             shares_folder: is_taken && suffix.is_empty(),
             suffix,
             cause,
             now_millis,
             marker: self.next_marker(row),
             span_ends: self
-                .span_ends(&self.catalog.current(), |_, span| !span.copies.is_empty())
+                .span_ends(&self.cluster.catalog.current(), |_, span| !span.copies.is_empty())
                 .await?,
         };
         tracing::warn!(%folder, ?cause, "the cluster begins a new history in the backup store");

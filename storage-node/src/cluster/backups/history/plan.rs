@@ -10,7 +10,7 @@ use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{
     ArchiveRow, HistoryCauseRow, HistoryRow, Row as _, STORE_KEY, StoreRow, archive_key,
 };
-use crate::cluster::control::Change;
+use crate::cluster::core::change::Change;
 
 pub(super) fn write(row: &StoreRow) -> (Bytes, Option<Bytes>) {
     (Bytes::from_static(STORE_KEY), Some(row.encode()))

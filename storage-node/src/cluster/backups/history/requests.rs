@@ -4,21 +4,21 @@ use stator_model::error::ApiError;
 use tokio::time::{Instant, timeout_at};
 
 use crate::backup_files::check::Depth;
+use crate::cluster::archive::store_state::NO_STORE;
+use crate::cluster::backups::Backups;
+use crate::cluster::backups::store_work::Demand;
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{
     BackupRow, BackupStateRow, Row as _, StoreFaultRow, backup_key,
 };
-use crate::cluster::control::Change;
-use crate::cluster::handle::Cluster;
-use crate::cluster::handle::backups::NO_STORE;
-use crate::cluster::handle::store_work::Demand;
+use crate::cluster::core::change::Change;
+use crate::cluster::core::routing::deadline_in;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::store::{StoreMessage, StoreRequest};
-use crate::cluster::routing::deadline_in;
 use crate::formats::{FormatLevel, needs_level};
 use crate::replication::{GroupId, RequestId};
 
-impl Cluster {
+impl Backups {
     /// Begins a check of all backups and recovery windows. Returns a time that the status reaches when the check is complete.
     ///
     /// # Errors
@@ -30,7 +30,7 @@ impl Cluster {
     ) -> Result<u64, ApiError> {
         // A check that has ended must not pass for this one, whatever the clocks of two nodes say.
         let checked = self.backup_store_status().await.and_then(|status| status.checked_at_millis);
-        let at_millis = self.now_millis().max(checked.unwrap_or(0) + 1);
+        let at_millis = self.cluster.now_millis().max(checked.unwrap_or(0) + 1);
         self.ask_as_administrator(StoreRequest::Check { reads_contents, at_millis }, deadline)
             .await?;
         Ok(at_millis)
@@ -41,8 +41,8 @@ impl Cluster {
     /// # Errors
     /// Also if the store has them.
     pub async fn begin_backup_history(&self, deadline: Instant) -> Result<(), ApiError> {
-        self.barrier(deadline).await?;
-        let after = self.catalog.current().history_number();
+        self.cluster.barrier(deadline).await?;
+        let after = self.cluster.catalog.current().history_number();
         // The check fails if the files are missing, and the catalog then records that.
         let _looked = self.ask_as_administrator(StoreRequest::Look, deadline).await;
         self.ask_as_administrator(StoreRequest::BeginHistory { after }, deadline).await
@@ -57,8 +57,8 @@ impl Cluster {
         table: &str,
         deadline: Instant,
     ) -> Result<(), ApiError> {
-        self.barrier(deadline).await?;
-        if last_backups(&self.catalog.current(), table).next().is_none() {
+        self.cluster.barrier(deadline).await?;
+        if last_backups(&self.cluster.catalog.current(), table).next().is_none() {
             let message = format!("No deleted table named {table} waits for its last backup");
             return Err(ApiError::validation(message));
         }
@@ -71,11 +71,11 @@ impl Cluster {
         request: StoreRequest,
         deadline: Instant,
     ) -> Result<(), ApiError> {
-        if self.format_level() < FormatLevel::BACKUPS {
-            return Err(needs_level("backups", FormatLevel::BACKUPS, self.format_level()));
+        if self.cluster.format_level() < FormatLevel::BACKUPS {
+            return Err(needs_level("backups", FormatLevel::BACKUPS, self.cluster.format_level()));
         }
-        self.ask_about_store(request, deadline).await?;
-        self.barrier(deadline).await
+        self.archive.ask_about_store(request, deadline).await?;
+        self.cluster.barrier(deadline).await
     }
 
     pub(in crate::cluster) async fn store_for_router(
@@ -91,8 +91,8 @@ impl Cluster {
         request: &StoreRequest,
         deadline: Instant,
     ) -> Result<(), Refusal> {
-        self.local_group(GroupId::META)?.lead()?;
-        let state = self.catalog.current();
+        self.cluster.local_group(GroupId::META)?.lead()?;
+        let state = self.cluster.catalog.current();
         match *request {
             StoreRequest::AbandonLastBackup { ref table } => {
                 self.abandon_as_leader(table, deadline).await
@@ -152,9 +152,9 @@ impl Cluster {
         deadline: Instant,
     ) -> Result<(), Refusal> {
         let mut outcomes = self.store_work.outcomes.subscribe();
-        let mut versions = self.catalog.versions();
+        let mut versions = self.cluster.catalog.versions();
         let served = async {
-            while !is_served(&self.catalog.current()) {
+            while !is_served(&self.cluster.catalog.current()) {
                 self.store_work.demands.add(&add);
                 tokio::select! {
                     biased;
@@ -172,7 +172,7 @@ impl Cluster {
 
     async fn abandon_as_leader(&self, table: &str, deadline: Instant) -> Result<(), Refusal> {
         let failure = Some("an administrator has abandoned it".to_owned());
-        let removed = BackupStateRow::Removed { since_millis: self.now_millis(), failure };
+        let removed = BackupStateRow::Removed { since_millis: self.cluster.now_millis(), failure };
         let abandon = |state: &CatalogState, _: &mut _| {
             let write = |row: &BackupRow| {
                 let row = BackupRow { state: removed.clone(), ..row.clone() };
@@ -180,7 +180,9 @@ impl Cluster {
             };
             Ok(Change::of_rows(last_backups(state, table).map(write).collect(), Vec::new()))
         };
-        self.change_catalog(RequestId(self.request_id()), deadline, abandon).await?;
+        self.cluster
+            .change_catalog(RequestId(self.cluster.request_id()), deadline, abandon)
+            .await?;
         tracing::warn!(table, "the last backup of a deleted table was abandoned");
         Ok(())
     }

@@ -7,9 +7,9 @@ use tokio::time::Instant;
 
 use super::*;
 use crate::backup_files::second::deleted_folders;
-use crate::cluster::handle::Upkeep;
-use crate::cluster::handle::store_work::StoreTiming;
+use crate::cluster::Database;
 use crate::cluster::message::ControlOperation;
+use crate::cluster::options::{StoreTiming, Upkeep};
 use crate::cluster::testing::{TestNodes, simulate, write};
 use crate::replication::GroupId;
 
@@ -20,11 +20,12 @@ const MISSING_FOR: Duration = Duration::from_secs(20);
 async fn back_up(nodes: &TestNodes) -> String {
     let (node, deadline) = (&nodes.nodes[0], Instant::now() + LIMIT);
     let table = nodes.create_table("orders").await;
-    node.write(&write(&table, "a", Some(&[("v", "1")])), deadline).await.unwrap();
+    node.items.write(&write(&table, "a", Some(&[("v", "1")])), deadline).await.unwrap();
     let body = Bytes::from(json!({"TableName": "orders", "BackupName": "first"}).to_string());
     // There are no backups before the nodes know that they see the same store.
     let answer = loop {
-        let asked = node.control(ControlOperation::CreateBackup, body.clone(), deadline).await;
+        let asked =
+            node.cluster.control(ControlOperation::CreateBackup, body.clone(), deadline).await;
         match asked {
             Ok(answer) => break answer,
             Err(refusal) => assert!(Instant::now() < deadline, "{refusal}"),
@@ -35,8 +36,8 @@ async fn back_up(nodes: &TestNodes) -> String {
     answer["BackupDetails"]["BackupArn"].as_str().unwrap().to_owned()
 }
 
-fn row(node: &Cluster) -> Arc<BackupRow> {
-    node.catalog.current().backups.values().next().cloned().unwrap()
+fn row(node: &Database) -> Arc<BackupRow> {
+    node.cluster.catalog.current().backups.values().next().cloned().unwrap()
 }
 
 #[test]
@@ -47,27 +48,29 @@ fn a_backup_is_restored_from_its_copy_when_the_first_store_is_lost() {
         let arn = back_up(&nodes).await;
         let (node, deadline) = (&nodes.nodes[0], Instant::now() + LIMIT);
         let id = JobId::parse(arn.rsplit('/').next().unwrap()).unwrap();
-        let is_copied = || node.backup_copy(id).is_some_and(|copy| copy.copied_date_time.is_some());
+        let is_copied =
+            || node.backups.backup_copy(id).is_some_and(|copy| copy.copied_date_time.is_some());
         nodes.eventually("copied", is_copied).await;
-        let location = node.backup_copy(id).unwrap().location.unwrap();
+        let location = node.backups.backup_copy(id).unwrap().location.unwrap();
         assert!(location.ends_with(&format!("/backups/{id}")), "{location}");
 
         nodes.store.delete_folder("backups").await.unwrap();
         let body = json!({"TargetTableName": "again", "BackupArn": arn}).to_string();
         let request = RestoreTableFromBackupRequest::parse(body.as_bytes()).unwrap();
-        node.restore_from_backup(&request, deadline).await.unwrap();
-        let is_active = || node.catalog.table("again").is_some_and(|table| table.is_active());
+        node.backups.restore_from_backup(&request, deadline).await.unwrap();
+        let is_active =
+            || node.cluster.catalog.table("again").is_some_and(|table| table.is_active());
         nodes.eventually("restored", is_active).await;
 
         let leader = nodes.leader_of(GroupId::META).unwrap();
         let row = row(&leader);
         let removed = BackupStateRow::Removed { since_millis: 5, failure: None };
         let deleted = BackupRow { state: removed, ..(*row).clone() };
-        assert!(leader.copy_is_left_to_itself(&deleted, 5).await);
+        assert!(leader.backups.copy_is_left_to_itself(&deleted, 5).await);
         let manifest = format!("backups/{id}/backup.json");
         assert!(nodes.second_store.get(&manifest).await.is_ok());
         // The nodes of tests keep no copies of deleted backups. After its work, the call waits for a change.
-        assert!(timeout(SOON, leader.tend_second_store()).await.is_err());
+        assert!(timeout(SOON, leader.backups.tend_second_store()).await.is_err());
         assert!(nodes.second_store.get(&manifest).await.is_err());
         nodes.stop().await;
     });
@@ -78,12 +81,12 @@ fn the_first_store_under_another_name_is_no_second_one() {
     simulate(async {
         let nodes = TestNodes::start_at(FormatLevel::BACKUPS, 1, Upkeep::default()).await;
         let node = &nodes.nodes[0];
-        nodes.eventually("seen", || node.second.mark().is_some()).await;
+        nodes.eventually("seen", || node.backups.second.mark().is_some()).await;
         let claimed = nodes.store.get("cluster.json").await.unwrap();
         nodes.second_store.put("cluster.json", claimed).await.unwrap();
-        node.look_at_second_store().await;
-        assert_eq!(node.second.mark(), None);
-        let problem = node.second.problem().unwrap();
+        node.backups.look_at_second_store().await;
+        assert_eq!(node.backups.second.mark(), None);
+        let problem = node.backups.second.problem().unwrap();
         assert!(problem.contains("the same place as the first"), "{problem}");
         nodes.stop().await;
     });
@@ -94,17 +97,17 @@ fn a_second_store_that_fails_the_check_gets_no_copies_until_it_passes() {
     simulate(async {
         let nodes = TestNodes::start_at(FormatLevel::BACKUPS, 1, Upkeep::default()).await;
         let node = &nodes.nodes[0];
-        nodes.eventually("seen", || node.second.mark().is_some()).await;
-        let wrong = format!("probe/{}/1", node.identity.name);
+        nodes.eventually("seen", || node.backups.second.mark().is_some()).await;
+        let wrong = format!("probe/{}/1", node.cluster.identity.name);
         nodes.second_store.put(&wrong, Bytes::from_static(b"other bytes")).await.unwrap();
-        node.second.note(Err("a write has failed".to_owned()));
-        node.look_at_second_store().await;
-        assert_eq!(node.second.mark(), None);
-        let problem = node.second.problem().unwrap();
+        node.backups.second.note(Err("a write has failed".to_owned()));
+        node.backups.look_at_second_store().await;
+        assert_eq!(node.backups.second.mark(), None);
+        let problem = node.backups.second.problem().unwrap();
         assert!(problem.contains("failed at reading a file"), "{problem}");
         nodes.second_store.delete(&[wrong]).await.unwrap();
-        node.look_at_second_store().await;
-        assert!(node.second.mark().is_some());
+        node.backups.look_at_second_store().await;
+        assert!(node.backups.second.mark().is_some());
         nodes.stop().await;
     });
 }
@@ -122,7 +125,7 @@ async fn with_copied_backup() -> (TestNodes, String) {
 
 async fn control(nodes: &TestNodes, operation: ControlOperation, body: Value) {
     let body = Bytes::from(body.to_string());
-    nodes.nodes[0].control(operation, body, Instant::now() + LIMIT).await.unwrap();
+    nodes.nodes[0].cluster.control(operation, body, Instant::now() + LIMIT).await.unwrap();
 }
 
 async fn empty(store: &BackupStore) {
@@ -135,7 +138,7 @@ fn a_check_refills_an_emptied_second_store_with_all_that_a_recovery_reads() {
     simulate(async {
         let (nodes, arn) = with_copied_backup().await;
         empty(&nodes.second_store).await;
-        nodes.nodes[0].check_backup_store(false, Instant::now() + LIMIT).await.unwrap();
+        nodes.nodes[0].backups.check_backup_store(false, Instant::now() + LIMIT).await.unwrap();
         sleep(Duration::from_secs(5)).await;
         let manifest = format!("backups/{}/backup.json", arn.rsplit('/').next().unwrap());
         for path in ["cluster.json", "tables.json", &manifest] {
@@ -151,17 +154,20 @@ fn a_copy_is_restored_while_the_first_store_is_unmounted() {
         let (nodes, arn) = with_copied_backup().await;
         let (node, deadline) = (&nodes.nodes[0], Instant::now() + LIMIT);
         empty(&nodes.store).await;
-        node.store_seen.look_again();
-        nodes.eventually("noticed", || node.catalog.current().store_fault().is_some()).await;
+        node.archive.store_state.look_again();
+        nodes
+            .eventually("noticed", || node.cluster.catalog.current().store_fault().is_some())
+            .await;
         let body = json!({"TargetTableName": "again", "BackupArn": arn}).to_string();
         let request = RestoreTableFromBackupRequest::parse(body.as_bytes()).unwrap();
-        node.restore_from_backup(&request, deadline).await.unwrap();
-        let is_active = || node.catalog.table("again").is_some_and(|table| table.is_active());
+        node.backups.restore_from_backup(&request, deadline).await.unwrap();
+        let is_active =
+            || node.cluster.catalog.table("again").is_some_and(|table| table.is_active());
         nodes.eventually("restored", is_active).await;
-        let table = node.catalog.table("again").unwrap();
+        let table = node.cluster.catalog.table("again").unwrap();
         let key = write(&table, "a", None).key;
-        assert!(node.get(&table, &key, true, deadline).await.unwrap().is_some());
-        assert!(node.catalog.current().store_fault().is_some());
+        assert!(node.items.get(&table, &key, true, deadline).await.unwrap().is_some());
+        assert!(node.cluster.catalog.current().store_fault().is_some());
         nodes.stop().await;
     });
 }
@@ -189,15 +195,15 @@ fn a_new_history_leaves_the_old_folder_of_the_second_store_alone() {
         let (node, list) = (&nodes.nodes[0], nodes.second_store.get("tables.json").await.unwrap());
         // A copy of the volumes sees the same on a machine with a first store of its own.
         empty(&nodes.store).await;
-        nodes.nodes.iter().for_each(|node| node.store_seen.look_again());
+        nodes.nodes.iter().for_each(|node| node.archive.store_state.look_again());
         sleep(MISSING_FOR + Duration::from_secs(20)).await;
         nodes.create_table("staging").await;
         sleep(Duration::from_secs(10)).await;
         assert_eq!(nodes.second_store.get("tables.json").await.unwrap(), list);
         let folder = names::backup(arn.rsplit('/').next().unwrap());
         check::backup(&nodes.second_store, &folder, Depth::Contents).await.unwrap();
-        assert!(node.catalog.current().loss_of(&row(node)).is_none());
-        assert_ne!(node.catalog.current().history_suffix(), "");
+        assert!(node.cluster.catalog.current().loss_of(&row(node)).is_none());
+        assert_ne!(node.cluster.catalog.current().history_suffix(), "");
         nodes.stop().await;
     });
 }

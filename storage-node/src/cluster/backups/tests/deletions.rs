@@ -28,6 +28,7 @@ async fn with_recovery() -> TestNodes {
     let nodes = start(FormatLevel::HISTORIES, 1).await;
     let table = nodes.create_table("orders").await;
     nodes.nodes[0]
+        .items
         .write(&write(&table, "kept", Some(&[])), Instant::now() + 5 * SECOND)
         .await
         .unwrap();
@@ -57,7 +58,7 @@ fn files_go_a_while_after_their_note_unless_another_writer_has_appeared() {
         sleep(DELETION_DELAY).await;
         assert!(has_files(&second).await, "the copy still has this backup");
         assert!(is_available(&copy.nodes[0], &second));
-        assert!(nodes.nodes[0].catalog.current().backups.is_empty());
+        assert!(nodes.nodes[0].cluster.catalog.current().backups.is_empty());
         copy.stop().await;
         nodes.stop().await;
     });
@@ -68,8 +69,9 @@ fn copies_before_the_window_go_a_while_after_their_note() {
     simulate(async {
         let nodes = with_recovery().await;
         let node = &nodes.nodes[0];
-        let id = node.catalog.table("orders").unwrap().row.table_id;
-        let copies = || node.catalog.current().archives[&id].open_span().unwrap().copies.clone();
+        let id = node.cluster.catalog.table("orders").unwrap().row.table_id;
+        let copies =
+            || node.cluster.catalog.current().archives[&id].open_span().unwrap().copies.clone();
         write_for(&nodes, 2 * SECOND).await;
         sleep(SECOND).await;
         let old = Vec::from_iter(
@@ -80,9 +82,9 @@ fn copies_before_the_window_go_a_while_after_their_note() {
         );
         // The window begins again, as if recovery had been switched off and on at once.
         let meta = nodes.leader_of(crate::replication::GroupId::META).unwrap();
-        let now = meta.now_millis() + 3_000;
-        let table = meta.catalog.table("orders").unwrap();
-        let changed = meta.change_table(&table.row, |_, table, _| {
+        let now = meta.cluster.now_millis() + 3_000;
+        let table = meta.cluster.catalog.table("orders").unwrap();
+        let changed = meta.cluster.change_table(&table.row, |_, table, _| {
             let mut row = table.row.clone();
             row.settings.point_in_time_recovery = Some((35, now));
             Some(row)
@@ -92,7 +94,7 @@ fn copies_before_the_window_go_a_while_after_their_note() {
             .eventually("copied", || copies().last().is_some_and(|copy| copy.ended >> 16 >= now))
             .await;
         let newest = copies().pop().unwrap();
-        let changed = meta.change_table(&table.row, |_, table, _| {
+        let changed = meta.cluster.change_table(&table.row, |_, table, _| {
             let mut row = table.row.clone();
             row.settings.point_in_time_recovery = Some((35, (newest.ended >> 16) + 1));
             Some(row)
@@ -109,7 +111,7 @@ fn copies_before_the_window_go_a_while_after_their_note() {
         check(&nodes).await;
         assert_eq!((left().await, &copies()[0]), (0, &newest));
         check(&nodes).await;
-        assert_eq!(node.backup_store_status().await.unwrap().warnings, [""; 0]);
+        assert_eq!(node.backups.backup_store_status().await.unwrap().warnings, [""; 0]);
         nodes.stop().await;
     });
 }
@@ -126,21 +128,21 @@ fn a_deleted_table_gives_up_its_name_and_keeps_its_data_until_its_backup_is_veri
         nodes.store.put(&path, vec![0; body.len()].into()).await.unwrap();
         nodes.cut_store_off(true);
         control(&nodes, ControlOperation::DeleteTable, json!({"TableName": "orders"})).await;
-        nodes.eventually("free", || node.catalog.table("orders").is_none()).await;
+        nodes.eventually("free", || node.cluster.catalog.table("orders").is_none()).await;
         nodes.create_table("orders").await;
         sleep(20 * SECOND).await;
-        let warnings = node.backup_store_status().await.unwrap().warnings;
+        let warnings = node.backups.backup_store_status().await.unwrap().warnings;
         assert!(
             warnings.iter().any(|text| text.contains("abandon-last-backup orders")),
             "{warnings:?}"
         );
-        assert_eq!(node.catalog.current().tables.len(), 2);
+        assert_eq!(node.cluster.catalog.current().tables.len(), 2);
 
         nodes.cut_store_off(false);
-        nodes.eventually("removed", || node.catalog.current().tables.len() == 1).await;
-        let last = node.catalog.current().backups.values().next().cloned().unwrap();
+        nodes.eventually("removed", || node.cluster.catalog.current().tables.len() == 1).await;
+        let last = node.cluster.catalog.current().backups.values().next().cloned().unwrap();
         assert_eq!((&last.state, last.table_name.as_str()), (&BackupStateRow::Available, "orders"));
-        let source = node.source_of_backup(last.id).await.unwrap();
+        let source = node.backups.source_of_backup(last.id).await.unwrap();
         assert_eq!(
             Vec::from_iter(read(&nodes, &table, &source).await.unwrap().into_keys()),
             ["kept"]
@@ -154,12 +156,13 @@ fn an_abandoned_last_backup_lets_the_data_go() {
     simulate(async {
         let nodes = with_recovery().await;
         let (node, soon) = (&nodes.nodes[0], Instant::now() + 60 * SECOND);
-        let refused = node.abandon_last_backup("orders", soon).await.unwrap_err().to_string();
+        let refused =
+            node.backups.abandon_last_backup("orders", soon).await.unwrap_err().to_string();
         assert!(refused.contains("No deleted table named orders"), "{refused}");
         nodes.cut_store_off(true);
         control(&nodes, ControlOperation::DeleteTable, json!({"TableName": "orders"})).await;
-        node.abandon_last_backup("orders", soon).await.unwrap();
-        nodes.eventually("removed", || node.catalog.current().tables.is_empty()).await;
+        node.backups.abandon_last_backup("orders", soon).await.unwrap();
+        nodes.eventually("removed", || node.cluster.catalog.current().tables.is_empty()).await;
         nodes.stop().await;
     });
 }
@@ -170,7 +173,10 @@ fn a_backup_counts_while_either_store_has_it_and_a_lost_copy_is_made_again() {
         let nodes = with_recovery().await;
         let (node, row) = (&nodes.nodes[0], back_up(&nodes, "first").await);
         let is_copied = || {
-            matches!(node.catalog.current().backups[&row.id].copy, BackupCopyRow::Complete { .. })
+            matches!(
+                node.cluster.catalog.current().backups[&row.id].copy,
+                BackupCopyRow::Complete { .. }
+            )
         };
         nodes.eventually("copied", is_copied).await;
         nodes.second_store.delete_folder(&folder(&row)).await.unwrap();
@@ -183,7 +189,7 @@ fn a_backup_counts_while_either_store_has_it_and_a_lost_copy_is_made_again() {
         assert!(is_available(node, &row));
         let table = nodes.table("orders").await;
         assert_eq!(
-            read(&nodes, &table, &node.source_of_backup(row.id).await.unwrap())
+            read(&nodes, &table, &node.backups.source_of_backup(row.id).await.unwrap())
                 .await
                 .unwrap()
                 .len(),
@@ -210,10 +216,13 @@ fn an_idle_cluster_writes_nothing_and_its_window_advances() {
         let (node, before) = (&nodes.nodes[0], contents(&nodes.store).await);
         sleep(30 * SECOND).await;
         let table = nodes.table("orders").await;
-        let latest = node.continuous_backups(&table).await.recovery.unwrap().latest.unwrap();
-        assert!(latest > crate::cluster::control::seconds(node.now_millis() - 6_000));
+        let latest =
+            node.backups.continuous_backups(&table).await.recovery.unwrap().latest.unwrap();
+        assert!(
+            latest > crate::cluster::tables::describe::seconds(node.cluster.now_millis() - 6_000)
+        );
         assert!(contents(&nodes.store).await == before);
-        let window = node.window_at(&table, Some(latest)).await.unwrap().unwrap();
+        let window = node.backups.window_at(&table, Some(latest)).await.unwrap().unwrap();
         assert!(window.latest >= Some(latest));
         nodes.stop().await;
     });

@@ -16,9 +16,9 @@ use crate::backup_files::names;
 use crate::cluster::backups::source::Source;
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{BackupRow, BackupStateRow, RecordingRow};
-use crate::cluster::group::close::faults::{self, Fault};
-use crate::cluster::handle::Upkeep;
+use crate::cluster::faults::{self, Fault};
 use crate::cluster::message::ControlOperation;
+use crate::cluster::options::Upkeep;
 use crate::cluster::testing::{GROUPS, TestNodes, simulate, write};
 use crate::engine::Keyspace;
 use crate::formats::FormatLevel;
@@ -68,7 +68,7 @@ impl Backup {
     }
 
     fn row(&self) -> BackupRow {
-        let state = self.nodes.nodes[1].catalog.current();
+        let state = self.nodes.nodes[1].cluster.catalog.current();
         let row = state.backups.values().next().map(|row| (**row).clone());
         row.expect("there is a backup")
     }
@@ -76,14 +76,15 @@ impl Backup {
     async fn control(&self, operation: ControlOperation) -> Result<Bytes, String> {
         let body = json!({"TableName": "orders", "BackupName": "nightly"}).to_string();
         let deadline = Instant::now() + SOON;
-        let answer = self.nodes.nodes[1].control(operation, Bytes::from(body), deadline).await;
+        let answer =
+            self.nodes.nodes[1].cluster.control(operation, Bytes::from(body), deadline).await;
         answer.map_err(|refusal| refusal.to_string())
     }
 
     async fn put_all(&self, value: &str) {
         for key in 0..KEYS {
             let put = write(&self.table, &format!("k{key}"), Some(&[("v", value)]));
-            self.nodes.nodes[1].write(&put, Instant::now() + SOON).await.unwrap();
+            self.nodes.nodes[1].items.write(&put, Instant::now() + SOON).await.unwrap();
         }
     }
 
@@ -118,7 +119,7 @@ fn no_changes_are_recorded_while_held_items_are_copied() {
         let backup = Backup::begin(1).await;
         let ends = || {
             backup.nodes.nodes.iter().all(|node| {
-                let table = node.catalog.table("orders").unwrap();
+                let table = node.cluster.catalog.table("orders").unwrap();
                 table.row.extras.archive.is_none() && table.row.readers_settled
             })
         };
@@ -132,7 +133,7 @@ fn no_changes_are_recorded_while_held_items_are_copied() {
             sleep(Duration::from_secs(1)).await;
             backup.copy_items();
         };
-        join(async { meta.make_backup(id).await.unwrap() }, copy).await;
+        join(async { meta.backups.make_backup(id).await.unwrap() }, copy).await;
         assert!(backup.is_right(RecordingRow::Over).await);
         backup.nodes.stop().await;
     });
@@ -158,16 +159,17 @@ fn a_backup_whose_items_are_held_no_more_begins_anew_although_its_table_is_delet
         let backup = Backup::begin(2).await;
         backup.put_all("later").await;
         backup.control(ControlOperation::DeleteTable).await.unwrap();
-        let leaders = GROUPS.map(|group| backup.nodes.leader_of(group).unwrap().node_id());
+        let leaders = GROUPS.map(|group| backup.nodes.leader_of(group).unwrap().cluster.node_id());
         // The test asks the second node.
-        let victim =
-            [0, 2].into_iter().find(|at| leaders.contains(&backup.nodes.nodes[*at].node_id()));
+        let victim = [0, 2]
+            .into_iter()
+            .find(|at| leaders.contains(&backup.nodes.nodes[*at].cluster.node_id()));
         backup.nodes.cut_off(victim.unwrap(), true);
         sleep(Duration::from_secs(10)).await;
         backup.nodes.cut_off(victim.unwrap(), false);
         backup.copy_items();
         assert!(backup.is_right(RecordingRow::Throughout).await);
-        let is_gone = || backup.nodes.nodes[1].catalog.table("orders").is_none();
+        let is_gone = || backup.nodes.nodes[1].cluster.catalog.table("orders").is_none();
         backup.nodes.eventually("deleted", is_gone).await;
         backup.nodes.stop().await;
     });

@@ -12,8 +12,8 @@ use super::restored_as_of::read;
 use crate::backup_files::names;
 use crate::cluster::backups::source::Source;
 use crate::cluster::catalog::rows::BackupStateRow;
-use crate::cluster::handle::Upkeep;
 use crate::cluster::message::ControlOperation;
+use crate::cluster::options::Upkeep;
 use crate::cluster::testing::{Surroundings, TestNodes, simulate, write};
 use crate::formats::FormatLevel;
 use crate::replication::GroupId;
@@ -29,7 +29,7 @@ fn it_has_the_last_write_of_a_group_whose_stamps_are_ahead() {
         let (first, soon) = (&nodes.nodes[0], Instant::now() + Duration::from_secs(60));
         switch_recovery_on(&nodes, "orders").await;
         let has_copy = || {
-            let state = first.catalog.current();
+            let state = first.cluster.catalog.current();
             let span = state.archives.get(&table.row.table_id).and_then(|row| row.open_span());
             span.is_some_and(|span| !span.copies.is_empty())
         };
@@ -38,13 +38,13 @@ fn it_has_the_last_write_of_a_group_whose_stamps_are_ahead() {
         let put = write(&table, "last", Some(&[]));
         let group = GroupId(table.partition_for(&put.key).unwrap().group_id);
         // As a restore of another table does, or a node whose clock is ahead.
-        let ahead = Hlc((first.now_millis() + 4_000) << 16);
-        first.archived_through(group, ahead, soon).await.unwrap();
-        first.write(&put, soon).await.unwrap();
+        let ahead = Hlc((first.cluster.now_millis() + 4_000) << 16);
+        first.archive.archived_through(group, ahead, soon).await.unwrap();
+        first.items.write(&put, soon).await.unwrap();
         let body = Bytes::from(json!({"TableName": "orders"}).to_string());
-        first.control(ControlOperation::DeleteTable, body, soon).await.unwrap();
+        first.cluster.control(ControlOperation::DeleteTable, body, soon).await.unwrap();
 
-        let backup = || first.catalog.current().backups.values().next().cloned();
+        let backup = || first.cluster.catalog.current().backups.values().next().cloned();
         let is_complete = || backup().is_some_and(|row| row.state == BackupStateRow::Available);
         nodes.eventually("backed up", is_complete).await;
         let id = JobId::from(backup().unwrap().id).to_string();

@@ -8,12 +8,12 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::restored_as_of::{Restored, read, versions_of};
-use crate::cluster::backups::patience::Failure;
+use crate::cluster::backups::describe::table_uuid;
+use crate::cluster::backups::retry::Failure;
 use crate::cluster::backups::source::Source;
 use crate::cluster::catalog::Table;
-use crate::cluster::control::table_uuid;
+use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::message::ControlOperation;
-use crate::cluster::routing::REQUEST_TIMEOUT;
 use crate::cluster::testing::TestNodes;
 use crate::types::Hlc;
 
@@ -31,7 +31,7 @@ pub(in crate::cluster) async fn switch_recovery_on(nodes: &TestNodes, name: &str
     let body = Bytes::from(body.to_string());
     let switch = || {
         let operation = ControlOperation::UpdateContinuousBackups;
-        first.control(operation, body.clone(), Instant::now() + REQUEST_TIMEOUT)
+        first.cluster.control(operation, body.clone(), Instant::now() + REQUEST_TIMEOUT)
     };
     // There is no recovery before the nodes know that they see the same store.
     while let Err(refusal) = switch().await {
@@ -39,7 +39,7 @@ pub(in crate::cluster) async fn switch_recovery_on(nodes: &TestNodes, name: &str
         sleep(Duration::from_millis(100)).await;
     }
     let is_recorded = || {
-        let row = &first.catalog.table(name).unwrap().row;
+        let row = &first.cluster.catalog.table(name).unwrap().row;
         row.extras.archive.is_some() && row.readers_settled
     };
     nodes.eventually("recorded", is_recorded).await;

@@ -7,9 +7,9 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::catalog::rows::{BackupRow, BackupStateRow, Row as _, backup_key};
-use crate::cluster::control::Change;
-use crate::cluster::handle::Upkeep;
+use crate::cluster::core::change::Change;
 use crate::cluster::message::ControlOperation;
+use crate::cluster::options::Upkeep;
 use crate::cluster::testing::{TestNodes, simulate, write};
 use crate::formats::FormatLevel;
 use crate::replication::GroupId;
@@ -24,12 +24,12 @@ fn a_complete_backup_only_gets_its_row() {
         let table = nodes.create_table("orders").await;
         let (first, soon) = (&nodes.nodes[0], Instant::now() + SOON);
         for key in ["a", "b", "c"] {
-            first.write(&write(&table, key, Some(&[])), soon).await.unwrap();
+            first.items.write(&write(&table, key, Some(&[])), soon).await.unwrap();
         }
         let body = json!({"TableName": "orders", "BackupName": "nightly"});
         let create = || {
             let (operation, body) = (ControlOperation::CreateBackup, Bytes::from(body.to_string()));
-            first.control(operation, body, soon)
+            first.cluster.control(operation, body, soon)
         };
         // There are no backups before the nodes know that they see the same store.
         while let Err(refusal) = create().await {
@@ -37,7 +37,8 @@ fn a_complete_backup_only_gets_its_row() {
             sleep(Duration::from_millis(100)).await;
         }
         let meta = || nodes.leader_of(GroupId::META);
-        let row = || meta()?.catalog.current().backups.values().next().map(|row| (**row).clone());
+        let row =
+            || meta()?.cluster.catalog.current().backups.values().next().map(|row| (**row).clone());
         let is_available = || row().is_some_and(|row| row.state == BackupStateRow::Available);
         nodes.eventually("backed up", is_available).await;
         let whole = row().unwrap();
@@ -45,14 +46,15 @@ fn a_complete_backup_only_gets_its_row() {
 
         // Now it could not be made once more.
         let body = Bytes::from(json!({"TableName": "orders"}).to_string());
-        first.control(ControlOperation::DeleteTable, body, soon).await.unwrap();
-        let is_deleted = || meta().is_some_and(|meta| meta.catalog.table("orders").is_none());
+        first.cluster.control(ControlOperation::DeleteTable, body, soon).await.unwrap();
+        let is_deleted =
+            || meta().is_some_and(|meta| meta.cluster.catalog.table("orders").is_none());
         nodes.eventually("deleted", is_deleted).await;
         // So it looks if the leader goes after it has written the manifest.
         let found = BackupRow { state: BackupStateRow::Creating, item_count: 0, ..whole.clone() };
         let rows = vec![(backup_key(found.id), Some(found.encode()))];
         let meta = meta().unwrap();
-        meta.change_for_backups(|_, _| Change::of_rows(rows, Vec::new())).await.unwrap();
+        meta.backups.change_for_backups(|_, _| Change::of_rows(rows, Vec::new())).await.unwrap();
         nodes.eventually("finished", || row().as_ref() != Some(&found)).await;
         assert_eq!(row(), Some(whole));
         nodes.stop().await;

@@ -15,7 +15,6 @@
 //! A switch puts a bug in: [`Fault`]. The last three tests expect that it is noticed. `STATOR_RESTORE_SEEDS=n` runs n histories.
 
 use std::collections::{BTreeMap, BTreeSet};
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -32,15 +31,16 @@ use tokio::time::{Instant, sleep};
 use super::moments::switch_recovery_on;
 use crate::backup_files::merge::{Merge, Row};
 use crate::backup_files::names;
-use crate::cluster::backups::patience::Failure;
+use crate::cluster::Database;
+use crate::cluster::backups::describe::table_uuid;
 use crate::cluster::backups::reading::Rows;
+use crate::cluster::backups::retry::Failure;
 use crate::cluster::backups::source::{Source, last_of};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::BackupStateRow;
-use crate::cluster::control::table_uuid;
-use crate::cluster::group::close::faults::{self, Fault};
-use crate::cluster::handle::{Cluster, Upkeep};
+use crate::cluster::faults::{self, Fault};
 use crate::cluster::message::ControlOperation;
+use crate::cluster::options::Upkeep;
 use crate::cluster::testing::{GROUPS, Surroundings, TestNodes, assert_repeats, simulate, write};
 use crate::cluster::transactions::{TransactAction, TransactWrite};
 use crate::engine::Keyspace;
@@ -207,7 +207,7 @@ pub(super) async fn read(
     let mut items = Items::new();
     for files in &source.partitions {
         let merge = |scratch| Merge::until(keys.clone(), source.cut, scratch);
-        let read = nodes.nodes[0].read_partition(source, files, merge, Taken::default());
+        let read = nodes.nodes[0].backups.read_partition(source, files, merge, Taken::default());
         items.extend(read.await.map_err(|obstacle| Failure(format!("{obstacle:?}")))?);
     }
     Ok(items)
@@ -230,7 +230,7 @@ impl History {
         let (first, soon) = (&nodes.nodes[0], Instant::now() + SOON);
         let table = nodes.create_table("orders").await;
         for key in 0..KEYS / 2 {
-            first.write(&write(&table, &format!("k{key}"), Some(&[])), soon).await.unwrap();
+            first.items.write(&write(&table, &format!("k{key}"), Some(&[])), soon).await.unwrap();
         }
         switch_recovery_on(&nodes, "orders").await;
         let table = nodes.table("orders").await;
@@ -251,7 +251,7 @@ impl History {
         self.nodes.random.below(bound)
     }
 
-    fn node(&self) -> &Arc<Cluster> {
+    fn node(&self) -> &Arc<Database> {
         &self.nodes.nodes[usize::try_from(self.random(3)).unwrap()]
     }
 
@@ -299,10 +299,11 @@ impl History {
         // Then no request is on its way any more, and the second of the last moment is over.
         sleep(Duration::from_secs(1)).await;
         let node = &self.nodes.nodes[0];
-        let now = Hlc(node.now_millis() << 16);
+        let now = Hlc(node.cluster.now_millis() << 16);
         for group in GROUPS {
             // The groups wait for the transactions that were left open.
-            let through = node.archived_through(group, now, Instant::now() + SOON).await.unwrap();
+            let through =
+                node.archive.archived_through(group, now, Instant::now() + SOON).await.unwrap();
             assert!(through >= now, "{group} is archived until {through} and not until {now}");
         }
     }
@@ -313,11 +314,11 @@ impl History {
         let key = || format!("k{}", self.random(KEYS));
         match self.random(4) {
             0 => {
-                let _outcome = node.write(&write(&self.table, &key(), None), deadline).await;
+                let _outcome = node.items.write(&write(&self.table, &key(), None), deadline).await;
             }
             1 | 2 => {
                 let put = write(&self.table, &key(), Some(&[("v", value)]));
-                let _outcome = node.write(&put, deadline).await;
+                let _outcome = node.items.write(&put, deadline).await;
             }
             _ => {
                 let mut keys = BTreeSet::new();
@@ -330,7 +331,7 @@ impl History {
                 };
                 let actions = keys.iter().map(action).collect();
                 let transaction = TransactWrite { actions, token: None };
-                let _outcome = node.transact_write(&transaction, deadline).await;
+                let _outcome = node.transactions.transact_write(&transaction, deadline).await;
             }
         }
     }
@@ -394,8 +395,9 @@ impl History {
         );
         let request = RestoreTableToPointInTimeRequest::parse(body.as_bytes()).unwrap();
         let node = self.node();
-        node.restore_to_point_in_time(&request, Instant::now() + REQUEST).await.unwrap();
-        let is_active = || node.catalog.table("again").is_some_and(|table| table.is_active());
+        node.backups.restore_to_point_in_time(&request, Instant::now() + REQUEST).await.unwrap();
+        let is_active =
+            || node.cluster.catalog.table("again").is_some_and(|table| table.is_active());
         self.nodes.eventually("restored", is_active).await;
         let table = self.nodes.table("again").await;
         let items = as_of(&versions_of(&self.nodes, &table), Hlc(u64::MAX));
@@ -412,7 +414,7 @@ impl History {
             // Partitions stay as they are while a backup is made.
             sleep(if self.reshapes { HISTORY } else { HISTORY / 4 }).await;
             let (operation, deadline) = (ControlOperation::CreateBackup, Instant::now() + REQUEST);
-            let asked = self.node().control(operation, body.clone(), deadline).await;
+            let asked = self.node().cluster.control(operation, body.clone(), deadline).await;
             // The node may be cut off.
             let Ok(answer) = asked else { continue };
             let answer: Value = serde_json::from_slice(&answer).unwrap();
@@ -424,7 +426,7 @@ impl History {
 
     /// `None` if the catalog does not have the backup.
     fn state_of_backup(&self, id: &str) -> Option<BackupStateRow> {
-        let state = self.nodes.nodes[0].catalog.current();
+        let state = self.nodes.nodes[0].cluster.catalog.current();
         let row = state.backups.values().find(|row| JobId::from(row.id).to_string() == id)?;
         Some(row.state.clone())
     }

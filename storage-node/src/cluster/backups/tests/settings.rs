@@ -6,8 +6,8 @@ use bytes::Bytes;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::handle::Upkeep;
 use crate::cluster::message::ControlOperation;
+use crate::cluster::options::Upkeep;
 use crate::cluster::testing::{TestNodes, simulate};
 use crate::formats::FormatLevel;
 
@@ -17,7 +17,7 @@ async fn set_recovery_days(nodes: &TestNodes, days: u32) {
     let (body, soon) = (Bytes::from(body.to_string()), Instant::now() + Duration::from_secs(60));
     let operation = ControlOperation::UpdateContinuousBackups;
     // There is no recovery before the nodes know that they see the same store.
-    while let Err(refusal) = nodes.nodes[0].control(operation, body.clone(), soon).await {
+    while let Err(refusal) = nodes.nodes[0].cluster.control(operation, body.clone(), soon).await {
         assert!(Instant::now() < soon, "{refusal}");
         sleep(Duration::from_millis(100)).await;
     }
@@ -32,7 +32,7 @@ fn settings_that_change_back_are_written_again() {
         let nodes = TestNodes::start_at(FormatLevel::BACKUPS, 1, Upkeep::default()).await;
         nodes.create_table("orders").await;
         let is_known = || {
-            let catalog = &nodes.nodes[0].catalog;
+            let catalog = &nodes.nodes[0].cluster.catalog;
             let table = catalog.table("orders").unwrap();
             table.row.extras.archive.is_some() && catalog.current().store_knows_groups(&table)
         };
@@ -66,7 +66,7 @@ fn names_of_tables_that_change_back_are_written_again() {
         store.put("tables.json", Bytes::from("a write that seemed to fail")).await.unwrap();
         let body = Bytes::from(json!({"TableName": "brief"}).to_string());
         let soon = Instant::now() + Duration::from_secs(60);
-        nodes.nodes[0].control(ControlOperation::DeleteTable, body, soon).await.unwrap();
+        nodes.nodes[0].cluster.control(ControlOperation::DeleteTable, body, soon).await.unwrap();
         sleep(Duration::from_secs(30)).await;
 
         nodes.cut_store_off(false);

@@ -24,16 +24,17 @@ use super::moments::switch_recovery_on;
 use super::restored_as_of::{Restored, Versions, read, versions_of};
 use crate::backup_files::BackupStore;
 use crate::backup_files::manifest::{ClusterManifest, load};
-use crate::cluster::backups::patience::{Failure, Obstacle};
+use crate::cluster::Database;
+use crate::cluster::backups::describe::table_uuid;
+use crate::cluster::backups::retry::{Failure, Obstacle};
 use crate::cluster::backups::source::Source;
 use crate::cluster::backups::window::second_at;
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{BackupRow, BackupStateRow};
-use crate::cluster::control::{seconds, table_uuid};
-use crate::cluster::group::close::faults::{self, Fault};
-use crate::cluster::handle::store_work::StoreTiming;
-use crate::cluster::handle::{Cluster, Upkeep};
+use crate::cluster::faults::{self, Fault};
 use crate::cluster::message::ControlOperation;
+use crate::cluster::options::{StoreTiming, Upkeep};
+use crate::cluster::tables::describe::seconds;
 use crate::cluster::testing::{Surroundings, TestNodes, simulate, write};
 use crate::formats::FormatLevel;
 
@@ -94,7 +95,7 @@ pub(super) async fn control(
     body: serde_json::Value,
 ) {
     let (body, soon) = (Bytes::from(body.to_string()), Instant::now() + SOON);
-    while let Err(refusal) = nodes.nodes[0].control(operation, body.clone(), soon).await {
+    while let Err(refusal) = nodes.nodes[0].cluster.control(operation, body.clone(), soon).await {
         assert!(Instant::now() < soon, "{refusal}");
         sleep(SECOND / 10).await;
     }
@@ -109,7 +110,7 @@ pub(super) async fn back_up(nodes: &TestNodes, name: &str) -> Arc<BackupRow> {
     )
     .await;
     let made = || {
-        let state = nodes.nodes[0].catalog.current();
+        let state = nodes.nodes[0].cluster.catalog.current();
         state
             .backups
             .values()
@@ -121,7 +122,7 @@ pub(super) async fn back_up(nodes: &TestNodes, name: &str) -> Arc<BackupRow> {
 }
 
 pub(super) async fn delete_backup(nodes: &TestNodes, row: &BackupRow) {
-    let body = json!({"BackupArn": nodes.nodes[0].backup_arn(row)});
+    let body = json!({"BackupArn": nodes.nodes[0].backups.backup_arn(row)});
     control(nodes, ControlOperation::DeleteBackup, body).await;
 }
 
@@ -129,9 +130,9 @@ pub(super) async fn delete_backup(nodes: &TestNodes, row: &BackupRow) {
 pub(super) async fn check(nodes: &TestNodes) {
     let (node, soon) = (&nodes.nodes[0], Instant::now() + SOON);
     loop {
-        let requested = node.check_backup_store(false, soon).await.ok();
+        let requested = node.backups.check_backup_store(false, soon).await.ok();
         sleep(2 * SECOND).await;
-        let status = node.backup_store_status().await.unwrap();
+        let status = node.backups.backup_store_status().await.unwrap();
         if requested.is_some() && status.checked_at_millis >= requested {
             return;
         }
@@ -144,11 +145,11 @@ pub(super) async fn write_for(nodes: &TestNodes, time: Duration) {
     while Instant::now() < until {
         let (node, value) = (&nodes.nodes[0], nodes.random.next_u64().to_string());
         let (table, key) =
-            (node.catalog.table("orders").unwrap(), format!("k{}", nodes.random.below(12)));
+            (node.cluster.catalog.table("orders").unwrap(), format!("k{}", nodes.random.below(12)));
         let texts = [("v", value.as_str())];
         let change = write(&table, &key, (nodes.random.below(5) > 0).then_some(&texts));
         // The model learns from the engines whether it took effect.
-        let _outcome = node.write(&change, Instant::now() + SECOND).await;
+        let _outcome = node.items.write(&change, Instant::now() + SECOND).await;
         sleep(SECOND / 8).await;
     }
 }
@@ -200,7 +201,7 @@ async fn happen(
         }
         Event::Outage => {
             nodes.cut_store_off(true);
-            let asked = nodes.nodes[0].check_backup_store(false, Instant::now() + SOON);
+            let asked = nodes.nodes[0].backups.check_backup_store(false, Instant::now() + SOON);
             join(write_for(&nodes, 3 * SECOND), asked).await.1.unwrap();
             nodes.cut_store_off(false);
         }
@@ -266,13 +267,16 @@ async fn restore_offered(
 ) -> Vec<u64> {
     let (node, versions) = (&nodes.nodes[0], versions_of(nodes, table));
     let mut offered = Vec::new();
-    for second in first..node.now_millis() / 1_000 - 2 {
-        let (time, present) = (seconds(second * 1_000), node.catalog.table("orders").unwrap());
-        let window = node.window_at(&present, Some(time)).await.ok().flatten();
+    for second in first..node.cluster.now_millis() / 1_000 - 2 {
+        let (time, present) =
+            (seconds(second * 1_000), node.cluster.catalog.table("orders").unwrap());
+        let window = node.backups.window_at(&present, Some(time)).await.ok().flatten();
         if window.is_some_and(|window| window.earliest <= Some(time) && Some(time) <= window.latest)
         {
-            let source =
-                node.source_of_table(table.row.table_id, second_at(time), second_at(time)).await;
+            let source = node
+                .backups
+                .source_of_table(table.row.table_id, second_at(time), second_at(time))
+                .await;
             found.extend(
                 violation(nodes, table, &versions, source)
                     .await
@@ -281,8 +285,9 @@ async fn restore_offered(
             offered.push(second);
         }
     }
-    for row in node.catalog.current().backups.values().filter(|row| is_available(node, row)) {
-        let source = node.source_of_backup(row.id).await;
+    for row in node.cluster.catalog.current().backups.values().filter(|row| is_available(node, row))
+    {
+        let source = node.backups.source_of_backup(row.id).await;
         found.extend(
             violation(nodes, table, &versions, source)
                 .await
@@ -292,8 +297,8 @@ async fn restore_offered(
     offered
 }
 
-pub(super) fn is_available(node: &Cluster, row: &BackupRow) -> bool {
-    let described = node.describe_backup(&node.backup_arn(row));
+pub(super) fn is_available(node: &Database, row: &BackupRow) -> bool {
+    let described = node.backups.describe_backup(&node.backups.backup_arn(row));
     described.is_ok_and(|backup| backup.backup_details.backup_status == BackupStatus::Available)
 }
 
@@ -330,7 +335,7 @@ async fn run_event(event: Event, seed: u64, fault: Option<Fault>) -> Vec<String>
     let nodes = start(level, seed).await;
     let table = nodes.create_table("orders").await;
     switch_recovery_on(&nodes, "orders").await;
-    let first = nodes.nodes[0].now_millis() / 1_000;
+    let first = nodes.nodes[0].cluster.now_millis() / 1_000;
     let ((), backup) = join(write_for(&nodes, 5 * SECOND), back_up(&nodes, "before")).await;
     for _ in 0..turn % 4 / 2 * 3 {
         join(write_for(&nodes, SECOND), nodes.reshape_at_random("orders")).await;
@@ -350,9 +355,9 @@ async fn run_event(event: Event, seed: u64, fault: Option<Fault>) -> Vec<String>
         matches!(event, Event::VolumesRolledBack | Event::CopyBeside | Event::CopyFirst);
     for (at, nodes) in clusters.iter().enumerate() {
         let node = &nodes.nodes[0];
-        let late = node.now_millis() / 1_000 - 3;
+        let late = node.cluster.now_millis() / 1_000 - 3;
         let offered = restore_offered(nodes, &table, first, &mut found).await;
-        let status = node.backup_store_status().await.unwrap();
+        let status = node.backups.backup_store_status().await.unwrap();
         let mut expect = |holds: bool, what: &str| {
             found.extend(
                 (!holds && fault.is_none())

@@ -11,8 +11,8 @@ use stator_model::operations::S3SseAlgorithm;
 
 use crate::backup_files::store::FileEncryption;
 use crate::backup_files::{BackupStore, StoreError, StoredFile};
-use crate::cluster::backups::patience::{Failure, Obstacle, Patience, persist};
-use crate::cluster::handle::Cluster;
+use crate::cluster::backups::Backups;
+use crate::cluster::backups::retry::{Failure, Obstacle, Patience, persist};
 
 /// Why a transfer has failed: `FailureCode` and `FailureMessage`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,7 +61,7 @@ pub(super) struct Bucket {
     own: String,
 }
 
-impl Cluster {
+impl Backups {
     /// Opens a bucket. Nothing is connected yet.
     pub(super) async fn bucket(
         &self,
@@ -72,7 +72,7 @@ impl Cluster {
         let told = own.to_string();
         let name = name.to_owned();
         // Making a client reads all authorities that the system trusts.
-        let opened = self.tasks.spawn_blocking("open a bucket", move || {
+        let opened = self.cluster.tasks.spawn_blocking("open a bucket", move || {
             let store = own.other_bucket(&name, "")?;
             encryption.map_or(Ok(store.clone()), |encryption| store.encrypted(&encryption))
         });

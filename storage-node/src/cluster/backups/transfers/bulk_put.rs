@@ -24,14 +24,14 @@ use self::report::Report;
 use super::bucket::{Bucket, Trouble, encryption, stopping};
 use super::files::{PIECES_AHEAD, fetch, find_files, read_options, table_keys};
 use super::{NOTE_EVERY, ended};
+use crate::cluster::backups::Backups;
 use crate::cluster::backups::driver::Done;
-use crate::cluster::backups::patience::{Later, Obstacle};
+use crate::cluster::backups::retry::{Later, Obstacle};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{
     BackupIdRow, TransferCountsRow, TransferKind, TransferProgressRow, TransferRow,
     TransferStateRow, TransferWorkRow, WrittenBytesRow,
 };
-use crate::cluster::handle::Cluster;
 
 /// Steps that are read ahead.
 const STEPS_AHEAD: usize = 2;
@@ -53,13 +53,13 @@ struct BulkPut {
     noted_at: Instant,
 }
 
-impl Cluster {
+impl Backups {
     /// Does the work of a bulk put, or goes on with it.
     pub(in crate::cluster::backups) async fn run_bulk_put(
         &self,
         id: BackupIdRow,
     ) -> Result<Done, Later> {
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         let Some(row) = state.transfers.get(&id) else { return Ok(Done::default()) };
         let TransferWorkRow::BulkPut { written, input_bytes, reports } = row.work.clone() else {
             return Ok(Done::default());
@@ -91,7 +91,7 @@ impl Cluster {
             }
         }
         let counts = outcome.map(|()| work.done.counts);
-        let mut end = ended(self.now_millis(), &counts);
+        let mut end = ended(self.cluster.now_millis(), &counts);
         if let TransferStateRow::Ended { was_cancelled: held, .. } = &mut end {
             *held = was_cancelled;
         }
@@ -113,7 +113,8 @@ impl Cluster {
         if let Some(name) = &output.s3_bucket {
             let encryption = encryption(output.s3_sse_algorithm, output.s3_sse_kms_key_id.as_ref());
             let bucket = self.bucket(name, encryption).await?;
-            let report = Report::new(&output, &input.s3_bucket, self.account_id(), row.id, reports);
+            let report =
+                Report::new(&output, &input.s3_bucket, self.cluster.account_id(), row.id, reports);
             work.output = Some((bucket, report));
         }
         let bucket = self.bucket(&input.s3_bucket, None).await?;
@@ -133,7 +134,7 @@ impl Cluster {
             done: row.done.reading.clone(),
             found,
         };
-        let reading = self.tasks.spawn_blocking("read records", move || reader.run(pieces));
+        let reading = self.cluster.tasks.spawn_blocking("read records", move || reader.run(pieces));
         let reading = async { reading.await.map_err(|_| stopping()) };
         let putting = async {
             while let Some(step) = steps.recv().await {
@@ -238,14 +239,14 @@ impl Cluster {
     }
 
     fn is_cancelling(&self, id: BackupIdRow) -> bool {
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         let row = state.transfers.get(&id);
         row.is_none_or(|row| row.state != TransferStateRow::Running)
     }
 
     /// The table, by the newest catalog. Another one with the same name does not count.
     fn filled_table(&self, work: &BulkPut) -> Result<Arc<Table>, Trouble> {
-        let table = self.catalog.table(&work.table_name);
+        let table = self.cluster.catalog.table(&work.table_name);
         let table = table.filter(|table| table.row.table_id == work.table_id && table.is_active());
         table.ok_or_else(|| {
             Trouble::new("DynamoDBResourceNotFoundException", "The table was deleted")

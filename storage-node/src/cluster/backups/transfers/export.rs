@@ -33,16 +33,17 @@ use super::bucket::{Bucket, Trouble, encryption};
 use super::ended;
 use crate::backup_files::manifest::PartitionFiles;
 use crate::backup_files::merge::Merge;
+use crate::cluster::backups::Backups;
+use crate::cluster::backups::describe::table_uuid;
 use crate::cluster::backups::driver::Done;
-use crate::cluster::backups::patience::{Failure, Later, Obstacle, Patience, persist};
+use crate::cluster::backups::retry::{Failure, Later, Obstacle, Patience, persist};
 use crate::cluster::backups::source::{Source, last_of};
 use crate::cluster::backups::window::cut_at;
 use crate::cluster::catalog::rows::{
     ArchiveRow, BackupIdRow, TransferCountsRow, TransferKind, TransferRow, TransferWorkRow,
 };
-use crate::cluster::control::{seconds, table_uuid};
-use crate::cluster::handle::Cluster;
-use crate::cluster::routing::REQUEST_TIMEOUT;
+use crate::cluster::core::routing::REQUEST_TIMEOUT;
+use crate::cluster::tables::describe::seconds;
 use crate::types::Hlc;
 
 /// Partitions that are merged side by side, for each export.
@@ -95,13 +96,13 @@ enum Stop {
     Obstacle(Obstacle),
 }
 
-impl Cluster {
+impl Backups {
     /// Does the work of an export, or begins anew with it.
     pub(in crate::cluster::backups) async fn run_export(
         &self,
         id: BackupIdRow,
     ) -> Result<Done, Later> {
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         let Some(row) = state.transfers.get(&id) else { return Ok(Done::default()) };
         let outcome = self.export(row).await;
         let table = &row.table_name;
@@ -109,7 +110,7 @@ impl Cluster {
             Ok(done) => tracing::info!(table, items = done.items, "a table is exported"),
             Err(trouble) => tracing::warn!(table, reason = trouble.text, "an export has failed"),
         }
-        let end = ended(self.now_millis(), &outcome);
+        let end = ended(self.cluster.now_millis(), &outcome);
         self.metrics.transfers.ended(TransferKind::Export, &end);
         self.change_transfer(id, |row| {
             row.seen = outcome.unwrap_or_default();
@@ -169,7 +170,7 @@ impl Cluster {
             let (body, file) = empty.map_err(|error| Failure(error.to_string()))?;
             files.push(export.put_data(0, 0, Exported { body, file }).await?);
         }
-        export.finish(&row, self.now_millis(), counts, &files).await?;
+        export.finish(&row, self.cluster.now_millis(), counts, &files).await?;
         Ok(counts)
     }
 
@@ -269,10 +270,10 @@ impl Cluster {
     /// Waits for [`first_copy`].
     async fn first_copy_behind(&self, table_id: u128, cut: Hlc) -> Result<Hlc, Trouble> {
         let gone = || Trouble::new("InternalFailure", "point-in-time recovery was switched off");
-        let mut versions = self.catalog.versions();
+        let mut versions = self.cluster.catalog.versions();
         let until = Instant::now() + FIRST_COPY_WITHIN;
         loop {
-            let state = self.catalog.current();
+            let state = self.cluster.catalog.current();
             let archive = state.archives.get(&table_id).ok_or_else(gone)?;
             if let Some(first) = first_copy(archive, cut) {
                 return Ok(first);
@@ -292,9 +293,9 @@ impl Cluster {
     async fn exported_source(&self, row: &TransferRow, period: Period) -> Result<Source, Trouble> {
         let mut patience = Patience::new();
         // The archive of a deleted table is complete.
-        while let Some(table) = self.catalog.current().table_by_id(row.table_id).cloned() {
+        while let Some(table) = self.cluster.catalog.current().table_by_id(row.table_id).cloned() {
             let deadline = Instant::now() + REQUEST_TIMEOUT;
-            match self.table_archived_through(&table, period.cut, deadline).await {
+            match self.archive.table_archived_through(&table, period.cut, deadline).await {
                 Ok(archived) if archived.through >= period.cut || archived.has_gap => break,
                 Ok(_) => {
                     let reason = "changes wait for the backup store".to_owned();

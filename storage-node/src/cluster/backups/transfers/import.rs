@@ -1,7 +1,7 @@
 //! Filling a new table from files.
 //!
 //! The files are cut into parts of about the same size. Each part has a thread that parses its files, checks the items as PutItem does,
-//! and gathers them by partition. They go into the table by [`Cluster::load`], past the request path.
+//! and gathers them by partition. They go into the table by [`Backups::load`], past the request path.
 //!
 //! Bad rows are counted and listed. The import then ends as FAILED, as in DynamoDB, and the table stays with all others. If a file
 //! vanishes, or nothing at all can be read, the table goes, so that the next import can have its name.
@@ -25,18 +25,18 @@ use self::parse::{Parsed, Parser};
 use super::bucket::{Bucket, Trouble, stopping};
 use super::faults::FaultList;
 use super::files::{PIECES_AHEAD, fetch, find_files, read_options, table_keys};
+use super::plan::ended_import;
 use super::{NOTE_EVERY, ended};
 use crate::backup_files::StoredFile;
+use crate::cluster::backups::Backups;
 use crate::cluster::backups::driver::Done;
 use crate::cluster::backups::load::Batches;
-use crate::cluster::backups::patience::{Later, persist};
+use crate::cluster::backups::retry::{Later, persist};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{
     BackupIdRow, TransferCountsRow, TransferKind, TransferProgressRow, TransferRow,
     TransferStateRow,
 };
-use crate::cluster::control::ended_import;
-use crate::cluster::handle::Cluster;
 
 /// Bytes of files that one thread reads before it takes the next part: so many that the parts fill whole batches, and so few that the
 /// next leader repeats little.
@@ -62,20 +62,20 @@ struct Import {
     seen: Arc<Mutex<TransferCountsRow>>,
 }
 
-impl Cluster {
+impl Backups {
     /// Does the work of an import, or goes on with it.
     pub(in crate::cluster::backups) async fn run_import(
         &self,
         id: BackupIdRow,
     ) -> Result<Done, Later> {
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         let Some(row) = state.transfers.get(&id) else { return Ok(Done::default()) };
         let (table, outcome) = (&row.table_name, self.import(row).await);
         let (seen, keeps_table) = match &outcome {
             Ok(seen) => (*seen, true),
             Err(_) => (row.seen, false),
         };
-        let mut state = ended(self.now_millis(), &outcome);
+        let mut state = ended(self.cluster.now_millis(), &outcome);
         if let TransferStateRow::Ended { failure, .. } = &mut state
             && keeps_table
             && seen.failed > 0
@@ -101,14 +101,14 @@ impl Cluster {
 
     async fn import(&self, row: &TransferRow) -> Result<TransferCountsRow, Trouble> {
         let request = ImportTableRequest::parse(row.request.as_bytes())?;
-        let table = self.catalog.table(&row.table_name);
+        let table = self.cluster.catalog.table(&row.table_name);
         let table = table.filter(|table| table.row.extras.loading == Some(row.job()));
         let table =
             table.ok_or_else(|| Trouble::new("InternalFailure", "the new table was removed"))?;
         let source = &request.s3_bucket_source;
         let bucket = self.bucket(&source.s3_bucket, None).await?;
         let files = find_files(&bucket, source.s3_key_prefix.as_deref(), &row.done.through).await?;
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         let import = Import {
             id: row.id,
             job: row.job(),
@@ -205,7 +205,7 @@ impl Cluster {
             seen: Arc::clone(&import.seen),
             noted: TransferCountsRow::default(),
         };
-        let parsing = self.tasks.spawn_blocking("parse items", move || parser.run(pieces));
+        let parsing = self.cluster.tasks.spawn_blocking("parse items", move || parser.run(pieces));
         let parsing = async { parsing.await.unwrap_or_else(|_| Err(stopping())) };
         let loading =
             async { Ok::<_, Trouble>(self.load(&import.table, import.job, to_load).await?) };

@@ -13,13 +13,14 @@ use stator_model::table::table_name_of;
 use tokio::time::Instant;
 
 use super::faults;
+use super::plan::{TransferOrder, json_text};
+use crate::cluster::backups::Backups;
 use crate::cluster::catalog::rows::{ClusterRow, TransferKind, TransferRow};
-use crate::cluster::control::{TransferOrder, json_text, seconds};
-use crate::cluster::handle::Cluster;
 use crate::cluster::message::ControlOperation;
+use crate::cluster::tables::describe::seconds;
 use crate::formats::message::encode;
 
-impl Cluster {
+impl Backups {
     /// Begins an export. Returns the answer of ExportTableToPointInTime.
     ///
     /// # Errors
@@ -29,8 +30,8 @@ impl Cluster {
         request: &ExportTableToPointInTimeRequest,
         deadline: Instant,
     ) -> Result<Bytes, ApiError> {
-        self.barrier(deadline).await?;
-        let (state, now) = (self.catalog.current(), self.now_millis());
+        self.cluster.barrier(deadline).await?;
+        let (state, now) = (self.cluster.catalog.current(), self.cluster.now_millis());
         // What can be exported may have changed since the first request.
         if let Some(row) = state.repeated_export(request, now)?
             && let Some(cluster) = &state.cluster
@@ -39,7 +40,7 @@ impl Cluster {
             return Ok(ExportTableToPointInTimeResponse { export_description }.to_json().into());
         }
         let name = table_name_of(&request.table_arn);
-        let table = self.catalog.table(name).filter(|table| table.is_active());
+        let table = self.cluster.catalog.table(name).filter(|table| table.is_active());
         let table = table.ok_or_else(|| backup_table_not_found(&request.table_arn))?;
         let incremental = request.incremental_export_specification.unwrap_or_default();
         let recovery = match incremental.export_from_time.or(request.export_time) {
@@ -112,7 +113,7 @@ impl Cluster {
         order: &TransferOrder,
         deadline: Instant,
     ) -> Result<Bytes, ApiError> {
-        self.control(ControlOperation::Transfer, encode(order), deadline).await
+        self.cluster.control(ControlOperation::Transfer, encode(order), deadline).await
     }
 
     /// The answer of DescribeExport, by this node's catalog.
@@ -156,7 +157,7 @@ impl Cluster {
         arn: &str,
         describe: impl FnOnce(&TransferRow, &ClusterRow) -> Result<T, ApiError>,
     ) -> Option<Result<T, ApiError>> {
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         Some(describe(state.transfer(kind, arn)?, state.cluster.as_deref()?))
     }
 
@@ -208,7 +209,7 @@ impl Cluster {
         table: Option<&str>,
         describe: impl Fn(&TransferRow, &ClusterRow) -> Result<T, ApiError>,
     ) -> Vec<T> {
-        let state = self.catalog.current();
+        let state = self.cluster.catalog.current();
         let Some(cluster) = state.cluster.as_deref() else { return Vec::new() };
         let rows = state.transfers_of(kind);
         let rows =

@@ -16,8 +16,9 @@ use stator_model::operations::{
 };
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::handle::{Cluster, Upkeep};
+use crate::cluster::Database;
 use crate::cluster::message::ControlOperation;
+use crate::cluster::options::Upkeep;
 use crate::cluster::testing::{TestNodes, simulate, write};
 use crate::engine::Keyspace;
 use crate::formats::FormatLevel;
@@ -56,19 +57,19 @@ async fn begin(seed: u64) -> TestNodes {
     let table = nodes.create_table("orders").await;
     for number in 0..ITEMS {
         let put = write(&table, &format!("k{number}"), Some(&[("v", "1")]));
-        nodes.nodes[0].write(&put, soon()).await.unwrap();
+        nodes.nodes[0].items.write(&put, soon()).await.unwrap();
     }
     let body = bytes(&json!({
         "TableName": "orders",
         "PointInTimeRecoverySpecification": {"PointInTimeRecoveryEnabled": true},
     }));
     let operation = ControlOperation::UpdateContinuousBackups;
-    accepted(|deadline| nodes.nodes[0].control(operation, body.clone(), deadline)).await;
+    accepted(|deadline| nodes.nodes[0].cluster.control(operation, body.clone(), deadline)).await;
     nodes
 }
 
 /// Cuts the leader of the catalog off, which does the work. Returns its place, and a node that is still connected.
-fn cut_worker_off(nodes: &TestNodes) -> (usize, &Arc<Cluster>) {
+fn cut_worker_off(nodes: &TestNodes) -> (usize, &Arc<Database>) {
     let leader = nodes.leader_of(GroupId::META).unwrap();
     let at = nodes.nodes.iter().position(|node| Arc::ptr_eq(node, &leader)).unwrap();
     nodes.cut_off(at, true);
@@ -95,12 +96,12 @@ async fn export(nodes: &TestNodes) -> String {
     let arn = nodes.table("orders").await.arn.clone();
     let request = json!({"TableArn": arn, "S3Bucket": "bucket"});
     let request = ExportTableToPointInTimeRequest::parse(&bytes(&request)).unwrap();
-    let answer = accepted(|deadline| nodes.nodes[0].export_table(&request, deadline)).await;
+    let answer = accepted(|deadline| nodes.nodes[0].backups.export_table(&request, deadline)).await;
     let answer: Value = serde_json::from_slice(&answer).unwrap();
     let arn = text(&answer, "/ExportDescription/ExportArn").to_owned();
     let (cut, node) = cut_worker_off(nodes);
     // The node may not know of it yet.
-    let described = || node.describe_export(&arn).ok();
+    let described = || node.backups.describe_export(&arn).ok();
     let has_ended = || described().is_some_and(|it| it.export_status != ExportStatus::InProgress);
     nodes.eventually("exported", has_ended).await;
     nodes.cut_off(cut, false);
@@ -126,11 +127,12 @@ fn items_leave_a_table_and_come_back_although_leaders_are_cut_off() {
             },
         });
         let request = ImportTableRequest::parse(&bytes(&request)).unwrap();
-        let answer = accepted(|deadline| nodes.nodes[0].import_table(&request, deadline)).await;
+        let answer =
+            accepted(|deadline| nodes.nodes[0].backups.import_table(&request, deadline)).await;
         let answer: Value = serde_json::from_slice(&answer).unwrap();
         let arn = text(&answer, "/ImportTableDescription/ImportArn").to_owned();
         let (cut, node) = cut_worker_off(&nodes);
-        let described = || node.describe_import(&arn).ok();
+        let described = || node.backups.describe_import(&arn).ok();
         let has_ended =
             || described().is_some_and(|it| it.import_status != ImportStatus::InProgress);
         nodes.eventually("imported", has_ended).await;
@@ -160,11 +162,12 @@ fn a_bulk_put_ends_under_the_next_leader() {
             "OutputS3Configuration": {"S3Bucket": "bucket", "S3KeyPrefix": "out", "OutputType": ["ERROR", "CONDITION_CHECK_FAILURE"]},
         });
         let request = StartBulkPutItemsRequest::parse(&bytes(&request)).unwrap();
-        let answer = accepted(|deadline| nodes.nodes[0].start_bulk_put(&request, deadline)).await;
+        let answer =
+            accepted(|deadline| nodes.nodes[0].backups.start_bulk_put(&request, deadline)).await;
         let answer: Value = serde_json::from_slice(&answer).unwrap();
         let arn = text(&answer, "/BulkOperationDescription/BulkOperationArn").to_owned();
         let (cut, node) = cut_worker_off(&nodes);
-        let described = || node.describe_bulk_put(&arn).ok();
+        let described = || node.backups.describe_bulk_put(&arn).ok();
         let has_ended = || described().is_some_and(|it| it.bulk_operation_status.is_final());
         nodes.eventually("put", has_ended).await;
         nodes.cut_off(cut, false);

@@ -323,6 +323,13 @@ pub fn job_key(job: u128) -> Bytes {
     prefixed(JOB, &job.to_be_bytes())
 }
 
+impl JobRow {
+    pub(in crate::cluster) fn restore(&self) -> Option<&RestoreRow> {
+        let JobWorkRow::Restore(restore) = &self.work;
+        Some(restore)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -47,7 +47,7 @@ pub struct ArchiveReaderRow {
 
 impl TableRow {
     /// Begins a span of the archive, or ends the archive, in a change of the catalog that makes `version`. Afterwards the
-    /// partitions are told (`readers/tell.rs`). The table stays active.
+    /// partitions are told (`tables/readers.rs`). The table stays active.
     pub fn set_archive(&mut self, archive: Option<ArchiveReaderRow>, version: u64) {
         if self.extras.archive == archive {
             return;

@@ -13,15 +13,17 @@ use super::evaluate::{Room, evaluate_page};
 use super::source::Fetch;
 use super::{PageQuery, PageSource, PageTexts};
 use crate::cluster::catalog::rows::PartitionRow;
+use crate::cluster::core::Cluster;
+use crate::cluster::core::routing::{Routed, deadline_in};
 use crate::cluster::group::stage::check_whole;
-use crate::cluster::handle::Cluster;
+use crate::cluster::items::Items;
 use crate::cluster::message::{DataAnswer, DataRequest, PageMessage, PageOutcome, Refusal};
-use crate::cluster::routing::{Routed, deadline_in};
 use crate::replication::GroupId;
 use crate::table::codec::{attributes_to_bytes, decode_attributes};
 use crate::table::keys::KeyRange;
 
 pub(super) struct RoutedPage<'a> {
+    pub(super) items: &'a Items,
     pub(super) query: &'a PageQuery,
     pub(super) source: PageSource<'a>,
     pub(super) partition: &'a PartitionRow,
@@ -29,7 +31,7 @@ pub(super) struct RoutedPage<'a> {
     pub(super) room: Room,
 }
 
-impl Cluster {
+impl Items {
     async fn page_here(
         &self,
         partition: &PartitionRow,
@@ -39,16 +41,16 @@ impl Cluster {
         fetch: Option<Fetch<'_>>,
         deadline: Instant,
     ) -> Result<PageOutcome, Refusal> {
-        let local = self.local_group(GroupId(partition.group_id))?;
+        let local = self.cluster.local_group(GroupId(partition.group_id))?;
         if query.consistent {
             local.replica.read_index(deadline).await?;
             local.lead()?.check(partition)?;
         }
         if let Bound::Included(key) | Bound::Excluded(key) = &range.0 {
-            self.loads.read(partition.partition_id, key);
+            self.throughput.traffic.read(partition.partition_id, key);
         }
         // One snapshot, so that the entries of an index fit their items.
-        let state = self.engine.snapshot();
+        let state = self.cluster.engine.snapshot();
         check_whole(&*state, local.replica.id(), partition.partition_id, partition.epoch)?;
         let outcome = evaluate_page(&*state, range, query, room, fetch).await;
         if !query.consistent {
@@ -64,7 +66,7 @@ impl Cluster {
     ) -> Result<PageOutcome, Refusal> {
         let deadline = deadline_in(message.deadline_millis);
         let (table, partition) =
-            self.resolve_route(&message.table, message.route, deadline).await?;
+            self.cluster.resolve_route(&message.table, message.route, deadline).await?;
         let fetch = match message.fetch_for_index {
             None => None,
             Some(index) => Some(Fetch {
@@ -99,9 +101,9 @@ impl Routed for RoutedPage<'_> {
         !self.query.consistent
     }
 
-    async fn local(&self, cluster: &Cluster, deadline: Instant) -> Result<PageOutcome, Refusal> {
+    async fn local(&self, _: &Cluster, deadline: Instant) -> Result<PageOutcome, Refusal> {
         let (query, fetch) = (self.query, self.source.fetch());
-        cluster.page_here(self.partition, &self.range, query, self.room, fetch, deadline).await
+        self.items.page_here(self.partition, &self.range, query, self.room, fetch, deadline).await
     }
 
     fn request(&self, deadline_millis: u32) -> DataRequest {

@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep};
 
 use super::clients::{NAME, append, control, create, delete, query, scan, soon, source};
 use crate::cluster::catalog::rows::Cuts;
-use crate::cluster::handle::Upkeep;
 use crate::cluster::message::ControlOperation;
+use crate::cluster::options::Upkeep;
 use crate::cluster::testing::{TestNodes, simulate};
 use crate::cluster::{PageQuery, PartitionLimits};
 use crate::formats::FormatLevel;
@@ -29,14 +29,16 @@ fn large_partitions_split_and_merge_again_when_their_items_are_gone() {
     simulate(async {
         let nodes = start(FormatLevel::RESHAPES, 1_000, 1_000_000, 50).await;
         let (table, node) = (create(&nodes, true, false).await, &nodes.nodes[0]);
-        let count = || node.catalog.table(NAME).unwrap().row.partitions.len();
+        let count = || node.cluster.catalog.table(NAME).unwrap().row.partitions.len();
         let writes: Vec<_> = (0..250).map(|pk| append(&table, (pk, 0), pk)).collect();
-        join_all(writes.iter().map(|write| node.write(write, soon()))).await;
+        join_all(writes.iter().map(|write| node.items.write(write, soon()))).await;
         nodes.eventually("split", || count() >= 8).await;
         assert_eq!(scan(node, source(&table, None)).await.len(), 250);
-        nodes.eventually("counted", || node.sizes().of(table.row.storage_id).items == 250).await;
+        nodes
+            .eventually("counted", || node.cluster.sizes().of(table.row.storage_id).items == 250)
+            .await;
         let writes: Vec<_> = (3..250).map(|pk| delete(&table, (pk, 0))).collect();
-        join_all(writes.iter().map(|write| node.write(write, soon()))).await;
+        join_all(writes.iter().map(|write| node.items.write(write, soon()))).await;
         nodes.eventually("merged", || count() == 4).await;
         assert_eq!(scan(node, source(&table, Some("by-x"))).await.len(), 3);
         nodes.stop().await;
@@ -51,11 +53,12 @@ fn a_hot_partition_key_is_split_by_sort_key_unless_the_table_has_a_local_index()
             let (table, node) = (create(&nodes, has_local, false).await, &nodes.nodes[0]);
             let until = Instant::now() + Duration::from_secs(4);
             for sk in 0..40 {
-                node.write(&append(&table, (0, sk), 0), soon()).await.unwrap();
+                node.items.write(&append(&table, (0, sk), 0), soon()).await.unwrap();
             }
             let client = || async {
                 while Instant::now() < until {
-                    node.write(&append(&table, (0, nodes.random.below(40)), 0), soon())
+                    node.items
+                        .write(&append(&table, (0, nodes.random.below(40)), 0), soon())
                         .await
                         .unwrap();
                 }
@@ -85,7 +88,7 @@ fn warm_throughput_makes_partitions_and_groups_ahead_of_time_but_not_on_the_firs
             let nodes = start(level, 1 << 30, 1_000, 1_000).await;
             let (table, node) = (create(&nodes, false, false).await, &nodes.nodes[0]);
             for pk in 0..20 {
-                node.write(&append(&table, (pk, 0), pk), soon()).await.unwrap();
+                node.items.write(&append(&table, (pk, 0), pk), soon()).await.unwrap();
             }
             let warm = json!({"ReadUnitsPerSecond": 12_000, "WriteUnitsPerSecond": 16_000});
             control(
@@ -95,14 +98,17 @@ fn warm_throughput_makes_partitions_and_groups_ahead_of_time_but_not_on_the_firs
             )
             .await;
             let used = || {
-                let all = &node.catalog.table(NAME).unwrap().row.partitions;
+                let all = &node.cluster.catalog.table(NAME).unwrap().row.partitions;
                 (all.len(), all.iter().map(|row| row.group_id).collect::<BTreeSet<_>>().len())
             };
             nodes.eventually("spread", || used() == (partitions, groups)).await;
             sleep(Duration::from_secs(3)).await;
-            let settled = node.catalog.current().version;
+            let settled = node.cluster.catalog.current().version;
             sleep(Duration::from_secs(2)).await;
-            assert_eq!((used(), node.catalog.current().version), ((partitions, groups), settled));
+            assert_eq!(
+                (used(), node.cluster.catalog.current().version),
+                ((partitions, groups), settled)
+            );
             assert!(nodes.leader_of(GroupId(u32::try_from(groups).unwrap())).is_some());
             assert_eq!(scan(node, source(&table, None)).await.len(), 20);
             nodes.stop().await;

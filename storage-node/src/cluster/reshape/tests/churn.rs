@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::clients::NAME;
 use super::history::{History, number_in};
 use crate::cluster::backups::tests::moments::{check_moments, restorable, switch_recovery_on};
-use crate::cluster::group::close::faults::{self, Fault};
+use crate::cluster::faults::{self, Fault};
 use crate::cluster::testing::churn::{Churn, Counts};
 use crate::cluster::testing::{Guarding, Surroundings, TestNodes, assert_repeats, simulate};
 use crate::cluster::{PartitionLimits, Upkeep};
@@ -42,7 +42,7 @@ async fn run(seed: u64, fault: Option<Fault>) -> (Vec<String>, Counts) {
         first_moment = Some(restorable(&history.nodes, &history.first_table, Hlc::ZERO).await);
     }
     // No crash takes the first items from a replica, so even eventually consistent reads find them.
-    history.nodes.nodes.iter().for_each(|node| node.engine.persist().unwrap());
+    history.nodes.nodes.iter().for_each(|node| node.cluster.engine.persist().unwrap());
     history.until = Instant::now() + HISTORY;
     faults::set(fault);
     let clients = join_all((0..CLIENTS).map(|_| history.client(CLIENT_PAUSE)));

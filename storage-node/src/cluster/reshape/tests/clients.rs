@@ -12,11 +12,10 @@ use stator_model::value::{AttributeValue, Item};
 use tokio::time::Instant;
 
 use crate::cluster::catalog::Table;
-use crate::cluster::handle::Cluster;
 use crate::cluster::items::write_message::{from_message, to_message};
 use crate::cluster::message::{ControlOperation, WriteMessageAction};
 use crate::cluster::testing::TestNodes;
-use crate::cluster::{ItemWrite, PageQuery, PageSource, WriteTexts};
+use crate::cluster::{Database, ItemWrite, PageQuery, PageSource, WriteTexts};
 use crate::table::codec::attributes_to_bytes;
 use crate::table::keys::{item_key, partition_key_prefix, query_range};
 use crate::table::{ReturnValues, WriteAction, WriteOperation};
@@ -32,7 +31,7 @@ pub(super) fn soon() -> Instant {
 }
 
 pub(super) async fn control(nodes: &TestNodes, operation: ControlOperation, body: Value) {
-    nodes.nodes[0].control(operation, Bytes::from(body.to_string()), soon()).await.unwrap();
+    nodes.nodes[0].cluster.control(operation, Bytes::from(body.to_string()), soon()).await.unwrap();
 }
 
 /// With the global index `by-g`, and perhaps the local index `by-x` and a stream.
@@ -128,7 +127,7 @@ pub(super) fn source<'a>(table: &'a Table, index: Option<&str>) -> PageSource<'a
 /// The items of one partition key, from the table or its local index. A page that is short of time ends early, so this follows
 /// `LastEvaluatedKey` as a client does. With a limit, it reads one page.
 pub(super) async fn query(
-    node: &Cluster,
+    node: &Database,
     source: PageSource<'_>,
     pk: u64,
     query: &PageQuery,
@@ -138,7 +137,7 @@ pub(super) async fn query(
     let mut range = query_range(&partition_key_prefix(source.storage_id(), hash, &text(pk)), None);
     let mut lists = Vec::new();
     loop {
-        let page = node.query(source, hash, range.clone(), query, deadline).await?;
+        let page = node.items.query(source, hash, range.clone(), query, deadline).await?;
         lists.extend(lists_in(&page.items_json));
         let Some(last) = page.last_key.filter(|_| query.limit.is_none()) else {
             return Ok(lists);
@@ -154,9 +153,9 @@ pub(super) async fn query(
 }
 
 /// All items, in the order of their keys' numbers.
-pub(super) async fn scan(node: &Cluster, source: PageSource<'_>) -> Vec<(Key, Vec<u64>)> {
+pub(super) async fn scan(node: &Database, source: PageSource<'_>) -> Vec<(Key, Vec<u64>)> {
     let query = PageQuery { consistent: source.index.is_none(), ..PageQuery::default() };
-    let page = node.scan(source, (0, u64::MAX), None, &query, soon()).await.unwrap();
+    let page = node.items.scan(source, (0, u64::MAX), None, &query, soon()).await.unwrap();
     assert_eq!(page.last_key, None);
     let mut lists = lists_in(&page.items_json);
     lists.sort();

@@ -11,17 +11,17 @@ use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{
     FORMING_KEY, FormingRow, GroupRow, Row as _, TableRow, group_key, table_key,
 };
-use crate::cluster::control::Change;
-use crate::cluster::control::reshape_plan::Shape;
-use crate::cluster::handle::running::Entered;
+use crate::cluster::core::change::Change;
 use crate::cluster::items::write_message::to_message;
 use crate::cluster::message::transactions::{
     ActionMessage, Attempt, PrepareMessage, Prepared, RunMessage, TransactionRequest,
 };
 use crate::cluster::message::{DataAnswer, DataRequest, Refusal};
+use crate::cluster::reshape::plan::Shape;
 use crate::cluster::testing::{TestNodes, ask_for_group, simulate};
 use crate::cluster::transactions::TransactionToken;
-use crate::cluster::{Cluster, ItemWrite, PartitionLimits, TransactAction, TransactWrite, Upkeep};
+use crate::cluster::transactions::running::Entered;
+use crate::cluster::{Database, ItemWrite, PartitionLimits, TransactAction, TransactWrite, Upkeep};
 use crate::formats::FormatLevel;
 use crate::replication::{GroupId, RequestId};
 
@@ -38,10 +38,16 @@ async fn grown(has_stream: bool) -> (TestNodes, Arc<Table>) {
     create(&nodes, false, has_stream).await;
     nodes.join("node-4", "rack-1").await;
     let deadline = soon();
-    while !nodes.nodes[0].catalog.current().receiving_groups().any(|group| group == SURPLUS.0) {
+    while !nodes.nodes[0]
+        .cluster
+        .catalog
+        .current()
+        .receiving_groups()
+        .any(|group| group == SURPLUS.0)
+    {
         assert!(Instant::now() < deadline, "the cluster has not got its groups");
         if let Some(meta) = nodes.leader_of(GroupId::META) {
-            let state = meta.catalog.current();
+            let state = meta.cluster.catalog.current();
             if state.forming.is_none() && state.next_group_id() <= SURPLUS.0 {
                 ask_for_group(&meta, &state).await;
             }
@@ -65,8 +71,8 @@ fn transaction(table: &Arc<Table>, number: u64, token: Option<&str>) -> Transact
 }
 
 async fn shrink(nodes: &TestNodes) {
-    nodes.nodes[0].remove_node("node-4", soon()).await.unwrap();
-    let state = || nodes.nodes[0].catalog.current();
+    nodes.nodes[0].membership.remove_node("node-4", soon()).await.unwrap();
+    let state = || nodes.nodes[0].cluster.catalog.current();
     nodes.eventually("left", || state().nodes.len() == 3).await;
     let is_empty =
         || state().tables[NAME].all_partitions().all(|(_, row)| row.group_id != SURPLUS.0);
@@ -74,7 +80,7 @@ async fn shrink(nodes: &TestNodes) {
 }
 
 fn is_gone(nodes: &TestNodes) -> bool {
-    nodes.nodes.iter().all(|node| !node.replication.held_groups().contains(&SURPLUS))
+    nodes.nodes.iter().all(|node| !node.cluster.replication.held_groups().contains(&SURPLUS))
 }
 
 fn message_of(write: &ItemWrite, table: &Table) -> ActionMessage {
@@ -90,7 +96,7 @@ async fn lock(nodes: &TestNodes, table: &Arc<Table>, attempt: Attempt) {
     let (group, coordinator) = (partition.group_id, SURPLUS.0);
     let message =
         PrepareMessage { group, attempt, coordinator, actions: vec![action], deadline_millis: 0 };
-    let prepared = nodes.nodes[0].route(&message, soon()).await.unwrap();
+    let prepared = nodes.nodes[0].cluster.route(&message, soon()).await.unwrap();
     assert!(matches!(prepared, Prepared::Locked { .. }), "{prepared:?}");
 }
 
@@ -100,20 +106,20 @@ fn a_group_ends_when_a_node_has_left_and_requests_that_name_it_go_on() {
         let (nodes, old) = grown(false).await;
         let node = &nodes.nodes[0];
         let with_token = transaction(&old, 1, Some("first"));
-        assert!(!node.transact_write(&with_token, soon()).await.unwrap().replayed);
+        assert!(!node.transactions.transact_write(&with_token, soon()).await.unwrap().replayed);
         shrink(&nodes).await;
         nodes.eventually("ended", || is_gone(&nodes)).await;
-        let groups = node.cluster_status().await.groups;
+        let groups = node.cluster.cluster_status().await.groups;
         assert!(groups.iter().map(|group| group.group_id).eq(0..SURPLUS.0), "{groups:?}");
 
-        assert!(node.transact_write(&with_token, soon()).await.unwrap().replayed);
+        assert!(node.transactions.transact_write(&with_token, soon()).await.unwrap().replayed);
         // A message of its last leader comes late.
         lock(&nodes, &old, Attempt { record: 5, term: 1, number: 1 }).await;
         sleep(Duration::from_secs(3)).await;
         let without_token = transaction(&old, 2, None);
-        node.transact_write(&without_token, soon()).await.unwrap();
+        node.transactions.transact_write(&without_token, soon()).await.unwrap();
         for action in transaction(&old, 3, None).actions {
-            node.write(&action.write, soon()).await.unwrap();
+            node.items.write(&action.write, soon()).await.unwrap();
         }
         let lists: BTreeSet<_> = scan(node, source(&old, None)).await.into_iter().collect();
         assert_eq!(lists, (0..ITEMS).map(|pk| ((pk, 0), vec![1, 2, 3])).collect());
@@ -127,13 +133,20 @@ fn a_group_stays_while_it_runs_a_transaction_and_a_node_that_was_away_removes_it
         let (nodes, table) = grown(false).await;
         // Whichever of them leads the group.
         let attempt = Attempt { record: 5, term: 1, number: 1 };
-        let enter = |node: &Arc<Cluster>| node.running.enter(SURPLUS.0, attempt, 1, 1);
+        let enter =
+            |node: &Arc<Database>| node.transactions.running.enter(SURPLUS.0, attempt, 1, 1);
         let running: Vec<Entered> = nodes.nodes.iter().map(enter).collect();
         shrink(&nodes).await;
-        nodes.eventually("vacated", || nodes.nodes[0].catalog.current().is_vacated(SURPLUS)).await;
+        nodes
+            .eventually("vacated", || nodes.nodes[0].cluster.catalog.current().is_vacated(SURPLUS))
+            .await;
         sleep(Duration::from_secs(3)).await;
-        assert!(!nodes.nodes[0].catalog.current().has_ended(SURPLUS));
-        nodes.nodes[0].transact_write(&transaction(&table, 1, None), soon()).await.unwrap();
+        assert!(!nodes.nodes[0].cluster.catalog.current().has_ended(SURPLUS));
+        nodes.nodes[0]
+            .transactions
+            .transact_write(&transaction(&table, 1, None), soon())
+            .await
+            .unwrap();
         // From a router that has to keep its coordinator, because an attempt had no answer.
         let actions = transaction(&table, 2, None).actions;
         let newest = nodes.table(NAME).await;
@@ -147,17 +160,22 @@ fn a_group_stays_while_it_runs_a_transaction_and_a_node_that_was_away_removes_it
         };
         let (run, leader) =
             (DataRequest::Transaction(TransactionRequest::Run(run)), nodes.leader_of(SURPLUS));
-        let answer = nodes.nodes[0].call(leader.unwrap().node_id(), &run, soon()).await;
+        let answer =
+            nodes.nodes[0].cluster.call(leader.unwrap().cluster.node_id(), &run, soon()).await;
         assert!(matches!(answer, Ok(DataAnswer::Refused(Refusal::StaleRoute))), "{answer:?}");
 
-        let away = nodes.nodes[2].node_id();
+        let away = nodes.nodes[2].cluster.node_id();
         nodes.crash(&[away]).await;
         drop(running);
-        nodes.eventually("ended", || nodes.nodes[0].catalog.current().has_ended(SURPLUS)).await;
+        nodes
+            .eventually("ended", || nodes.nodes[0].cluster.catalog.current().has_ended(SURPLUS))
+            .await;
         let back = nodes.restart(away).await;
-        assert!(back.replication.held_groups().contains(&SURPLUS));
-        nodes.eventually("removed", || !back.replication.held_groups().contains(&SURPLUS)).await;
-        nodes.eventually("ready", || back.obstacle().is_none()).await;
+        assert!(back.cluster.replication.held_groups().contains(&SURPLUS));
+        nodes
+            .eventually("removed", || !back.cluster.replication.held_groups().contains(&SURPLUS))
+            .await;
+        nodes.eventually("ready", || back.status.obstacle().is_none()).await;
         nodes.stop().await;
     });
 }
@@ -172,7 +190,10 @@ async fn form_in_vain(nodes: &TestNodes, group_id: u32, table: Option<TableRow>)
     rows.extend(table.map(|row| (table_key(&row.name), Some(row.encode()))));
     let meta = nodes.leader_of(GroupId::META).unwrap();
     let change = Change::of_rows(rows, Vec::new());
-    meta.change_catalog(RequestId(meta.request_id()), soon(), |_, _| Ok(change)).await.unwrap();
+    meta.cluster
+        .change_catalog(RequestId(meta.cluster.request_id()), soon(), |_, _| Ok(change))
+        .await
+        .unwrap();
 }
 
 #[test]
@@ -183,7 +204,7 @@ fn a_new_group_is_not_given_up_while_a_table_has_a_partition_in_it() {
         row.partitions[0].group_id = group_id;
         form_in_vain(&nodes, group_id, Some(row)).await;
         sleep(Duration::from_secs(30)).await;
-        let state = nodes.nodes[0].catalog.current();
+        let state = nodes.nodes[0].cluster.catalog.current();
         assert!(state.groups.contains_key(&group_id) && state.ending.is_empty());
         nodes.stop().await;
     });
@@ -197,10 +218,10 @@ fn a_new_group_that_gets_no_leader_without_its_missing_founders_is_given_up() {
         form_in_vain(&nodes, group_id, None).await;
         let is_given_up = || {
             let (first, group) = (&nodes.nodes[0], GroupId(group_id));
-            let state = first.catalog.current();
+            let state = first.cluster.catalog.current();
             state.forming.is_none()
                 && state.has_ended(group)
-                && !first.replication.held_groups().contains(&group)
+                && !first.cluster.replication.held_groups().contains(&group)
         };
         nodes.eventually("given up", is_given_up).await;
         nodes.stop().await;
@@ -211,10 +232,14 @@ fn a_new_group_that_gets_no_leader_without_its_missing_founders_is_given_up() {
 fn a_group_stays_while_a_stream_has_records_in_it() {
     simulate(async {
         let (nodes, table) = grown(true).await;
-        nodes.nodes[0].transact_write(&transaction(&table, 1, None), soon()).await.unwrap();
+        nodes.nodes[0]
+            .transactions
+            .transact_write(&transaction(&table, 1, None), soon())
+            .await
+            .unwrap();
         shrink(&nodes).await;
         sleep(Duration::from_secs(10)).await;
-        assert!(!nodes.nodes[0].catalog.current().is_vacated(SURPLUS));
+        assert!(!nodes.nodes[0].cluster.catalog.current().is_vacated(SURPLUS));
         nodes.eventually("ended", || is_gone(&nodes)).await;
         nodes.stop().await;
     });

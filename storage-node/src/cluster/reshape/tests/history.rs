@@ -20,12 +20,12 @@ use super::clients::{
     Key, NAME, append, create, delete, list_of, primary, query, scan, soon, source,
 };
 use crate::cluster::catalog::Table;
-use crate::cluster::group::close::faults::{self, Fault};
-use crate::cluster::handle::{Cluster, Upkeep};
+use crate::cluster::faults::{self, Fault};
 use crate::cluster::message::StreamPlace;
+use crate::cluster::options::Upkeep;
 use crate::cluster::testing::churn::Counts;
 use crate::cluster::testing::{TestNodes, assert_repeats, simulate};
-use crate::cluster::{PageQuery, TransactAction, TransactWrite};
+use crate::cluster::{Database, PageQuery, TransactAction, TransactWrite};
 use crate::engine::{Direction, Keyspace};
 use crate::formats::FormatLevel;
 use crate::replication::GroupId;
@@ -75,9 +75,9 @@ impl History {
         history
     }
 
-    async fn node(&self) -> (Arc<Cluster>, Arc<Table>) {
+    async fn node(&self) -> (Arc<Database>, Arc<Table>) {
         let node = self.nodes.any_node().await;
-        let newest = node.catalog.table(NAME).filter(|_| self.random(4) != 0);
+        let newest = node.cluster.catalog.table(NAME).filter(|_| self.random(4) != 0);
         (node, newest.unwrap_or_else(|| Arc::clone(&self.first_table)))
     }
 
@@ -107,7 +107,7 @@ impl History {
                     _ => self.query(&node, &table, deadline).await,
                 }
             };
-            let crashed = node.tasks.token();
+            let crashed = node.cluster.tasks.token();
             tokio::select! {
                 biased;
                 () = crashed.cancelled() => {}
@@ -117,14 +117,14 @@ impl History {
         }
     }
 
-    async fn write(&self, node: &Cluster, table: &Arc<Table>, keys: Vec<Key>, deadline: Instant) {
+    async fn write(&self, node: &Database, table: &Arc<Table>, keys: Vec<Key>, deadline: Instant) {
         let number = {
             let mut record = self.record.lock();
             record.writes.push(keys.clone());
             record.writes.len() as u64 - 1
         };
         let is_acknowledged = if let [key] = *keys {
-            node.write(&append(table, key, number), deadline).await.is_ok()
+            node.items.write(&append(table, key, number), deadline).await.is_ok()
         } else {
             let action = |key: &Key| TransactAction {
                 write: append(table, *key, number),
@@ -132,17 +132,17 @@ impl History {
             };
             let transaction =
                 TransactWrite { actions: keys.iter().map(action).collect(), token: None };
-            node.transact_write(&transaction, deadline).await.is_ok()
+            node.transactions.transact_write(&transaction, deadline).await.is_ok()
         };
         for key in keys.into_iter().filter(|_| is_acknowledged) {
             self.record.lock().acknowledged.entry(key).or_default().insert(number);
         }
     }
 
-    async fn get(&self, node: &Cluster, table: &Arc<Table>, deadline: Instant) {
+    async fn get(&self, node: &Database, table: &Arc<Table>, deadline: Instant) {
         let (key, consistent) = (self.key(), self.random(2) == 0);
         let before = self.record.lock().acknowledged.clone();
-        match node.get(table, &primary(table, key), consistent, deadline).await {
+        match node.items.get(table, &primary(table, key), consistent, deadline).await {
             Ok(Some(item)) => {
                 self.read(list_of(&item.item().unwrap()), consistent.then_some(&before))
             }
@@ -151,7 +151,7 @@ impl History {
         }
     }
 
-    async fn query(&self, node: &Cluster, table: &Table, deadline: Instant) {
+    async fn query(&self, node: &Database, table: &Table, deadline: Instant) {
         let pk = self.random(PARTITION_KEYS);
         let (consistent, backward) = (self.random(2) == 0, self.random(2) == 0);
         let index = Some("by-x").filter(|_| !table.local_indexes.is_empty() && self.random(2) == 0);
@@ -188,7 +188,7 @@ impl History {
             let (node, table) = self.node().await;
             for write in [append(&table, FLEETING, 0), delete(&table, FLEETING)] {
                 // It is one request, so it takes effect before the next one or never.
-                node.write(&write, soon()).await.unwrap();
+                node.items.write(&write, soon()).await.unwrap();
                 sleep(Duration::from_millis(self.random(60))).await;
             }
         }
@@ -206,10 +206,11 @@ impl History {
         let nodes = &self.nodes;
         let has_no_lock = |group: &u32| {
             let leader = nodes.leader_of(GroupId(*group));
-            let leader = leader.and_then(|node| node.groups.get(GroupId(*group))?.lead().ok());
+            let leader =
+                leader.and_then(|node| node.cluster.groups.get(GroupId(*group))?.lead().ok());
             leader.is_some_and(|leader| leader.oldest_lock() == Ok(None))
         };
-        let is_open = || !nodes.nodes[0].catalog.current().groups.keys().all(has_no_lock);
+        let is_open = || !nodes.nodes[0].cluster.catalog.current().groups.keys().all(has_no_lock);
         sleep(Duration::from_secs(1)).await;
         nodes.eventually("at rest", || nodes.rests(NAME) && (fault.is_some() || !is_open())).await;
         faults::set(None);
@@ -225,7 +226,8 @@ impl History {
 
     /// Reshapes count only if the process that led them still runs.
     pub(super) fn counts(&self) -> Counts {
-        let reshapes = |kind| self.nodes.nodes.iter().map(|node| node.metrics.reshapes(kind)).sum();
+        let reshapes =
+            |kind| self.nodes.nodes.iter().map(|node| node.reshape.metrics.reshapes(kind)).sum();
         let record = self.record.lock();
         let writes: BTreeSet<&u64> = record.acknowledged.values().flatten().collect();
         Counts::from([
@@ -266,8 +268,8 @@ impl History {
     /// Reads parents before children. Each record must have one number more than the one before it.
     async fn check_stream(&self, lists: &Lists) {
         let node = &self.nodes.nodes[0];
-        let Some(stream) = node.streams(Some(NAME)).pop() else { return };
-        let mut shards = node.stream_shards(&stream, soon()).await.unwrap();
+        let Some(stream) = node.streams.streams(Some(NAME)).pop() else { return };
+        let mut shards = node.streams.stream_shards(&stream, soon()).await.unwrap();
         // Successors have greater ids.
         shards.sort_by_key(|(partition, _)| *partition);
         let mut seen = Lists::new();
@@ -276,10 +278,16 @@ impl History {
             assert_eq!(outcomes.len(), 1);
             assert_eq!(outcomes[0].ending.is_none(), is_present);
             let shard = (outcomes[0].start_millis, partition);
-            let from =
-                node.stream_place(&stream, shard, StreamPlace::Horizon, soon()).await.unwrap();
-            let page =
-                node.stream_records(&stream, shard, from, None, 1_000, soon()).await.unwrap();
+            let from = node
+                .streams
+                .stream_place(&stream, shard, StreamPlace::Horizon, soon())
+                .await
+                .unwrap();
+            let page = node
+                .streams
+                .stream_records(&stream, shard, from, None, 1_000, soon())
+                .await
+                .unwrap();
             assert_eq!(page.at_end, !is_present);
             for (_, record) in page.records {
                 let Some(image) = StreamRecord::decode(&record).unwrap().new_image else {
@@ -300,9 +308,13 @@ impl History {
 
     /// Waits until three nodes have each item and each entry of an index, byte for byte, and no node has anything else.
     async fn check_replicas(&self, lists: &Lists) {
-        let rows = |node: &Arc<Cluster>| -> Vec<_> {
+        let rows = |node: &Arc<Database>| -> Vec<_> {
             let all = Bound::Unbounded;
-            node.engine.scan(Keyspace::Items, all, all, Direction::Forward).flatten().collect()
+            node.cluster
+                .engine
+                .scan(Keyspace::Items, all, all, Direction::Forward)
+                .flatten()
+                .collect()
         };
         let (table, until) = (self.nodes.table(NAME).await, soon());
         let expected = lists.len() * (2 + table.local_indexes.len());

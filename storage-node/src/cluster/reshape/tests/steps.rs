@@ -10,14 +10,14 @@ use tokio::time::{Instant, sleep};
 use super::clients::{NAME, append, control, create, primary, scan, soon, source};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::IndexStatusRow;
-use crate::cluster::control::reshape_plan::Shape;
 use crate::cluster::group::stage::{Stage, stages_of};
 use crate::cluster::group::state::partitions_of;
-use crate::cluster::handle::{Cluster, Upkeep};
 use crate::cluster::items::write_message::to_message;
 use crate::cluster::message::{ControlOperation, WriteMessage};
+use crate::cluster::options::Upkeep;
+use crate::cluster::reshape::plan::Shape;
 use crate::cluster::testing::{GROUPS, TestNodes, simulate};
-use crate::cluster::{PageQuery, TransactAction, TransactWrite, TransactionToken};
+use crate::cluster::{Database, PageQuery, TransactAction, TransactWrite, TransactionToken};
 use crate::engine::{Direction, Keyspace};
 use crate::formats::FormatLevel;
 use crate::replication::GroupId;
@@ -27,7 +27,9 @@ async fn filled(items: u64, has_stream: bool, upkeep: Upkeep) -> (TestNodes, Arc
     let nodes = TestNodes::start_at(FormatLevel::RESHAPES, 1, upkeep).await;
     let table = create(&nodes, false, has_stream).await;
     let writes: Vec<_> = (0..items).map(|sk| append(&table, (0, sk), sk)).collect();
-    for written in join_all(writes.iter().map(|write| nodes.nodes[0].write(write, soon()))).await {
+    for written in
+        join_all(writes.iter().map(|write| nodes.nodes[0].items.write(write, soon()))).await
+    {
         written.unwrap();
     }
     let holder = table.partition_for(&primary(&table, (0, 0))).unwrap();
@@ -39,14 +41,15 @@ fn away(table: &Table, at: usize) -> Shape {
     Shape::Move(table.row.partitions[at].group_id % 3 + 1)
 }
 
-fn rows(node: &Cluster, keyspace: Keyspace) -> usize {
+fn rows(node: &Database, keyspace: Keyspace) -> usize {
     let all = std::ops::Bound::Unbounded;
-    node.engine.scan(keyspace, all, all, Direction::Forward).count()
+    node.cluster.engine.scan(keyspace, all, all, Direction::Forward).count()
 }
 
-fn is_filling(node: &Cluster) -> bool {
-    let stages =
-        GROUPS.iter().flat_map(|group| stages_of(&*node.engine.snapshot(), *group).unwrap());
+fn is_filling(node: &Database) -> bool {
+    let stages = GROUPS
+        .iter()
+        .flat_map(|group| stages_of(&*node.cluster.engine.snapshot(), *group).unwrap());
     stages.into_iter().any(|(_, row)| matches!(row.stage, Stage::Filling { .. }))
 }
 
@@ -58,10 +61,10 @@ fn a_write_that_is_repeated_after_its_partition_has_moved_gets_its_first_answer(
         let message = to_message(&append(&table, (0, 0), 7), &table, partition);
         let message = WriteMessage { request_id: 5, deadline_millis: 3_000, ..message };
         let leader = nodes.leader_of(GroupId(partition.group_id)).unwrap();
-        let first = leader.write_for_router(message.clone()).await;
+        let first = leader.items.write_for_router(message.clone()).await;
         nodes.reshape(NAME, at, away(&table, at)).await;
         let leader = nodes.leader_of(GroupId(partition.group_id)).unwrap();
-        assert_eq!(leader.write_for_router(message).await, Ok(first.unwrap()));
+        assert_eq!(leader.items.write_for_router(message).await, Ok(first.unwrap()));
         assert_eq!(scan(&leader, source(&table, None)).await, [((0, 0), vec![0, 7])]);
         nodes.stop().await;
     });
@@ -81,8 +84,8 @@ fn a_copy_is_given_up_and_removed_when_another_node_leads_its_source() {
         nodes.cut_off(leader, true);
         sleep(Duration::from_secs(3)).await;
         nodes.cut_off(leader, false);
-        let is_clean = |node: &Arc<Cluster>| {
-            let layout = &node.catalog.table(NAME).unwrap().row.extras.layout;
+        let is_clean = |node: &Arc<Database>| {
+            let layout = &node.cluster.catalog.table(NAME).unwrap().row.extras.layout;
             layout.reshape.is_none()
                 && layout.former.is_empty()
                 && rows(node, Keyspace::Items) == 2_200
@@ -105,9 +108,9 @@ fn a_table_that_is_deleted_at_any_step_leaves_nothing() {
             nodes.begin_reshape(NAME, at, away(&*nodes.table(NAME).await, at)).await;
             sleep(Duration::from_millis(millis)).await;
             control(&nodes, ControlOperation::DeleteTable, json!({"TableName": NAME})).await;
-            let is_empty = |node: &Arc<Cluster>| {
+            let is_empty = |node: &Arc<Database>| {
                 let known = |group: &GroupId| {
-                    partitions_of(&*node.engine.snapshot(), *group).unwrap().len()
+                    partitions_of(&*node.cluster.engine.snapshot(), *group).unwrap().len()
                 };
                 let left = rows(node, Keyspace::Items) + rows(node, Keyspace::Changes);
                 left + GROUPS.iter().map(known).sum::<usize>() == 0
@@ -139,11 +142,11 @@ fn an_index_that_is_added_at_any_step_gets_all_items() {
             let node = &nodes.nodes[0];
             nodes.table(NAME).await;
             let is_active = || {
-                node.catalog.table(NAME).unwrap().row.global_indexes[1].status
+                node.cluster.catalog.table(NAME).unwrap().row.global_indexes[1].status
                     == IndexStatusRow::Active
             };
             nodes.eventually("indexed", || is_active() && nodes.rests(NAME)).await;
-            node.write(&append(&table, (0, 0), 1), soon()).await.unwrap();
+            node.items.write(&append(&table, (0, 0), 1), soon()).await.unwrap();
             sleep(Duration::from_secs(1)).await;
             let table = nodes.table(NAME).await;
             assert_eq!(table.row.partitions[at].epoch, 2);
@@ -162,13 +165,16 @@ fn a_page_that_is_short_of_time_ends_early_only_after_many_partitions() {
         let (nodes, table, _) = filled(0, false, Upkeep::default()).await;
         let node = &nodes.nodes[0];
         for pk in 0..20 {
-            node.write(&append(&table, (pk, 0), pk), soon()).await.unwrap();
+            node.items.write(&append(&table, (pk, 0), pk), soon()).await.unwrap();
         }
         let query = PageQuery { consistent: true, ..PageQuery::default() };
         let late_page = async || {
             let (table, deadline) =
                 (nodes.table(NAME).await, Instant::now() + Duration::from_secs(1));
-            node.scan(source(&table, None), (0, u64::MAX), None, &query, deadline).await.unwrap()
+            node.items
+                .scan(source(&table, None), (0, u64::MAX), None, &query, deadline)
+                .await
+                .unwrap()
         };
         let page = late_page().await;
         assert!(page.count == 20 && page.last_key.is_none(), "{page:?}");
@@ -192,7 +198,7 @@ fn a_page_passes_many_empty_partitions_in_a_few_rounds() {
         }
         let node = &nodes.nodes[0];
         for pk in 0..6 {
-            node.write(&append(&table, (pk, 0), pk), soon()).await.unwrap();
+            node.items.write(&append(&table, (pk, 0), pk), soon()).await.unwrap();
         }
         // A round takes ten milliseconds of simulated time.
         let (table, started) = (nodes.table(NAME).await, Instant::now());
@@ -209,7 +215,8 @@ fn a_transaction_that_is_sent_again_while_it_runs_gets_its_outcome() {
         let action = |pk| TransactAction { write: append(&table, (pk, 0), 1), check_only: false };
         let token = Some(TransactionToken::new("token", b"the same"));
         let transaction = TransactWrite { actions: (0..8).map(action).collect(), token };
-        let sent = nodes.nodes.iter().map(|node| node.transact_write(&transaction, soon()));
+        let sent =
+            nodes.nodes.iter().map(|node| node.transactions.transact_write(&transaction, soon()));
         let firsts =
             join_all(sent).await.into_iter().filter(|written| !written.as_ref().unwrap().replayed);
         assert_eq!(firsts.count(), 1);
@@ -226,10 +233,16 @@ fn a_former_partition_goes_when_its_records_are_too_old() {
         let (nodes, table, at) = filled(3, true, upkeep).await;
         nodes.reshape(NAME, at, Shape::Split(table.row.partitions[at].middle().unwrap())).await;
         let node = &nodes.nodes[0];
-        let shards =
-            async || node.stream_shards(&node.streams(Some(NAME))[0], soon()).await.unwrap().len();
+        let shards = async || {
+            node.streams
+                .stream_shards(&node.streams.streams(Some(NAME))[0], soon())
+                .await
+                .unwrap()
+                .len()
+        };
         assert_eq!(shards().await, 6);
-        let is_gone = || node.catalog.table(NAME).unwrap().row.extras.layout.former.is_empty();
+        let is_gone =
+            || node.cluster.catalog.table(NAME).unwrap().row.extras.layout.former.is_empty();
         nodes.eventually("gone", is_gone).await;
         assert_eq!(shards().await, 5);
         nodes.stop().await;

@@ -14,13 +14,13 @@ use super::super::bucket::Trouble;
 use super::super::import::check;
 use super::records::{BadRecord, Record};
 use super::{BulkPut, CANCELLED};
-use crate::cluster::backups::patience::{Obstacle, Patience};
+use crate::cluster::backups::Backups;
+use crate::cluster::backups::retry::{Obstacle, Patience};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::WrittenBytesRow;
-use crate::cluster::handle::Cluster;
+use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::items::write::{ItemWrite, WriteTexts};
 use crate::cluster::message::WriteOutcome;
-use crate::cluster::routing::REQUEST_TIMEOUT;
 use crate::table::{ReturnValues, WriteAction, WriteOperation};
 
 /// Writes at a time. The log takes them together.
@@ -61,7 +61,7 @@ impl WrittenBytesRow {
     }
 }
 
-impl Cluster {
+impl Backups {
     /// Puts all records. Returns what became of each, with its place in the file.
     pub(super) async fn put_records(
         &self,
@@ -115,7 +115,7 @@ impl Cluster {
         let mut patience = Patience::new();
         loop {
             work.rate.take(about).await;
-            let error = match self.write(&write, Instant::now() + REQUEST_TIMEOUT).await {
+            let error = match self.items.write(&write, Instant::now() + REQUEST_TIMEOUT).await {
                 Ok(outcome) => {
                     let of_indexes = outcome.index_units.iter().map(|index| index.units);
                     work.rate.correct(outcome.units + of_indexes.sum::<f64>() - about);

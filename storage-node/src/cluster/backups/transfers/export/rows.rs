@@ -11,8 +11,8 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::backup_files::merge::Row;
-use crate::cluster::backups::patience::Failure;
 use crate::cluster::backups::reading::Rows;
+use crate::cluster::backups::retry::Failure;
 use crate::cluster::catalog::rows::TransferCountsRow;
 
 /// Compressed bytes of a data file. Two of them are in memory for each partition that is exported.

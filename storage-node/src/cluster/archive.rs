@@ -1,0 +1,125 @@
+//! The archive: a reader that brings the changes of tables to the object store, for backups and recovery (ADR 0025).
+//!
+//! A table is archived while its row in the catalog says so (`TableRow::set_archive`). Its partitions are told like those of any new
+//! reader. From then on every change appends a `ChangeRecord` to the change log of its partition. One task for each group, the
+//! [`recorder`], works while this node leads the group. It goes in rounds ([`round`]):
+//!
+//! 1. It begins to close a stamp (`group/close.rs`). Every change at or below it is now in the change logs, or never comes.
+//! 2. It gets a [`permit`], writes the records of each partition into files and puts them into the store.
+//! 3. It removes them from the change logs, by commands of the group. The last one closes the stamp, and says that all changes up to
+//!    there are in the store.
+//! 4. It writes the same to the group's file in the store, for whoever finds the store without the cluster. A leader that was deposed
+//!    may write an older file over a newer one. What that says is true as well: nothing that was in the store is missing later.
+//!
+//! Since format level 3 a group without changes takes only the first step, unless another group has written or somebody asks. So an
+//! idle cluster sends no requests to the store.
+//!
+//! After a crash, or on another leader, a round begins anew with what is left in the change logs. A change may then be in two files,
+//! which does not matter. A leader that was deposed can still put files, with committed changes, but remove nothing.
+//!
+//! While the store is away, records wait on disk up to a limit. Beyond it the leader drops those of the largest partitions
+//! ([`overflow`]) and notes the *gap*: the stamp up to which the partition's changes are in the store. The table's *span* ends
+//! there. The archive heals when the table begins another span.
+//!
+//! [`progress`] has what other rooms ask, [`copy`] and [`copier`] make copies of the items of a partition.
+
+mod clock;
+mod copier;
+mod copies;
+mod copy;
+pub(super) mod metrics;
+mod overflow;
+mod permit;
+mod progress;
+mod quiet;
+mod read;
+mod recorder;
+mod round;
+mod rows;
+pub(super) mod store_state;
+mod uploads;
+
+pub use self::copy::{CopyPartition, CopyProgress, PartitionCopy};
+pub use self::progress::TableArchived;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+use self::copies::Copies;
+use self::metrics::ArchiveMetrics;
+use self::store_state::StoreState;
+use self::uploads::Waiting;
+use crate::backup_files::BackupStore;
+use crate::cluster::core::Cluster;
+use crate::cluster::core::room::Room;
+use crate::cluster::group::LocalGroup;
+use crate::cluster::options::Upkeep;
+use crate::replication::GroupId;
+
+/// Files of changes that a node makes at the same time. Each takes a few MiB of memory.
+const FILES_AT_ONCE: usize = 8;
+
+pub struct Archive {
+    cluster: Arc<Cluster>,
+    upkeep: Upkeep,
+    /// `None` if the node has no usable store.
+    store: Option<BackupStore>,
+    pub(super) store_state: StoreState,
+    /// What waits for the store in the groups that this node leads.
+    waiting: Mutex<BTreeMap<GroupId, Waiting>>,
+    /// A permit for each file of changes in memory.
+    files: Semaphore,
+    pub(super) copies: Copies,
+    pub(super) metrics: ArchiveMetrics,
+    /// For tasks that outlive their request.
+    this: Weak<Self>,
+    /// Set by tests: the store cannot be reached.
+    #[cfg(test)]
+    pub(super) is_cut_off: std::sync::atomic::AtomicBool,
+}
+
+impl Room for Archive {
+    fn start_group(self: Arc<Self>, local: &LocalGroup) {
+        let (group, tasks) = (local.replica.id(), self.cluster.tasks.clone());
+        if group != GroupId::META {
+            local
+                .tasks
+                .spawn(&tasks, "archive changes", async move { self.archive_changes(group).await });
+        }
+    }
+
+    fn group_stopped(&self, group: GroupId) {
+        self.not_led(group, self.cluster.now_millis());
+    }
+}
+
+impl Archive {
+    pub(super) fn new(
+        cluster: &Arc<Cluster>,
+        upkeep: Upkeep,
+        store: Option<BackupStore>,
+        store_problem: Option<String>,
+        metrics: ArchiveMetrics,
+    ) -> Arc<Self> {
+        let store_state = StoreState::new(store.is_some(), store_problem);
+        Arc::new_cyclic(|this| Self {
+            cluster: Arc::clone(cluster),
+            upkeep,
+            store,
+            store_state,
+            waiting: Mutex::default(),
+            files: Semaphore::new(FILES_AT_ONCE),
+            copies: Copies::default(),
+            metrics,
+            this: Weak::clone(this),
+            #[cfg(test)]
+            is_cut_off: false.into(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,36 @@
+//! Asking groups how far their stamps have got. They may be seconds ahead of the asker's wall clock.
+
+use futures::future::try_join_all;
+use tokio::time::Instant;
+
+use super::Archive;
+use crate::cluster::core::routing::REQUEST_TIMEOUT;
+use crate::cluster::group::leader::Unconfirmed;
+use crate::cluster::message::Refusal;
+use crate::cluster::message::archive::ClockMessage;
+use crate::replication::GroupId;
+use crate::types::Hlc;
+
+impl Archive {
+    /// A stamp above that of every write that these groups have acknowledged.
+    pub(in crate::cluster) async fn stamp_after_writes(
+        &self,
+        groups: &[u32],
+    ) -> Result<Hlc, Refusal> {
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        let question = |group: &u32| ClockMessage { group: *group, deadline_millis: 0 };
+        let questions: Vec<ClockMessage> = groups.iter().map(question).collect();
+        let asked: Vec<_> = questions.iter().map(|one| self.cluster.route(one, deadline)).collect();
+        Ok(Hlc(try_join_all(asked).await?.into_iter().max().unwrap_or_default()))
+    }
+
+    pub(in crate::cluster) async fn clock_as_leader(
+        &self,
+        group: u32,
+        deadline: Instant,
+    ) -> Result<u64, Refusal> {
+        let leader = self.cluster.local_group(GroupId(group))?.lead()?;
+        let stamp = leader.local.replica.next_hlc().0;
+        leader.confirm(Unconfirmed::new(stamp), deadline).await
+    }
+}

@@ -1,0 +1,367 @@
+//! The work of copying one partition, until it ends or somebody else has to begin anew.
+
+use std::ops::Bound;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use stator_model::admin::DiskStatus;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use super::Archive;
+use super::copies::Copying;
+use super::quiet::{FILE_SIZE_BYTES_MAX, FileOfItems, Items, Priority, next_file};
+use crate::backup_files::{FileEntry, names};
+use crate::cluster::catalog::Table;
+use crate::cluster::catalog::rows::PartitionRow;
+use crate::cluster::core::routing::REQUEST_TIMEOUT;
+use crate::cluster::faults::{self, Fault};
+use crate::cluster::group::changes::Changes;
+use crate::cluster::group::leader::Leader;
+use crate::cluster::message::archive::{CopiedFile, CopyAnswer, CopyPeriod};
+use crate::disk::Disk;
+use crate::engine::{EngineError, Keyspace};
+use crate::replication::GroupId;
+use crate::table::change_log::ChangePosition;
+use crate::table::codec::CodecError;
+use crate::types::Hlc;
+
+/// Pause after a failure.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
+/// How long a copy waits for a store that is away. Jobs have as much patience.
+const AWAY_MAX: Duration = Duration::from_secs(3_600);
+/// How long whoever asks learns that a copy has failed. Then the next question begins it anew.
+const FAILED_FOR: Duration = Duration::from_secs(5);
+/// How often a leader looks whether the items that it holds take too much of the disk.
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+
+/// Why a copy ended early.
+#[derive(Debug)]
+pub(super) enum Stop {
+    /// This node does not lead any more, or nobody wants the copy.
+    Abandoned,
+    /// The items that were held take too much of the disk.
+    Lost,
+    /// For people.
+    Failed(String),
+}
+
+impl From<EngineError> for Stop {
+    fn from(problem: EngineError) -> Self {
+        Self::unreadable(&problem)
+    }
+}
+
+impl From<CodecError> for Stop {
+    fn from(problem: CodecError) -> Self {
+        Self::unreadable(&problem)
+    }
+}
+
+impl Stop {
+    fn unreadable(problem: &dyn std::error::Error) -> Self {
+        tracing::error!(%problem, "an item cannot be copied");
+        Self::Failed(format!("an item cannot be read: {problem}"))
+    }
+}
+
+/// The maker of one copy.
+pub(super) struct Copier<'a> {
+    archive: &'a Arc<Archive>,
+    copying: &'a Arc<Copying>,
+    table: &'a Arc<Table>,
+    partition: &'a PartitionRow,
+    folder: String,
+    holds: bool,
+    /// When the items were held.
+    held: Option<CopyPeriod>,
+    /// What is in the store.
+    files: Vec<FileEntry>,
+    /// Everything that may be in the store.
+    paths: Vec<String>,
+    items: u64,
+    bytes: u64,
+}
+
+impl<'a> Copier<'a> {
+    pub(super) fn new(
+        archive: &'a Arc<Archive>,
+        copying: &'a Arc<Copying>,
+        table: &'a Arc<Table>,
+        partition: &'a PartitionRow,
+        folder: String,
+        holds: bool,
+    ) -> Self {
+        Self {
+            archive,
+            copying,
+            table,
+            partition,
+            folder,
+            holds,
+            held: None,
+            files: Vec::new(),
+            paths: Vec::new(),
+            items: 0,
+            bytes: 0,
+        }
+    }
+
+    /// Makes the copy, and keeps the result as long as somebody asks.
+    pub(super) async fn see_through(&mut self) {
+        let (token, copying) = (self.archive.cluster.tasks.token(), self.copying);
+        let made = tokio::select! {
+            biased;
+            () = token.cancelled() => return,
+            () = copying.unwanted() => Err(Stop::Abandoned),
+            made = self.copy() => made,
+        };
+        let has_failed = match made {
+            Ok(answer) => {
+                copying.tell(answer);
+                false
+            }
+            Err(stop) => {
+                self.clear().await;
+                let answer = match stop {
+                    Stop::Abandoned => return,
+                    Stop::Lost => CopyAnswer::Lost,
+                    Stop::Failed(reason) => CopyAnswer::Failed(reason),
+                };
+                let table = &self.table.row.name;
+                tracing::warn!(table, reason = ?answer, "a partition was not copied");
+                copying.tell(answer);
+                true
+            }
+        };
+        tokio::select! {
+            biased;
+            () = token.cancelled() => {}
+            () = sleep(FAILED_FOR), if has_failed => {}
+            () = copying.unwanted() => {}
+        }
+    }
+
+    /// Removes files that nobody will name.
+    async fn clear(&self) {
+        if let Ok(store) = self.archive.history_store(&self.archive.cluster.catalog.current())
+            && let Err(problem) = store.delete(&self.paths).await
+        {
+            tracing::debug!(%problem, "files of a broken copy stay in the backup store");
+        }
+    }
+
+    async fn copy(&mut self) -> Result<CopyAnswer, Stop> {
+        if !self.holds {
+            return self.copy_items(None).await;
+        }
+        let archive = self.archive;
+        let (disk, before) = (&archive.cluster.disks.own, archive.cluster.disks.own.status());
+        // This costs nobody time, so it does not wait for other copies.
+        let items = self.hold().await?;
+        tokio::select! {
+            biased;
+            () = crowded(disk, &before) => Err(Stop::Lost),
+            copied = self.copy_items(Some(items)) => copied,
+        }
+    }
+
+    /// Holds the items as they are now.
+    async fn hold(&mut self) -> Result<Items, Stop> {
+        let (from, began) = self.begin().await?;
+        let engine = Arc::clone(&self.archive.cluster.engine);
+        let (lower, upper) = self.range();
+        let held = self.archive.cluster.tasks.spawn_blocking("hold items", move || {
+            let bounds = (lower.as_ref().map(|key| &**key), upper.as_ref().map(|key| &**key));
+            engine.hold(Keyspace::Items, bounds.0, bounds.1)
+        });
+        let items = held.await.map_err(|_| Stop::Abandoned)?;
+        let ended = self.readable()?.local.replica.next_hlc().0;
+        self.held = Some(CopyPeriod { from, began: began.0, ended });
+        self.tell();
+        Ok(if faults::has(Fault::NothingHeld) { self.live() } else { Items::Held(items) })
+    }
+
+    /// The items as they are when they are read.
+    fn live(&self) -> Items {
+        let (lower, upper) = self.range();
+        Items::Live { engine: Arc::clone(&self.archive.cluster.engine), lower, upper }
+    }
+
+    async fn copy_items(&mut self, held: Option<Items>) -> Result<CopyAnswer, Stop> {
+        let permit = self.archive.copies.made.acquire().await;
+        let _permit = permit.map_err(|_| Stop::Abandoned)?;
+        let (mut items, from, began) = match (held, self.held) {
+            (Some(items), Some(period)) => (items, period.from, Hlc(period.began)),
+            _ => {
+                let (from, began) = self.begin().await?;
+                (self.live(), from, began)
+            }
+        };
+        // Another copy of the partition may be under way in the same folder, and remove its files later than this one writes. It may
+        // also have begun at the same stamp, if a transaction keeps later ones open.
+        let attempt = format!("{}-{:08x}", began.0, self.archive.cluster.random.below(1 << 32));
+        let mut priority = Priority::default();
+        loop {
+            let made;
+            (made, items, priority) = self.next_file(items, priority).await?;
+            if let Some(file) = made.file {
+                let number = self.files.len() as u64 + 1;
+                let name = names::items_file(self.partition.partition_id, number);
+                let file = file.named(format!("{attempt}/{name}"));
+                let path = format!("{}/{}", self.folder, file.entry.path);
+                self.paths.push(path.clone());
+                self.put(&path, &file.body).await?;
+                self.items += file.entry.items;
+                self.bytes += made.size_bytes;
+                self.files.push(file.entry);
+                self.tell();
+            }
+            if !made.has_more {
+                break;
+            }
+        }
+        let ended = match self.held {
+            Some(period) => period.ended,
+            // After every stamp that was applied here. An item that was removed meanwhile has left no stamp in the copy.
+            None => self.leader()?.local.replica.next_hlc().0,
+        };
+        Ok(CopyAnswer::Done {
+            files: self.files.iter().map(CopiedFile::from).collect(),
+            period: CopyPeriod { from, began: began.0, ended },
+            items: self.items,
+            bytes: self.bytes,
+        })
+    }
+
+    /// Tells whoever asks how far the copy is.
+    fn tell(&self) {
+        let (items, bytes, held) = (self.items, self.bytes, self.held);
+        self.copying.tell(CopyAnswer::Running { items, bytes, held });
+    }
+
+    /// The keys of the partition's items.
+    fn range(&self) -> (Bound<Bytes>, Bound<Bytes>) {
+        let (lower, upper) = self.partition.stored_range(self.table.storage_id());
+        (lower.map(Bytes::from), upper.map(Bytes::from))
+    }
+
+    fn leader(&self) -> Result<Leader, Stop> {
+        let local = self.archive.cluster.local_group(GroupId(self.partition.group_id));
+        let leader = local.and_then(|local| local.lead_in(self.copying.term));
+        leader.map_err(|_| Stop::Abandoned)
+    }
+
+    /// The leader, while it has all items. Once another node leads, a snapshot may replace them.
+    fn readable(&self) -> Result<Leader, Stop> {
+        let leader = self.leader()?;
+        leader.local.check_readable().map_err(|_| Stop::Abandoned)?;
+        Ok(leader)
+    }
+
+    /// Closes a stamp. The copy will have every change up to there, and up to the place that this returns.
+    async fn begin(&self) -> Result<(ChangePosition, Hlc), Stop> {
+        loop {
+            let leader = self.leader()?;
+            let deadline = Instant::now() + REQUEST_TIMEOUT;
+            let closed = match leader.begin_closing(deadline).await {
+                Ok(closing) => leader.close(closing, |_| Changes::default(), (), deadline).await,
+                Err(refusal) => Err(refusal),
+            };
+            match closed {
+                Ok(closed) => {
+                    let log_index = *leader.local.replica.applied().borrow();
+                    let epoch = self.partition.epoch;
+                    return Ok((ChangePosition { epoch, log_index, number: u16::MAX }, closed));
+                }
+                Err(refusal) => tracing::debug!(?refusal, "a copy begins later"),
+            }
+            sleep(RETRY_AFTER).await;
+        }
+    }
+
+    /// Makes the next file. Returns the items that are left, too.
+    async fn next_file(
+        &self,
+        mut items: Items,
+        mut priority: Priority,
+    ) -> Result<(FileOfItems, Items, Priority), Stop> {
+        let (archive, term) = (Arc::clone(self.archive), self.copying.term);
+        let (table, group) = (Arc::clone(self.table), GroupId(self.partition.group_id));
+        let stopped = CancellationToken::new();
+        let _guard = stopped.clone().drop_guard();
+        let made = self.archive.cluster.tasks.spawn_blocking("copy items", move || {
+            let check = || {
+                let local = archive.cluster.local_group(group);
+                // Once another node leads, a snapshot may replace the items.
+                let may_read = local.and_then(|local| {
+                    local.check_readable()?;
+                    local.lead_in(term).map(|_| ())
+                });
+                if may_read.is_ok() && !stopped.is_cancelled() {
+                    Ok(())
+                } else {
+                    Err(Stop::Abandoned)
+                }
+            };
+            let name = &table.row.name;
+            let made = next_file(&mut items, &mut priority, name, FILE_SIZE_BYTES_MAX, check)?;
+            Ok((made, items, priority))
+        });
+        made.await.map_err(|_| Stop::Abandoned)?
+    }
+
+    /// Writes a file, and waits for a store that is away for a while.
+    async fn put(&self, path: &str, body: &Bytes) -> Result<(), Stop> {
+        let started = Instant::now();
+        loop {
+            self.leader()?;
+            let put = async {
+                let permit = self.archive.standing_permit().await?;
+                self.archive.put_in(&permit.store, path, body.clone()).await
+            };
+            let problem = match put.await {
+                Ok(()) => return Ok(()),
+                Err(problem) => problem,
+            };
+            if !problem.may_pass() || started.elapsed() >= AWAY_MAX {
+                return Err(Stop::Failed(problem.to_string()));
+            }
+            sleep(RETRY_AFTER).await;
+        }
+    }
+}
+
+/// Returns when there is too little room on the disk for what is held.
+async fn crowded(disk: &Disk, before: &DiskStatus) {
+    while !is_crowded(before, &disk.status()) {
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Clients need the room more than a backup does. So half of what there was has to stay.
+fn is_crowded(before: &DiskStatus, now: &DiskStatus) -> bool {
+    let room = |disk: &DiskStatus| disk.free_bytes.saturating_sub(disk.reserved_bytes);
+    now.is_short || room(now) < room(before) / 2
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn held_items_leave_half_of_the_room_to_clients() {
+        let disk = |free_bytes, is_short| DiskStatus {
+            size_bytes: 1_000,
+            free_bytes,
+            reserved_bytes: 100,
+            is_short,
+        };
+        let before = disk(500, false);
+        assert!(!is_crowded(&before, &disk(300, false)));
+        assert!(is_crowded(&before, &disk(299, false)));
+        assert!(is_crowded(&disk(100, false), &disk(100, true)));
+        assert!(!is_crowded(&DiskStatus::default(), &DiskStatus::default()), "a node in memory");
+    }
+}

@@ -1,0 +1,152 @@
+//! Copying the items of one partition into files of the store, as the leader of its group.
+//!
+//! A copy begins with a closed stamp ([`crate::cluster::group::close`]), so it has every change up to there. Then the leader reads the
+//! items in small steps, while clients go on writing. There are two ways:
+//!
+//! - *Live* items are read as they are then. What clients write meanwhile may be in the copy or not. So a restore also needs the changes
+//!   until the copy ended, and the table has to be archived all the time.
+//! - *Held* items are read as they were when the copy began ([`crate::engine::Engine::hold`]). Only the changes until then are
+//!   needed. But what a leader holds is gone when another one follows, or when it takes too much of the disk.
+//!
+//! Whoever wants the copy asks again and again (`archive/copies.rs`). When another node leads, the copy begins anew there,
+//! under other names. Files of a copy that did not end are removed, unless the node has crashed: then they stay in the folder, and
+//! no manifest names them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::Archive;
+use super::copier::Copier;
+use super::copies::Entered;
+use crate::backup_files::FileEntry;
+use crate::cluster::message::archive::{CopiedFile, CopyAnswer, CopyMessage, CopyPeriod};
+use crate::cluster::message::{Refusal, Route};
+use crate::replication::GroupId;
+use crate::types::Hlc;
+
+/// How long an answer waits for the end of the copy. Small tables are copied meanwhile.
+const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+
+/// A partition to copy.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CopyPartition {
+    /// The table's name.
+    pub table: String,
+    pub route: Route,
+    /// The folder in the store.
+    pub folder: String,
+    /// The same for every question about this copy. Another job gets another copy.
+    pub job: u128,
+    /// Whether the leader holds the items, or reads them live.
+    pub holds: bool,
+    /// Whether the caller knows when the items were held.
+    pub knows_period: bool,
+}
+
+/// How far a copy is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum CopyProgress {
+    Running {
+        /// Items that are in the store.
+        items: u64,
+        /// DynamoDB's size of these items.
+        bytes: u64,
+        /// When the items were held.
+        held: Option<CopyPeriod>,
+    },
+    Done(PartitionCopy),
+    /// Why there will be no copy, for people.
+    Failed(String),
+    /// The leader could not go on holding the items.
+    Lost,
+}
+
+/// The items of a partition in files.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PartitionCopy {
+    /// Their paths are relative to the folder that was asked for.
+    pub files: Vec<FileEntry>,
+    pub period: CopyPeriod,
+    pub items: u64,
+    /// DynamoDB's size of the items.
+    pub bytes: u64,
+}
+
+impl Archive {
+    /// Copies one partition into files, as its leader, in small steps. The first call begins the copy. Call it again and again: it
+    /// tells how far the copy is, and without a call for a minute the copy ends.
+    ///
+    /// # Errors
+    /// No leader answers, or the partition is gone.
+    pub async fn copy_partition(
+        &self,
+        copy: &CopyPartition,
+        deadline: Instant,
+    ) -> Result<CopyProgress, Refusal> {
+        let CopyPartition { table, route, folder, job, holds, knows_period } = copy.clone();
+        let message =
+            CopyMessage { table, route, folder, job, holds, knows_period, deadline_millis: 0 };
+        Ok(self.cluster.route(&message, deadline).await?.into())
+    }
+
+    /// Begins the copy, or tells how far it is, as the leader of the partition's group.
+    pub(in crate::cluster) async fn copy_as_leader(
+        &self,
+        message: &CopyMessage,
+        deadline: Instant,
+    ) -> Result<CopyAnswer, Refusal> {
+        let (table, partition) =
+            self.cluster.resolve_route_of_any(&message.table, message.route, deadline).await?;
+        let leader = self.cluster.local_group(GroupId(partition.group_id))?.lead()?;
+        leader.check(&partition)?;
+        let key = (partition.partition_id, message.job);
+        let copying = match self.copies.enter(key, leader.term()) {
+            Entered::Known(copying) => copying,
+            Entered::Full => return Err(Refusal::NotExecuted),
+            Entered::First(copying) => {
+                let archive = self.this.upgrade().ok_or(Refusal::NotExecuted)?;
+                let (made, folder) = (Arc::clone(&copying), message.folder.clone());
+                let holds = message.holds;
+                self.cluster.tasks.spawn("copy partition", async move {
+                    let mut copier =
+                        Copier::new(&archive, &made, &table, &partition, folder, holds);
+                    copier.see_through().await;
+                    archive.copies.forget(&made);
+                });
+                copying
+            }
+        };
+        let answer_at = deadline.min(Instant::now() + ANSWER_WITHIN);
+        Ok(copying.answer(message.knows_period, answer_at).await)
+    }
+}
+
+impl From<&FileEntry> for CopiedFile {
+    fn from(entry: &FileEntry) -> Self {
+        let FileEntry { path, size_bytes, sha256, items, first, last } = entry.clone();
+        Self { path, size_bytes, sha256, items, first: first.0, last: last.0 }
+    }
+}
+
+impl From<CopiedFile> for FileEntry {
+    fn from(file: CopiedFile) -> Self {
+        let CopiedFile { path, size_bytes, sha256, items, first, last } = file;
+        Self { path, size_bytes, sha256, items, first: Hlc(first), last: Hlc(last) }
+    }
+}
+
+impl From<CopyAnswer> for CopyProgress {
+    fn from(answer: CopyAnswer) -> Self {
+        match answer {
+            CopyAnswer::Running { items, bytes, held } => Self::Running { items, bytes, held },
+            CopyAnswer::Failed(reason) => Self::Failed(reason),
+            CopyAnswer::Lost => Self::Lost,
+            CopyAnswer::Done { files, period, items, bytes } => {
+                let files = files.into_iter().map(FileEntry::from).collect();
+                Self::Done(PartitionCopy { files, period, items, bytes })
+            }
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! Which partitions give up their span when too much waits for the store. Pure.
+//!
+//! Once a span has a gap, the rest of its records are worth nothing. So the leader drops everything that waits in the largest
+//! partitions, and the others keep their spans.
+
+use std::collections::BTreeMap;
+
+use super::uploads::Waiting;
+
+/// After a drop, so much of the limit is used at most. Otherwise the next minute would bring the next drop.
+const KEPT_SHARE: (u64, u64) = (3, 4);
+/// A disk that is short of room has a limit that is smaller by this factor, because clients need the room more.
+const SHORT_FACTOR: u64 = 16;
+/// The part of its disk that a node's led groups may fill with records. Their followers have as much.
+const DISK_SHARE: u64 = 32;
+
+/// The most bytes that may wait on a node.
+pub(super) fn limit_bytes(setting: u64, disk_size_bytes: u64, disk_is_short: bool) -> u64 {
+    // A node in memory has no disk.
+    let of_disk = if disk_size_bytes == 0 { u64::MAX } else { disk_size_bytes / DISK_SHARE };
+    let limit = setting.min(of_disk);
+    if disk_is_short { limit / SHORT_FACTOR } else { limit }
+}
+
+/// The partitions of one group that have to drop their records when `all_bytes` wait on the node. Each group gives up its part of
+/// the surplus, largest partitions first.
+pub(super) fn dropped(group: &BTreeMap<u64, Waiting>, all_bytes: u64, limit: u64) -> Vec<u64> {
+    if all_bytes <= limit {
+        return Vec::new();
+    }
+    let (numerator, denominator) = KEPT_SHARE;
+    let own: u64 = group.values().map(|waiting| waiting.bytes).sum();
+    let kept =
+        u128::from(own) * u128::from(limit / denominator * numerator) / u128::from(all_bytes);
+    let mut left = own;
+    let mut largest: Vec<(u64, u64)> =
+        group.iter().map(|(partition, waiting)| (waiting.bytes, *partition)).collect();
+    largest.sort_unstable_by(|one, other| other.cmp(one));
+    let mut dropped = Vec::new();
+    for (bytes, partition) in largest {
+        if u128::from(left) <= kept || bytes == 0 {
+            break;
+        }
+        left -= bytes;
+        dropped.push(partition);
+    }
+    dropped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(group: &[u64], all: u64, limit: u64, expected: &[u64]) {
+        let group = group.iter().zip(1..);
+        let group = group.map(|(bytes, id)| (id, Waiting { records: 1, bytes: *bytes })).collect();
+        assert_eq!(dropped(&group, all, limit), expected);
+    }
+
+    #[test]
+    fn the_largest_partitions_of_each_group_give_way() {
+        check(&[100, 500, 300], 1_000, 1_000, &[]);
+        check(&[100, 500, 300], 1_001, 1_000, &[2]);
+        // Of two groups with as much, each keeps its half.
+        check(&[100, 500, 300], 1_800, 1_000, &[2, 3]);
+        check(&[100, 500, 300], u64::MAX, 1_000, &[2, 3, 1]);
+        check(&[0, 0], u64::MAX, 0, &[]);
+        check(&[], u64::MAX, 0, &[]);
+    }
+
+    #[test]
+    fn small_and_full_disks_keep_less() {
+        assert_eq!(limit_bytes(1 << 30, 0, false), 1 << 30);
+        assert_eq!(limit_bytes(1 << 30, 1 << 40, false), 1 << 30);
+        assert_eq!(limit_bytes(1 << 30, 1 << 30, false), 1 << 25);
+        assert_eq!(limit_bytes(1 << 30, 1 << 40, true), 1 << 26);
+    }
+}

@@ -1,0 +1,176 @@
+//! Asking until when the changes of groups and tables are in the store.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use stator_model::error::ApiError;
+use tokio::time::{Instant, timeout_at};
+
+use super::Archive;
+use crate::checked_clock::APART_MAX;
+use crate::cluster::catalog::Table;
+use crate::cluster::catalog::rows::FormerStateRow;
+use crate::cluster::message::Refusal;
+use crate::cluster::message::archive::{GroupProgress, ProgressMessage};
+use crate::replication::GroupId;
+use crate::types::Hlc;
+
+/// An answer gets so much time to travel.
+const ANSWER_BEFORE: Duration = Duration::from_millis(100);
+
+/// The catalog gets so much time, also if waiting for the groups has taken all.
+const CATCH_UP_WITHIN: Duration = Duration::from_secs(1);
+
+/// Until when the changes of a table are in the store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TableArchived {
+    /// A restore may end at this stamp or at any earlier one of the present span.
+    pub through: Hlc,
+    /// The span has lost later changes and will not go on. The table needs a new one.
+    pub has_gap: bool,
+}
+
+impl Archive {
+    /// Until when all changes of a group are in the store, once that is at least `through` or the deadline is over. While a table in
+    /// the group has a gap, that is the gap's beginning; see [`Archive::table_archived_through`].
+    ///
+    /// # Errors
+    /// No leader has answered.
+    pub async fn archived_through(
+        &self,
+        group: GroupId,
+        through: Hlc,
+        deadline: Instant,
+    ) -> Result<Hlc, Refusal> {
+        let progress = self.archive_progress(group, through, deadline).await?;
+        let gaps = progress.gaps.iter().map(|gap| gap.after);
+        Ok(Hlc(gaps.fold(progress.through, u64::min)))
+    }
+
+    /// Until when all changes of an archived table are in the store, once that is at least `through` or the deadline is over.
+    ///
+    /// # Errors
+    /// A group has no leader that answers.
+    pub async fn table_archived_through(
+        &self,
+        table: &Table,
+        through: Hlc,
+        deadline: Instant,
+    ) -> Result<TableArchived, Refusal> {
+        let mut newer = None;
+        loop {
+            let asked = newer.as_deref().unwrap_or(table);
+            let archived = self.partitions_archived_through(asked, through, deadline).await?;
+            // A partition may have moved to a group that was not asked. What moves after this has later stamps than all answers.
+            self.cluster.catch_up(deadline.max(Instant::now() + CATCH_UP_WITHIN)).await?;
+            let newest = self.cluster.catalog.table(&table.row.name);
+            let newest = newest.filter(|newest| newest.row.storage_id == table.row.storage_id);
+            let ids = |table: &Table| -> BTreeSet<u64> {
+                let partitions = table.row.archived_partitions(FormerStateRow::Closed);
+                partitions.map(|partition| partition.partition_id).collect()
+            };
+            match newest.filter(|newest| !ids(newest).is_subset(&ids(asked))) {
+                Some(newest) => newer = Some(newest),
+                None => return Ok(archived),
+            }
+        }
+    }
+
+    async fn partitions_archived_through(
+        &self,
+        table: &Table,
+        through: Hlc,
+        deadline: Instant,
+    ) -> Result<TableArchived, Refusal> {
+        let partitions: Vec<_> = table.row.archived_partitions(FormerStateRow::Closed).collect();
+        let groups: BTreeSet<u32> = partitions.iter().map(|partition| partition.group_id).collect();
+        let asked = groups.into_iter();
+        let asked = asked.map(|group| self.archive_progress(GroupId(group), through, deadline));
+        let span = table.row.extras.archive.map(|archive| archive.span_millis);
+        let mut archived = TableArchived { through: Hlc(u64::MAX), has_gap: false };
+        for progress in try_join_all(asked).await? {
+            archived.through = archived.through.min(Hlc(progress.through));
+            for gap in progress.gaps {
+                let mut ids = partitions.iter().map(|partition| partition.partition_id);
+                if Some(gap.span_millis) == span && ids.any(|id| id == gap.partition_id) {
+                    archived.has_gap = true;
+                    archived.through = archived.through.min(Hlc(gap.after));
+                }
+            }
+        }
+        Ok(archived)
+    }
+
+    /// How far the archive of a group is, once it has reached `through` or the deadline is over. With [`Hlc::ZERO`], the answer includes
+    /// the time in which an idle group has written nothing to the store.
+    ///
+    /// # Errors
+    /// No leader has answered.
+    pub async fn archive_progress(
+        &self,
+        group: GroupId,
+        through: Hlc,
+        deadline: Instant,
+    ) -> Result<GroupProgress, Refusal> {
+        let message = ProgressMessage { group: group.0, through: through.0, deadline_millis: 0 };
+        let mut known = None;
+        loop {
+            match (self.cluster.route(&message, deadline).await, known.take()) {
+                (Ok(progress), _) if progress.through >= through.0 => return Ok(progress),
+                (Ok(progress), _) => known = Some(progress),
+                // The time is over.
+                (Err(_), Some(known)) => return Ok(known),
+                (Err(error), None) => return Err(error.into()),
+            }
+            if Instant::now() + ANSWER_BEFORE * 2 >= deadline {
+                return known.ok_or(Refusal::NotExecuted);
+            }
+        }
+    }
+
+    /// Answers as the leader of the group.
+    pub(in crate::cluster) async fn progress_as_leader(
+        &self,
+        message: ProgressMessage,
+        deadline: Instant,
+    ) -> Result<GroupProgress, Refusal> {
+        let local = self.cluster.local_group(GroupId(message.group))?;
+        let term = local.lead()?.term();
+        if !self.has_store() {
+            let name = &self.cluster.identity.name;
+            let error = format!("storage node {name} was given no backup store");
+            return Err(Refusal::api(&ApiError::unavailable(error)));
+        }
+        let archive = &local.archive;
+        let through = Hlc(message.through);
+        // The asker's clock may be ahead, and this group would not reach the stamp by itself for as long. A stamp of the far future is
+        // a mistake that must not spread.
+        let ahead = through.millis().saturating_sub(self.cluster.now_millis());
+        if Duration::from_millis(ahead) <= APART_MAX {
+            local.replica.observe_hlc(through);
+            // Anybody who asks gets an answer, also where nothing is archived.
+            let wanted = through.max(Hlc(1));
+            archive.wanted.send_if_modified(|held| {
+                let is_later = wanted > *held;
+                *held = wanted.max(*held);
+                is_later
+            });
+        }
+        let mut reached = archive.reached.subscribe();
+        let is_there = reached.wait_for(|reached| {
+            reached.term == term && reached.progress.through >= message.through
+        });
+        let answer_at = deadline.checked_sub(ANSWER_BEFORE).unwrap_or(deadline);
+        let _in_time = timeout_at(answer_at, is_there).await.is_ok();
+        let reached = archive.reached.borrow().clone();
+        if reached.term != term {
+            return Err(Refusal::NotExecuted);
+        }
+        let idle_through = if through == Hlc::ZERO { reached.idle_through.0 } else { 0 };
+        Ok(GroupProgress {
+            through: reached.progress.through.max(idle_through),
+            ..reached.progress
+        })
+    }
+}

@@ -1,0 +1,229 @@
+//! Whether the cluster can back up now, as this node knows it.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use stator_model::admin::BackupStoreStatus;
+use stator_model::error::ApiError;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, timeout_at};
+
+use crate::cluster::catalog::rows::StoreFaultRow;
+use crate::cluster::message::report::StoreReport;
+use crate::formats::{FormatLevel, needs_level};
+
+pub(in crate::cluster) const NO_STORE: &str =
+    "The cluster has no backup store: start its storage nodes with --backup-store";
+
+pub(in crate::cluster) const STORE_LACKS_FILES: &str =
+    "it lacks the files that this cluster has written: it is empty, another one, or an older state";
+pub(in crate::cluster) const OTHER_WRITER: &str = "another cluster with the same id has written into it: a copy of these volumes, or this cluster before a rollback";
+
+/// How long a request waits for nodes that have just started.
+const SETTLING_MAX: Duration = Duration::from_secs(5);
+
+/// Why there are no backups now.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::cluster) struct BackupsUnavailable {
+    /// For people.
+    pub(in crate::cluster) reason: String,
+    pub(in crate::cluster) outlook: Outlook,
+}
+
+/// What has to happen before the same request can succeed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::cluster) enum Outlook {
+    /// Nodes that have just started are about to see the store.
+    Settling,
+    /// The store has to answer again.
+    Passing,
+    /// Somebody has to change something.
+    Lasting,
+}
+
+impl BackupsUnavailable {
+    pub(in crate::cluster) fn of_fault(fault: StoreFaultRow) -> Self {
+        let (cause, remedy, outlook) = match fault {
+            StoreFaultRow::Missing { .. } => (
+                STORE_LACKS_FILES,
+                "Changes wait on the nodes. Mount or repair the store. If its files are gone for good, run `storage-node backup-store \
+                 begin-history`; the cluster does that by itself after an hour at the latest",
+                Outlook::Passing,
+            ),
+            StoreFaultRow::OtherWriter => (
+                OTHER_WRITER,
+                "This cluster goes on in a history of its own once it has format level 3: run `storage-node raise-formats`",
+                Outlook::Passing,
+            ),
+        };
+        Self {
+            reason: format!("Nothing is written to the backup store, because {cause}. {remedy}"),
+            outlook,
+        }
+    }
+
+    pub(in crate::cluster) fn to_error(&self) -> ApiError {
+        match self.outlook {
+            Outlook::Settling | Outlook::Passing => ApiError::unavailable(self.reason.as_str()),
+            Outlook::Lasting => ApiError::validation(self.reason.as_str()),
+        }
+    }
+}
+
+/// What this node knows of the object store.
+pub(in crate::cluster) struct StoreState {
+    /// Of this node.
+    own: Mutex<StoreReport>,
+    /// Of all nodes together, while this node leads the meta group.
+    of_all: watch::Sender<Option<BackupsUnavailable>>,
+    /// The first node on which the check at the start has failed, and why. Known like `of_all`.
+    pub(in crate::cluster) probe_failure: Mutex<Option<String>>,
+    /// Makes this node check the store.
+    pub(in crate::cluster) look: Notify,
+    /// Changes after each check.
+    pub(in crate::cluster) looked: watch::Sender<()>,
+    /// When a client request last triggered a check.
+    asked_at: Mutex<Option<Instant>>,
+}
+
+impl StoreState {
+    /// `problem` is why the node cannot use the store that it was given.
+    pub(in crate::cluster) fn new(is_set: bool, problem: Option<String>) -> Self {
+        let reason = match (&problem, is_set) {
+            (Some(problem), _) => format!("The backup store cannot be used: {problem}"),
+            (None, true) => {
+                "The storage nodes are finding out whether they see the same backup store"
+                    .to_owned()
+            }
+            (None, false) => NO_STORE.to_owned(),
+        };
+        let outlook = if is_set { Outlook::Settling } else { Outlook::Lasting };
+        let unavailable = BackupsUnavailable { reason, outlook };
+        let is_set = is_set || problem.is_some();
+        Self {
+            own: Mutex::new(StoreReport { is_set, problem, ..StoreReport::default() }),
+            of_all: watch::Sender::new(Some(unavailable)),
+            probe_failure: Mutex::default(),
+            look: Notify::new(),
+            looked: watch::Sender::new(()),
+            asked_at: Mutex::default(),
+        }
+    }
+
+    pub(in crate::cluster) fn report(&self) -> StoreReport {
+        self.own.lock().clone()
+    }
+
+    pub(in crate::cluster) fn note_own(&self, change: impl FnOnce(&mut StoreReport)) {
+        change(&mut self.own.lock());
+    }
+
+    pub(in crate::cluster) fn look_again(&self) {
+        self.look.notify_one();
+    }
+
+    /// Whether no client request has triggered a check within `age`. The caller then triggers one.
+    pub(in crate::cluster) fn is_due(&self, age: Duration) -> bool {
+        let mut asked_at = self.asked_at.lock();
+        let is_due = asked_at.is_none_or(|at| at.elapsed() >= age);
+        if is_due {
+            *asked_at = Some(Instant::now());
+        }
+        is_due
+    }
+
+    /// Why the cluster cannot back up now, as the leader of the meta group knows it.
+    pub(in crate::cluster) fn unavailable(&self) -> Option<BackupsUnavailable> {
+        self.of_all.borrow().clone()
+    }
+
+    /// The same for people, with what will not pass in a moment. `None` if the nodes were given no store.
+    pub(in crate::cluster) fn status(&self, level: FormatLevel) -> Option<BackupStoreStatus> {
+        let found = self.unavailable();
+        if found.as_ref().is_some_and(|found| found.reason == NO_STORE) {
+            return None;
+        }
+        let problem = if level < FormatLevel::BACKUPS {
+            needs_level("backups", FormatLevel::BACKUPS, level).message
+        } else {
+            let lasting = found.filter(|found| found.outlook != Outlook::Settling);
+            lasting.map(|found| found.reason).or_else(|| self.report().problem)
+        };
+        Some(BackupStoreStatus { problem, ..BackupStoreStatus::default() })
+    }
+
+    /// As [`Self::unavailable`], but gives nodes that have just started a moment.
+    pub(in crate::cluster) async fn settled(
+        &self,
+        deadline: Instant,
+    ) -> Option<BackupsUnavailable> {
+        let is_settled = |found: &Option<BackupsUnavailable>| {
+            found.as_ref().is_none_or(|found| found.outlook != Outlook::Settling)
+        };
+        let mut changes = self.of_all.subscribe();
+        let until = deadline.min(Instant::now() + SETTLING_MAX);
+        // Whatever is known at the deadline is the answer.
+        let _settled = timeout_at(until, changes.wait_for(is_settled)).await;
+        self.unavailable()
+    }
+
+    /// Returns whether that is news.
+    pub(in crate::cluster) fn note_of_all(&self, found: Option<BackupsUnavailable>) -> bool {
+        self.of_all.send_if_modified(|held| {
+            let is_news = *held != found;
+            *held = found;
+            is_news
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn people_are_told_what_keeps_the_cluster_from_backups() {
+        let check = |known: &StoreState, level, expected: Option<Option<&str>>| {
+            let told = known.status(level).map(|status| status.problem);
+            match (told, expected) {
+                (Some(Some(problem)), Some(Some(part))) => {
+                    assert!(problem.contains(part), "{problem}");
+                }
+                (told, expected) => assert_eq!(told.is_some(), expected.is_some()),
+            }
+        };
+        check(&StoreState::new(false, None), FormatLevel::BACKUPS, None);
+        let wrong = StoreState::new(false, Some("no such option".to_owned()));
+        check(&wrong, FormatLevel::BACKUPS, Some(Some("no such option")));
+        let known = StoreState::new(true, None);
+        check(&known, FormatLevel::FIRST, Some(Some("raise-formats")));
+        // The nodes have just started.
+        assert_eq!(known.status(FormatLevel::BACKUPS), Some(BackupStoreStatus::default()));
+        known.note_own(|own| own.token = Some("1".to_owned()));
+        known.note_of_all(None);
+        assert_eq!(known.status(FormatLevel::BACKUPS), Some(BackupStoreStatus::default()));
+        known.note_own(|own| own.problem = Some("no route".to_owned()));
+        check(&known, FormatLevel::BACKUPS, Some(Some("no route")));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_waits_for_nodes_that_have_just_started() {
+        let known = StoreState::new(true, None);
+        let long = Instant::now() + Duration::from_secs(60);
+        let seen = async {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            known.note_of_all(None)
+        };
+        assert_eq!(tokio::join!(known.settled(long), seen), (None, true));
+        let away = BackupsUnavailable { reason: "away".to_owned(), outlook: Outlook::Passing };
+        known.note_of_all(Some(away.clone()));
+        let began = Instant::now();
+        assert_eq!(known.settled(long).await, Some(away));
+        assert_eq!(began.elapsed(), Duration::ZERO);
+        // They do not keep a client for ever.
+        let silent = StoreState::new(true, None);
+        let found = silent.settled(long).await;
+        assert_eq!(found.map(|found| found.outlook), Some(Outlook::Settling));
+        assert_eq!(began.elapsed(), SETTLING_MAX);
+    }
+}

@@ -1,0 +1,90 @@
+//! Writes files into the backup store, and counts the changes that wait for it.
+
+use bytes::Bytes;
+
+use super::Archive;
+use crate::backup_files::{BackupStore, StoreError};
+use crate::replication::GroupId;
+
+/// Records that wait for the store.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(in crate::cluster) struct Waiting {
+    pub(in crate::cluster) records: u64,
+    pub(in crate::cluster) bytes: u64,
+}
+
+impl Waiting {
+    #[must_use]
+    pub(in crate::cluster) fn and(self, other: Self) -> Self {
+        Self { records: self.records + other.records, bytes: self.bytes + other.bytes }
+    }
+}
+
+impl Archive {
+    pub(in crate::cluster) fn has_store(&self) -> bool {
+        self.store.is_some()
+    }
+
+    /// The folder in the store that is named after the cluster's id. Histories are in it and beside it.
+    ///
+    /// # Errors
+    /// This node has none.
+    pub(in crate::cluster) fn store(&self) -> Result<&BackupStore, StoreError> {
+        let away = |reason: &str| StoreError::Unavailable {
+            store: "the backup store".to_owned(),
+            reason: reason.to_owned(),
+        };
+        #[cfg(test)]
+        if self.is_cut_off.load(std::sync::atomic::Ordering::Relaxed) {
+            return Err(away("a test has cut it off"));
+        }
+        self.store.as_ref().ok_or_else(|| away("this storage node was given none"))
+    }
+
+    /// Writes a file that belongs to no history.
+    ///
+    /// # Errors
+    /// Those of the store, which are counted.
+    pub(in crate::cluster) async fn put(&self, path: &str, body: Bytes) -> Result<(), StoreError> {
+        self.put_in(self.store()?, path, body).await
+    }
+
+    /// Writes a file into a folder of the store.
+    ///
+    /// # Errors
+    /// Those of the store, which are counted.
+    pub(in crate::cluster) async fn put_in(
+        &self,
+        folder: &BackupStore,
+        path: &str,
+        body: Bytes,
+    ) -> Result<(), StoreError> {
+        let put = match self.store() {
+            Ok(_) => folder.put(path, body).await,
+            Err(problem) => Err(problem),
+        };
+        put.inspect_err(|problem| self.metrics.store_failed(problem))
+    }
+
+    /// Notes that this node does not lead a group.
+    pub(in crate::cluster) fn not_led(&self, group: GroupId, now_millis: u64) {
+        self.note_waiting(group, None);
+        self.metrics.reached(group, None, now_millis);
+    }
+
+    /// Notes what waits in a led group, or that the group is led no more. Returns what waits in all groups that this node leads.
+    pub(in crate::cluster) fn note_waiting(
+        &self,
+        group: GroupId,
+        waiting: Option<Waiting>,
+    ) -> Waiting {
+        let mut by_group = self.waiting.lock();
+        match waiting {
+            Some(waiting) => by_group.insert(group, waiting),
+            None => by_group.remove(&group),
+        };
+        let total = by_group.values().fold(Waiting::default(), |sum, one| sum.and(*one));
+        self.metrics.waiting(total.records, total.bytes);
+        total
+    }
+}

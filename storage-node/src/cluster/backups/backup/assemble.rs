@@ -1,0 +1,205 @@
+//! Putting the files of a backup into its folder: the changes beside the copy, and the manifest.
+
+use std::collections::BTreeMap;
+
+use futures::{StreamExt as _, TryStreamExt as _};
+use tokio::time::Instant;
+
+use crate::backup_files::manifest::{BackupManifest, CopyManifest, PartitionFiles, load, write};
+use crate::backup_files::{BackupStore, FileEntry, FileError, StoreError, names};
+use crate::cluster::backups::Backups;
+use crate::cluster::backups::copying::TableCopy;
+use crate::cluster::backups::describe::table_uuid;
+use crate::cluster::backups::lineage::Lineage;
+use crate::cluster::backups::recovery::copy_folder;
+use crate::cluster::backups::retry::{Failure, Obstacle, Patience, persist};
+use crate::cluster::backups::source::groups;
+use crate::cluster::catalog::Table;
+use crate::cluster::catalog::rows::SubjectRow;
+use crate::cluster::core::routing::REQUEST_TIMEOUT;
+use crate::types::Hlc;
+
+/// Files that are copied within the store side by side.
+const FILES_AT_ONCE: usize = 8;
+
+/// The folder of a backup that is being made.
+pub(super) struct Folder<'a> {
+    pub(super) store: &'a BackupStore,
+    pub(super) path: String,
+    /// The table, archived in the span that began at this time.
+    pub(super) table: &'a Table,
+    pub(super) span_millis: u64,
+}
+
+impl Folder<'_> {
+    fn span(&self) -> String {
+        names::span(&table_uuid(self.table.row.table_id), self.span_millis)
+    }
+
+    /// Takes over the newest copy that the table's archive has. `None` if there is none.
+    pub(super) async fn take_copy(&self, backups: &Backups) -> Result<Option<TableCopy>, Failure> {
+        let state = backups.cluster.catalog.current();
+        let archive = state.archives.get(&self.table.row.table_id);
+        let span = archive.and_then(|row| row.open_span());
+        let span = span.filter(|span| span.began_millis == self.span_millis);
+        let subject =
+            SubjectRow::Span { table_id: self.table.row.table_id, began_millis: self.span_millis };
+        let copy = span.and_then(|span| span.copies.last());
+        let Some(copy) = copy.filter(|copy| !state.files_of(subject).breaks(copy)) else {
+            return Ok(None);
+        };
+        let from = copy_folder(&self.span(), copy);
+        let path = names::within(&from, "copy.json");
+        let manifest: CopyManifest = persist(|| load(self.store, &path)).await?;
+        let files = manifest.partitions.iter().flat_map(|files| &files.items);
+        self.take_files(files, &from, "items").await?;
+        let size = backups.cluster.sizes().of(self.table.row.storage_id);
+        let (partitions, items, bytes) = (manifest.partitions, size.items, size.bytes);
+        Ok(Some(TableCopy { partitions, items, bytes }))
+    }
+
+    /// Copies files from another folder into one of the backup. Their paths are relative to both.
+    async fn take_files(
+        &self,
+        files: impl Iterator<Item = &FileEntry>,
+        from: &str,
+        to: &str,
+    ) -> Result<(), Failure> {
+        let to = names::within(&self.path, to);
+        let copies = files.map(|file| {
+            let (from, to) = (names::within(from, &file.path), names::within(&to, &file.path));
+            async move {
+                let mut patience = Patience::new();
+                while let Err(problem) = self.store.copy(&from, &to).await {
+                    patience.wait(problem).await?;
+                }
+                Ok::<(), Failure>(())
+            }
+        });
+        let copies: Vec<_> = copies.collect();
+        futures::stream::iter(copies).buffer_unordered(FILES_AT_ONCE).try_collect().await
+    }
+
+    /// Adds the changes up to `cut` to the files of each partition, as soon as they are archived. Returns `false` if the archive has lost
+    /// some.
+    pub(super) async fn add_changes(
+        &self,
+        backups: &Backups,
+        partitions: &mut [PartitionFiles],
+        cut: Hlc,
+    ) -> Result<bool, Failure> {
+        let mut patience = Patience::new();
+        loop {
+            let deadline = Instant::now() + REQUEST_TIMEOUT;
+            match backups.archive.table_archived_through(self.table, cut, deadline).await {
+                Ok(archived) if archived.through >= cut => break,
+                Ok(archived) if archived.has_gap => return Ok(false),
+                Ok(_) => {
+                    let reason = "changes wait for the backup store".to_owned();
+                    patience.wait(Obstacle::Passing(reason)).await?;
+                }
+                Err(refusal) => patience.wait(refusal).await?,
+            }
+        }
+        // Leaders that were told of the next span say nothing of the gap that has ended this one.
+        let state = backups.cluster.catalog.current();
+        let archive = state.archives.get(&self.table.row.table_id);
+        let open = archive.and_then(|row| row.open_span()).map(|span| span.began_millis);
+        if open != Some(self.span_millis) {
+            return Ok(false);
+        }
+        let ids = Vec::from_iter(self.table.groups_for_store());
+        let groups = persist(|| async {
+            let groups = groups(self.store, &ids).await?;
+            // Only these files show that no file of changes is missing.
+            match groups.iter().all(|group| group.closed >= cut) {
+                true => Ok(groups),
+                false => Err(backups.publish_again(&ids).await),
+            }
+        })
+        .await?;
+        let span = self.span();
+        let lineage = persist(|| Lineage::of(self.store, &span)).await?;
+        persist(|| std::future::ready(lineage.check(partitions))).await?;
+        for files in partitions {
+            let found = persist(|| lineage.changes(self.store, files, cut, &groups)).await?;
+            files.changes.clear();
+            for (id, found) in found {
+                files.changes.extend(self.take_changes(id, found).await?);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Copies files with changes of one partition into the backup's folder.
+    async fn take_changes(
+        &self,
+        id: u64,
+        mut found: Vec<FileEntry>,
+    ) -> Result<Vec<FileEntry>, Failure> {
+        let from = names::changes(&self.span(), id);
+        for file in &mut found {
+            file.path = file.path.rsplit('/').next().unwrap_or_default().to_owned();
+        }
+        let to = format!("changes/{id}");
+        self.take_files(found.iter(), &from, &to).await?;
+        for file in &mut found {
+            file.path = names::within(&to, &file.path);
+        }
+        Ok(found)
+    }
+}
+
+/// The manifest of a backup, if somebody has written it: all files were there by then.
+pub(super) async fn find_manifest(
+    store: &BackupStore,
+    folder: &str,
+) -> Result<Option<BackupManifest>, Obstacle> {
+    match load(store, &names::within(folder, "backup.json")).await {
+        Ok(manifest) => Ok(Some(manifest)),
+        Err(FileError::Store(StoreError::Missing { .. })) => Ok(None),
+        Err(problem) => Err(problem.into()),
+    }
+}
+
+/// Writes the manifest unless there is one, checks that the store has all that it names, and removes the rest. Returns the manifest that
+/// counts.
+pub(super) async fn finish(
+    backups: &Backups,
+    history: u32,
+    folder: &str,
+    own: &BackupManifest,
+) -> Result<BackupManifest, Failure> {
+    let write = || async {
+        let store = backups.archive.permit_in(history).await?.store;
+        write_once(&store, folder, own).await.map(|(written, stored)| (store, written, stored))
+    };
+    let (store, written, stored) = persist(write).await?;
+    let mut superfluous = stored;
+    superfluous.remove(&names::within(folder, "backup.json"));
+    let files = written.partitions.iter().flat_map(|part| part.items.iter().chain(&part.changes));
+    for file in files {
+        let path = names::within(folder, &file.path);
+        if superfluous.remove(&path) != Some(file.size_bytes) {
+            return Err(Failure(format!("{path} is not in the backup store as it was written")));
+        }
+    }
+    let superfluous: Vec<String> = superfluous.into_keys().collect();
+    if let Err(problem) = store.delete(&superfluous).await {
+        tracing::debug!(%problem, folder, "superfluous files stay beside a backup");
+    }
+    Ok(written)
+}
+
+/// Returns the manifest that the store has then, and all files in the folder with their sizes.
+async fn write_once(
+    store: &BackupStore,
+    folder: &str,
+    own: &BackupManifest,
+) -> Result<(BackupManifest, BTreeMap<String, u64>), Obstacle> {
+    let path = names::within(folder, "backup.json");
+    store.put_new(&path, write(own)).await?;
+    let written = load(store, &path).await?;
+    let stored = store.list(folder).await?;
+    Ok((written, stored.into_iter().map(|file| (file.path, file.size_bytes)).collect()))
+}

@@ -1,0 +1,151 @@
+//! Copying a table for a backup whose moment is at the beginning, so that changes are recorded only for a moment.
+//!
+//! Each change that is recorded costs its write as much as the item itself, and a large table is copied for hours.
+//!
+//! 1. The leader of each partition holds the items as they are ([`Engine::hold`](crate::engine::Engine::hold)), and begins to copy them.
+//! 2. The last one is the backup's moment. The changes up to there are copied into the backup's folder, and `held.json` notes them.
+//! 3. The backup's row says that no more changes are needed. So the table's archive ends, unless somebody else needs it.
+//! 4. The items are copied to their end.
+//!
+//! What a leader holds is gone when another one follows, or when the disk gets full. Then all copies are of no use: nobody knows what
+//! has changed between the moments of the others and a new one.
+
+use std::sync::Arc;
+
+use futures::future::try_join;
+use serde::{Deserialize, Serialize};
+
+use super::assemble::Folder;
+use super::job_of;
+use crate::backup_files::manifest::{CopyManifest, Manifest, PartitionFiles, load, write};
+use crate::backup_files::{BackupStore, FileError, StoreError, names};
+use crate::cluster::backups::Backups;
+use crate::cluster::backups::copying::{Held, PARTITIONS_HELD_MAX, TableCopy};
+use crate::cluster::backups::retry::{Failure, Obstacle, persist};
+use crate::cluster::catalog::rows::{BackupRow, RecordingRow};
+use crate::cluster::message::archive::CopyPeriod;
+use crate::types::Hlc;
+
+/// Where a [`Note`] lies in the folder of a backup.
+const NOTE: &str = "held.json";
+
+/// What the next leader has to know of a backup until it is complete.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Note {
+    /// The span of the table's archive in which the items were held.
+    span_millis: u64,
+    /// The copy without its items.
+    partitions: Vec<PartitionFiles>,
+}
+
+impl Manifest for Note {
+    const FORMAT: &'static str = "stator-held";
+}
+
+impl Backups {
+    /// Copies the table, or goes on with that. Returns the moment of the backup, too. `None` if the backup has to go the other way.
+    pub(super) async fn copy_held(
+        &self,
+        row: &BackupRow,
+        store: &BackupStore,
+        path: &str,
+    ) -> Result<Option<(TableCopy, Hlc)>, Failure> {
+        let (table, span_millis, noted) = match row.recording {
+            RecordingRow::Throughout => return Ok(None),
+            RecordingRow::Briefly => {
+                let (table, span_millis) = self.archived_table(row, None).await?;
+                (table, span_millis, None)
+            }
+            RecordingRow::Over => {
+                let state = self.cluster.catalog.current();
+                let table = state.table_by_id(row.table_id).map(Arc::clone);
+                let table = table.ok_or_else(|| Failure("the table was deleted".to_owned()))?;
+                let Some(note) = persist(|| find_note(store, path)).await? else {
+                    return Ok(None);
+                };
+                (table, note.span_millis, Some(CopyManifest { partitions: note.partitions }))
+            }
+        };
+        if table.row.partitions.len() > PARTITIONS_HELD_MAX {
+            return Ok(None);
+        }
+        let held = Held::known(noted.iter().flat_map(|noted| &noted.partitions).map(|files| {
+            let (from, began, ended) = (files.from, files.began.0, files.ended.0);
+            (files.partition, CopyPeriod { from, began, ended })
+        }));
+        // What was held in an earlier span is of no use, because that may have lost changes. Live copies have other jobs.
+        let job = !job_of(row.id, span_millis);
+        let copying = async {
+            let items = names::within(path, "items");
+            let copied = self.copy_table(&table, &items, job, Some(&held)).await;
+            copied.map_err(Some)?.ok_or(None)
+        };
+        let recording = async {
+            match noted {
+                Some(noted) => Ok(noted),
+                None => {
+                    let path = path.to_owned();
+                    let folder = Folder { store, path, table: &table, span_millis };
+                    self.record_until_held(row, &folder, &held).await.map_err(Some)?.ok_or(None)
+                }
+            }
+        };
+        let (mut copy, mut recorded) = match try_join(copying, recording).await {
+            Ok(both) => both,
+            Err(None) => {
+                let (table, backup) = (&row.table_name, &row.name);
+                tracing::info!(table, backup, "a backup begins anew, and changes are recorded");
+                return Ok(None);
+            }
+            Err(Some(failure)) => return Err(failure),
+        };
+        let cut = recorded.ended();
+        // Both have the partitions in the order of the table.
+        for (files, recorded) in copy.partitions.iter_mut().zip(&mut recorded.partitions) {
+            files.changes = std::mem::take(&mut recorded.changes);
+        }
+        Ok(Some((copy, cut)))
+    }
+
+    /// Waits until all partitions are held, and takes the changes up to there. Then no more are recorded. `None` if some are lost.
+    async fn record_until_held(
+        &self,
+        row: &BackupRow,
+        folder: &Folder<'_>,
+        held: &Held,
+    ) -> Result<Option<CopyManifest>, Failure> {
+        let rows = &folder.table.row.partitions;
+        let periods = held.all(rows.len()).await;
+        let partitions = rows.iter().filter_map(|partition| {
+            let CopyPeriod { from, began, ended } = *periods.get(&partition.partition_id)?;
+            Some(PartitionFiles {
+                partition: partition.partition_id,
+                from,
+                began: Hlc(began),
+                ended: Hlc(ended),
+                items: Vec::new(),
+                changes: Vec::new(),
+            })
+        });
+        let mut recorded = CopyManifest { partitions: partitions.collect() };
+        let cut = recorded.ended();
+        if !folder.add_changes(self, &mut recorded.partitions, cut).await? {
+            return Ok(None);
+        }
+        let path = names::within(&folder.path, NOTE);
+        let note = Note { span_millis: folder.span_millis, partitions: recorded.partitions };
+        persist(|| self.archive.put_in_span(folder.span_millis, &path, write(&note))).await?;
+        persist(|| self.change_recording(row.id, RecordingRow::Over)).await?;
+        Ok(Some(CopyManifest { partitions: note.partitions }))
+    }
+}
+
+/// The note of an earlier leader. `None` if that one completes the backup just now, and has removed it.
+async fn find_note(store: &BackupStore, folder: &str) -> Result<Option<Note>, Obstacle> {
+    match load(store, &names::within(folder, NOTE)).await {
+        Ok(note) => Ok(Some(note)),
+        Err(FileError::Store(StoreError::Missing { .. })) => Ok(None),
+        Err(problem) => Err(problem.into()),
+    }
+}

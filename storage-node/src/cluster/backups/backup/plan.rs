@@ -1,0 +1,149 @@
+//! Planning CreateBackup and DeleteBackup, and the last backup of a table. Pure.
+//!
+//! The catalog only says what there shall be. `cluster/backups` makes it so.
+
+use stator_model::error::{ApiError, ErrorCode};
+use stator_model::operations::{
+    CreateBackupRequest, CreateBackupResponse, DeleteBackupRequest, DeleteBackupResponse,
+    backup_table_not_found, job_errors, system_backup_name,
+};
+use stator_model::table::table_name_of;
+
+use crate::cluster::archive::store_state::BackupsUnavailable;
+use crate::cluster::backups::describe::no_backup;
+use crate::cluster::catalog::rows::{
+    BackupCopyRow, BackupIdRow, BackupMakerRow, BackupRow, BackupStateRow, ClusterRow,
+    RecordingRow, Row as _, backup_key,
+};
+use crate::cluster::catalog::{CatalogState, Table};
+use crate::cluster::core::change::Change;
+use crate::cluster::tables::describe::seconds;
+use crate::cluster::tables::plan::Planner;
+use crate::formats::{FormatLevel, needs_level};
+
+/// Ten for each table that a cluster can have. Every node holds all their rows in memory.
+pub(super) const BACKUPS_MAX: usize = 25_000;
+/// How long the last backup of a deleted table is kept.
+const SYSTEM_BACKUP_MILLIS: u64 = 35 * 24 * 60 * 60 * 1_000;
+
+impl Planner<'_> {
+    /// Refuses what needs the object store.
+    ///
+    /// # Errors
+    /// The formats are too old, or the cluster has no store that all nodes see.
+    pub(in crate::cluster::backups) fn check_backups(
+        self,
+        what: &str,
+        state: &CatalogState,
+    ) -> Result<(), ApiError> {
+        let level = state.formats.level;
+        if level < FormatLevel::BACKUPS {
+            return Err(needs_level(what, FormatLevel::BACKUPS, level));
+        }
+        if let Some(fault) = state.store_fault() {
+            return Err(BackupsUnavailable::of_fault(fault).to_error());
+        }
+        self.backups.map_err(BackupsUnavailable::to_error)
+    }
+
+    pub(in crate::cluster) fn create_backup(
+        self,
+        body: &[u8],
+        state: &CatalogState,
+        cluster: &ClusterRow,
+    ) -> Result<Change, ApiError> {
+        let request = CreateBackupRequest::parse(body)?;
+        let name = table_name_of(&request.table_name);
+        let table = state.tables.get(name).filter(|table| table.is_active());
+        let table = table.ok_or_else(|| backup_table_not_found(name))?;
+        self.check_backups("backups", state)?;
+        if state.backups.len() >= BACKUPS_MAX {
+            return Err(ApiError::new(
+                ErrorCode::LimitExceededException,
+                format!("Subscriber limit exceeded: There is a limit of {BACKUPS_MAX} backups"),
+            ));
+        }
+        // The planner's random number is as good for a backup as for a table.
+        let random = u32::try_from(self.table_id >> 96).unwrap_or(1).max(1);
+        let mut id = BackupIdRow { millis: self.now_millis, random };
+        while state.backups.contains_key(&id) {
+            id.random = id.random.wrapping_add(1).max(1);
+        }
+        let row = self.new_backup(id, request.backup_name, BackupMakerRow::User, table, state);
+        let answer = CreateBackupResponse { backup_details: row.details(cluster) }.to_json();
+        Ok(Change::of_rows(vec![(backup_key(row.id), Some(row.encode()))], answer))
+    }
+
+    /// The last backup of a table that is being deleted, if it can be restored to past seconds.
+    pub(in crate::cluster) fn last_backup(
+        self,
+        table: &Table,
+        state: &CatalogState,
+    ) -> Option<BackupRow> {
+        state.recovery_of(table)?;
+        // The store may be away now. The table's data then waits for it.
+        let archive = state.archives.get(&table.row.table_id);
+        if archive.is_none_or(|archive| archive.spans.is_empty()) {
+            self.check_backups("backups", state).ok()?;
+        }
+        let mut id = BackupIdRow { millis: self.now_millis, random: 0 };
+        while state.backups.contains_key(&id) {
+            id.millis += 1;
+        }
+        let name = system_backup_name(&table.row.name);
+        let row = self.new_backup(id, name, BackupMakerRow::System, table, state);
+        Some(BackupRow { expires_millis: Some(self.now_millis + SYSTEM_BACKUP_MILLIS), ..row })
+    }
+
+    fn new_backup(
+        self,
+        id: BackupIdRow,
+        name: String,
+        made_by: BackupMakerRow,
+        table: &Table,
+        state: &CatalogState,
+    ) -> BackupRow {
+        let record = table.record(state.recovery_of(table).map(|(days, _)| days));
+        let size = self.sizes.of(table.row.storage_id);
+        BackupRow {
+            id,
+            name,
+            made_by,
+            state: BackupStateRow::Creating,
+            table_name: table.row.name.clone(),
+            table_id: table.row.table_id,
+            // Strings, numbers and JSON cannot fail to serialize.
+            table: serde_json::to_string(&record).unwrap_or_default(),
+            size_bytes: size.bytes,
+            item_count: size.items,
+            expires_millis: None,
+            copy: BackupCopyRow::Missing,
+            recording: match made_by {
+                BackupMakerRow::User => RecordingRow::Briefly,
+                // It takes a copy from the archive, and the changes since then.
+                BackupMakerRow::System => RecordingRow::Throughout,
+            },
+        }
+    }
+
+    pub(in crate::cluster) fn delete_backup(
+        self,
+        body: &[u8],
+        state: &CatalogState,
+        cluster: &ClusterRow,
+    ) -> Result<Change, ApiError> {
+        let arn = DeleteBackupRequest::parse(body)?.backup_arn;
+        let held = state.backup(&arn).ok_or_else(|| no_backup(state, &arn))?;
+        if let Some(expires) = held.expires_millis.filter(|_| state.loss_of(held).is_none()) {
+            return Err(job_errors::system_backup_stays(&arn, seconds(expires)));
+        }
+        if state.restores_from(held.id) {
+            return Err(job_errors::backup_in_use(&arn));
+        }
+        let removed = BackupStateRow::Removed { since_millis: self.now_millis, failure: None };
+        let row = BackupRow { state: removed, ..held.clone() };
+        let answer = DeleteBackupResponse { backup_description: row.description(cluster)? };
+        let write = (backup_key(row.id), Some(row.encode()));
+        Ok(Change::of_rows(vec![write], answer.to_json()))
+    }
+}

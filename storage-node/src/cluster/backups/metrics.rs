@@ -1,0 +1,69 @@
+//! Metrics of backups and of the second store.
+
+use std::sync::atomic::AtomicU64;
+
+use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::{Registry, Unit};
+
+use super::transfers::metrics::TransferMetrics;
+
+/// Backups that were made or have failed: `stator_backups_total{result}`.
+const BACKUPS: &str = "backups";
+/// Attempts to copy a backup into the second store: `stator_backup_copies_total{result}`.
+const BACKUP_COPIES: &str = "backup_copies";
+/// How long ago the oldest backup was requested that is complete and not copied: `stator_backup_uncopied_age_seconds`.
+const UNCOPIED_AGE: &str = "backup_uncopied_age";
+
+#[derive(Clone, Default)]
+pub(in crate::cluster) struct BackupMetrics {
+    backups: Family<OfResult, Counter>,
+    backup_copies: Family<OfResult, Counter>,
+    uncopied_age: Gauge<f64, AtomicU64>,
+    pub(in crate::cluster) transfers: TransferMetrics,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct OfResult {
+    result: &'static str,
+}
+
+impl BackupMetrics {
+    pub(in crate::cluster) fn register(registry: &mut Registry) -> Self {
+        let metrics = Self { transfers: TransferMetrics::register(registry), ..Self::default() };
+        registry.register(
+            BACKUPS,
+            "Backups that were made, or could not be made",
+            metrics.backups.clone(),
+        );
+        registry.register(
+            BACKUP_COPIES,
+            "Attempts to copy a backup into the second store",
+            metrics.backup_copies.clone(),
+        );
+        registry.register_with_unit(
+            UNCOPIED_AGE,
+            "Time since the oldest backup was requested that is complete and not in the second store",
+            Unit::Seconds,
+            metrics.uncopied_age.clone(),
+        );
+        metrics
+    }
+
+    /// Counts a backup.
+    pub(super) fn backed_up(&self, result: &'static str) {
+        self.backups.get_or_create(&OfResult { result }).inc();
+    }
+
+    /// Counts an attempt to copy a backup.
+    pub(super) fn backup_copied(&self, result: &'static str) {
+        self.backup_copies.get_or_create(&OfResult { result }).inc();
+    }
+
+    pub(super) fn uncopied(&self, age_millis: u64) {
+        // f64 holds no u64 exactly, and a u32 of seconds is enough for a century.
+        self.uncopied_age.set(f64::from(u32::try_from(age_millis / 1_000).unwrap_or(u32::MAX)));
+    }
+}

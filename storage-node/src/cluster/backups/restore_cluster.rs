@@ -1,0 +1,544 @@
+//! Bringing back all tables of a cluster that is gone, from its folder in the object store.
+//!
+//! Tables with recovery return to one common second. A table returns from its newest backup if that is newer, or if it has no recovery.
+//! `tables.json` says which tables there were, so deleted ones stay deleted.
+
+mod verify;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures::{StreamExt as _, TryStreamExt as _};
+use serde::{Deserialize, Serialize};
+use stator_model::admin::{
+    RecoverableBackup, RecoverableResponse, RecoverableTable, RestoreClusterRequest,
+    RestoreClusterResponse, RestoreSource, RestoredTable,
+};
+use stator_model::error::ApiError;
+use stator_model::operations::stream_label;
+use tokio::time::Instant;
+
+use self::verify::restorable_parts;
+use super::Backups;
+use super::check::damage;
+use super::describe::table_uuid;
+use super::driver::Done;
+use super::request::told;
+use super::retry::{Later, Obstacle};
+use super::source::{ClosedStamps, GroupFiles, Span, last_of, spans, unless_damaged};
+use super::window::second_at;
+use crate::backup_files::check::{self, Depth};
+use crate::backup_files::manifest::{
+    BackupManifest, ClusterManifest, Manifest, TableRecord, load, write,
+};
+use crate::backup_files::notes::DELETED;
+use crate::backup_files::read::FileError;
+use crate::backup_files::second::{TABLE_LIST, deleted_folders, table_list_path};
+use crate::backup_files::writers::{exists, successors};
+use crate::backup_files::{BackupStore, StoreError, names};
+use crate::cluster::catalog::CatalogState;
+use crate::cluster::catalog::rows::{LaterSettingsRow, RestoreRow, SourceRow, TableStatusRow};
+use crate::cluster::core::routing::REQUEST_TIMEOUT;
+use crate::cluster::tables::describe::seconds;
+use crate::types::Hlc;
+
+/// Manifests that are read side by side.
+const READ_AT_ONCE: usize = 16;
+/// Later than every timestamp.
+const LATEST: Hlc = Hlc(u64::MAX);
+
+/// `tables.json`: the tables of a cluster, whether they have backups or not.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct TablesManifest {
+    tables: Vec<TableName>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct TableName {
+    table_name: String,
+    table_id: String,
+}
+
+impl Manifest for TablesManifest {
+    const FORMAT: &'static str = "stator-tables";
+}
+
+impl TablesManifest {
+    pub(super) fn of(state: &CatalogState) -> Self {
+        let living = state.tables.values().filter(|table| {
+            table.row.status != TableStatusRow::Deleting && table.row.extras.loading.is_none()
+        });
+        let tables = living.map(|table| TableName {
+            table_name: table.row.name.clone(),
+            table_id: table_uuid(table.row.table_id),
+        });
+        Self { tables: tables.collect() }
+    }
+}
+
+/// What the store has of a cluster.
+#[derive(Debug)]
+struct Inventory {
+    /// By table id.
+    tables: BTreeMap<String, Found>,
+    /// Warnings about what damaged or missing manifests leave unknown.
+    unreadable: Vec<String>,
+}
+
+/// What the store has of one table.
+#[derive(Debug, Default)]
+struct Found {
+    name: String,
+    created_millis: u64,
+    spans: Vec<Span>,
+    /// The folder of the backup that [`Self::consider`] has chosen, and its manifest without the list of files.
+    backup: Option<(String, BackupManifest)>,
+    /// Whether that is the copy of a deleted backup, in a second store.
+    is_backup_deleted: bool,
+    /// Why a backup or a part of the archive was left out.
+    defects: Vec<String>,
+}
+
+/// The state to which a table returns.
+#[derive(Debug)]
+enum Choice<'a> {
+    Archive { cut: Hlc, table: &'a TableRecord },
+    Backup { folder: &'a str, manifest: &'a BackupManifest },
+}
+
+impl Found {
+    fn identify(&mut self, record: &TableRecord) {
+        stator_model::table::table_name_of(&record.table_arn).clone_into(&mut self.name);
+        self.created_millis = record.created_millis;
+    }
+
+    /// Keeps the newest backup at or before `limit`. If all are later, it keeps the one closest to `limit`. The copy of a deleted
+    /// backup is the last resort.
+    fn consider(&mut self, folder: String, backup: BackupManifest, is_deleted: bool, limit: Hlc) {
+        let rank = |is_deleted, cut: Hlc| (is_deleted, cut > limit, cut.0.abs_diff(limit.0));
+        let held = self.backup.as_ref().map(|(_, held)| rank(self.is_backup_deleted, held.cut));
+        if held.is_none_or(|held| rank(is_deleted, backup.cut) < held) {
+            self.is_backup_deleted = is_deleted;
+            self.backup = Some((folder, BackupManifest { partitions: Vec::new(), ..backup }));
+        }
+    }
+
+    /// The archive at `common`, unless that would omit writes which a backup from before `limit` has.
+    fn choose(&self, common: Hlc, limit: Hlc) -> Option<Choice<'_>> {
+        let backup = self.backup.as_ref();
+        let is_newer =
+            |cut| backup.is_some_and(|(_, backup)| cut < backup.cut && backup.cut <= limit);
+        match self.until(common) {
+            Some((cut, table)) if !is_newer(cut) => Some(Choice::Archive { cut, table }),
+            _ => backup.map(|(folder, manifest)| Choice::Backup { folder, manifest }),
+        }
+    }
+
+    /// The first and the last second of each recovery window, in milliseconds, oldest first.
+    fn windows(&self) -> Vec<(u64, u64)> {
+        let window = |span: &Span| {
+            Some((span.earliest()?.millis().div_ceil(1_000) * 1_000, whole(span.through)))
+        };
+        self.spans.iter().filter_map(window).collect()
+    }
+
+    fn warnings(&self) -> impl Iterator<Item = String> {
+        let deleted = self.backup.as_ref().filter(|_| self.is_backup_deleted).map(|(_, backup)| {
+            format!("only copies of deleted backups are left, such as {}", backup.backup_name)
+        });
+        let all = self.defects.iter().cloned().chain(deleted);
+        all.map(|warning| format!("Table {}: {warning}", self.name))
+    }
+
+    /// The last stamp at or before `wanted` to which the archive can be restored.
+    fn until(&self, wanted: Hlc) -> Option<(Hlc, &TableRecord)> {
+        let reaches =
+            self.spans.iter().filter(|span| span.earliest().is_some_and(|first| first <= wanted));
+        let last = reaches.max_by_key(|span| span.through)?;
+        Some((last.through.min(wanted), &last.manifest.table))
+    }
+}
+
+impl Backups {
+    /// Writes the names of all tables into the store.
+    pub(super) async fn list_tables_in_store(&self) -> Result<Done, Later> {
+        let tables = TablesManifest::of(&self.cluster.catalog.current());
+        let permit = self.archive.permit(Hlc::ZERO).await.map_err(Obstacle::from)?;
+        self.archive
+            .put_in(&permit.store, TABLE_LIST, write(&tables))
+            .await
+            .map_err(Obstacle::from)?;
+        Ok(Done { listed: Some(tables), ..Done::default() })
+    }
+
+    /// What can be restored from the folder of a cluster.
+    ///
+    /// # Errors
+    /// The folder has none, or cannot be read.
+    pub async fn recoverable(&self, location: &str) -> Result<RecoverableResponse, ApiError> {
+        let store = self.cluster_at(location).await.map_err(told)?;
+        let Inventory { tables: found, unreadable } =
+            find_tables(&store, LATEST).await.map_err(told)?;
+        let continued_in = continued_in(&store).await.map_err(told)?;
+        let mut warnings = self.other_histories(&store, &continued_in).await;
+        warnings.extend(unreadable);
+        let tables = found.into_iter().map(|(table_id, found)| {
+            let mut windows = found.windows();
+            let window = windows.pop();
+            warnings.extend(found.warnings());
+            for (first, last) in windows.into_iter().filter(|(first, last)| first <= last) {
+                let (name, first, last) = (&found.name, stream_label(first), stream_label(last));
+                warnings.push(format!(
+                    "Table {name} has an earlier recovery window, from {first} to {last} UTC"
+                ));
+            }
+            let newest_backup = found.backup.as_ref().map(|(folder, backup)| RecoverableBackup {
+                backup_arn: backup.backup_arn.clone(),
+                backup_name: backup.backup_name.clone(),
+                backup_creation_date_time: seconds(backup.created_millis),
+                location: format!("{store}/{folder}"),
+            });
+            RecoverableTable {
+                table_name: found.name,
+                table_id,
+                earliest_restorable_date_time: window.map(|(first, _)| seconds(first)),
+                latest_restorable_date_time: window.map(|(_, last)| seconds(last)),
+                newest_backup,
+            }
+        });
+        let mut tables: Vec<RecoverableTable> = tables.collect();
+        tables.sort_by(|one, other| one.table_name.cmp(&other.table_name));
+        Ok(RecoverableResponse { tables, continued_in, warnings })
+    }
+
+    /// Makes all tables of a cluster again, under their names and with all their settings. The work goes on if the future is dropped.
+    /// A repeated request gives the same answer for the tables that an earlier one has made.
+    ///
+    /// # Errors
+    /// The folder has no cluster, or cannot be read. What is wrong with a single table is in the answer.
+    pub fn restore_cluster(
+        self: &Arc<Self>,
+        request: RestoreClusterRequest,
+    ) -> impl Future<Output = Result<RestoreClusterResponse, ApiError>> + use<> {
+        let (node, token) = (Arc::clone(self), self.cluster.tasks.token());
+        let ended = self.cluster.tasks.spawn_with_result("restore a cluster", async move {
+            token.run_until_cancelled(Box::pin(node.restore_all(&request))).await
+        });
+        async move {
+            let stopping = || Err(ApiError::unavailable("the storage node is stopping"));
+            ended.await.ok().flatten().unwrap_or_else(stopping)
+        }
+    }
+
+    async fn restore_all(
+        &self,
+        request: &RestoreClusterRequest,
+    ) -> Result<RestoreClusterResponse, ApiError> {
+        let store = self.cluster_at(&request.location).await.map_err(told)?;
+        let continued_in = continued_in(&store).await.map_err(told)?;
+        let wanted = request.restore_date_time.map(second_at);
+        if wanted.is_none() && !continued_in.is_empty() {
+            let successors = continued_in.join(" and in ");
+            return Err(ApiError::validation(format!(
+                "{store} is a closed history, and its last writer may have been a copy of the cluster. Its writers have continued \
+                 in {successors}. Restore from the location that the cluster's status showed last, or name a time"
+            )));
+        }
+        let mut warnings = self.other_histories(&store, &continued_in).await;
+        let limit = wanted.unwrap_or(LATEST);
+        let Inventory { tables: found, unreadable } =
+            find_tables(&store, limit).await.map_err(told)?;
+        warnings.extend(unreadable);
+        let common = wanted.unwrap_or_else(|| common_moment(found.values()));
+        let mut tables = Vec::new();
+        for (table_id, found) in &found {
+            let choice = found.choose(common, limit);
+            let restored = self.restore_one_of_all(&store, table_id, &found.name, choice, common);
+            tables.push(restored.await);
+            warnings.extend(found.warnings());
+        }
+        for warning in &warnings {
+            tracing::warn!(%store, warning, "a cluster is restored");
+        }
+        tables.sort_by(|one, other| one.table_name.cmp(&other.table_name));
+        Ok(RestoreClusterResponse { tables, continued_in, warnings })
+    }
+
+    /// Names the folders beside `store` with the same cluster id, except its successors. A restore takes nothing from them, because
+    /// they may have the writes of a copy, or those that a rollback has undone.
+    async fn other_histories(&self, store: &BackupStore, successors: &[String]) -> Vec<String> {
+        let url = store.to_string();
+        let Some((around, own)) = url.rsplit_once('/') else { return Vec::new() };
+        // The credentials may have no access to the parent folder.
+        let Ok(parent) = self.store_at(around) else { return Vec::new() };
+        let names = parent.folders("").await.unwrap_or_default().into_iter();
+        names
+            .filter(|name| name != own && name.split('.').next() == own.split('.').next())
+            .map(|name| format!("{around}/{name}"))
+            .filter(|other| !successors.contains(other))
+            .map(|other| {
+                format!(
+                    "{other} is another history of this cluster. It may have backups and times that this one lacks"
+                )
+            })
+            .collect()
+    }
+
+    async fn restore_one_of_all(
+        &self,
+        store: &BackupStore,
+        table_id: &str,
+        name: &str,
+        choice: Option<Choice<'_>>,
+        common: Hlc,
+    ) -> RestoredTable {
+        let mut told = RestoredTable { table_name: name.to_owned(), ..RestoredTable::default() };
+        let (record, url, cut) = match choice {
+            Some(Choice::Archive { cut, table }) => {
+                told.source = RestoreSource::Archive;
+                (table, format!("{store}/{}", names::table(table_id)), cut)
+            }
+            Some(Choice::Backup { folder, manifest }) => {
+                told.source = RestoreSource::Backup;
+                told.backup_arn = Some(manifest.backup_arn.clone());
+                (&manifest.table, format!("{store}/{folder}"), manifest.cut)
+            }
+            None => {
+                told.reason =
+                    Some("this history has no complete backup or archive of it".to_owned());
+                return told;
+            }
+        };
+        // All tables that return to the same second say so.
+        let time = seconds(match cut == common {
+            true => cut.millis() / 1_000 * 1_000,
+            false => cut.millis(),
+        });
+        told.restore_date_time = Some(time);
+        let source = SourceRow::Location { url, cut: cut.0 };
+        if is_restored_from(&self.cluster.catalog.current(), name, &source) {
+            return told;
+        }
+        let ordered = match record.request() {
+            Err(reason) => Err(ApiError::validation(reason)),
+            Ok(mut request) => {
+                let restore = RestoreRow {
+                    table_name: name.to_owned(),
+                    source,
+                    backup_arn: told.backup_arn.clone(),
+                    table_arn: Some(record.table_arn.clone()),
+                    restore_date_time: time,
+                    later: LaterSettingsRow {
+                        stream: request.settings.stream_view_type.take().map(Into::into),
+                        time_to_live: record.time_to_live.clone(),
+                        recovery_days: record.recovery_days,
+                    },
+                };
+                self.order(request, restore, true, Instant::now() + REQUEST_TIMEOUT).await
+            }
+        };
+        if let Err(error) = ordered {
+            (told.source, told.reason) = (RestoreSource::Nothing, Some(error.to_string()));
+        }
+        told
+    }
+
+    async fn cluster_at(&self, location: &str) -> Result<BackupStore, Obstacle> {
+        let own_id = table_uuid(self.cluster.identity.founding.cluster_id);
+        find_cluster(self.store_at(location)?, &own_id).await
+    }
+}
+
+/// Whether the table of this name is, or is being, restored from `source`.
+fn is_restored_from(state: &CatalogState, name: &str, source: &SourceRow) -> bool {
+    let table = state.tables.get(name).filter(|table| table.row.status != TableStatusRow::Deleting);
+    let job = table.and_then(|table| state.jobs.get(&table.row.table_id));
+    job.and_then(|job| job.restore()).is_some_and(|restore| restore.source == *source)
+}
+
+/// The folder of a cluster. Also found from the folder around it, if that has only one beside the folder of the cluster that asks.
+async fn find_cluster(store: BackupStore, own_id: &str) -> Result<BackupStore, Obstacle> {
+    if cluster_id(&store).await?.is_some() {
+        return Ok(store);
+    }
+    let (mut own, mut others) = (Vec::new(), Vec::new());
+    for name in store.folders("").await? {
+        let inner = store.folder(&name)?;
+        match cluster_id(&inner).await? {
+            Some(id) if id == own_id => own.push(inner),
+            Some(_) => others.push(inner),
+            None => {}
+        }
+    }
+    let clusters = if others.is_empty() { own } else { others };
+    match clusters.as_slice() {
+        [one] => Ok(one.clone()),
+        [] => Err(Obstacle::Final(format!("{store} is not the folder of a cluster"))),
+        several => {
+            let names: Vec<String> = several.iter().map(ToString::to_string).collect();
+            let names = names.join(", ");
+            Err(Obstacle::Final(format!(
+                "{store} has several clusters or histories; name one of them: {names}"
+            )))
+        }
+    }
+}
+
+/// The URLs of the folders in which the writers of a closed history have continued.
+async fn continued_in(store: &BackupStore) -> Result<Vec<String>, Obstacle> {
+    let url = store.to_string();
+    let around = url.rsplit_once('/').map_or("", |(around, _)| around);
+    Ok(successors(store).await?.iter().map(|name| format!("{around}/{name}")).collect())
+}
+
+/// The last second that was over at a stamp, in milliseconds. A restore to it needs nothing later.
+fn whole(through: Hlc) -> u64 {
+    (through.millis() / 1_000).saturating_sub(1) * 1_000
+}
+
+/// The latest second to which all archives can be restored that were not interrupted. Or the first moment of the youngest, so that none is
+/// left out.
+fn common_moment<'a>(found: impl Iterator<Item = &'a Found>) -> Hlc {
+    let open = found.flat_map(|found| &found.spans);
+    let open = open.filter(|span| span.manifest.ended_millis.is_none());
+    let open = open.filter_map(|span| Some((span.earliest()?, span.through)));
+    let moments = open.map(|(earliest, through)| (earliest, last_of(whole(through) + 999)));
+    let common = moments.reduce(|one, other| (one.0.max(other.0), one.1.min(other.1)));
+    common.map_or(LATEST, |(earliest, latest)| earliest.max(latest))
+}
+
+/// The id is empty if `cluster.json` is damaged. The folder is that of a cluster all the same.
+async fn cluster_id(store: &BackupStore) -> Result<Option<String>, Obstacle> {
+    match load::<ClusterManifest>(store, "cluster.json").await {
+        Ok(manifest) => Ok(Some(manifest.cluster_id)),
+        Err(FileError::Damaged { .. }) => Ok(Some(String::new())),
+        Err(FileError::Store(StoreError::Missing { .. })) => Ok(None),
+        Err(problem) => Err(problem.into()),
+    }
+}
+
+/// All tables that a cluster had in the end, by their ids. Each has the backup that is best for a restore to `limit`.
+async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<Inventory, Obstacle> {
+    let (list, mut damaged) = (load(store, &table_list_path(store).await?).await, Vec::new());
+    let living: Option<TablesManifest> = unless_damaged(list, &mut damaged)?;
+    let mut unreadable = Vec::from_iter(
+        damaged.iter().map(|damage| format!("Deleted tables may return too: {damage}")),
+    );
+    let mut found: BTreeMap<String, Found> = BTreeMap::new();
+    for table in living.iter().flat_map(|living| &living.tables) {
+        let named = Found { name: table.table_name.clone(), ..Found::default() };
+        found.insert(table.table_id.clone(), named);
+    }
+    let is_wanted = |id: &String| living.is_none() || found.contains_key(id);
+    let ids = store.folders("tables").await?.into_iter().filter(is_wanted);
+    let archives = find_archives(store, ids.collect(), &mut unreadable).await?;
+    // One writer of a closed history may have deleted a backup that the other still had.
+    let is_closed = !successors(store).await?.is_empty();
+    let backups = store.folders("backups").await?.into_iter().map(|id| async move {
+        let folder = names::backup(&id);
+        if !is_closed && exists(store, &names::within(&folder, DELETED)).await? {
+            return Ok(None);
+        }
+        match load::<BackupManifest>(store, &names::within(&folder, "backup.json")).await {
+            Ok(manifest) => {
+                let defect =
+                    damage(check::files_of(store, &folder, &manifest, Depth::Listing).await)?;
+                Ok(Some(Ok((folder, manifest, defect))))
+            }
+            // It is not complete.
+            Err(FileError::Store(StoreError::Missing { .. })) => Ok(None),
+            Err(damaged @ FileError::Damaged { .. }) => Ok(Some(Err(damaged))),
+            Err(problem) => Err(Obstacle::from(problem)),
+        }
+    });
+    let backups: Vec<_> = backups.collect();
+    let mut backups = futures::stream::iter(backups).buffered(READ_AT_ONCE);
+    found.extend(archives.into_iter().filter(|(_, table)| !table.name.is_empty()));
+    let deleted = deleted_folders(store).await?;
+    while let Some(backup) = backups.try_next().await? {
+        let (folder, backup, defect) = match backup {
+            Some(Ok(backup)) => backup,
+            Some(Err(damaged)) => {
+                unreadable.push(format!("A backup cannot be restored: {damaged}"));
+                continue;
+            }
+            None => continue,
+        };
+        let id = backup.table.table_id.clone();
+        if living.is_some() && !found.contains_key(&id) {
+            continue;
+        }
+        let table = found.entry(id).or_default();
+        table.identify(&backup.table);
+        match defect {
+            None => {
+                let is_deleted = deleted.contains(&folder);
+                table.consider(folder, backup, is_deleted, limit);
+            }
+            Some(defect) => table
+                .defects
+                .push(format!("its backup {} cannot be restored: {defect}", backup.backup_name)),
+        }
+    }
+    found.retain(|_, table| !table.name.is_empty());
+    unreadable.extend(drop_replaced(&mut found));
+    Ok(Inventory { tables: found, unreadable })
+}
+
+/// The restorable parts of the archives of the tables with these ids.
+async fn find_archives(
+    store: &BackupStore,
+    ids: Vec<String>,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<(String, Found)>, Obstacle> {
+    let closed = &ClosedStamps::default();
+    let archives = ids
+        .into_iter()
+        .map(|id| async move { spans(store, &id, closed).await.map(|spans| (id, spans)) });
+    let archives: Vec<_> = archives.collect();
+    let archives = futures::stream::iter(archives).buffered(READ_AT_ONCE);
+    let archives: Vec<_> = archives.try_collect().await?;
+    // Many tables share the file of a group.
+    let damaged: BTreeSet<String> = archives
+        .iter()
+        .flat_map(|(_, (_, damaged))| damaged)
+        .map(|damage| format!("A part of an archive cannot be restored: {damage}"))
+        .collect();
+    warnings.extend(damaged);
+    // The files of the groups are read after the spans, so that they reach at least as far as every span.
+    let groups = &GroupFiles::default();
+    let archives = archives.into_iter().map(|(id, (spans, _))| async move {
+        let mut table = Found::default();
+        for span in spans {
+            table.identify(&span.manifest.table);
+            let (parts, defect) = restorable_parts(store, span, groups).await?;
+            table.spans.extend(parts);
+            table.defects.extend(defect.map(|defect| format!("its archive has a gap: {defect}")));
+        }
+        Ok::<_, Obstacle>((id, table))
+    });
+    let archives: Vec<_> = archives.collect();
+    futures::stream::iter(archives).buffered(READ_AT_ONCE).try_collect().await
+}
+
+/// Keeps the youngest table of each name, because the others were deleted before it was created. Returns a warning for each of those.
+fn drop_replaced(found: &mut BTreeMap<String, Found>) -> Vec<String> {
+    let mut youngest: BTreeMap<String, u64> = BTreeMap::new();
+    for table in found.values() {
+        let created = youngest.entry(table.name.clone()).or_default();
+        *created = table.created_millis.max(*created);
+    }
+    let mut warnings = Vec::new();
+    found.retain(|id, Found { name, created_millis, .. }| {
+        let is_youngest = youngest.get(name) == Some(created_millis);
+        if !is_youngest {
+            warnings.push(format!("An older table named {name}, with the id {id}, is left out"));
+        }
+        is_youngest
+    });
+    warnings
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,207 @@
+//! Finding exports, imports and bulk puts by their ARNs, and converting their rows to the API's descriptions.
+
+use stator_exchange::export::{ExportKeys, ExportType};
+use stator_model::error::ApiError;
+use stator_model::operations::{
+    BulkOperationArn, BulkOperationBytes, BulkOperationDescription, BulkOperationStatus,
+    BulkOperationUsage, ExportDescription, ExportPeriod, ExportStatus,
+    ExportTableToPointInTimeRequest, ImportStatus, ImportTableDescription, ImportTableRequest,
+    JobId, StartBulkPutItemsRequest, TableJob,
+};
+
+use crate::cluster::backups::describe::table_uuid;
+use crate::cluster::catalog::CatalogState;
+use crate::cluster::catalog::rows::{
+    ClusterRow, TransferKind, TransferRow, TransferStateRow, TransferWorkRow, WrittenBytesRow,
+};
+use crate::cluster::catalog::table::table_arn;
+use crate::cluster::tables::describe::seconds;
+
+impl CatalogState {
+    /// The export, import or bulk put with this ARN.
+    pub(in crate::cluster) fn transfer(
+        &self,
+        kind: TransferKind,
+        arn: &str,
+    ) -> Option<&TransferRow> {
+        let id = match kind {
+            TransferKind::Export => TableJob::Export.parse(arn)?.1,
+            TransferKind::Import => TableJob::Import.parse(arn)?.1,
+            TransferKind::BulkPut => BulkOperationArn::parse(arn)?.id,
+        };
+        let row = self.transfers.get(&id.into())?;
+        let is_it = row.kind() == kind && row.arn(self.cluster.as_deref()?) == arn;
+        is_it.then_some(&**row)
+    }
+
+    /// All exports, imports or bulk puts.
+    pub(in crate::cluster) fn transfers_of(
+        &self,
+        kind: TransferKind,
+    ) -> impl Iterator<Item = &TransferRow> {
+        self.transfers.values().map(|row| &**row).filter(move |row| row.kind() == kind)
+    }
+}
+
+impl TransferRow {
+    pub(in crate::cluster) fn arn(&self, cluster: &ClusterRow) -> String {
+        let (region, account_id) = (&*cluster.region, &*cluster.account_id);
+        let id = JobId::from(self.id);
+        let of_table =
+            |job: TableJob| job.arn(&table_arn(region, account_id, &self.table_name), id);
+        match self.kind() {
+            TransferKind::Export => of_table(TableJob::Export),
+            TransferKind::Import => of_table(TableJob::Import),
+            TransferKind::BulkPut => BulkOperationArn { region, account_id, id }.to_string(),
+        }
+    }
+
+    /// When it ended, in seconds since 1970, and the code and text of its failure.
+    fn end(&self) -> (Option<f64>, Option<&(String, String)>) {
+        match &self.state {
+            TransferStateRow::Ended { at_millis, failure, .. } => {
+                (Some(seconds(*at_millis)), failure.as_ref())
+            }
+            _ => (None, None),
+        }
+    }
+
+    /// `ExportDescription`.
+    ///
+    /// # Errors
+    /// This release does not understand the request.
+    pub(in crate::cluster) fn export(
+        &self,
+        cluster: &ClusterRow,
+    ) -> Result<ExportDescription, ApiError> {
+        let request = ExportTableToPointInTimeRequest::parse(self.request.as_bytes())?;
+        let view = request.incremental_export_specification.unwrap_or_default().export_view_type;
+        let period = match self.work {
+            TransferWorkRow::Export { from: Some(from), to } => {
+                ExportPeriod::Changes { from, to, view: view.unwrap_or_default() }
+            }
+            TransferWorkRow::Export { from: None, to } => ExportPeriod::At(to),
+            _ => return Err(ApiError::internal("this is no export")),
+        };
+        let mut description = ExportDescription::begin(
+            &request,
+            period,
+            self.arn(cluster),
+            table_uuid(self.table_id),
+            seconds(self.id.millis),
+        );
+        let (end_time, failure) = self.end();
+        description.end_time = end_time;
+        description.export_status = match (end_time, failure) {
+            (None, _) => ExportStatus::InProgress,
+            (Some(_), None) => ExportStatus::Completed,
+            (Some(_), Some(_)) => ExportStatus::Failed,
+        };
+        if description.export_status == ExportStatus::Completed {
+            description.export_manifest = Some(self.export_keys(&request).manifest_summary());
+            description.item_count = Some(self.seen.items);
+            description.billed_size_bytes = Some(self.seen.bytes);
+        }
+        (description.failure_code, description.failure_message) = failure.cloned().unzip();
+        Ok(description)
+    }
+
+    /// Where the files of an export lie.
+    pub(in crate::cluster) fn export_keys(
+        &self,
+        request: &ExportTableToPointInTimeRequest,
+    ) -> ExportKeys {
+        let is_incremental = matches!(self.work, TransferWorkRow::Export { from: Some(_), .. });
+        let kind = if is_incremental { ExportType::Incremental } else { ExportType::Full };
+        // A store has no folder without a name.
+        let prefix = request.s3_prefix.as_deref().map(|prefix| prefix.trim_matches('/'));
+        ExportKeys::new(prefix, &JobId::from(self.id).to_string(), kind)
+    }
+
+    /// `ImportTableDescription`.
+    ///
+    /// # Errors
+    /// This release does not understand the request.
+    pub(in crate::cluster) fn import(
+        &self,
+        cluster: &ClusterRow,
+    ) -> Result<ImportTableDescription, ApiError> {
+        let request = ImportTableRequest::parse(self.request.as_bytes())?;
+        let mut description = ImportTableDescription::begin(
+            &request,
+            self.arn(cluster),
+            table_arn(&cluster.region, &cluster.account_id, &self.table_name),
+            table_uuid(self.table_id),
+            seconds(self.id.millis),
+        );
+        let (end_time, failure) = self.end();
+        description.end_time = end_time;
+        description.import_status = match (end_time, failure) {
+            (None, _) => ImportStatus::InProgress,
+            (Some(_), None) => ImportStatus::Completed,
+            (Some(_), Some(_)) => ImportStatus::Failed,
+        };
+        description.processed_size_bytes = Some(self.seen.bytes);
+        description.processed_item_count = self.seen.items;
+        description.imported_item_count = self.seen.items.saturating_sub(self.seen.failed);
+        description.error_count = self.seen.failed;
+        (description.failure_code, description.failure_message) = failure.cloned().unzip();
+        Ok(description)
+    }
+
+    /// `BulkOperationDescription`.
+    ///
+    /// # Errors
+    /// This release does not understand the request.
+    pub(in crate::cluster) fn bulk_put(
+        &self,
+        cluster: &ClusterRow,
+    ) -> Result<BulkOperationDescription, ApiError> {
+        let request = StartBulkPutItemsRequest::parse(self.request.as_bytes())?;
+        let TransferWorkRow::BulkPut { input_bytes, written, .. } = &self.work else {
+            return Err(ApiError::internal("this is no bulk put"));
+        };
+        let mut description = BulkOperationDescription::begin(
+            &request,
+            self.arn(cluster),
+            table_uuid(self.table_id),
+            seconds(self.id.millis),
+        );
+        let (end_time, failure) = self.end();
+        description.end_time = end_time;
+        description.bulk_operation_status = match &self.state {
+            TransferStateRow::Running => BulkOperationStatus::InProgress,
+            TransferStateRow::Cancelling => BulkOperationStatus::Cancelling,
+            TransferStateRow::Ended { was_cancelled: true, .. } => BulkOperationStatus::Cancelled,
+            TransferStateRow::Ended { failure: Some(_), .. } => BulkOperationStatus::Failed,
+            _ if self.seen.failed > 0 => BulkOperationStatus::CompletedWithErrors,
+            _ => BulkOperationStatus::Completed,
+        };
+        description.processed_item_count = self.seen.items;
+        description.processed_input_bytes = self.seen.bytes;
+        description.total_input_bytes = *input_bytes;
+        description.failed_item_count = self.seen.failed;
+        if *written != WrittenBytesRow::default() {
+            description.bulk_operation_usage = vec![usage(&request.table_name, written)];
+        }
+        (description.failure_code, description.failure_message) = failure.cloned().unzip();
+        Ok(description)
+    }
+}
+
+fn usage(table_name: &str, written: &WrittenBytesRow) -> BulkOperationUsage {
+    let WrittenBytesRow { table, local_indexes, global_indexes } = written;
+    let of_indexes = |indexes: &std::collections::BTreeMap<String, u64>| {
+        let indexes = indexes.iter();
+        let bytes = |bytes: &u64| BulkOperationBytes { bulk_put_bytes: *bytes };
+        indexes.map(|(name, written)| (name.clone(), bytes(written))).collect()
+    };
+    let all = local_indexes.values().chain(global_indexes.values());
+    BulkOperationUsage {
+        table_name: table_name.to_owned(),
+        bulk_put_bytes: table + all.sum::<u64>(),
+        table: BulkOperationBytes { bulk_put_bytes: *table },
+        local_secondary_indexes: of_indexes(local_indexes),
+        global_secondary_indexes: of_indexes(global_indexes),
+    }
+}

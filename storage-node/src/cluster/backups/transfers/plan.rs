@@ -1,0 +1,309 @@
+//! Planning exports, imports and bulk puts. Pure.
+//!
+//! The catalog only says what there shall be. `cluster/backups/transfers` makes it so.
+
+use serde::{Deserialize, Serialize};
+use stator_model::error::{ApiError, ErrorCode};
+use stator_model::operations::{
+    CancelBulkOperationResponse, CreateTableRequest, ExportTableToPointInTimeRequest,
+    ExportTableToPointInTimeResponse, ImportTableRequest, ImportTableResponse,
+    StartBulkPutItemsRequest, StartBulkPutItemsResponse, backup_table_not_found, job_errors,
+};
+use stator_model::table::table_name_of;
+
+use crate::cluster::catalog::CatalogState;
+use crate::cluster::catalog::rows::{
+    BackupIdRow, ClusterRow, CountersRow, IndexStatusRow, Row as _, TableStatusRow, TransferKind,
+    TransferRow, TransferStateRow, TransferWorkRow, WrittenBytesRow, table_key, transfer_key,
+};
+use crate::cluster::core::change::Change;
+use crate::cluster::tables::plan::{Planner, find};
+use crate::formats::message::decode;
+
+/// How long a `ClientToken` answers with what it has made (docs/internals/dynamodb.md, "Exports" and "Imports and bulk puts").
+const TOKEN_MILLIS: u64 = 8 * 60 * 60 * 1_000;
+/// Transfers that run or wait, of each kind. DynamoDB has different numbers for each.
+const RUNNING_MAX: usize = 50;
+
+/// What the leader of the meta group needs to know: the body of `ControlOperation::Transfer`. Nodes send it since format level 2.
+/// Requests are JSON, as clients send them.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(in crate::cluster) enum TransferOrder {
+    /// The times are those of [`TransferWorkRow::Export`].
+    Export {
+        request: String,
+        from: Option<f64>,
+        to: f64,
+    },
+    Import {
+        request: String,
+    },
+    BulkPut {
+        request: String,
+    },
+    CancelBulkPut {
+        arn: String,
+    },
+}
+
+impl Planner<'_> {
+    pub(in crate::cluster) fn transfer(
+        self,
+        body: &[u8],
+        state: &CatalogState,
+        cluster: &ClusterRow,
+        counters: &mut CountersRow,
+    ) -> Result<Change, ApiError> {
+        let order = decode(body).map_err(|problem| {
+            ApiError::internal(format!("an export or import cannot be read: {problem}"))
+        })?;
+        match order {
+            TransferOrder::Export { request, from, to } => {
+                let work = TransferWorkRow::Export { from, to };
+                self.export(request, work, state, cluster)
+            }
+            TransferOrder::Import { request } => self.import(request, state, cluster, counters),
+            TransferOrder::BulkPut { request } => self.bulk_put(request, state, cluster),
+            TransferOrder::CancelBulkPut { arn } => cancel(&arn, state, cluster),
+        }
+    }
+
+    fn export(
+        self,
+        request: String,
+        work: TransferWorkRow,
+        state: &CatalogState,
+        cluster: &ClusterRow,
+    ) -> Result<Change, ApiError> {
+        let parsed = ExportTableToPointInTimeRequest::parse(request.as_bytes())?;
+        let answer = |row: &TransferRow| -> Result<Vec<u8>, ApiError> {
+            let export_description = row.export(cluster)?;
+            Ok(ExportTableToPointInTimeResponse { export_description }.to_json())
+        };
+        let given = Given { kind: TransferKind::Export, token: parsed.client_token, request };
+        if let Some(row) = state.repeated(&given, self.now_millis, job_errors::export_conflict)? {
+            return Ok(unchanged(answer(row)?));
+        }
+        let table = state.tables.get(table_name_of(&parsed.table_arn));
+        let table = table.filter(|table| table.is_active());
+        let table = table.ok_or_else(|| backup_table_not_found(&parsed.table_arn))?;
+        self.check_transfer("exports", TransferKind::Export, state)?;
+        let row = self.new_transfer(given, work, (&table.row.name, table.row.table_id), state);
+        Ok(Change::of_rows(vec![(transfer_key(row.id), Some(row.encode()))], answer(&row)?))
+    }
+
+    /// Makes a table that exists from now on, and is active when its import has ended.
+    fn import(
+        self,
+        request: String,
+        state: &CatalogState,
+        cluster: &ClusterRow,
+        counters: &mut CountersRow,
+    ) -> Result<Change, ApiError> {
+        let parsed = ImportTableRequest::parse(request.as_bytes())?;
+        let answer = |row: &TransferRow| -> Result<Vec<u8>, ApiError> {
+            let import_table_description = row.import(cluster)?;
+            Ok(ImportTableResponse { import_table_description }.to_json())
+        };
+        let given = Given { kind: TransferKind::Import, token: parsed.client_token, request };
+        if let Some(row) = state.repeated(&given, self.now_millis, job_errors::import_conflict)? {
+            return Ok(unchanged(answer(row)?));
+        }
+        let name = parsed.settings.table_name.as_str();
+        if state.tables.contains_key(name) {
+            return Err(job_errors::imported_table_exists(name));
+        }
+        self.check_transfer("imports", TransferKind::Import, state)?;
+        let create = CreateTableRequest {
+            settings: parsed.settings,
+            names_class: false,
+            tags: Vec::new(),
+            resource_policy: None,
+        };
+        let mut table = self.new_table(create, state, cluster, counters)?;
+        let of_table = (table.name.as_str(), table.table_id);
+        let row = self.new_transfer(given, TransferWorkRow::Import, of_table, state);
+        table.status = TableStatusRow::Creating;
+        table.extras.loading = Some(row.job());
+        for index in &mut table.global_indexes {
+            index.status = IndexStatusRow::Creating;
+        }
+        let writes = vec![
+            (table_key(&table.name), Some(table.encode())),
+            (transfer_key(row.id), Some(row.encode())),
+        ];
+        Ok(Change::of_rows(writes, answer(&row)?))
+    }
+
+    fn bulk_put(
+        self,
+        request: String,
+        state: &CatalogState,
+        cluster: &ClusterRow,
+    ) -> Result<Change, ApiError> {
+        let parsed = StartBulkPutItemsRequest::parse(request.as_bytes())?;
+        let answer = |row: &TransferRow| -> Result<Vec<u8>, ApiError> {
+            let bulk_operation_description = row.bulk_put(cluster)?;
+            Ok(StartBulkPutItemsResponse { bulk_operation_description }.to_json())
+        };
+        let given = Given { kind: TransferKind::BulkPut, token: parsed.client_token, request };
+        if let Some(row) = state.repeated(&given, self.now_millis, job_errors::bulk_put_mismatch)? {
+            return Ok(unchanged(answer(row)?));
+        }
+        let table = find(state, &parsed.table_name)?;
+        if !table.is_active() {
+            return Err(ApiError::table_not_found(&table.row.name));
+        }
+        self.check_transfer("bulk puts", TransferKind::BulkPut, state)?;
+        let work = TransferWorkRow::BulkPut {
+            input_bytes: None,
+            written: WrittenBytesRow::default(),
+            reports: 0,
+        };
+        let row = self.new_transfer(given, work, (&table.row.name, table.row.table_id), state);
+        Ok(Change::of_rows(vec![(transfer_key(row.id), Some(row.encode()))], answer(&row)?))
+    }
+
+    /// Refuses a transfer that cannot begin now.
+    fn check_transfer(
+        self,
+        what: &str,
+        kind: TransferKind,
+        state: &CatalogState,
+    ) -> Result<(), ApiError> {
+        self.check_backups(what, state)?;
+        let running = state.transfers.values().filter(|row| row.kind() == kind && !row.has_ended());
+        if running.count() < RUNNING_MAX {
+            return Ok(());
+        }
+        let message = format!(
+            "Subscriber limit exceeded: There is a limit of {RUNNING_MAX} concurrent {what}"
+        );
+        Err(ApiError::new(ErrorCode::LimitExceededException, message))
+    }
+
+    fn new_transfer(
+        self,
+        given: Given,
+        work: TransferWorkRow,
+        (table_name, table_id): (&str, u128),
+        state: &CatalogState,
+    ) -> TransferRow {
+        // The planner's random number is as good for this as for a table.
+        let random = u32::try_from(self.table_id >> 96).unwrap_or(1).max(1);
+        let mut id = BackupIdRow { millis: self.now_millis, random };
+        while state.transfers.contains_key(&id) {
+            id.random = id.random.wrapping_add(1).max(1);
+        }
+        TransferRow {
+            id,
+            table_name: table_name.to_owned(),
+            table_id,
+            request: given.request,
+            token: given.token,
+            work,
+            state: TransferStateRow::Running,
+            done: Default::default(),
+            seen: Default::default(),
+        }
+    }
+}
+
+/// What a request says, apart from what it asks for.
+struct Given {
+    kind: TransferKind,
+    token: Option<String>,
+    request: String,
+}
+
+impl CatalogState {
+    /// The export that a request with the same token has begun.
+    ///
+    /// # Errors
+    /// ExportConflictException, if that request was another one.
+    pub(in crate::cluster) fn repeated_export(
+        &self,
+        request: &ExportTableToPointInTimeRequest,
+        now_millis: u64,
+    ) -> Result<Option<&TransferRow>, ApiError> {
+        let given = Given {
+            kind: TransferKind::Export,
+            token: request.client_token.clone(),
+            request: json_text(&request.to_json()),
+        };
+        self.repeated(&given, now_millis, job_errors::export_conflict)
+    }
+
+    /// What the token of a request has made already.
+    ///
+    /// # Errors
+    /// The `conflict`, if that request was another one.
+    fn repeated(
+        &self,
+        given: &Given,
+        now_millis: u64,
+        conflict: fn() -> ApiError,
+    ) -> Result<Option<&TransferRow>, ApiError> {
+        let is_same = |row: &&TransferRow| {
+            row.kind() == given.kind
+                && given.token.is_some()
+                && row.token == given.token
+                && row.id.millis.saturating_add(TOKEN_MILLIS) > now_millis
+        };
+        match self.transfers.values().map(|row| &**row).find(is_same) {
+            Some(row) if row.request != given.request => Err(conflict()),
+            found => Ok(found),
+        }
+    }
+}
+
+/// A request as an order has it.
+pub(in crate::cluster) fn json_text(request: &[u8]) -> String {
+    String::from_utf8_lossy(request).into_owned()
+}
+
+fn unchanged(answer: Vec<u8>) -> Change {
+    Change { answer: answer.into(), ..Change::default() }
+}
+
+/// Asks a bulk put to end. One that has ended stays as it is.
+fn cancel(arn: &str, state: &CatalogState, cluster: &ClusterRow) -> Result<Change, ApiError> {
+    let held = state.transfer(TransferKind::BulkPut, arn).ok_or_else(ApiError::not_found)?;
+    let mut row = held.clone();
+    if row.state == TransferStateRow::Running {
+        row.state = TransferStateRow::Cancelling;
+    }
+    let description = row.bulk_put(cluster)?;
+    let answer = CancelBulkOperationResponse {
+        bulk_operation_arn: description.bulk_operation_arn,
+        bulk_operation_status: description.bulk_operation_status,
+    }
+    .to_json();
+    if row == *held {
+        return Ok(unchanged(answer));
+    }
+    Ok(Change::of_rows(vec![(transfer_key(row.id), Some(row.encode()))], answer))
+}
+
+/// The change that ends an import, whose row is given with its end. The table becomes active, or goes.
+pub(in crate::cluster) fn ended_import(
+    state: &CatalogState,
+    row: &TransferRow,
+    keeps_table: bool,
+) -> Change {
+    let mut writes = vec![(transfer_key(row.id), Some(row.encode()))];
+    let table = state.tables.get(row.table_name.as_str());
+    if let Some(table) = table.filter(|table| table.row.extras.loading == Some(row.job())) {
+        let mut table = table.row.clone();
+        if keeps_table {
+            table.is_loaded_by(row.job());
+        } else {
+            table.status = TableStatusRow::Deleting;
+        }
+        writes.push((table_key(&table.name), Some(table.encode())));
+    }
+    Change::of_rows(writes, Vec::new())
+}
+
+#[cfg(test)]
+mod tests;

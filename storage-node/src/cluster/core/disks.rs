@@ -1,0 +1,106 @@
+//! Writes that add data are refused while a disk that would hold them is short of room.
+//!
+//! Every replica writes the same data, so the fullest disk decides. If a majority with room were enough, the full node would
+//! stop, and it could not follow the deletions that make room again. Only nodes that answer are considered: others may be
+//! gone for ever. `health/disks.rs` asks them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use stator_model::admin::DiskStatus;
+use stator_model::error::ApiError;
+
+use super::Cluster;
+use crate::cluster::catalog::rows::PartitionRow;
+use crate::cluster::catalog::{CatalogState, Table};
+use crate::disk::{Disk, shortage_text};
+use crate::replication::NodeId;
+
+pub(in crate::cluster) struct Disks {
+    pub(in crate::cluster) own: Disk,
+    /// The disks of other nodes that are low on space.
+    short: Mutex<Arc<BTreeMap<u64, DiskStatus>>>,
+}
+
+impl Disks {
+    pub(in crate::cluster) fn new(own: Disk) -> Self {
+        Self { own, short: Mutex::default() }
+    }
+
+    pub(in crate::cluster) fn set_short(&self, short: BTreeMap<u64, DiskStatus>) {
+        *self.short.lock() = Arc::new(short);
+    }
+}
+
+impl Cluster {
+    /// Refuses more data for a partition while a disk is short that holds it, or a global index of its table.
+    ///
+    /// # Errors
+    /// A 503 that names the disk.
+    pub(in crate::cluster) fn check_room(
+        &self,
+        table: &Table,
+        partition: &PartitionRow,
+    ) -> Result<(), ApiError> {
+        if !self.disks.own.status().is_short && self.disks.short.lock().is_empty() {
+            return Ok(());
+        }
+        let of_indexes = table.row.global_indexes.iter().flat_map(|index| &index.partitions);
+        let groups = std::iter::once(partition).chain(of_indexes).map(|row| row.group_id);
+        self.check_room_in(&self.catalog.current(), groups)
+    }
+
+    /// The same for the disks of some groups.
+    pub(in crate::cluster) fn check_room_in(
+        &self,
+        state: &CatalogState,
+        groups: impl IntoIterator<Item = u32>,
+    ) -> Result<(), ApiError> {
+        let others = Arc::clone(&self.disks.short.lock());
+        let mine = self.disks.own.status();
+        for group in groups {
+            let group = state.groups.get(&group);
+            for voter in group.iter().flat_map(|group| &group.voters) {
+                let short = if *voter == self.node_id().0 {
+                    Some(&mine).filter(|mine| mine.is_short)
+                } else {
+                    others.get(voter)
+                };
+                if let Some(disk) = short {
+                    return Err(no_room(&self.name_of(NodeId(*voter)), disk));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn no_room(node: &str, disk: &DiskStatus) -> ApiError {
+    ApiError::unavailable(format!(
+        "Writes that add data are refused: {}. Reads, deletions and DeleteTable go on",
+        shortage_text(node, disk)
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_refusal_names_the_disk_and_says_what_goes_on() {
+        let disk = DiskStatus {
+            size_bytes: 2 << 30,
+            free_bytes: 96 << 20,
+            reserved_bytes: 228 << 20,
+            is_short: true,
+        };
+        let error = no_room("node-1", &disk);
+        assert_eq!(error.code.http_status(), 503);
+        assert_eq!(
+            error.message.unwrap(),
+            "Writes that add data are refused: the disk of storage node node-1 is short of room: 96 MiB of 2048 MiB \
+             are free, and 228 MiB are kept for deletions. Reads, deletions and DeleteTable go on"
+        );
+    }
+}

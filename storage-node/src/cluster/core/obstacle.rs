@@ -1,0 +1,23 @@
+//! Why a node cannot serve.
+
+use stator_model::admin::NodeCause;
+
+/// Why a node cannot serve, or not everything.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Obstacle {
+    /// For people.
+    pub reason: String,
+    pub cause: NodeCause,
+    pub extent: Extent,
+}
+
+/// How much of a node an obstacle stops.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Extent {
+    /// The node serves, but not everything.
+    Part,
+    /// It serves no write and no strongly consistent read. That may pass by itself.
+    Whole,
+    /// It should serve nothing until somebody has repaired it.
+    Final,
+}

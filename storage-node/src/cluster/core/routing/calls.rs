@@ -1,0 +1,221 @@
+//! For each message to a leader: its group, its request and the answer that belongs to it.
+//!
+//! Reads and writes of items are not here. They skip the message when this node can answer.
+
+use bytes::Bytes;
+
+use super::Routed;
+use crate::cluster::catalog::rows::PartitionRow;
+use crate::cluster::message::archive::{
+    ArchiveAnswer, ArchiveRequest, ClockMessage, CopyAnswer, CopyMessage, GroupProgress,
+    ProgressMessage,
+};
+use crate::cluster::message::count::{CompareMessage, CountAnswer, CountMessage};
+use crate::cluster::message::load::{LoadAnswer, LoadMessage};
+use crate::cluster::message::reshape::{ReshapeAnswer, ReshapeMessage};
+use crate::cluster::message::store::StoreMessage;
+use crate::cluster::message::transactions::{
+    FinishMessage, Outcome, OutcomeMessage, PrepareMessage, Prepared, ReadVersionsMessage,
+    TransactionAnswer, TransactionRequest, Version,
+};
+use crate::cluster::message::{
+    BackfillMessage, BackfillProgress, ControlMessage, DataAnswer, DataRequest, Parcel,
+    SetReadersMessage, StreamAnswer, StreamMessage, ThroughputMessage,
+};
+use crate::formats::FormatLevel;
+use crate::replication::GroupId;
+use crate::throttle::Share;
+
+/// Asks for the stamp of a group's oldest lock.
+pub(in crate::cluster) struct OldestLock(pub(in crate::cluster) u32);
+
+pub(in crate::cluster) struct Barrier;
+
+pub(in crate::cluster) struct Retire {
+    pub(in crate::cluster) partitions: Vec<PartitionRow>,
+}
+
+pub(in crate::cluster) struct Purge {
+    pub(in crate::cluster) storage_id: u64,
+    pub(in crate::cluster) partition: PartitionRow,
+    pub(in crate::cluster) local_indexes: Vec<u64>,
+    pub(in crate::cluster) keep_streams: bool,
+}
+
+/// A question for the members of a group.
+pub(in crate::cluster) struct Members(pub(in crate::cluster) GroupId);
+
+pub(in crate::cluster) struct RaiseFormats(pub(in crate::cluster) FormatLevel);
+
+/// Implements [`Routed`] for each row. The two identifiers name the message and its deadline in all rows.
+macro_rules! calls {
+    (|$call:ident, $deadline:ident| $($message:ident -> $output:ty {
+        to: $group:expr,
+        send: $request:expr,
+        take: $answer:pat $(if $fits:expr)? => $result:expr,
+    })*) => {$(
+        #[allow(unused_variables, reason = "not every row needs both identifiers")]
+        impl Routed for $message {
+            type Output = $output;
+
+            fn group(&self) -> GroupId {
+                let $call = self;
+                $group
+            }
+
+            fn request(&self, $deadline: u32) -> DataRequest {
+                let $call = self;
+                $request
+            }
+
+            fn output(&self, answer: DataAnswer) -> Option<$output> {
+                let $call = self;
+                match answer {
+                    $answer $(if $fits)? => Some($result),
+                    _ => None,
+                }
+            }
+        }
+    )*};
+}
+
+calls! { |call, deadline_millis|
+    ControlMessage -> Bytes {
+        to: GroupId::META,
+        send: DataRequest::Control(Self { deadline_millis, ..call.clone() }),
+        take: DataAnswer::Control(body) => body,
+    }
+    Barrier -> u64 {
+        to: GroupId::META,
+        send: DataRequest::Barrier { deadline_millis },
+        take: DataAnswer::Barrier { log_index } => log_index,
+    }
+    RaiseFormats -> () {
+        to: GroupId::META,
+        send: DataRequest::DemandFormats { level: call.0, deadline_millis },
+        take: DataAnswer::Done => (),
+    }
+    Members -> Vec<u64> {
+        to: call.0,
+        send: DataRequest::Members { group: call.0.0, deadline_millis },
+        take: DataAnswer::Members(members) => members,
+    }
+    ThroughputMessage -> Vec<Share> {
+        to: GroupId(call.group_id),
+        send: DataRequest::Throughput(call.clone()),
+        take: DataAnswer::Shares(shares) if shares.len() == call.requests.len() => shares,
+    }
+    Retire -> () {
+        to: group_of(&call.partitions),
+        send: DataRequest::Retire { partitions: call.partitions.clone() },
+        take: DataAnswer::Done => (),
+    }
+    Purge -> bool {
+        to: GroupId(call.partition.group_id),
+        send: DataRequest::Purge {
+            storage_id: call.storage_id,
+            partition: call.partition.clone(),
+            local_indexes: call.local_indexes.clone(),
+            keep_streams: call.keep_streams,
+        },
+        take: DataAnswer::Purged { more } => more,
+    }
+    PrepareMessage -> Prepared {
+        to: GroupId(call.group),
+        send: DataRequest::Transaction(TransactionRequest::Prepare(Self { deadline_millis, ..call.clone() })),
+        take: DataAnswer::Transaction(TransactionAnswer::Prepared(prepared)) => prepared,
+    }
+    FinishMessage -> () {
+        to: GroupId(call.group),
+        send: DataRequest::Transaction(TransactionRequest::Finish(Self { deadline_millis, ..*call })),
+        take: DataAnswer::Transaction(TransactionAnswer::Finished) => (),
+    }
+    OutcomeMessage -> Outcome {
+        to: GroupId(call.coordinator),
+        send: DataRequest::Transaction(TransactionRequest::Outcome(Self { deadline_millis, ..*call })),
+        take: DataAnswer::Transaction(TransactionAnswer::Outcome(outcome)) => outcome,
+    }
+    ReadVersionsMessage -> Vec<Version> {
+        to: GroupId(call.group),
+        send: DataRequest::Transaction(TransactionRequest::Read(Self { deadline_millis, ..call.clone() })),
+        take: DataAnswer::Transaction(TransactionAnswer::Versions(all)) if all.len() == call.keys.len() => all,
+    }
+    OldestLock -> Option<u64> {
+        to: GroupId(call.0),
+        send: DataRequest::Transaction(TransactionRequest::OldestLock { group: call.0, deadline_millis }),
+        take: DataAnswer::Transaction(TransactionAnswer::OldestLock(oldest)) => oldest,
+    }
+    StreamMessage -> StreamAnswer {
+        to: GroupId(call.group_id),
+        send: DataRequest::Stream(Self { deadline_millis, ..call.clone() }),
+        take: DataAnswer::Stream(answer) => answer,
+    }
+    Parcel -> () {
+        to: GroupId(call.route.group_id),
+        send: DataRequest::Deliver(Self { deadline_millis, ..call.clone() }),
+        take: DataAnswer::Done => (),
+    }
+    BackfillMessage -> BackfillProgress {
+        to: GroupId(call.route.group_id),
+        send: DataRequest::Backfill(Self { deadline_millis, ..call.clone() }),
+        take: DataAnswer::Backfilled(progress) => progress,
+    }
+    ProgressMessage -> GroupProgress {
+        to: GroupId(call.group),
+        send: DataRequest::Archive(ArchiveRequest::Progress(Self { deadline_millis, ..*call })),
+        take: DataAnswer::Archive(ArchiveAnswer::Progress(progress)) => progress,
+    }
+    ClockMessage -> u64 {
+        to: GroupId(call.group),
+        send: DataRequest::Archive(ArchiveRequest::Clock(Self { deadline_millis, ..*call })),
+        take: DataAnswer::Archive(ArchiveAnswer::Clock(timestamp)) => timestamp,
+    }
+    CopyMessage -> CopyAnswer {
+        to: GroupId(call.route.group_id),
+        send: DataRequest::Archive(ArchiveRequest::Copy(Self { deadline_millis, ..call.clone() })),
+        take: DataAnswer::Archive(ArchiveAnswer::Copy(answer)) => answer,
+    }
+    StoreMessage -> () {
+        to: GroupId::META,
+        send: DataRequest::Store(Self { deadline_millis, ..call.clone() }),
+        take: DataAnswer::Done => (),
+    }
+    LoadMessage -> LoadAnswer {
+        to: GroupId(call.route.group_id),
+        send: DataRequest::Load(Self { deadline_millis, ..call.clone() }),
+        take: DataAnswer::Loaded(answer) => answer,
+    }
+    CountMessage -> CountAnswer {
+        to: GroupId(call.route.group_id),
+        send: DataRequest::Count(Self { deadline_millis, ..call.clone() }),
+        take: DataAnswer::Counted(answer) => answer,
+    }
+    CompareMessage -> () {
+        to: GroupId::META,
+        send: DataRequest::Compare(Self { deadline_millis, ..*call }),
+        take: DataAnswer::Done => (),
+    }
+    ReshapeMessage -> ReshapeAnswer {
+        to: GroupId(call.group),
+        send: DataRequest::Reshape(Self { deadline_millis, ..call.clone() }),
+        take: DataAnswer::Reshape(answer) => answer,
+    }
+    SetReadersMessage -> () {
+        to: group_of(&call.partitions),
+        send: set_readers(Self { deadline_millis, ..call.clone() }),
+        take: DataAnswer::Done | DataAnswer::Archive(ArchiveAnswer::ReadersSet) => (),
+    }
+}
+
+/// The partitions of one message are in the same group.
+fn group_of(partitions: &[PartitionRow]) -> GroupId {
+    GroupId(partitions.first().map_or(0, |partition| partition.group_id))
+}
+
+/// The request of format level 1 has no field for the archive.
+fn set_readers(message: SetReadersMessage) -> DataRequest {
+    match message.readers.archive {
+        None => DataRequest::SetReaders(message),
+        Some(archive) => DataRequest::Archive(ArchiveRequest::SetReaders(message, archive)),
+    }
+}

@@ -1,0 +1,198 @@
+//! [`Database`]: the core and all rooms of a node, put together.
+
+mod options;
+mod serve;
+
+use std::sync::{Arc, Weak};
+
+use futures::future::BoxFuture;
+
+pub use self::options::{DatabaseMetrics, DatabaseOptions};
+use crate::cluster::archive::Archive;
+use crate::cluster::backups::{Backups, BackupsOptions};
+use crate::cluster::catalog::{Catalog, CatalogError};
+use crate::cluster::control::Control;
+use crate::cluster::core::disks::Disks;
+use crate::cluster::core::room::{Room, Rooms};
+use crate::cluster::core::{Cluster, Levels};
+use crate::cluster::expiry::Expiry;
+use crate::cluster::formats::Formats;
+use crate::cluster::health::Health;
+use crate::cluster::indexes::Indexes;
+use crate::cluster::items::Items;
+use crate::cluster::membership::Membership;
+use crate::cluster::message::report::NodeReport;
+use crate::cluster::message::{DataAnswer, DataRequest, Refusal};
+use crate::cluster::reshape::Reshaper;
+use crate::cluster::rollback::Rollbacks;
+use crate::cluster::scrub::Scrubber;
+use crate::cluster::sizes::SizeCounter;
+use crate::cluster::status::Status;
+use crate::cluster::streams::Streams;
+use crate::cluster::tables::Tables;
+use crate::cluster::throughput::Throughput;
+use crate::cluster::transactions::Transactions;
+
+/// A node's handle to the database. The APIs call its rooms.
+pub struct Database {
+    pub cluster: Arc<Cluster>,
+    pub throughput: Arc<Throughput>,
+    pub items: Arc<Items>,
+    pub transactions: Arc<Transactions>,
+    pub streams: Arc<Streams>,
+    pub archive: Arc<Archive>,
+    pub tables: Arc<Tables>,
+    pub indexes: Arc<Indexes>,
+    pub backups: Arc<Backups>,
+    pub reshape: Arc<Reshaper>,
+    pub sizes: Arc<SizeCounter>,
+    pub formats: Arc<Formats>,
+    pub membership: Arc<Membership>,
+    pub health: Arc<Health>,
+    pub scrubber: Arc<Scrubber>,
+    pub rollbacks: Arc<Rollbacks>,
+    pub status: Arc<Status>,
+    pub control: Arc<Control>,
+    /// The rooms that have hooks, in the order in which they start.
+    started: Vec<Arc<dyn Room>>,
+}
+
+impl Database {
+    /// Opens the catalog. Background work starts with [`Self::start`].
+    ///
+    /// # Errors
+    /// [`CatalogError`].
+    pub fn open(options: DatabaseOptions) -> Result<Arc<Self>, CatalogError> {
+        let catalog = Catalog::open(Arc::clone(&options.engine))?;
+        Ok(Arc::new_cyclic(|this: &Weak<Self>| {
+            Self::assemble(open_core(&options, catalog, this.clone()), options)
+        }))
+    }
+
+    pub fn start(&self) {
+        let cluster = &self.cluster;
+        cluster.run("follow catalog", cluster, async |cluster| cluster.follow_catalog().await);
+        // Before the rooms: `Membership` starts the groups that it opens.
+        cluster.groups.all().values().for_each(|local| cluster.start_group(local));
+        self.started.iter().for_each(|room| Arc::clone(room).start());
+    }
+
+    /// A room gets only the rooms that it calls, so the order of these lines is the order of the layers.
+    fn assemble(cluster: Arc<Cluster>, options: DatabaseOptions) -> Self {
+        let DatabaseOptions { upkeep, metrics, second_store, recovery_days, scratch, .. } = options;
+        let (store, problem) = (options.backup_store, options.backup_store_problem);
+        let of_backups =
+            BackupsOptions { timing: upkeep.store, second_store, recovery_days, scratch };
+        let (core, limits, mut rooms) = (&cluster, upkeep.partitions, Started::default());
+
+        let throughput = rooms.add(Throughput::new(core, options.throttling, limits));
+        let items = Items::new(core, &throughput);
+        let transactions = rooms.add(Transactions::new(core, &throughput, &items));
+        let streams = rooms.add(Streams::new(core, upkeep));
+        let archive = rooms.add(Archive::new(core, upkeep, store, problem, metrics.archive));
+        let tables = rooms.add(Tables::new(core, &streams));
+        rooms.add(Expiry::new(core, &items, upkeep));
+        let wait = options.index_wait;
+        let indexes =
+            rooms.add(Indexes::new(core, &throughput, &items, &tables, wait, metrics.indexes));
+        let backups = rooms.add(Backups::new(core, &items, &archive, of_backups, metrics.backups));
+        let reshape = rooms.add(Reshaper::new(
+            core,
+            &throughput,
+            &transactions,
+            &tables,
+            &backups,
+            limits,
+            metrics.reshape,
+        ));
+        let sizes = rooms.add(SizeCounter::new(core, &reshape, upkeep));
+        let formats = rooms.add(Formats::new(core));
+        let membership = rooms.add(Membership::new(core, &reshape, options.rack, upkeep));
+        let health = rooms.add(Health::new(core, metrics.health));
+        let scrubber = Scrubber::new(core, &health);
+        let rollbacks = Rollbacks::new(core, &health, &scrubber);
+        let control = Control::new(core, &archive, options.unbacked);
+        let status = rooms.add(Arc::new(Status {
+            cluster: Arc::clone(core),
+            archive: Arc::clone(&archive),
+            indexes: Arc::clone(&indexes),
+            backups: Arc::clone(&backups),
+            membership: Arc::clone(&membership),
+            health: Arc::clone(&health),
+            scrubber: Arc::clone(&scrubber),
+            rollbacks: Arc::clone(&rollbacks),
+            surveyed: metrics.surveyed,
+            registry: options.registry,
+        }));
+        Self {
+            cluster,
+            throughput,
+            items,
+            transactions,
+            streams,
+            archive,
+            tables,
+            indexes,
+            backups,
+            reshape,
+            sizes,
+            formats,
+            membership,
+            health,
+            scrubber,
+            rollbacks,
+            status,
+            control,
+            started: rooms.0,
+        }
+    }
+}
+
+impl Rooms for Database {
+    fn all(&self) -> &[Arc<dyn Room>] {
+        &self.started
+    }
+
+    fn answer(&self, request: DataRequest) -> BoxFuture<'_, Result<DataAnswer, Refusal>> {
+        Box::pin(self.dispatch(request))
+    }
+
+    fn report(&self) -> NodeReport {
+        self.status.node_report()
+    }
+}
+
+#[derive(Default)]
+struct Started(Vec<Arc<dyn Room>>);
+
+impl Started {
+    fn add<R: Room + 'static>(&mut self, room: Arc<R>) -> Arc<R> {
+        self.0.push(room.clone());
+        room
+    }
+}
+
+fn open_core(options: &DatabaseOptions, catalog: Catalog, rooms: Weak<dyn Rooms>) -> Arc<Cluster> {
+    let volume = options.identity.level.number().into();
+    let cluster = Arc::new(Cluster {
+        identity: options.identity.clone(),
+        levels: Levels { newest: options.newest_level, volume },
+        catalog,
+        engine: Arc::clone(&options.engine),
+        disks: Disks::new(options.disk.clone()),
+        replication: options.replication.clone(),
+        groups: Default::default(),
+        transport: Arc::clone(&options.transport),
+        reach: Default::default(),
+        clock: Arc::clone(&options.clock),
+        clocks: Default::default(),
+        random: Arc::clone(&options.random),
+        tasks: options.tasks.clone(),
+        metrics: options.metrics.tables.clone(),
+        rooms,
+    });
+    for group in cluster.replication.groups() {
+        cluster.host(group);
+    }
+    cluster
+}

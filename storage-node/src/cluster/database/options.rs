@@ -1,0 +1,96 @@
+//! What a node passes to [`Database::open`](super::Database::open).
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use prometheus_client::registry::Registry;
+use stator_kit::rng::RandomSource;
+use stator_kit::task::TaskOwner;
+
+use crate::backup_files::BackupStore;
+use crate::checked_clock::CheckedClock;
+use crate::cluster::archive::metrics::ArchiveMetrics;
+use crate::cluster::backups::metrics::BackupMetrics;
+use crate::cluster::backups::second_store::state::SecondStoreOptions;
+use crate::cluster::core::metrics::TableMetrics;
+use crate::cluster::health::metrics::HealthMetrics;
+use crate::cluster::indexes::metrics::IndexMetrics;
+use crate::cluster::options::Upkeep;
+use crate::cluster::reshape::metrics::ReshapeMetrics;
+use crate::cluster::status::gauges::Surveyed;
+use crate::cluster::tables::unsupported::UnbackedSettings;
+use crate::disk::Disk;
+use crate::engine::Engine;
+use crate::formats::FormatLevel;
+use crate::identity::VolumeIdentity;
+use crate::replication::Replication;
+use crate::rpc::Transport;
+use crate::throttle::Throttling;
+
+pub struct DatabaseOptions {
+    pub identity: VolumeIdentity,
+    /// This node's failure domain, as configured.
+    pub rack: String,
+    pub engine: Arc<dyn Engine>,
+    /// The disk that holds the engine.
+    pub disk: Disk,
+    /// The groups that live on this node.
+    pub replication: Replication,
+    pub transport: Arc<dyn Transport>,
+    /// The clock that the groups take their stamps from.
+    pub clock: Arc<CheckedClock>,
+    /// For ids and jitter.
+    pub random: Arc<dyn RandomSource>,
+    /// Owner of background work.
+    pub tasks: TaskOwner,
+    pub throttling: Throttling,
+    /// Whether settings that this version does not act on are refused or stored.
+    pub unbacked: UnbackedSettings,
+    /// How long a read of a global index waits at most for changes that were acknowledged before it.
+    pub index_wait: Duration,
+    pub upkeep: Upkeep,
+    /// The newest level of formats that this program knows.
+    pub newest_level: FormatLevel,
+    /// Where backups go. Without it they are refused.
+    pub backup_store: Option<BackupStore>,
+    /// Why the node cannot use the store that it was given.
+    pub backup_store_problem: Option<String>,
+    /// Where backups are copied.
+    pub second_store: SecondStoreOptions,
+    /// Days of recovery for tables that never set it.
+    pub recovery_days: Option<u32>,
+    /// An existing directory for data that does not fit into memory for a while.
+    pub scratch: PathBuf,
+    pub metrics: DatabaseMetrics,
+    /// All metrics of the node.
+    pub registry: Arc<Registry>,
+}
+
+/// The metrics of the rooms. A node registers them at its start, before it has a database.
+#[derive(Clone, Default)]
+pub struct DatabaseMetrics {
+    pub(super) tables: TableMetrics,
+    pub(super) archive: ArchiveMetrics,
+    pub(super) indexes: IndexMetrics,
+    pub(super) backups: BackupMetrics,
+    pub(super) reshape: ReshapeMetrics,
+    pub(super) health: HealthMetrics,
+    pub(super) surveyed: Surveyed,
+}
+
+impl DatabaseMetrics {
+    pub fn register(registry: &mut Registry) -> Self {
+        let surveyed = Surveyed::default();
+        registry.register_collector(Box::new(surveyed.clone()));
+        Self {
+            tables: TableMetrics::register(registry),
+            archive: ArchiveMetrics::register(registry),
+            indexes: IndexMetrics::register(registry),
+            backups: BackupMetrics::register(registry),
+            reshape: ReshapeMetrics::register(registry),
+            health: HealthMetrics::register(registry),
+            surveyed,
+        }
+    }
+}

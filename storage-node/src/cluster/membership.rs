@@ -1,0 +1,63 @@
+//! Which nodes and replica groups the cluster has, and which node has a replica of which group.
+//!
+//! Nodes come and go in [`joining`], [`leaving`] and [`replacement`]. Groups do in [`forming`] and [`ending`].
+//! [`placement`] assigns the replicas. Then [`hosting`] opens or closes them, and [`members`] changes the voters in Raft.
+
+mod ending;
+mod forming;
+mod hosting;
+pub(super) mod join_plan;
+pub(super) mod joining;
+pub(super) mod leave_plan;
+mod leaving;
+mod members;
+pub(super) mod node_plan;
+mod placement;
+pub(super) mod replace_plan;
+pub(super) mod replacement;
+
+use std::sync::Arc;
+
+use crate::cluster::core::Cluster;
+use crate::cluster::core::room::Room;
+use crate::cluster::group::LocalGroup;
+use crate::cluster::options::Upkeep;
+use crate::cluster::reshape::Reshaper;
+
+pub struct Membership {
+    cluster: Arc<Cluster>,
+    reshape: Arc<Reshaper>,
+    /// The failure domain of this node, as configured.
+    pub(super) rack: String,
+    upkeep: Upkeep,
+}
+
+impl Room for Membership {
+    fn start(self: Arc<Self>) {
+        self.cluster.run_as_meta_leader("tend replacement", &self, async |room| {
+            room.tend_replacement().await
+        });
+        self.cluster
+            .run_as_meta_leader("tend placement", &self, async |room| room.tend_placement().await);
+        self.cluster
+            .run_as_meta_leader("tend endings", &self, async |room| room.tend_endings().await);
+        self.cluster.run("host groups", &self, async |room| room.host_groups().await);
+        self.cluster.run("begin new groups", &self, async |room| room.begin_new_groups().await);
+    }
+
+    fn start_group(self: Arc<Self>, local: &LocalGroup) {
+        let (group, tasks) = (local.replica.id(), self.cluster.tasks.clone());
+        local.tasks.spawn(&tasks, "tend members", async move { self.tend_members(group).await });
+    }
+}
+
+impl Membership {
+    pub(super) fn new(
+        cluster: &Arc<Cluster>,
+        reshape: &Arc<Reshaper>,
+        rack: String,
+        upkeep: Upkeep,
+    ) -> Arc<Self> {
+        Arc::new(Self { cluster: Arc::clone(cluster), reshape: Arc::clone(reshape), rack, upkeep })
+    }
+}

@@ -1,0 +1,71 @@
+//! Ending a replica group, when a cluster has shrunk and has more groups than its nodes need (ADR 0033).
+//!
+//! 1. The leader of the meta group writes an `EndingRow`. From then on the group gets no partition.
+//! 2. Its partitions move to other groups (`reshape/balance.rs`). What they leave behind stays as long as streams and the
+//!    archive need it ([`crate::cluster::reshape::ended_partitions`]).
+//! 3. Once it is vacated, the group begins no transaction (`transactions/coordinate.rs`). The leader of the meta group waits until
+//!    the group runs none, and then until no other group has a lock that waits for its decision.
+//! 4. The group's row goes. The `EndingRow` stays, and tells every node to remove its replica ([`super::hosting`]), however long
+//!    the node was away.
+
+use futures::future::try_join_all;
+use tokio::time::Instant;
+
+use super::Membership;
+use crate::cluster::catalog::CatalogState;
+use crate::cluster::catalog::rows::{EndingRow, Row as _, ending_key, group_key};
+use crate::cluster::core::change::Change;
+use crate::cluster::core::routing::REQUEST_TIMEOUT;
+use crate::cluster::message::Refusal;
+use crate::cluster::message::reshape::{ReshapeAnswer, ReshapeAsk};
+use crate::replication::GroupId;
+
+impl Membership {
+    /// Takes the first step or the last ones, if it is time for that. The caller leads the meta group.
+    pub(super) async fn tend_endings(&self) {
+        let state = self.cluster.catalog.current();
+        if state.forming.is_some() {
+            return;
+        }
+        let mut present = state.ending.iter().filter(|group| state.groups.contains_key(group));
+        let done =
+            if let Some(group) = state.surplus_group(self.cluster.identity.founding.groups.len()) {
+                self.begin_ending(&state, group).await
+            } else if let Some(group) = present.find(|group| state.is_vacated(GroupId(**group))) {
+                self.end_group(&state, *group).await
+            } else {
+                Ok(())
+            };
+        if let Err(refusal) = done {
+            tracing::debug!(?refusal, "a group ends later");
+        }
+    }
+
+    async fn begin_ending(&self, state: &CatalogState, group_id: u32) -> Result<(), Refusal> {
+        let rows = vec![(ending_key(group_id), Some(EndingRow { group_id }.encode()))];
+        if self.change_placement(state, Change::of_rows(rows, Vec::new())).await? {
+            tracing::info!(group = group_id, "the cluster has too many groups, and empties one");
+        }
+        Ok(())
+    }
+
+    async fn end_group(&self, state: &CatalogState, group: u32) -> Result<(), Refusal> {
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        let needs_it_no_more = async |asked: u32| {
+            let ask = ReshapeAsk::AwaitsCoordinator(group);
+            match self.reshape.ask_group(asked, ask, deadline).await? {
+                ReshapeAnswer::Done => Ok(()),
+                _ => Err(Refusal::NotExecuted),
+            }
+        };
+        // In this order: a transaction that still runs may take further locks.
+        needs_it_no_more(group).await?;
+        let others = state.groups.keys().filter(|id| ![GroupId::META.0, group].contains(id));
+        try_join_all(others.map(|other| needs_it_no_more(*other))).await?;
+        let rows = vec![(group_key(group), None)];
+        if self.change_placement(state, Change::of_rows(rows, Vec::new())).await? {
+            tracing::info!(group, "a group has ended");
+        }
+        Ok(())
+    }
+}

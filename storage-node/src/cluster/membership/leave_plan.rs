@@ -1,0 +1,195 @@
+//! Planning how a node leaves its cluster. Pure.
+//!
+//! A node that is to leave is marked. `placement.rs` then gives its replicas to others, and [`gone`] takes its row away when no group
+//! has it any more. Until then the mark can be taken back.
+
+use serde::{Deserialize, Serialize};
+use stator_model::admin::RemoveNodeResponse;
+use stator_model::error::ApiError;
+
+use crate::cluster::catalog::CatalogState;
+use crate::cluster::catalog::rows::{
+    LastChange, NodeExtras, NodeRow, ReplacementRow, node_key, replacement_key,
+};
+use crate::cluster::core::change::{Change, catalog_write};
+use crate::engine::Keyspace;
+use crate::formats::message::decode;
+use crate::formats::{FormatLevel, needs_level};
+use crate::replication::EngineWrite;
+
+/// With fewer nodes no group can have three voters, and so survive the loss of one.
+const NODES_MIN: usize = 3;
+
+/// What the leader of the meta group needs to know: the body of `ControlOperation::SetLeaving`. Nodes send it since format level 2.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::cluster) struct LeaveOrder {
+    pub(in crate::cluster) name: String,
+    /// Whether the node is to leave, or to stay after all.
+    pub(in crate::cluster) is_leaving: bool,
+}
+
+/// Marks a node, or takes the mark back.
+pub(in crate::cluster) fn plan(body: &[u8], state: &CatalogState) -> Result<Change, ApiError> {
+    let LeaveOrder { name, is_leaving } = decode(body).map_err(|problem| {
+        ApiError::internal(format!("the order to remove a node cannot be read: {problem}"))
+    })?;
+    let level = state.formats.level;
+    if level < FormatLevel::MEMBERS {
+        return Err(needs_level("removing a node", FormatLevel::MEMBERS, level));
+    }
+    let Some(node) = state.nodes.values().find(|node| node.name == name) else {
+        return Err(unknown(&name));
+    };
+    let response = RemoveNodeResponse { node_id: node.node_id, is_leaving };
+    let answer = serde_json::to_vec(&response).unwrap_or_default().into();
+    if node.extras.is_leaving == is_leaving {
+        return Ok(Change { answer, ..Change::default() });
+    }
+    if is_leaving {
+        may_leave(state, node)?;
+    }
+    let extras = NodeExtras { is_leaving, ..node.extras.clone() };
+    let row = NodeRow { extras, ..node.clone() };
+    let writes = vec![catalog_write(node_key(row.node_id), &row)];
+    Ok(Change { writes, last_change: LastChange::All, answer })
+}
+
+/// The error for a name that has no node.
+pub(in crate::cluster) fn unknown(name: &str) -> ApiError {
+    ApiError::validation(format!("This cluster has no node {name}"))
+}
+
+fn may_leave(state: &CatalogState, node: &NodeRow) -> Result<(), ApiError> {
+    let name = &node.name;
+    if state.replacements.get(name).is_some_and(|row| !row.is_finished) {
+        return Err(ApiError::validation(format!(
+            "{name} is being replaced, and has not got all its copies yet. Remove it when that is done"
+        )));
+    }
+    let stays = |other: &&NodeRow| !other.extras.is_leaving && other.node_id != node.node_id;
+    let left = state.nodes.values().filter(stays).count();
+    if left == 0 {
+        return Err(ApiError::validation(format!(
+            "{name} is the only node that would stay, so there is no other for its data"
+        )));
+    }
+    if left + 1 >= NODES_MIN && left < NODES_MIN {
+        return Err(ApiError::validation(format!(
+            "Without {name} only {left} nodes would stay, and {NODES_MIN} are needed so that data survives the loss of one. Add \
+             another node first"
+        )));
+    }
+    Ok(())
+}
+
+/// The change when the leaving node `node_id` has no replica any more and no group wants it. Its id stays known, so that its old volume
+/// stays out for ever. Nothing changes if it was decided otherwise meanwhile.
+pub(in crate::cluster) fn gone(state: &CatalogState, node_id: u64) -> Change {
+    let is_wanted = state.groups.values().any(|group| group.voters.contains(&node_id));
+    let leaving = state.nodes.get(&node_id).filter(|node| node.extras.is_leaving && !is_wanted);
+    let Some(node) = leaving else { return Change::default() };
+    let held = state.replacements.get(&node.name).cloned();
+    let mut row = held.unwrap_or_else(|| ReplacementRow {
+        name: node.name.clone(),
+        node_id,
+        token: 0,
+        replaced: Vec::new(),
+        is_finished: true,
+    });
+    row.replaced.push(node_id);
+    let key = node_key(node_id);
+    let writes = vec![
+        EngineWrite { keyspace: Keyspace::Catalog, key, value: None },
+        catalog_write(replacement_key(&row.name), &row),
+    ];
+    Change { writes, last_change: LastChange::All, ..Change::default() }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::super::join_plan::tests::{node, take, three_founders};
+    use super::*;
+    use crate::cluster::catalog::rows::{FormatsRow, GroupRow};
+    use crate::formats::message::encode;
+
+    /// Three founders, and the nodes `d` and `e`, which vote nowhere.
+    fn five_nodes() -> CatalogState {
+        let mut state = three_founders();
+        Arc::make_mut(&mut state.nodes).extend([(4, node(4, "d")), (5, node(5, "e"))]);
+        state
+    }
+
+    fn set(state: &mut CatalogState, name: &str, is_leaving: bool) -> Result<u64, String> {
+        let order = LeaveOrder { name: name.to_owned(), is_leaving };
+        let change = plan(&encode(&order), state).map_err(|refused| refused.message.unwrap())?;
+        let answer: RemoveNodeResponse = serde_json::from_slice(&change.answer).unwrap();
+        assert_eq!(answer.is_leaving, is_leaving);
+        take(state, change);
+        assert_eq!(state.nodes[&answer.node_id].extras.is_leaving, is_leaving);
+        Ok(answer.node_id)
+    }
+
+    fn refuses(state: &mut CatalogState, name: &str, part: &str) {
+        let refused = set(state, name, true).unwrap_err();
+        assert!(refused.contains(part), "{refused}");
+    }
+
+    #[test]
+    fn the_order_is_that_of_level_2() {
+        let encode = |order: &LeaveOrder| encode(order).to_vec();
+        crate::frozen::hold(2, "leave order", encode, |bytes| decode(bytes).ok());
+    }
+
+    #[test]
+    fn a_node_leaves_and_may_stay_after_all() {
+        let mut state = five_nodes();
+        assert_eq!(set(&mut state, "d", true), Ok(4));
+        assert_eq!(set(&mut state, "d", true), Ok(4));
+        assert_eq!(set(&mut state, "d", false), Ok(4));
+        refuses(&mut state, "x", "no node x");
+    }
+
+    #[test]
+    fn three_nodes_stay_unless_there_were_fewer() {
+        let mut state = five_nodes();
+        set(&mut state, "a", true).unwrap();
+        set(&mut state, "e", true).unwrap();
+        refuses(&mut state, "d", "only 2 nodes would stay");
+        state.nodes = Arc::new([(1, node(1, "a")), (4, node(4, "d"))].into());
+        set(&mut state, "a", true).unwrap();
+        refuses(&mut state, "d", "the only node that would stay");
+    }
+
+    #[test]
+    fn a_node_that_is_being_replaced_and_old_formats_are_refused() {
+        let mut state = five_nodes();
+        let row = ReplacementRow {
+            name: "d".to_owned(),
+            node_id: 4,
+            token: 1,
+            replaced: vec![9],
+            is_finished: false,
+        };
+        state.replacements = Arc::new([("d".to_owned(), row)].into());
+        refuses(&mut state, "d", "is being replaced");
+        state.formats = FormatsRow::default();
+        refuses(&mut state, "e", "storage-node raise-formats");
+    }
+
+    #[test]
+    fn a_node_is_gone_only_when_it_leaves_and_no_group_wants_it() {
+        let mut state = five_nodes();
+        assert!(gone(&state, 4).writes.is_empty(), "it is not to leave");
+        set(&mut state, "d", true).unwrap();
+        state.groups = Arc::new([(1, GroupRow { group_id: 1, voters: vec![1, 2, 4] })].into());
+        assert!(gone(&state, 4).writes.is_empty(), "a group wants it");
+        state.groups = Arc::new([(1, GroupRow { group_id: 1, voters: vec![1, 2, 3] })].into());
+        let change = gone(&state, 4);
+        take(&mut state, change);
+        assert!(!state.nodes.contains_key(&4));
+        assert_eq!(state.replacements["d"].replaced, [4]);
+        assert!(gone(&state, 4).writes.is_empty());
+    }
+}

@@ -1,0 +1,126 @@
+//! Deciding which nodes vote in which group, as the leader of the meta group.
+//!
+//! `membership/placement/plan.rs` has the rules. One group at a time gets other voters in the catalog, and its leader brings it there
+//! ([`super::members`]). The next one has its turn when every group has its voters. A node that leaves the cluster loses all its
+//! replicas in this way, and then its row. A node that stays away loses its replicas, too, but remains a member.
+
+pub(super) mod plan;
+
+use std::sync::Arc;
+
+use futures::future::join_all;
+use stator_model::admin::NodeState;
+use tokio::time::Instant;
+
+use self::plan::{Assignment, Observed, ObservedNode, has_left, next_assignment};
+use super::Membership;
+use super::leave_plan::gone;
+use crate::cluster::catalog::CatalogState;
+use crate::cluster::core::change::Change;
+use crate::cluster::core::routing::REQUEST_TIMEOUT;
+use crate::cluster::message::Refusal;
+use crate::formats::FormatLevel;
+use crate::replication::{NodeId, RequestId};
+
+impl Membership {
+    /// Gives one group other voters, or ends the removal of a node, if it is time for that. The caller leads the meta group.
+    pub(super) async fn tend_placement(&self) {
+        let state = self.cluster.catalog.current();
+        if state.formats.level < FormatLevel::MEMBERS {
+            return;
+        }
+        if let Some(forming) = &state.forming {
+            if let Err(refusal) = self.note_formed(&state, forming).await {
+                tracing::debug!(?refusal, "a new group is noted later");
+            }
+            return;
+        }
+        let mut leavers = state.nodes.values().filter(|node| node.extras.is_leaving);
+        let lost = self.cluster.reach.silent_for(self.upkeep.rebuild_after);
+        let is_even = next_assignment(&state, &Observed::at_best(&state, lost)).is_none();
+        if is_even && leavers.clone().next().is_none() {
+            if let Err(refusal) = self.add_group_if_wanted(&state).await {
+                tracing::debug!(?refusal, "a group is added later");
+            }
+            return;
+        }
+        let seen = self.observe(&state).await;
+        let done = if let Some(next) = next_assignment(&state, &seen) {
+            self.assign(&state, next).await
+        } else if let Some(leaver) = leavers.find(|node| has_left(&state, &seen, node.node_id)) {
+            self.forget(&state, leaver.node_id, &leaver.name).await
+        } else {
+            Ok(())
+        };
+        if let Err(refusal) = done {
+            tracing::debug!(?refusal, "the voters of groups change later");
+        }
+    }
+
+    pub(super) async fn observe(&self, state: &CatalogState) -> Observed {
+        let reports =
+            state.nodes.keys().map(|id| async { (*id, self.cluster.report_of(NodeId(*id)).await) });
+        let mut seen = Observed::default();
+        for (id, report) in join_all(reports).await {
+            let Some(report) = report else { continue };
+            if report.node.state == NodeState::Ready {
+                let disk = report.node.disk.unwrap_or_default();
+                let used_bytes = disk.size_bytes.saturating_sub(disk.free_bytes);
+                let node = ObservedNode {
+                    has_room: !disk.is_short,
+                    spare_bytes: disk.free_bytes.saturating_sub(disk.reserved_bytes),
+                    replica_bytes: used_bytes / u64::from(report.node.replicas.max(1)),
+                    holds: report.holds,
+                };
+                seen.nodes.insert(id, node);
+            }
+            seen.voters.extend(report.voters);
+        }
+        // After the questions, which a node that has just returned has answered.
+        seen.lost = self.cluster.reach.silent_for(self.upkeep.rebuild_after);
+        seen
+    }
+
+    async fn assign(&self, before: &CatalogState, next: Assignment) -> Result<(), Refusal> {
+        let names: Vec<String> =
+            next.voters.iter().map(|id| self.cluster.name_of(NodeId(*id))).collect();
+        let (group, reason) = (next.group_id, next.reason);
+        if self.change_placement(before, next.change()).await? {
+            tracing::info!(group, voters = names.join(", "), reason, "a group gets other voters");
+        }
+        Ok(())
+    }
+
+    async fn forget(&self, before: &CatalogState, id: u64, name: &str) -> Result<(), Refusal> {
+        if self.change_placement(before, gone(before, id)).await? {
+            tracing::info!(name, node_id = id, "a node has left the cluster");
+        }
+        Ok(())
+    }
+
+    /// Makes a change that was decided from the groups and nodes of `before`. Returns whether these are still the same: otherwise nothing
+    /// happens.
+    pub(super) async fn change_placement(
+        &self,
+        before: &CatalogState,
+        change: Change,
+    ) -> Result<bool, Refusal> {
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        let mut is_made = false;
+        let made = self.cluster.change_catalog(
+            RequestId(self.cluster.request_id()),
+            deadline,
+            |state, _| {
+                // The very same maps: reports may be older than a change there and back.
+                is_made = Arc::ptr_eq(&state.groups, &before.groups)
+                    && Arc::ptr_eq(&state.nodes, &before.nodes);
+                Ok(if is_made { change } else { Change::default() })
+            },
+        );
+        made.await?;
+        Ok(is_made)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,75 @@
+//! What a node reports about itself, as JSON.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use stator_model::admin::{BackupStoreStatus, GroupStatus, NodeStatus};
+
+/// What a node reports to another about itself and the groups that it leads, as JSON.
+///
+/// Readers ignore members that they do not know and have defaults for those that are missing, so a member may be added at
+/// any time.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(in crate::cluster) struct NodeReport {
+    pub(in crate::cluster) node: NodeStatus,
+    pub(in crate::cluster) led: Vec<GroupStatus>,
+    /// The ids of all nodes that vote in the groups that it leads, by group. Since format level 2.
+    pub(in crate::cluster) voters: BTreeMap<u32, BTreeSet<u64>>,
+    /// The groups of which it has a replica, or remains of one. Since format level 2.
+    pub(in crate::cluster) holds: BTreeSet<u32>,
+    /// The groups whose committed entries it does not apply. Older versions do not report them.
+    pub(in crate::cluster) stalled: BTreeSet<u32>,
+    /// The node's clock in milliseconds since 1970. Older versions do not report it.
+    pub(in crate::cluster) clock_millis: Option<u64>,
+    /// Older versions do not report them.
+    pub(in crate::cluster) vitals: Option<Vitals>,
+    /// What it knows of the object store for backups. Since format level 2.
+    pub(in crate::cluster) backup_store: StoreReport,
+    /// Whether the cluster can back up. Only the leader of the meta group knows.
+    pub(in crate::cluster) backups: Option<BackupStoreStatus>,
+}
+
+/// What a node tells the others.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(in crate::cluster) struct Vitals {
+    /// For each node that it asks: how many answers in a row it has missed.
+    pub(in crate::cluster) missed: BTreeMap<u64, u32>,
+    /// The mean time of a sync of its log, in the last round that had one.
+    pub(in crate::cluster) sync_millis: Option<u64>,
+    /// Rounds since it started, or was paused.
+    pub(in crate::cluster) rounds: u32,
+    pub(in crate::cluster) is_unfit: bool,
+}
+
+/// What a node has found out about the object store. Nodes tell each other in their reports.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(in crate::cluster) struct StoreReport {
+    /// Whether the node was given a store.
+    pub(in crate::cluster) is_set: bool,
+    /// The token in the cluster's folder. Nodes that read another one see another folder.
+    pub(in crate::cluster) token: Option<String>,
+    /// Why the node cannot read it.
+    pub(in crate::cluster) problem: Option<String>,
+    /// URL of the cluster's folder. Release 0.2 reports neither this nor what follows.
+    pub(in crate::cluster) location: Option<String>,
+    /// Number of the history that the node has checked.
+    pub(in crate::cluster) history: u32,
+    pub(in crate::cluster) sight: Sight,
+    /// What the check of the store at the node's start has found.
+    pub(in crate::cluster) probe_failure: Option<String>,
+}
+
+/// What a node has last seen in the folder of a history.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::cluster) enum Sight {
+    /// Only the token, or nothing yet.
+    #[default]
+    Unmarked,
+    /// The confirmed marker.
+    Marked,
+    /// The store lacks the cluster's files.
+    Lacking,
+}

@@ -1,0 +1,119 @@
+//! Damage at the start and at the end of a node, when its scrub does not run (ADR 0031).
+//!
+//! A node whose volume is incomplete never serves or votes (ADR 0034). It notes the damage and restarts, and asks for a repair before it
+//! opens the volume again. While the others refuse, it repeats these steps.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use stator_kit::clock::WallClock;
+use stator_kit::rng::RandomSource;
+
+use super::state::Scrub;
+use crate::engine::{Engine, EngineError, FileState};
+use crate::error::StartError;
+use crate::identity::Bootstrap;
+use crate::replication;
+use crate::rpc::Transport;
+
+/// What a node needs to note damage, and to get rid of it.
+#[derive(Clone)]
+pub(crate) struct Repair {
+    pub(crate) scrub: Arc<Scrub>,
+    pub(crate) bootstrap: Arc<Bootstrap>,
+    pub(crate) clock: Arc<dyn WallClock>,
+}
+
+impl Repair {
+    /// Gives up the data of the volume, if it is damaged and the other nodes agree.
+    pub(crate) async fn before_start(
+        &self,
+        transport: &dyn Transport,
+        random: &dyn RandomSource,
+    ) -> Result<(), StartError> {
+        let (Some((found_by, damage)), Some(node_id)) =
+            (self.scrub.damage(), self.bootstrap.node_id())
+        else {
+            return Ok(());
+        };
+        // With another id, the last process has got as far as the new identity.
+        if found_by == node_id {
+            tracing::error!(description = damage.description, "the data of this node is damaged");
+            let renewal =
+                self.bootstrap.renew(damage.found_at_millis, random.next_u128(), transport);
+            if !self.is_possible() || !renewal.await? {
+                return Ok(());
+            }
+        }
+        self.bootstrap.end_renewal()?;
+        self.scrub.note_repair(self.clock.now_unix_millis());
+        self.scrub.save();
+        Ok(())
+    }
+
+    /// If the volume at `path` does not open because it has lost data, notes that, and adds to the error what to do.
+    pub(crate) fn refuse_start(&self, problem: StartError, path: &Path) -> StartError {
+        let Some((loss, node_id)) = loss(&problem).zip(self.bootstrap.node_id()) else {
+            return problem;
+        };
+        let description = format!("the volume does not open: {loss}");
+        let remedy = if self.is_possible() {
+            self.scrub.note_failed_start(node_id, &description, self.clock.now_unix_millis());
+            "The node asks its peers for a repair"
+        } else if self.bootstrap.has_peers() {
+            "Put the file back, or start the node with --scrub-repair=true"
+        } else {
+            "Put the file back. If it is lost and lay in engine/, move that directory away, and the node tries to rebuild it from \
+             its log. Otherwise keep this volume and start with an empty one. Then restore the tables with `stator recover`, or run `storage-node replace-node` if the cluster has other nodes"
+        };
+        let message = format!("{description}. {remedy}; see docs/how-to/replace-a-node.md");
+        StartError::DataDir { path: path.to_owned(), source: io::Error::other(message) }
+    }
+
+    /// Withdraws what [`Self::refuse_start`] has noted in an earlier process: somebody has put the file back.
+    pub(crate) fn note_start(&self) {
+        self.scrub.note_start();
+        self.scrub.save();
+    }
+
+    /// Looks for a damaged file after the node has failed. A compaction that meets one ends the node after every start, before any
+    /// pass could find it. Blocks until it has found one, or read all files.
+    pub(crate) fn examine(&self, engine: &dyn Engine) {
+        if engine.suspicions() == 0 || self.scrub.damage().is_some() {
+            return;
+        }
+        tracing::warn!("the engine has failed; verifying its files before the node ends");
+        for file in engine.files().into_iter().rev() {
+            if let Ok(FileState::Damaged(description)) = engine.verify(file, &mut || {}) {
+                return self.note(description);
+            }
+        }
+    }
+
+    /// Whether a new start would ask for a repair, and the last one did not.
+    pub(crate) fn needs_new_start(&self) -> bool {
+        let is_news = self.scrub.is_news() && self.scrub.damage().is_some();
+        is_news && self.scrub.save() && self.is_possible()
+    }
+
+    fn is_possible(&self) -> bool {
+        self.scrub.options.repairs && self.bootstrap.has_peers()
+    }
+
+    fn note(&self, description: String) {
+        if let Some(node_id) = self.bootstrap.node_id() {
+            self.scrub.note_damage(node_id, description, None, self.clock.now_unix_millis());
+        }
+    }
+}
+
+fn loss(problem: &StartError) -> Option<String> {
+    match problem {
+        StartError::Engine(cause @ (EngineError::Damaged(_) | EngineError::Incomplete { .. })) => {
+            Some(cause.to_string())
+        }
+        StartError::Replication(cause) => cause.downcast_ref::<replication::StartError>()?.loss(),
+        _ => None,
+    }
+}
