@@ -4,9 +4,9 @@
 //! reader. From then on every change appends a `ChangeRecord` to the change log of its partition. One task for each group, the
 //! [`recorder`], works while this node leads the group. It goes in rounds ([`round`]):
 //!
-//! 1. It begins to close a stamp (`group/close.rs`). Every change at or below it is now in the change logs, or never comes.
+//! 1. It begins to close a timestamp (`group/close.rs`). Every change at or below it is now in the change logs, or never comes.
 //! 2. It gets a [`permit`], writes the records of each partition into files and puts them into the store.
-//! 3. It removes them from the change logs, by commands of the group. The last one closes the stamp, and says that all changes up to
+//! 3. It removes them from the change logs, by commands of the group. The last one closes the timestamp, and says that all changes up to
 //!    there are in the store.
 //! 4. It writes the same to the group's file in the store, for whoever finds the store without the cluster. A leader that was deposed
 //!    may write an older file over a newer one. What that says is true as well: nothing that was in the store is missing later.
@@ -14,11 +14,11 @@
 //! Since format level 3 a group without changes takes only the first step, unless another group has written or somebody asks. So an
 //! idle cluster sends no requests to the store.
 //!
-//! After a crash, or on another leader, a round begins anew with what is left in the change logs. A change may then be in two files,
+//! After a crash, or on another leader, a round restarts with what is left in the change logs. A change may then be in two files,
 //! which does not matter. A leader that was deposed can still put files, with committed changes, but remove nothing.
 //!
-//! While the store is away, records wait on disk up to a limit. Beyond it the leader drops those of the largest partitions
-//! ([`overflow`]) and notes the *gap*: the stamp up to which the partition's changes are in the store. The table's *span* ends
+//! While the store is unavailable, records wait on disk up to a limit. Beyond it the leader drops those of the largest partitions
+//! ([`overflow`]) and notes the *gap*: the timestamp up to which the partition's changes are in the store. The table's *span* ends
 //! there. The archive heals when the table begins another span.
 //!
 //! [`progress`] has what other rooms ask, [`copy`] and [`copier`] make copies of the items of a partition.

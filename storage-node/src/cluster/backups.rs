@@ -1,26 +1,30 @@
 //! Backups, recovery to past seconds, and restores (ADR 0025).
 //!
-//! The catalog says what there shall be: a backup, an archive of a table's changes, a job. The leader of the meta group makes it so.
+//! The catalog holds the desired state: backups, archives and jobs. The leader of the meta group does the work.
+//!
+//! CreateBackup goes from `control.rs` to `backup/plan.rs`, which plans the backup's row. [`due`] finds that row, [`driver`] starts a
+//! task, and [`backup`] writes the files. The leaders of the partitions copy the items (`archive/copy.rs`).
 //!
 //! | file | job |
 //! |---|---|
-//! | [`due`], `driver` | what there is to do by the catalog, and one task for each piece of it |
-//! | `backup`, `held`, `copying`, [`assemble`] | make a backup |
+//! | [`due`], `driver` | derive the pending work from the catalog, and run it as tasks |
+//! | `backup`, `copying` | make a backup |
 //! | `archives`, `recovery` | keep the archives of tables: spans and copies |
 //! | `history` | keep the cluster the only writer of its folder in the store |
-//! | `check`, `warnings` | find the files that a restore would miss, and tell people |
-//! | `removal` | delete files, a day after a note |
+//! | `check`, `warnings` | find and report missing files |
+//! | `store_work` | queue requests for `history` and `check` |
+//! | `removal` | delete files a day after their deletion note |
 //! | `lineage` | how an archive goes on when partitions split and move |
 //! | [`window`] | between which times a table can be restored |
 //! | [`source`], `changes`, [`reading`] | find and merge the files that make a table at a moment |
 //! | `restore`, [`load`] | fill a new table |
 //! | `comparison` | whether a restored table has what its files have |
-//! | `request` | what clients ask for |
-//! | `disaster` | all tables of a cluster that is gone |
+//! | `request`, `describe` | handle client requests, and describe backups |
+//! | `restore_cluster` | restore all tables of a lost cluster |
 //! | `stores` | whether all nodes see the same object store |
 //! | `second_store` | copies of backups in another store |
 //! | `transfers` | exports, imports and bulk puts |
-//! | [`patience`] | when a job tries again, and when it gives up |
+//! | `retry.rs` | when a job retries, and when it fails |
 
 mod describe;
 pub(in crate::cluster) mod load;

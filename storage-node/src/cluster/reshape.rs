@@ -199,7 +199,7 @@ impl Reshape {
         indexes.map(|index| index.storage_id).collect()
     }
 
-    /// The rows that bring one of the partitions to `stage`. Its shard of the stream begins or ends at the stamp `at`.
+    /// The rows that bring one of the partitions to `stage`. Its shard of the stream begins or ends at the timestamp `at`.
     fn staged(&self, partition: &PartitionRow, stage: Stage, at: Hlc) -> Changes {
         let mut readers = self.row.heritage.readers();
         let (stream, kind) = match stage {

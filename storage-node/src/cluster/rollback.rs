@@ -228,7 +228,7 @@ impl Rollbacks {
         self.cluster.other_nodes().filter(|peer| guard.gate().is_blocked(*peer)).collect()
     }
 
-    /// Asks all peers once. A volume that is known to be a copy waits for all of them, unless the cluster serves without it.
+    /// Asks all peers once. A volume that is known to be a clone waits for all of them, unless the cluster serves without it.
     async fn check_at_start(&self, guard: &RollbackGuard) {
         loop {
             let answers = self.exchange(guard, self.cluster.other_nodes().collect()).await;

@@ -1,7 +1,9 @@
-//! The scrub: a node reads all its data now and then, to find damage while the other copies are still whole (ADR 0031).
+//! The scrub: a node periodically reads all its data, to find damage while the other replicas are still healthy (ADR 0031).
 //!
 //! A pass verifies the engine's files, and then [`compare`]s each replica with the others of its group. A node only ever judges
-//! itself. What it finds leads to its [`repair`].
+//! itself. Damage leads to a [`repair`].
+//!
+//! The messages between nodes are in `message/scrub.rs`. The command is in `storage-node/src/scrub.rs`.
 
 mod compare;
 mod metrics;

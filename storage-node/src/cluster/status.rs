@@ -55,7 +55,7 @@ impl Status {
         self.health.obstacle_with(self.rollbacks.as_obstacle())
     }
 
-    /// A warning about a node that serves: its disk is short of room, or its data is damaged.
+    /// A warning about a node that serves: its disk is short of space, or its data is damaged.
     pub fn remark(&self) -> Option<String> {
         // Without numbers: every change of the text is logged, and numbers change all the time.
         let name = &self.cluster.identity.name;

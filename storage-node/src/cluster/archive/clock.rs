@@ -1,4 +1,4 @@
-//! Asking groups how far their stamps have got. They may be seconds ahead of the asker's wall clock.
+//! Asks groups for their current timestamps, which may be seconds ahead of this node's wall clock.
 
 use futures::future::try_join_all;
 use tokio::time::Instant;
@@ -12,7 +12,7 @@ use crate::replication::GroupId;
 use crate::types::Hlc;
 
 impl Archive {
-    /// A stamp above that of every write that these groups have acknowledged.
+    /// A timestamp above that of every write that these groups have acknowledged.
     pub(in crate::cluster) async fn stamp_after_writes(
         &self,
         groups: &[u32],

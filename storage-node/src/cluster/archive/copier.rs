@@ -1,4 +1,4 @@
-//! The work of copying one partition, until it ends or somebody else has to begin anew.
+//! Copies one partition, until the copy is complete or must be restarted.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -200,7 +200,7 @@ impl<'a> Copier<'a> {
             }
         };
         // Another copy of the partition may be under way in the same folder, and remove its files later than this one writes. It may
-        // also have begun at the same stamp, if a transaction keeps later ones open.
+        // also have begun at the same timestamp, if a transaction keeps later ones open.
         let attempt = format!("{}-{:08x}", began.0, self.archive.cluster.random.below(1 << 32));
         let mut priority = Priority::default();
         loop {
@@ -224,7 +224,7 @@ impl<'a> Copier<'a> {
         }
         let ended = match self.held {
             Some(period) => period.ended,
-            // After every stamp that was applied here. An item that was removed meanwhile has left no stamp in the copy.
+            // After every timestamp that was applied here. An item that was removed meanwhile has left no timestamp in the copy.
             None => self.leader()?.local.replica.next_hlc().0,
         };
         Ok(CopyAnswer::Done {
@@ -260,7 +260,7 @@ impl<'a> Copier<'a> {
         Ok(leader)
     }
 
-    /// Closes a stamp. The copy will have every change up to there, and up to the place that this returns.
+    /// Closes a timestamp. The copy will have every change up to there, and up to the place that this returns.
     async fn begin(&self) -> Result<(ChangePosition, Hlc), Stop> {
         loop {
             let leader = self.leader()?;
@@ -333,14 +333,14 @@ impl<'a> Copier<'a> {
     }
 }
 
-/// Returns when there is too little room on the disk for what is held.
+/// Returns when too little disk space is left for the held items.
 async fn crowded(disk: &Disk, before: &DiskStatus) {
     while !is_crowded(before, &disk.status()) {
         sleep(LOOK_EVERY).await;
     }
 }
 
-/// Clients need the room more than a backup does. So half of what there was has to stay.
+/// Clients need disk space more than a backup does, so half of the initial free space must remain.
 fn is_crowded(before: &DiskStatus, now: &DiskStatus) -> bool {
     let room = |disk: &DiskStatus| disk.free_bytes.saturating_sub(disk.reserved_bytes);
     now.is_short || room(now) < room(before) / 2

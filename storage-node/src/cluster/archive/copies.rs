@@ -1,6 +1,6 @@
 //! The copies of partitions that this node makes as their leader.
 //!
-//! Whoever wants a copy asks for it again and again. The first question begins it, and it ends when nobody asks any more.
+//! The requester polls. Its first request starts the copy, and the leader stops the copy when the polling stops.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::cluster::message::archive::CopyAnswer;
 
-/// A copy that nobody has asked about for this long is not wanted any more. An election of another asker takes seconds.
+/// A copy that nobody has asked about for this long is not wanted any more. An election of another requester takes seconds.
 const WANTED_FOR: Duration = Duration::from_secs(60);
 /// Copies that a node knows. One that is done needs memory only for the names of its files.
 const KNOWN_MAX: usize = 1_024;
@@ -104,7 +104,8 @@ impl Copying {
         self.progress.send_replace(progress);
     }
 
-    /// How far the copy is: at its end, at the deadline, or when its items are held and the asker does not know that.
+    /// Returns the progress when the copy ends or the deadline passes. Also returns once the items are held, if the requester
+    /// does not know that yet.
     pub(in crate::cluster) async fn answer(
         &self,
         knows_period: bool,

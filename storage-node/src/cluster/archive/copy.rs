@@ -1,6 +1,6 @@
 //! Copying the items of one partition into files of the store, as the leader of its group.
 //!
-//! A copy begins with a closed stamp ([`crate::cluster::group::close`]), so it has every change up to there. Then the leader reads the
+//! A copy begins with a closed timestamp ([`crate::cluster::group::close`]), so it has every change up to there. Then the leader reads the
 //! items in small steps, while clients go on writing. There are two ways:
 //!
 //! - *Live* items are read as they are then. What clients write meanwhile may be in the copy or not. So a restore also needs the changes
@@ -8,7 +8,7 @@
 //! - *Held* items are read as they were when the copy began ([`crate::engine::Engine::hold`]). Only the changes until then are
 //!   needed. But what a leader holds is gone when another one follows, or when it takes too much of the disk.
 //!
-//! Whoever wants the copy asks again and again (`archive/copies.rs`). When another node leads, the copy begins anew there,
+//! Whoever wants the copy asks again and again (`archive/copies.rs`). When another node leads, the copy restarts there,
 //! under other names. Files of a copy that did not end are removed, unless the node has crashed: then they stay in the folder, and
 //! no manifest names them.
 

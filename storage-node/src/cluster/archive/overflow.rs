@@ -1,4 +1,4 @@
-//! Which partitions give up their span when too much waits for the store. Pure.
+//! Chooses the partitions that lose their span when the upload backlog is too large. Pure.
 //!
 //! Once a span has a gap, the rest of its records are worth nothing. So the leader drops everything that waits in the largest
 //! partitions, and the others keep their spans.
@@ -9,7 +9,7 @@ use super::uploads::Waiting;
 
 /// After a drop, so much of the limit is used at most. Otherwise the next minute would bring the next drop.
 const KEPT_SHARE: (u64, u64) = (3, 4);
-/// A disk that is short of room has a limit that is smaller by this factor, because clients need the room more.
+/// The limit shrinks by this factor while disk space is low, because clients need the space more.
 const SHORT_FACTOR: u64 = 16;
 /// The part of its disk that a node's led groups may fill with records. Their followers have as much.
 const DISK_SHARE: u64 = 32;

@@ -1,8 +1,8 @@
 //! Permits to write into the cluster's history in the backup store (ADR 0036).
 //!
 //! A writer first decides what it will write, and then gets a permit: a marker that the leader of the meta group has chosen since.
-//! If the cluster's volumes were copied before that, at most one of the copies gets a permit. If they were copied later, both write
-//! the same.
+//! If the cluster's volumes were cloned before that, at most one of the clusters gets a permit. If they were cloned later, both
+//! write the same data.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Asking until when the changes of groups and tables are in the store.
+//! Finds the timestamp through which a group or table is archived.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,7 +25,7 @@ const CATCH_UP_WITHIN: Duration = Duration::from_secs(1);
 /// Until when the changes of a table are in the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TableArchived {
-    /// A restore may end at this stamp or at any earlier one of the present span.
+    /// A restore may end at this timestamp or at any earlier one of the present span.
     pub through: Hlc,
     /// The span has lost later changes and will not go on. The table needs a new one.
     pub has_gap: bool,
@@ -62,7 +62,7 @@ impl Archive {
         loop {
             let asked = newer.as_deref().unwrap_or(table);
             let archived = self.partitions_archived_through(asked, through, deadline).await?;
-            // A partition may have moved to a group that was not asked. What moves after this has later stamps than all answers.
+            // A partition may have moved to a group that was not asked. What moves after this has later timestamps than all answers.
             self.cluster.catch_up(deadline.max(Instant::now() + CATCH_UP_WITHIN)).await?;
             let newest = self.cluster.catalog.table(&table.row.name);
             let newest = newest.filter(|newest| newest.row.storage_id == table.row.storage_id);
@@ -144,7 +144,7 @@ impl Archive {
         }
         let archive = &local.archive;
         let through = Hlc(message.through);
-        // The asker's clock may be ahead, and this group would not reach the stamp by itself for as long. A stamp of the far future is
+        // The requester's clock may be ahead, and this group would not reach the timestamp by itself for as long. A timestamp of the far future is
         // a mistake that must not spread.
         let ahead = through.millis().saturating_sub(self.cluster.now_millis());
         if Duration::from_millis(ahead) <= APART_MAX {

@@ -1,4 +1,4 @@
-//! Reading what waits in the change logs of a group. All of it blocks on the disk, so it runs on threads of its own.
+//! Reads the unarchived records in a group's change logs. The reads block on the disk, so they run on their own threads.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -82,7 +82,7 @@ impl Place {
         self.row.filter(|row| row.span_millis == span)
     }
 
-    /// The stamp after which the present span has lost changes.
+    /// The timestamp after which the present span has lost changes.
     pub(super) fn gap_after(&self) -> Option<u64> {
         self.in_span()?.gap_after
     }

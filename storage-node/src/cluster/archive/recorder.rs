@@ -37,9 +37,9 @@ const PAST_CHANGES_MILLIS: u64 = 2_000;
 const PUBLISH_AGAIN_AFTER: Duration = Duration::from_secs(300);
 /// After this time the recorder looks how much waits, and then goes on.
 const SLICE: Duration = Duration::from_secs(20);
-/// Somebody who waits for a stamp waits this long for the transactions that keep it open.
+/// Somebody who waits for a timestamp waits this long for the transactions that keep it open.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// Pauses while the store is away. Each is twice as long as the one before it.
+/// Pauses while the store is unavailable. Each is twice as long as the one before it.
 const BACK_OFF_MIN: Duration = Duration::from_secs(1);
 const BACK_OFF_MAX: Duration = Duration::from_secs(30);
 /// Removing what was dropped takes as long as it takes.
@@ -48,7 +48,7 @@ const DROP_WITHIN: Duration = Duration::from_secs(3_600);
 struct Recorder<'a> {
     archive: &'a Archive,
     leader: Leader,
-    /// A round that is not finished, with the stamp that it is about to close.
+    /// A round that is not finished, with the timestamp that it is about to close.
     round: Option<(Closing, Work<'a>)>,
     /// Partitions that may have records although nothing archives them any more.
     left: BTreeSet<u64>,
@@ -100,7 +100,7 @@ impl Archive {
     /// Runs until this node no longer leads in the same term.
     ///
     /// # Errors
-    /// Something could not be read or logged. The caller begins anew, with what is on disk.
+    /// Something could not be read or logged. The caller restarts, with what is on disk.
     async fn archive_as_leader(&self, leader: Leader) -> Result<(), Refusal> {
         let id = leader.local.replica.id();
         let mut recorder = Recorder {
@@ -158,7 +158,7 @@ impl<'a> Recorder<'a> {
         Ok(())
     }
 
-    /// Begins or continues a round. Returns how long to rest afterwards, unless somebody asks for a newer stamp.
+    /// Begins or continues a round. Returns how long to rest afterwards, unless somebody asks for a newer timestamp.
     async fn go_on(&mut self) -> Result<Duration, Refusal> {
         let every = self.archive.upkeep.archive_every;
         let metrics = &self.archive.metrics;
@@ -205,7 +205,7 @@ impl<'a> Recorder<'a> {
         let mut work = self.survey().await?;
         self.left.extend(work.archived_partitions());
         if self.archive().reached.borrow().term != self.leader.term() {
-            // Whoever asks learns how far earlier leaders were, also while the store is away.
+            // Whoever asks learns how far earlier leaders were, also while the store is unavailable.
             self.publish(&work);
         }
         if work.has_records || self.must_publish(wanted) {
@@ -291,7 +291,7 @@ impl<'a> Recorder<'a> {
         self.archive().reached.send_replace(Reached { term, progress, idle_through });
     }
 
-    /// Ends a round whose records are all done. With a permit it closes the stamp and writes the group's file. Then this leader says
+    /// Ends a round whose records are all done. With a permit it closes the timestamp and writes the group's file. Then this leader says
     /// how far the group is.
     async fn end_round(
         &mut self,

@@ -372,7 +372,7 @@ impl<'a> Work<'a> {
         if removals.count == 0 { Ok(()) } else { self.log(removals).await }
     }
 
-    /// Closes the stamp, now that everything up to there is in the store.
+    /// Closes the timestamp, now that everything up to there is in the store.
     pub(super) async fn close(&mut self, closing: Closing) -> Result<(), Refusal> {
         closing.check_not_below(self.through())?;
         let removals = std::mem::take(&mut *self.removals.lock().await);

@@ -1,5 +1,4 @@
-//! The rows by which a group knows how far its archive is. They are part of its replicated state, so every later leader goes on
-//! there.
+//! The rows that record a group's archive progress. They are replicated, so a new leader resumes from them.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +11,7 @@ pub(super) const READER: u64 = 0;
 /// Until when the changes of a group's partitions are in the store, under `0x8a | group` in the system keyspace.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ArchivedRow {
-    /// A closed stamp. All changes at or before it are there, apart from gaps.
+    /// A closed timestamp. All changes at or before it are there, apart from gaps.
     pub(super) through: u64,
 }
 
@@ -23,7 +22,7 @@ pub(super) struct PositionRow {
     pub(super) span_millis: u64,
     /// The last record that was removed.
     pub(super) position: ChangePosition,
-    /// The span has lost changes: those at or before this stamp are in the store, of later ones some or all are missing. Its records
+    /// The span has lost changes: those at or before this timestamp are in the store, of later ones some or all are missing. Its records
     /// are removed without being stored.
     pub(super) gap_after: Option<u64>,
 }

@@ -1,14 +1,14 @@
 //! Making one backup.
 //!
 //! 1. The table's changes go to the archive from now on, if they did not already.
-//! 2. All partitions are copied into the backup's folder while clients write, and the changes up to the backup's moment beside them. There
-//!    are two ways. In the first ([`held`]), the moment is at the beginning, and changes are recorded only until then. If
-//!    that breaks off, the backup begins anew in the second way: the moment is the stamp at which the copies were complete, or a later one.
-//!    The last backup of a deleted table also goes the second way, and takes the newest copy of its archive if there is one.
+//! 2. The leaders copy all partitions into the backup's folder while clients write. The changes up to the backup's timestamp go there too.
+//!    - A [`held`] copy comes first. Its timestamp is at the start, and changes are recorded only until then.
+//!    - If that is interrupted, the backup restarts with a live copy. Its timestamp is at or after the end of the copy.
+//!    - The last backup of a deleted table uses a live copy: the newest one of its archive, if there is one.
 //! 3. `backup.json` names all files. It is written once and last, and read back.
 //! 4. The last backup of a deleted table is downloaded and compared with its checksums, because the table's data goes next. It never fails.
 //!
-//! Whoever begins anew finds the copies of partitions that are complete. If `backup.json` is there, only the row is left to do. If two
+//! A restarted task reuses the complete copies of partitions. If `backup.json` exists, the task only updates the row. If two
 //! leaders work on the same backup for a moment, the first `backup.json` counts, and all files that it does not name are removed.
 
 mod assemble;
@@ -216,7 +216,7 @@ impl Backups {
             if folder.add_changes(self, &mut copy.partitions, cut).await? {
                 return Ok((copy, cut));
             }
-            // The archive has lost changes. Everything begins anew with the next span.
+            // The archive has lost changes. Everything restarts with the next span.
             lost = Some(span_millis);
         }
     }

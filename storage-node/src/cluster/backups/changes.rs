@@ -8,7 +8,7 @@ use crate::types::Hlc;
 
 /// Files that one call lists.
 const LISTED_AT_ONCE: usize = 10_000;
-/// A change may have an older stamp than one before it in the log, because a transaction takes its stamp before it commits. No
+/// A change may have an older timestamp than one before it in the log, because a transaction takes its timestamp before it commits. No
 /// transaction takes so long.
 const OUT_OF_ORDER_MILLIS: u64 = 600_000;
 
@@ -17,7 +17,7 @@ const OUT_OF_ORDER_MILLIS: u64 = 600_000;
 pub(super) struct Wanted {
     /// The copy has everything up to this place in the log.
     pub(super) from: ChangePosition,
-    /// And everything up to this stamp.
+    /// And everything up to this timestamp.
     pub(super) began: Hlc,
     /// The moment of the restore.
     pub(super) cut: Hlc,
@@ -102,7 +102,7 @@ mod tests {
         ChangePosition { epoch: 1, log_index, number: 0 }
     }
 
-    /// Changes between two places in the log, with stamps of the same numbers.
+    /// Changes between two places in the log, with timestamps of the same numbers.
     fn file(after: u64, through: u64) -> ChangeFile {
         let entry = FileEntry {
             path: format!("{after}-{through}"),

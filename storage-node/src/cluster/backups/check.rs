@@ -1,7 +1,7 @@
 //! Checks that the store has every file that a restore would read, as the leader of the meta group (ADR 0036).
 //!
-//! A pass covers all backups and spans. It runs once a day, on each new leader, and when somebody asks. A defect goes into the
-//! catalog, which then offers less. It never deletes anything, and the next pass that finds the files clears it.
+//! A pass covers all backups and spans. It runs daily, on each new leader, and on request. The leader records each defect in the
+//! catalog, which narrows what can be restored. A pass deletes nothing. A later pass that finds the files clears the defect.
 
 mod growth;
 mod span;

@@ -1,10 +1,9 @@
-//! Finding out whether a restored table has what its files have.
+//! Verifies a restored table against its source files.
 //!
 //! While a restore reads the files, it counts their items and sums up a checksum ([`ContentsRow`]). When somebody asks, the leader of the
 //! meta group has the leaders of all partitions do the same with the finished table, in small steps. The job's row keeps the result.
 //!
-//! Every item is read once, at a moment of its own. So the table has to rest: what clients write to it after the restore counts as a
-//! difference.
+//! The comparison reads each item once, not from a snapshot. So a client's write after the restore counts as a difference.
 
 use std::ops::Bound;
 use std::sync::Arc;

@@ -38,7 +38,7 @@ pub(super) struct TableCopy {
 pub(super) struct Held(watch::Sender<BTreeMap<u64, CopyPeriod>>);
 
 impl Held {
-    /// Partitions of which it is known.
+    /// Starts from the partitions whose copy periods are already known.
     pub(super) fn known(periods: impl Iterator<Item = (u64, CopyPeriod)>) -> Self {
         Self(watch::Sender::new(periods.collect()))
     }
@@ -65,7 +65,7 @@ impl Held {
 
 impl Backups {
     /// Copies all partitions of a table. Another call with the same folder and job goes on with the same copies. With `held`, their
-    /// leaders hold the items, and `None` means that one of them had to begin anew.
+    /// leaders hold the items, and `None` means that one of them had to restart.
     pub(super) async fn copy_table(
         &self,
         table: &Arc<Table>,
@@ -109,7 +109,7 @@ impl Backups {
     }
 
     /// # Errors
-    /// `None` if the leader had to begin anew, and others hold their items already.
+    /// `None` if the leader had to restart, and others hold their items already.
     async fn copy_until_done(
         &self,
         partition: &PartitionRow,

@@ -1,9 +1,9 @@
 //! Does the work for backups while this node leads the meta group: one task for each piece of it.
 //!
-//! The rows of the catalog say what there is to do ([`due`]). A task that is no longer due is stopped, also in the middle. So every
-//! piece of work can begin anew at any time, and the next leader begins with all of them.
+//! [`due`] derives the work from the catalog. The driver cancels a task that is no longer due, even midway. So every task must be
+//! restartable at any point. A new leader restarts them all.
 //!
-//! A plan scans the whole catalog, so a large catalog is planned less often. Between two plans, each task that ends makes room for
+//! A plan scans the whole catalog, so a large catalog is planned less often. Between two plans, each task that ends frees a slot for
 //! the next one of its kind.
 
 use std::cmp::Reverse;

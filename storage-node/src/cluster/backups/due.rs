@@ -1,4 +1,4 @@
-//! What there is to do for backups, by the catalog. Pure.
+//! Derives the pending backup work from the catalog. Pure.
 
 pub(super) mod copies;
 
@@ -160,7 +160,7 @@ pub(super) fn settings_hash(table: &Table, state: &CatalogState) -> u64 {
     xxhash_rust::xxh3::xxh3_64(&text).max(1)
 }
 
-/// What the node was told.
+/// The node's settings.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Terms {
     /// Whether new archives and backups may begin: all nodes see the same store.

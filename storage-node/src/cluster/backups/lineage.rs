@@ -81,7 +81,7 @@ impl Lineage {
         }
     }
 
-    /// Each with the place behind which its changes are not in the copy: that of the copied partition, and its descendants.
+    /// Maps the copied partition and each descendant to the log position after which the copy lacks its changes.
     pub(super) fn family(&self, copied: &PartitionFiles) -> BTreeMap<u64, ChangePosition> {
         let mut family = BTreeMap::from([(copied.partition, copied.from)]);
         let mut open = vec![copied.partition];

@@ -1,4 +1,4 @@
-//! Filling a table past the request path: one log entry for a batch of items.
+//! Bulk loading: fills a table with one log entry for each batch of items, bypassing the request path.
 //!
 //! Restores and imports gather rows in [`Batches`], each for one partition, and hand them to [`Backups::load`]. The leader of the
 //! partition writes them as any other change: with the entries of local indexes, and with records for global ones. Nobody else writes
@@ -48,7 +48,7 @@ const WAITING_MAX: u64 = 20_000;
 /// Pause before a batch is sent again that found too many of them.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// An item for a table that is being filled. With a stamp, the newest version wins; without, the later row.
+/// An item for a table that is being filled. With a timestamp, the newest version wins; without, the later row.
 #[derive(Debug, Clone, PartialEq)]
 pub(in crate::cluster) struct LoadRow {
     pub(in crate::cluster) key: PrimaryKey,
@@ -238,7 +238,7 @@ impl Backups {
             {
                 Ok(answer) => return Ok(answer),
                 Err(RouteError::Stale) => Obstacle::Final("the table is gone".to_owned()),
-                // Also a disk without room.
+                // This includes a lack of disk space.
                 Err(RouteError::Api(error)) => Obstacle::Passing(error.to_string()),
             };
             patience.wait(obstacle).await?;
@@ -314,7 +314,7 @@ impl Backups {
         let mut changes = led.opening();
         for item in items {
             let old = self.items.stored(&item.key)?;
-            // No item is newer than the clock of its group, so that a later write always has a later stamp.
+            // No item is newer than the clock of its group, so that a later write always has a later timestamp.
             let hlc = item.hlc.map_or(hlc, |own| Hlc(own).min(hlc));
             if item.hlc.is_some() && old.as_ref().is_some_and(|old| old.hlc >= hlc) {
                 continue;

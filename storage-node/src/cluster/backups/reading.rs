@@ -41,7 +41,7 @@ impl Backups {
     /// Reads a partition to its end. `merge` begins a merge, such as `Merge::until`.
     ///
     /// # Errors
-    /// [`Obstacle::Passing`] if the disk has no room for the changes. Then everything has to be read again.
+    /// [`Obstacle::Passing`] if the disk has no space for the changes. Then everything has to be read again.
     pub(in crate::cluster) async fn read_partition<R: Rows>(
         &self,
         source: &Source,

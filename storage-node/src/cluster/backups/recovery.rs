@@ -1,4 +1,4 @@
-//! Copies of tables with recovery.
+//! Makes the base copies for point-in-time recovery.
 //!
 //! A restore to a past second begins with a copy and adds the changes since then. So the archive gets a new copy every day, when
 //! the changes have outgrown the last one, or when files of the last one are missing.

@@ -1,4 +1,4 @@
-//! What clients ask of backups and restores: from their requests to orders for the leader of the meta group.
+//! Turns backup and restore requests into orders for the leader of the meta group.
 
 use bytes::Bytes;
 use stator_model::admin::{RestoreTableRequest, RestoreTableResponse};

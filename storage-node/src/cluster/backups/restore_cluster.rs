@@ -151,7 +151,7 @@ impl Found {
         all.map(|warning| format!("Table {}: {warning}", self.name))
     }
 
-    /// The last stamp at or before `wanted` to which the archive can be restored.
+    /// The last timestamp at or before `wanted` to which the archive can be restored.
     fn until(&self, wanted: Hlc) -> Option<(Hlc, &TableRecord)> {
         let reaches =
             self.spans.iter().filter(|span| span.earliest().is_some_and(|first| first <= wanted));
@@ -392,7 +392,7 @@ async fn continued_in(store: &BackupStore) -> Result<Vec<String>, Obstacle> {
     Ok(successors(store).await?.iter().map(|name| format!("{around}/{name}")).collect())
 }
 
-/// The last second that was over at a stamp, in milliseconds. A restore to it needs nothing later.
+/// The last second that was over at a timestamp, in milliseconds. A restore to it needs nothing later.
 fn whole(through: Hlc) -> u64 {
     (through.millis() / 1_000).saturating_sub(1) * 1_000
 }

@@ -1,4 +1,4 @@
-//! When a job tries again, and when it gives up.
+//! When a job retries, and when it fails.
 
 use std::fmt;
 use std::time::Duration;
@@ -10,12 +10,12 @@ use crate::backup_files::StoreError;
 use crate::backup_files::read::FileError;
 use crate::cluster::message::Refusal;
 
-/// A job that has come no further for this long has failed. A store that is away for less is no reason.
+/// A job fails after this long without progress, so it survives a shorter outage of the store.
 const PATIENCE: Duration = Duration::from_secs(3_600);
 /// Pauses between attempts. Each is twice as long as the one before it.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// The same for steps that take minutes or hours, and begin anew.
+/// The pause for steps that take minutes or hours and restart from the beginning.
 const LONG_PAUSE: Duration = Duration::from_secs(60);
 
 /// Why a step of a job did not succeed.
@@ -55,9 +55,9 @@ impl From<Failure> for Obstacle {
     }
 }
 
-/// Why a piece of work was broken off that the leader repeats after a pause. So nothing has failed for good.
+/// Why a task stopped early. The leader retries it after a pause.
 ///
-/// An obstacle never becomes a [`Failure`] by itself: a job that fails is over for its user, so it has to be patient first.
+/// [`Obstacle`] has no conversion to [`Failure`]: a failure is final for the user, so the job must retry first.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::cluster) struct Later(pub(in crate::cluster) String);
 
@@ -94,10 +94,10 @@ impl From<FileError> for Obstacle {
     }
 }
 
-/// Repeats a step of a job until it succeeds.
+/// Retries a step of a job until it succeeds.
 ///
 /// # Errors
-/// There is no point in another attempt.
+/// The error is permanent, or the retry budget is spent.
 pub(in crate::cluster) async fn persist<T, E, F>(mut step: impl FnMut() -> F) -> Result<T, Failure>
 where
     E: Into<Obstacle>,
@@ -130,7 +130,7 @@ where
     }
 }
 
-/// How long a job has come no further.
+/// Tracks a job's time without progress, and its backoff.
 #[derive(Debug)]
 pub(in crate::cluster) struct Patience {
     since: Instant,

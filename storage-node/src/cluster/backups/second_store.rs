@@ -1,10 +1,10 @@
 //! Copying backups into a second store, in case the first one is lost.
 //!
-//! Every node looks whether it can use the second store. The leader of the meta group copies each complete backup there and notes that in
-//! the backup's row. While the second store is away, copies wait, and nothing else does.
+//! Every node probes the second store. The leader of the meta group mirrors each complete backup there, and records that in the
+//! backup's row. An outage of the second store delays only the mirroring.
 //!
-//! A copy stays for some days after its backup was deleted: somebody may have done that by mistake, or on purpose. A note in the second
-//! store says when it goes. So the catalog forgets the backup as soon as the first store has.
+//! The second store keeps a deleted backup for some days, in case the deletion was a mistake or malicious. A note in that store
+//! holds the expiry time. So the catalog can drop the row as soon as the backup is gone from the first store.
 
 pub(in crate::cluster) mod state;
 
@@ -119,7 +119,7 @@ impl Backups {
         let copy = match copied {
             Ok(()) => BackupCopyRow::Complete { since_millis, store: mark },
             Err(CopyError::Source(problem)) => match Obstacle::from(problem) {
-                // The first store is away. Others tell that.
+                // The first store is unavailable. Others tell that.
                 Obstacle::Passing(reason) => return Err(Later(reason)),
                 Obstacle::Final(reason) => BackupCopyRow::Failed { reason, since_millis },
             },

@@ -1,6 +1,6 @@
 //! Finding the files from which a table can be read as it was at a moment: those of a backup, or of an archive.
 //!
-//! Restores read them, and exports will. They may be those of another cluster that is gone, so nothing here asks the catalog.
+//! Restores and exports read them. The files may belong to a lost cluster, so this module never reads the catalog.
 
 use std::collections::BTreeMap;
 
@@ -37,13 +37,13 @@ pub(in crate::cluster) struct Source {
 pub(super) struct Span {
     pub(super) folder: String,
     pub(super) manifest: TableManifest,
-    /// The last stamp to which it can be restored.
+    /// The last timestamp to which it can be restored.
     pub(super) through: Hlc,
     pub(super) copies: Vec<ArchivedCopy>,
 }
 
 impl Span {
-    /// The first stamp to which it can be restored. `None` before its first copy is complete.
+    /// The first timestamp to which it can be restored. `None` before its first copy is complete.
     pub(super) fn earliest(&self) -> Option<Hlc> {
         let ended = self.copies.iter().map(|copy| copy.manifest.ended()).min()?;
         (ended <= self.through).then_some(ended)
@@ -90,7 +90,7 @@ impl Source {
         Self::of_span(cluster, span, copy, cut).await
     }
 
-    /// A table as it was at `cut`, with files from which it can also be read as it was at any stamp from `since` on. `None` if the span
+    /// A table as it was at `cut`, with files from which it can also be read as it was at any timestamp from `since` on. `None` if the span
     /// does not reach that far.
     pub(super) async fn of_span_in(
         cluster: &BackupStore,
@@ -172,7 +172,7 @@ pub(super) async fn groups(
 pub(super) struct GroupFiles(tokio::sync::Mutex<BTreeMap<(String, u32), GroupManifest>>);
 
 impl GroupFiles {
-    /// The last stamp that a span reaches, and where the files of its partitions end.
+    /// The last timestamp that a span reaches, and where the files of its partitions end.
     pub(super) async fn reach_of(
         &self,
         cluster: &BackupStore,
@@ -196,7 +196,7 @@ impl GroupFiles {
     }
 }
 
-/// The stamp that each group has closed, as first read. The file of a group names all its partitions, so a search through many tables
+/// The timestamp that each group has closed, as first read. The file of a group names all its partitions, so a search through many tables
 /// reads it only once.
 #[derive(Debug, Default)]
 pub(super) struct ClosedStamps(Mutex<BTreeMap<u32, Hlc>>);
@@ -229,14 +229,14 @@ pub(super) async fn spans(
     Ok((spans, damaged))
 }
 
-/// The manifest of a span, and the last stamp to which the span can be restored.
+/// The manifest of a span, and the last timestamp to which the span can be restored.
 async fn reach(
     cluster: &BackupStore,
     span: &str,
     closed: &ClosedStamps,
 ) -> Result<Option<(TableManifest, Hlc)>, FileError> {
     loop {
-        // Only stamps that were read before the manifest count: a partition may have moved to another group since.
+        // Only timestamps that were read before the manifest count: a partition may have moved to another group since.
         let known = closed.0.lock().clone();
         let manifest: TableManifest = match load(cluster, &names::within(span, "table.json")).await
         {
@@ -290,7 +290,7 @@ pub(super) fn unless_damaged<T>(
     }
 }
 
-/// The last stamp of a millisecond.
+/// The last timestamp of a millisecond.
 pub(super) const fn last_of(millis: u64) -> Hlc {
     Hlc(millis << 16 | 0xffff)
 }

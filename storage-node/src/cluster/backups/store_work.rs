@@ -1,5 +1,4 @@
-//! What waits for the two tasks that the leader of the meta group runs for the backup store: the one that keeps the history, and the
-//! one that checks the files.
+//! Pending requests for two tasks of the meta group's leader: `history.rs` and `check.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

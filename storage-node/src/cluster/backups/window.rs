@@ -1,4 +1,4 @@
-//! Between which times a table can be restored.
+//! The recovery window: the period to which a table can be restored.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ const FIRST_COPY_WITHIN: Duration = Duration::from_secs(3);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Window {
     earliest: Hlc,
-    /// Everything at or before this stamp is archived.
+    /// Everything at or before this timestamp is archived.
     through: Hlc,
 }
 
@@ -65,7 +65,7 @@ impl Window {
 /// What the catalog knows of a window.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Known {
-    /// The first copy had ended by this stamp.
+    /// The first copy had ended by this timestamp.
     earliest: Hlc,
     /// The end of the span. `None` while it goes on.
     ended: Option<Hlc>,
@@ -240,13 +240,13 @@ impl Backups {
     }
 }
 
-/// The last stamp of the second that a time lies in. A restore to that time has everything that was written in that second.
+/// The last timestamp of the second that a time lies in. A restore to that time has everything that was written in that second.
 pub(super) fn second_at(seconds: f64) -> Hlc {
     let millis = cut_at(seconds).millis() / 1_000 * 1_000 + 999;
     last_of(millis.min((1 << 48) - 1))
 }
 
-/// The last stamp that belongs to a time in seconds since 1970.
+/// The last timestamp that belongs to a time in seconds since 1970.
 pub(super) fn cut_at(seconds: f64) -> Hlc {
     #[expect(
         clippy::cast_possible_truncation,

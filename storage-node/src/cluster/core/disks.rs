@@ -1,7 +1,7 @@
-//! Writes that add data are refused while a disk that would hold them is short of room.
+//! Writes that add data are refused while a disk that would hold them is short of space.
 //!
-//! Every replica writes the same data, so the fullest disk decides. If a majority with room were enough, the full node would
-//! stop, and it could not follow the deletions that make room again. Only nodes that answer are considered: others may be
+//! Every replica writes the same data, so the fullest disk decides. If a majority with space were enough, the full node would
+//! stop, and it could not follow the deletions that free space. Only nodes that answer are considered: others may be
 //! gone for ever. `health/disks.rs` asks them.
 
 use std::collections::BTreeMap;

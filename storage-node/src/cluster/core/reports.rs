@@ -23,7 +23,7 @@ const COPIES: usize = 3;
 type Unreported = Result<Standing, Option<String>>;
 
 impl Cluster {
-    /// The fewest voters with which a group has all its copies. A growing cluster gives them to one group after the other.
+    /// A group with fewer voters is under-replicated. A growing cluster adds replicas to one group at a time.
     pub(in crate::cluster) fn copies_min(&self) -> usize {
         let staying = self.nodes().iter().filter(|node| !node.extras.is_leaving).count();
         if staying >= COPIES { COPIES } else { 1 }
@@ -85,7 +85,7 @@ impl Cluster {
             group.under_replicated |= group.voters.len() < copies_min;
             group.under_replicated |= group.voters.iter().any(|voter| !voter.caught_up);
         }
-        // While the members of a group change, it may lack a copy that it should have.
+        // While the members of a group change, it may lack a replica that it should have.
         for (id, wanted) in &wanted {
             let is_other = |voters: &BTreeSet<u64>| {
                 *voters != wanted.iter().copied().collect::<BTreeSet<u64>>()

@@ -1,7 +1,7 @@
 //! Comparing this node's clock with those of the others.
 //!
 //! A node whose clock is wrong, or may be, hands its leaderships to others and deletes nothing by its age. Before its first
-//! comparison a node evaluates no request, so that no group gets a stamp from an unknown time. Leaders use leases only while the
+//! comparison a node evaluates no request, so that no group gets a timestamp from an unknown time. Leaders use leases only while the
 //! comparison confirms their clock.
 //!
 //! The comparison asks for the status of other nodes, which holds their time. Nodes of older versions leave the time out

@@ -1,4 +1,4 @@
-//! Asking the other nodes whether their disks are short of room ([`crate::cluster::core::disks`]).
+//! Asking the other nodes whether their disks are short of space ([`crate::cluster::core::disks`]).
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! The replicas of this node follow the catalog: they come when the node is to vote in a group, and go when it is not.
 //!
-//! A replica that comes is empty, and the group's leader fills it ([`super::members`]). One that goes may be the last copy of something
+//! A replica that comes is empty, and the group's leader fills it ([`super::members`]). One that goes may be the last replica of something
 //! as long as the group counts on it. So it ends only when
 //!
 //! 1. this node's catalog, brought up to date, does not want it here, and
@@ -32,7 +32,7 @@ use crate::cluster::faults::{self, Fault};
 use crate::cluster::message::Refusal;
 use crate::replication::{GroupConfig, GroupHandle, GroupId};
 
-/// Pause before a move is tried again that was not possible yet.
+/// Pause before a move is retried that was not possible yet.
 const NOT_YET: Duration = Duration::from_secs(1);
 /// Pause after the storage has failed.
 const FAILED: Duration = Duration::from_secs(30);

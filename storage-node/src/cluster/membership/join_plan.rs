@@ -130,7 +130,7 @@ pub(super) fn check_address(
 }
 
 /// Whether a process at `address` with an empty volume may take the name of `held` without being asked to. It may if that node has
-/// joined from there and votes nowhere: then no vote and no copy is lost. So a process that ends between joining and noting its id
+/// joined from there and votes nowhere: then no vote and no replica is lost. So a process that ends between joining and noting its id
 /// just joins once more.
 fn may_begin_anew(state: &CatalogState, held: &NodeRow, address: &str) -> bool {
     held.extras.address.as_deref() == Some(address)

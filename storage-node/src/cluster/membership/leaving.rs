@@ -4,7 +4,7 @@
 //! 2. Its replicas go to other nodes, one after the other (`placement.rs`, `members.rs`).
 //! 3. When it has none left, its row is taken away. The process notices that, and takes no part any more (`node/seats.rs`).
 //!
-//! A node that does not run can leave, too. Its replicas are then made anew from the copies of others.
+//! A node that is down can leave too. Its replicas are then rebuilt from the remaining ones.
 
 use stator_model::admin::{ClusterStatus, GroupStatus, NodeState, RemoveNodeResponse};
 use stator_model::error::ApiError;
@@ -63,7 +63,7 @@ impl Membership {
     }
 }
 
-/// Refuses to give up a node that does not run if a group has no majority without it: then no copy can be made, and the node may have
+/// Refuses to give up a node that does not run if a group has no majority without it: then no replica can be made, and the node may have
 /// what the others lack.
 fn check_copies(status: &ClusterStatus, name: &str) -> Result<(), String> {
     let is_away = |name: &str| {

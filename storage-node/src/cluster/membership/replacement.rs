@@ -29,7 +29,7 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Membership {
     /// Replaces the node `name`, whose volume is lost, by a new one of that name. Returns when the catalog has it. The new node
-    /// then gets its copies.
+    /// then gets its replicas.
     ///
     /// # Errors
     /// A message for people that says what is in the way. Nothing was changed then, unless the deadline was over.
@@ -99,7 +99,7 @@ impl Membership {
     }
 }
 
-/// The node that has not got all copies of its predecessor yet, and its name.
+/// The node that has not got all replicas of its predecessor yet, and its name.
 pub(in crate::cluster) fn unfinished(state: &CatalogState) -> Option<(u64, String)> {
     let row = state.replacements.values().find(|row| !row.is_finished)?;
     Some((row.node_id, row.name.clone()))
@@ -139,7 +139,7 @@ fn token_of(name: &str, standing: Option<Option<Standing>>) -> Result<u128, Stri
 }
 
 /// Refuses if a group has lost a majority of its volumes: no new member can help it then. `unfinished` is a new node that has not
-/// got all its copies yet.
+/// got all its replicas yet.
 fn check_copies(status: &ClusterStatus, unfinished: Option<&str>) -> Result<(), String> {
     let has_copy = |name: &str| {
         let node = status.nodes.iter().find(|node| node.name == name);
@@ -227,7 +227,7 @@ mod tests {
         // An election, or another node that only does not run.
         check(&["a"], None, None, false);
         check(&["a", "b"], None, None, true);
-        // The new node b has no copy yet.
+        // The new node b has no replica yet.
         check(&["a"], None, Some("b"), true);
         // It has one in this group, which has a leader and so a majority.
         check(&["a"], Some("c"), Some("b"), false);

@@ -28,7 +28,7 @@ use crate::cluster::tables::plan::PARTITIONS_DEFAULT;
 const PARTITIONS_MAX: usize = 1_024;
 /// `WarmThroughput` alone makes no more than this.
 const WARM_PARTITIONS_MAX: u64 = 256;
-/// The least weight of a partition that was made for `WarmThroughput`, so that it is spread before its load comes.
+/// The least weight of a partition that was made for `WarmThroughput`, so that it is spread before its traffic comes.
 const WARM_WEIGHT: u64 = 250;
 /// Groups that differ by less are even. A group that weighs less has room.
 const GAP_MIN: u64 = 500;
@@ -45,7 +45,7 @@ pub(in crate::cluster) struct Seen<'a> {
     pub(in crate::cluster) limits: PartitionLimits,
     /// By partition.
     pub(in crate::cluster) measures: &'a BTreeMap<u64, Measure>,
-    /// The groups that may get partitions, that answer, and whose disks have room.
+    /// The groups that may get partitions, that answer, and whose disks have space.
     pub(in crate::cluster) open_groups: &'a BTreeSet<u32>,
     /// Partitions whose last reshape has failed not long ago.
     pub(in crate::cluster) shunned: &'a BTreeSet<u64>,

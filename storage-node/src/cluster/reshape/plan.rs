@@ -126,7 +126,7 @@ pub(in crate::cluster) fn given_up(row: &TableRow, id: u64) -> Option<TableRow> 
     Some(row)
 }
 
-/// For a row whose sources have ended at the stamp `ended`, and whose successors serve.
+/// For a row whose sources have ended at the timestamp `ended`, and whose successors serve.
 pub(in crate::cluster) fn finished(row: &TableRow, id: u64, ended: u64) -> Option<TableRow> {
     let (mut row, reshape) = taken(row, id, &[StepRow::HandingOver, StepRow::Withdrawing])?;
     let partitions = row.partitions_of_mut(reshape.storage_id)?;

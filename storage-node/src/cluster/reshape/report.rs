@@ -48,7 +48,7 @@ struct ChangeReport {
 }
 
 impl Reshaper {
-    /// `None` if there is no such table. Size and load are missing where no leader knows them.
+    /// `None` if there is no such table. Size and traffic are missing where no leader knows them.
     ///
     /// # Errors
     /// The leader of the meta group does not answer.

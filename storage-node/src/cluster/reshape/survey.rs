@@ -36,7 +36,7 @@ struct Memory {
     answering: BTreeSet<u32>,
     /// Until when, by partition.
     shunned: BTreeMap<u64, Instant>,
-    /// Partitions of which a copy was lost. Once may be a change of leader, and twice is too much load.
+    /// Partitions whose move was interrupted. Once may be a change of leader. Twice means too much traffic.
     lost: BTreeSet<u64>,
 }
 

@@ -59,7 +59,7 @@ impl Reshaper {
             // Only a leader that was deposed has not seen the last parcel.
             None => return Err(Refusal::NotExecuted),
         }
-        // The entry gets a later stamp, and so do all changes of the items, whoever leads.
+        // The entry gets a later timestamp, and so do all changes of the items, whoever leads.
         leader.local.replica.observe_hlc(ended);
         let entry = Entry::new(copy, reshape.staged(copy, Stage::Serving, ended));
         leader.log(entry, Unconfirmed::new(()), (leader.fence([copy]), latch), deadline).await?;

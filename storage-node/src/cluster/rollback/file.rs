@@ -1,6 +1,6 @@
 //! The file `lineage` of a volume.
 //!
-//! It holds its own creation time. A copy made file by file has another one, so the node can tell a copy from the original. A snapshot
+//! It holds its own creation time. A clone made file by file has another one, so the node can tell a clone from the original. A snapshot
 //! of the block device keeps the time.
 
 use std::fs::{self, File};

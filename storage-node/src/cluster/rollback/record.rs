@@ -18,7 +18,7 @@ pub(in crate::cluster) struct Record {
     pub(in crate::cluster) knowledge: Knowledge,
     /// Why the node stays out. Only a refill or a choice ends that.
     pub(in crate::cluster) verdict: Option<Verdict>,
-    /// The volume is a copy, and the node has not heard from enough peers since.
+    /// The volume is a clone, and the node has not heard from enough peers since.
     pub(in crate::cluster) is_unconfirmed: bool,
     /// The id of the choice for which the node has stopped.
     pub(in crate::cluster) paused_for: Option<u64>,

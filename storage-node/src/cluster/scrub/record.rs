@@ -128,7 +128,7 @@ impl Record {
         self.running = Some(Running::new(now, true, files));
     }
 
-    /// Whether a new pass is the way to a clean one that has begun at `since` or later.
+    /// Whether the node must start a new pass to get a clean one that began at `since` or later.
     pub(in crate::cluster) fn needs_pass_since(&self, since: u64, now: u64) -> bool {
         let is_fresh = |pass: &ScrubPass| pass.started_at_millis >= since;
         let running = self.running.as_ref().map(|running| &running.pass);

@@ -1,8 +1,8 @@
 //! When a damaged node may give up its data. It then becomes a new node, like one that has lost its volume.
 //!
-//! 1. The damaged node runs on, and has the nodes with which it shares groups check their own data.
-//! 2. When these have whole copies, it starts anew, and asks one of them before it opens its engine (`identity/bootstrap/renewal.rs`).
-//! 3. That one makes sure of it all again, and has the catalog replace the node. The catalog replaces one node at a time.
+//! 1. The damaged node keeps running, and asks the peers in its groups to scrub their own data.
+//! 2. Once their replicas prove healthy, it restarts. It asks a peer before it opens its engine (`identity/bootstrap/renewal.rs`).
+//! 3. That peer checks the conditions again, and has the catalog replace the node. The catalog replaces one node at a time.
 //! 4. Only then does the damaged node remove anything.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +24,7 @@ use crate::identity::bootstrap::{Admission, Renewal, Seat};
 use crate::replication::{GroupId, NodeId};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How long a node runs whose start has not repaired it, before it starts anew for that again.
+/// How long a node runs whose start has not repaired it, before it restarts for that again.
 pub(in crate::cluster) const RUNS_FOR_MIN: Duration = Duration::from_secs(30);
 const NO_COPY: &str = "restore its tables from a backup";
 
@@ -152,7 +152,7 @@ impl Scrubber {
         self.may_renew(&status, name, since).await.map_err(|wait| wait.in_words())
     }
 
-    /// Whether the others have whole copies of all that `name` has. Asks them for the checks that are missing.
+    /// Whether peers have healthy replicas of all groups of `name`. Requests the checks that are missing.
     async fn may_renew(&self, status: &ClusterStatus, name: &str, since: u64) -> Result<(), Wait> {
         let obstacle = |reason: String| Err(Wait::Obstacle(reason));
         if self.cluster.format_level() < FormatLevel::COMPARISONS {
@@ -184,7 +184,7 @@ fn is_damaged(node: &NodeStatus) -> bool {
     node.scrub.as_ref().is_some_and(|scrub| scrub.damage.is_some())
 }
 
-/// The nodes that have the other copies of what `name` has, or why these are not enough. `wanted` has the names of each group's voters
+/// The nodes that have the other replicas of what `name` has, or why these are not enough. `wanted` has the names of each group's voters
 /// by the catalog.
 fn witnesses<'s>(
     status: &'s ClusterStatus,
@@ -226,7 +226,7 @@ fn witnesses<'s>(
     Ok(witnesses.into_values().collect())
 }
 
-/// Whether each of these nodes has found all its data whole in a pass that began at `since` or later.
+/// Whether each of these nodes has found all its data healthy in a pass that began at `since` or later.
 fn check_witnesses(witnesses: &[&NodeStatus], since: u64) -> Result<(), Wait> {
     let mut unchecked = Vec::new();
     for NodeStatus { name, scrub, .. } in witnesses {

@@ -1,4 +1,4 @@
-//! Damage at the start and at the end of a node, when its scrub does not run (ADR 0031).
+//! Handles damage found during startup and shutdown, when the scrub is not running (ADR 0031).
 //!
 //! A node whose volume is incomplete never serves or votes (ADR 0034). It notes the damage and restarts, and asks for a repair before it
 //! opens the volume again. While the others refuse, it repeats these steps.

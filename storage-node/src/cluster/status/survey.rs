@@ -19,7 +19,7 @@ use crate::cluster::group::LocalGroup;
 use crate::replication::{GroupId, GroupStatus, NodeId};
 
 const SURVEY_EVERY: Duration = Duration::from_secs(1);
-/// A follower that lacks an older entry is no current copy. Entries in flight are milliseconds old.
+/// A follower that lacks an entry older than this is lagging. Entries in flight are milliseconds old.
 const CURRENT_WITHIN: Duration = Duration::from_secs(5);
 
 /// What one survey leaves to the next.

@@ -43,7 +43,7 @@ impl Tables {
     /// Tells every partition of `table` its readers, then marks them as settled in the catalog.
     ///
     /// # Errors
-    /// A group did not answer. The caller tries again later.
+    /// A group did not answer. The caller retries later.
     pub(in crate::cluster) async fn settle_readers(&self, table: &Table) -> Result<(), Refusal> {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         let mut by_group: BTreeMap<u32, Vec<PartitionRow>> = BTreeMap::new();

@@ -80,7 +80,7 @@ impl Files {
     }
 }
 
-/// The items after all these lines with a stamp up to `cut`: for each key, the newest.
+/// The items after all these lines with a timestamp up to `cut`: for each key, the newest.
 pub(super) fn merged<'a>(
     lines: impl Iterator<Item = &'a Line>,
     cut: u64,
@@ -98,7 +98,7 @@ pub(super) fn merged<'a>(
         .collect()
 }
 
-/// The items of a table with their stamps, as the leaders have them.
+/// The items of a table with their timestamps, as the leaders have them.
 pub(super) fn stored(nodes: &TestNodes, table: &Table) -> BTreeMap<String, (u64, String)> {
     let mut items = BTreeMap::new();
     for partition in &table.row.partitions {

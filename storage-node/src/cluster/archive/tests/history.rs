@@ -1,5 +1,5 @@
-//! Random histories with transactions and faults. Whenever a group says that its changes are in the store up to a stamp, they are,
-//! and none with such a stamp follows.
+//! Random histories with transactions and faults. Whenever a group says that its changes are in the store up to a timestamp, they are,
+//! and none with such a timestamp follows.
 //!
 //! The test was seen failing with each of the bugs in [`faults`], which stay here to show that it still would.
 
@@ -180,7 +180,7 @@ fn value(line: &Line) -> Option<&str> {
     rest.split('"').next()
 }
 
-/// Transactions of which a restore would have a part. It ends at the lowest of three stamps that the groups said one after another.
+/// Transactions of which a restore would have a part. It ends at the lowest of three timestamps that the groups said one after another.
 fn half_transactions(claims: &[Claim], groups: &BTreeMap<u64, u32>) -> Vec<String> {
     let mut found = Vec::new();
     let of = |group: GroupId| claims.iter().filter(move |claim| claim.group == group);

@@ -270,7 +270,7 @@ fn a_copy_that_nobody_wants_is_removed() {
         }
         let files = nodes.store.list("copy").await.unwrap().len();
         assert_eq!(files, 1, "an empty partition has no file");
-        // Another job begins and is given up, while the store is away.
+        // Another job begins and is given up, while the store is unavailable.
         nodes.cut_store_off(true);
         for partition in &table.row.partitions {
             let copy = CopyPartition {
@@ -288,7 +288,7 @@ fn a_copy_that_nobody_wants_is_removed() {
         // A minute later nobody wants it any more.
         sleep(Duration::from_secs(70)).await;
         nodes.cut_store_off(false);
-        // Who still made it would try again every five seconds.
+        // Who still made it would retry every five seconds.
         sleep(Duration::from_secs(15)).await;
         assert_eq!(nodes.store.list("other").await.unwrap(), []);
         assert_eq!(nodes.store.list("copy").await.unwrap().len(), files);

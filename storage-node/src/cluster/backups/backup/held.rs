@@ -1,14 +1,14 @@
-//! Copying a table for a backup whose moment is at the beginning, so that changes are recorded only for a moment.
+//! Copies a table as it was at the start of the backup, so that changes are recorded only briefly.
 //!
 //! Each change that is recorded costs its write as much as the item itself, and a large table is copied for hours.
 //!
 //! 1. The leader of each partition holds the items as they are ([`Engine::hold`](crate::engine::Engine::hold)), and begins to copy them.
-//! 2. The last one is the backup's moment. The changes up to there are copied into the backup's folder, and `held.json` notes them.
+//! 2. The latest hold sets the backup's timestamp. The changes up to it go into the backup's folder, and `held.json` notes them.
 //! 3. The backup's row says that no more changes are needed. So the table's archive ends, unless somebody else needs it.
 //! 4. The items are copied to their end.
 //!
-//! What a leader holds is gone when another one follows, or when the disk gets full. Then all copies are of no use: nobody knows what
-//! has changed between the moments of the others and a new one.
+//! A hold is lost when the leader changes or the disk fills. That invalidates the copies of all partitions, because the changes
+//! between the old holds and a new one were not recorded.
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 //! Planning CreateBackup and DeleteBackup, and the last backup of a table. Pure.
 //!
-//! The catalog only says what there shall be. `cluster/backups` makes it so.
+//! A plan only changes the catalog. `backups/driver.rs` then starts the work.
 
 use stator_model::error::{ApiError, ErrorCode};
 use stator_model::operations::{

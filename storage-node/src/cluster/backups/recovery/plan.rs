@@ -1,6 +1,6 @@
 //! Planning UpdateContinuousBackups. Pure.
 //!
-//! The setting stands in the table's row, also on format level 1. What the object store has stands in an [`ArchiveRow`].
+//! The table's row holds the setting, even at format level 1. An [`ArchiveRow`] records what the backup store contains.
 
 use stator_model::error::ApiError;
 use stator_model::operations::{

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use crate::backup_files::{BackupStore, StoreError};
 
-/// What a node was told of the second store.
+/// The node's settings for the second store.
 #[derive(Debug, Clone, Default)]
 pub struct SecondStoreOptions {
     /// `None`: nobody has named one.

@@ -1,4 +1,4 @@
-//! Invariant 7: a table that is restored to T has exactly the writes with stamps up to T, and transactions whole.
+//! Invariant 7: a table that is restored to T has exactly the writes with timestamps up to T, and transactions whole.
 //!
 //! Source: ARCHITECTURE.md, "Invariants"; ADR 0025.
 //!
@@ -6,7 +6,7 @@
 //! at the latest possible moment, again and again: only then does it show if a moment was closed too early. Afterwards the table is
 //! read as it was just before and at many changes, and as each backup has it. Once it is restored the way clients do it.
 //!
-//! The model knows every version of every item by its stamp, from what the engines of the nodes were given.
+//! The model knows every version of every item by its timestamp, from what the engines of the nodes were given.
 //!
 //! There are two kinds of histories, in turn. [`Kind`] says what they are good for.
 //!
@@ -71,7 +71,7 @@ const CHANGES: usize = 8;
 
 /// Items by their `pk`, and their `sk` if they have one.
 pub(super) type Items = BTreeMap<String, Item>;
-/// The versions of each item by their stamps. `None`: it was removed.
+/// The versions of each item by their timestamps. `None`: it was removed.
 pub(super) type Versions = BTreeMap<String, BTreeMap<Hlc, Option<Item>>>;
 
 fn name(item: &Item) -> String {
@@ -118,7 +118,7 @@ pub(super) fn as_of(versions: &Versions, cut: Hlc) -> Items {
     newest.collect()
 }
 
-/// Transactions whose changes have several stamps. No moment has them whole.
+/// Transactions whose changes have several timestamps. No moment has them whole.
 fn parted_transactions(versions: &Versions) -> Vec<String> {
     let mut stamps: BTreeMap<&str, Vec<Hlc>> = BTreeMap::new();
     for (hlc, item) in versions.values().flatten() {
@@ -366,7 +366,7 @@ impl History {
         restored
     }
 
-    /// Restores the table to moments just before and at changes between two stamps.
+    /// Restores the table to moments just before and at changes between two timestamps.
     async fn restore_to_the_past(
         &self,
         versions: &Versions,

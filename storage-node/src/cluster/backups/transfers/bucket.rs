@@ -151,7 +151,7 @@ fn is_private(own: &str, url: &str) -> bool {
 }
 
 impl Bucket {
-    /// Does `call` again while the service is away. A missing right or bucket does not come by itself, so that is the end.
+    /// Retries `call` while the service is unavailable. A missing permission or bucket is a permanent error.
     pub(super) async fn persist<T, F>(&self, call: impl Fn(BackupStore) -> F) -> Result<T, Trouble>
     where
         F: Future<Output = Result<T, StoreError>>,

@@ -7,7 +7,7 @@ use crate::cluster::catalog::rows::{BackupIdRow, TransferKind, TransferRow, Tran
 use crate::types::Hlc;
 
 const ANY: BackupIdRow = BackupIdRow { millis: 0, random: 0 };
-/// The work for each kind of transfer, of any one.
+/// Maps each kind of transfer to its kind of [`Work`].
 pub(in crate::cluster::backups) const TRANSFERS: [(TransferKind, Work); 3] = [
     (TransferKind::Export, Work::Export(ANY)),
     (TransferKind::Import, Work::Import(ANY)),

@@ -56,7 +56,7 @@ const FIRST_COPY_WITHIN: Duration = Duration::from_secs(24 * 60 * 60);
 /// The moments between which an export lies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::cluster::backups) struct Period {
-    /// An incremental export has what was written after this stamp.
+    /// An incremental export has what was written after this timestamp.
     pub(in crate::cluster::backups) since: Option<Hlc>,
     /// Nothing is younger.
     pub(in crate::cluster::backups) cut: Hlc,
@@ -97,7 +97,7 @@ enum Stop {
 }
 
 impl Backups {
-    /// Does the work of an export, or begins anew with it.
+    /// Does the work of an export, or restarts it.
     pub(in crate::cluster::backups) async fn run_export(
         &self,
         id: BackupIdRow,

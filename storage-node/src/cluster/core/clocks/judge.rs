@@ -2,7 +2,7 @@
 //!
 //! Right clocks agree with each other, and wrong ones differ from all others. So the time is what more than half of the
 //! compared clocks agree on. Of three clocks, the odd one is wrong. Of two that disagree, both are suspect. The earlier one
-//! then does less harm, because its stamps lie in nobody's future.
+//! then does less harm, because its timestamps lie in nobody's future.
 
 /// The clock of another node, as it was measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

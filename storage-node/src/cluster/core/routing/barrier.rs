@@ -1,6 +1,6 @@
 //! Making sure that this node's catalog is the newest.
 //!
-//! The leader of the meta group confirms itself and names its log index, and the asker waits until it has applied that much.
+//! The leader of the meta group confirms itself and names its log index, and the requester waits until it has applied that much.
 //! Requests need this only if a table or a partition is not where they expect it.
 
 use stator_model::error::ApiError;

@@ -26,7 +26,7 @@ use crate::formats::FormatLevel;
 use crate::replication::GroupId;
 use crate::throttle::Share;
 
-/// Asks for the stamp of a group's oldest lock.
+/// Asks for the timestamp of a group's oldest lock.
 pub(in crate::cluster) struct OldestLock(pub(in crate::cluster) u32);
 
 pub(in crate::cluster) struct Barrier;

@@ -8,7 +8,7 @@
 //! 4. Some nodes have more replicas than others.
 //! 5. Some nodes are the preferred leaders of more groups than others.
 //!
-//! A voter is only ever exchanged for another one, so a group keeps its number of copies. Only the second rule changes that number.
+//! A voter is only ever exchanged for another one, so a group keeps its number of replicas. Only the second rule changes that number.
 //! A node that does not answer keeps its replicas for a while, because it may just restart. It gets no new ones.
 //!
 //! The rules settle. Each of the first three makes its own number smaller, and no later rule makes it greater again. Replicas and
@@ -44,7 +44,7 @@ pub(in crate::cluster) struct Observed {
 
 #[derive(Debug, Clone, Default)]
 pub(in crate::cluster) struct ObservedNode {
-    /// Whether its disk has room for more.
+    /// Whether its disk has space for more.
     pub(in crate::cluster) has_room: bool,
     /// Bytes of its disk that are free beyond the reserve, and bytes in use for each of its replicas. Zero if it has no disk.
     pub(in crate::cluster) spare_bytes: u64,
@@ -167,7 +167,7 @@ impl<'a> Map<'a> {
     }
 
     /// Lets another node come instead of one that was on its way into a group, does not answer, and is lost or to leave. It may be
-    /// gone for ever, and nothing else moves until the group has its voters. One that answers gets its copy first, and may have it by
+    /// gone for ever, and nothing else moves until the group has its voters. One that answers gets its replica first, and may have it by
     /// now.
     fn call_off(&self) -> Option<Assignment> {
         self.state.groups.values().find_map(|row| {
@@ -182,7 +182,7 @@ impl<'a> Map<'a> {
 
     fn replace_leavers(&self) -> Option<Assignment> {
         self.state.groups.values().find_map(|row| {
-            // The missing copy first.
+            // The missing replica first.
             if let Some(lost) = row.voters.iter().find(|node| self.seen.lost.contains(node)) {
                 return self.replace(row, *lost, "a node with a copy has been away for too long");
             }
@@ -265,7 +265,7 @@ impl<'a> Map<'a> {
     }
 
     /// All ways to exchange one voter of a group. There are none while a voter is not ready, or in a cluster that is too small for three
-    /// copies: moving the only copy would gain nothing.
+    /// replicas: moving the only replica would gain nothing.
     fn exchanges(&self, row: &'a GroupRow) -> impl Iterator<Item = Exchange> {
         let may_move =
             row.voters.len() >= VOTERS && row.voters.iter().all(|node| self.seen.is_ready(*node));
@@ -306,7 +306,7 @@ impl<'a> Map<'a> {
                 && row.group_id != GroupId::META.0
                 && !self.seen.votes(row.group_id, node)
         };
-        // A full disk would stop the writes of all groups on it, which is worse than a missing copy. The size of one group is not
+        // A full disk would stop the writes of all groups on it, which is worse than a missing replica. The size of one group is not
         // known, so this takes the mean of the voter that is the least full: the others may have foreign files on their disks.
         let voters = row.voters.iter().filter_map(|voter| self.seen.nodes.get(voter));
         let needed = voters.map(|voter| voter.replica_bytes).min().unwrap_or(0);

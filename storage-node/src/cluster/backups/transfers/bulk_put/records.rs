@@ -11,7 +11,7 @@ use crate::backup_files::StoredFile;
 /// Records and bytes of items that are put in one step.
 const STEP_RECORDS: usize = 500;
 const STEP_SIZE_BYTES: usize = 1 << 20;
-/// Of a record that is no item, the report has so much.
+/// The most bytes of an invalid record that the report quotes.
 const TEXT_BYTES_MAX: usize = 64 << 10;
 
 /// A record of a file.
