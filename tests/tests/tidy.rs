@@ -15,6 +15,8 @@ mod documents;
 mod markdown;
 #[path = "tidy/walls.rs"]
 mod walls;
+#[path = "tidy/words.rs"]
+mod words;
 
 use std::fs;
 use std::path::{Path, PathBuf};
