@@ -30,7 +30,7 @@ use crate::run::{Options, TlsOptions};
 pub struct Cli {
     #[command(subcommand)]
     pub command: Command,
-    /// Which texts of DynamoDB to use where there are two for the same refusal: `classic` or `current`. Set the same value on
+    /// Wording of error messages for which DynamoDB has two: `classic` or `current`. Set the same value on
     /// the store and on all its caches.
     #[arg(long, env = "STATOR_WORDING", default_value_t = Wording::Current, global = true)]
     pub wording: Wording,
@@ -50,7 +50,7 @@ pub enum Command {
 /// Flags of an https store.
 #[derive(Args, Clone, Debug)]
 pub struct UpstreamTlsArgs {
-    /// PEM file of the authorities that an https store is verified against. It is read again when it changes.
+    /// PEM file of the CA certificates that an https store is verified against. It is read again when it changes.
     #[arg(
         long,
         env = "STATOR_UPSTREAM_CA_FILE",
@@ -87,7 +87,7 @@ pub enum ConfigError {
     UnusedLease,
     /// Clients would be sent to an unspecified address.
     #[error(
-        "--listen {0}: a cluster's nodes are told to clients, so --advertise must name this one's address"
+        "--listen {0}: clients discover the nodes of a cluster, so --advertise must name this one's address"
     )]
     Advertise(SocketAddr),
     /// Nodes believe what their peers say about callers.

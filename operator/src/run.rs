@@ -70,7 +70,7 @@ pub struct RunArgs {
     /// Name of the Service in front of the webhook. Without it the operator serves no webhook.
     #[arg(long, env = "STATOR_WEBHOOK_SERVICE")]
     pub webhook_service: Option<String>,
-    /// Name of the MutatingWebhookConfiguration that registers the webhook. The operator writes its authority there.
+    /// Name of the MutatingWebhookConfiguration that registers the webhook. The operator writes its CA bundle there.
     #[arg(long, env = "STATOR_WEBHOOK_CONFIGURATION", default_value = "stator-operator")]
     pub webhook_configuration: String,
     #[command(flatten)]

@@ -51,17 +51,17 @@ pub enum Command {
     Put(PutOptions),
     /// Read the items of one partition key, from the table or from an index.
     Query(QueryOptions),
-    /// Read items of all keys.
+    /// Scan a table or an index.
     Scan(ScanOptions),
     /// Open the console in a browser.
     Console(ConsoleOptions),
-    /// Show the logs of the pods, in the order of time.
+    /// Show the logs of the pods, in chronological order.
     Logs(LogsOptions),
     /// Move the leaderships off a storage node, or also its data.
     Drain(DrainOptions),
     /// Continue a cluster after several volumes were rolled back to snapshots or copies. All nodes restart.
     ChooseState(ChooseStateOptions),
-    /// Write a file for whoever helps you: status, metrics and logs, without Secrets, keys or items.
+    /// Write a support bundle: status, metrics and logs, without Secrets, keys or items.
     Report(ReportOptions),
     /// Turn item sizes and request rates into capacity units and nodes.
     Plan(PlanOptions),
@@ -69,7 +69,7 @@ pub enum Command {
     Import(ImportOptions),
     /// Write the items of a table into a file.
     Export(ExportOptions),
-    /// Bring all tables of a lost cluster back into a new one, from its files in the object store.
+    /// Restore all tables of a lost cluster into a new one, from its files in the object store.
     Recover(RecoverOptions),
 }
 
@@ -111,28 +111,28 @@ pub struct ImportOptions {
     /// The files; `-` is standard input.
     #[arg(required = true)]
     pub files: Vec<PathBuf>,
-    /// Without it, the end of the file's name tells.
+    /// The input format. Default: inferred from the file extension.
     #[arg(long, value_enum)]
     pub format: Option<FileFormat>,
-    /// CSV: what stands between the values, `tab` for a tab. Found out if absent.
+    /// CSV: the field delimiter, `tab` for a tab. Default: auto-detected.
     #[arg(long, value_parser = delimiter)]
     pub delimiter: Option<u8>,
     /// CSV: the names of the columns, separated by commas. The first line is then an item.
     #[arg(long, value_delimiter = ',')]
     pub columns: Option<Vec<String>>,
-    /// CSV: take rows with fewer values than columns, as if the others were empty.
+    /// CSV: accept rows with fewer values than columns, as if the others were empty.
     #[arg(long)]
     pub short_rows: bool,
-    /// CSV: take away the apostrophes that `export --format spreadsheet` puts in front of formulas.
+    /// CSV: strip the apostrophes that `export --format spreadsheet` puts in front of formulas.
     #[arg(long)]
     pub apostrophes: bool,
     /// The file is in the Windows code page 1252 and not in Unicode.
     #[arg(long)]
     pub windows_1252: bool,
-    /// Write a line for each row that was left out to this file: file, line and reason, separated by tabs.
+    /// Write a line for each rejected row to this file: file, line and reason, separated by tabs.
     #[arg(long)]
     pub rejects: Option<PathBuf>,
-    /// How many requests are under way at the same time.
+    /// Number of concurrent requests.
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub requests: u16,
     /// Read and check the files, and write nothing.
@@ -145,16 +145,16 @@ pub struct ExportOptions {
     /// The table.
     #[arg(long, short)]
     pub table: String,
-    /// The file. It must not exist, unless `--force` is given. Without it: standard output. A name that ends with `.gz` is compressed.
+    /// The file. It must not exist, unless `--force` is given. Default: standard output. A name that ends with `.gz` is compressed.
     #[arg(long, short)]
     pub out: Option<PathBuf>,
     /// Replace the file if it exists.
     #[arg(long)]
     pub force: bool,
-    /// Without it, the file's name tells; otherwise DynamoDB JSON.
+    /// The output format. Default: inferred from the file extension, otherwise DynamoDB JSON.
     #[arg(long, value_enum)]
     pub format: Option<FileFormat>,
-    /// How many parts of the table are read at the same time.
+    /// Number of segments to scan in parallel.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub segments: u16,
     /// Read strongly consistently, which costs twice as much capacity.
@@ -166,7 +166,7 @@ pub struct ExportOptions {
 pub struct RecoverOptions {
     /// The folder of the lost cluster: the backup store, and in it the folder that is named after the cluster's id.
     pub location: String,
-    /// The time to which all tables return, such as 2026-05-01T12:00:00Z. Without it: the latest that they have in common.
+    /// The time to restore all tables to, such as 2026-05-01T12:00:00Z. Default: the latest that they have in common.
     #[arg(long, value_parser = time)]
     pub at: Option<f64>,
     /// Only list what can be restored.

@@ -130,7 +130,7 @@ async fn move_replicas(admin: &Client, node: &str, no_wait: bool, cancel: &str) 
 fn what_is_left(cluster: &ClusterStatus, name: &str) -> Result<Option<String>> {
     let Some(node) = cluster.nodes.iter().find(|node| node.name == name) else { return Ok(None) };
     if !node.is_leaving {
-        bail!("{name} stays: somebody has cancelled its removal");
+        bail!("{name} stays: its removal was cancelled");
     }
     let left = format!("{name} still has {}", counted(node.replicas, "replica"));
     Ok(Some(match not_ready(cluster, name).as_slice() {

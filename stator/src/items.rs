@@ -138,5 +138,5 @@ fn wire(item: &Item) -> Result<Value> {
 }
 
 fn no_item(error: ApiError) -> anyhow::Error {
-    anyhow!("the service sent something that is no item: {}", error.message.unwrap_or_default())
+    anyhow!("the service sent an invalid item: {}", error.message.unwrap_or_default())
 }

@@ -66,7 +66,7 @@ impl Table {
         }
         let keys =
             TableKeys::described(&description.key_schema, &description.attribute_definitions);
-        let keys = keys.context("DescribeTable does not tell the table's key")?;
+        let keys = keys.context("DescribeTable returned no key schema")?;
         Ok(Self { name, keys, item_count: description.item_count, description })
     }
 

@@ -57,7 +57,7 @@ async fn check(
     let path = format!("/v1/backup-store/check?contents={contents}");
     let BackupCheckResponse { requested_at_millis } = admin.ask(Method::POST, &path).await?;
     tell(
-        "The cluster checks its backups and recovery windows. That goes on if you stop this command",
+        "The cluster checks its backups and recovery windows. This continues if you stop this command",
     );
     let mut usable_at = Instant::now();
     let warnings = loop {

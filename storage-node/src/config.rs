@@ -104,7 +104,7 @@ pub struct ReplaceNodeArgs {
 pub struct ChooseStateArgs {
     /// The node whose history continues. Required only if the cluster has two histories.
     pub node: Option<String>,
-    /// Erase the data of nodes that have another history or do not answer. They are refilled.
+    /// Erase the data of nodes that have another history or do not answer. Their replicas are rebuilt.
     #[arg(long)]
     pub discard: bool,
     #[command(flatten)]
@@ -207,7 +207,7 @@ pub struct UpkeepArgs {
     /// Seconds between two updates of ItemCount and TableSizeBytes.
     #[arg(long, env = "STATOR_TABLE_SIZE_SECONDS", default_value_t = 21_600, value_parser = clap::value_parser!(u64).range(1..=604_800))]
     pub table_size_seconds: u64,
-    /// Seconds for which a node may be away before other nodes get its replicas, if they have room. Use the same on all nodes.
+    /// Seconds for which a node may be unreachable before its replicas are rebuilt on nodes with enough disk space. Use the same on all nodes.
     #[arg(long, env = "STATOR_REBUILD_AFTER_SECONDS", default_value_t = 900, value_parser = clap::value_parser!(u64).range(10..=31_536_000))]
     pub rebuild_after_seconds: u64,
     /// Seconds between two uploads of a table's changes, for point-in-time recovery. A lost cluster loses about this much, and each
@@ -226,7 +226,7 @@ pub struct UpkeepArgs {
     /// Seconds within which the node reads all its data once, to find damage. With 0 it does so on request only.
     #[arg(long, env = "STATOR_SCRUB_SECONDS", default_value_t = 604_800, value_parser = clap::value_parser!(u64).range(0..=31_536_000))]
     pub scrub_seconds: u64,
-    /// Whether a node with damaged data gives it up and takes copies from the other nodes, once these have verified theirs.
+    /// Whether a node with damaged data discards it and rebuilds its replicas from the other nodes, once these have verified theirs.
     #[arg(long, env = "STATOR_SCRUB_REPAIR", default_value_t = true, action = clap::ArgAction::Set)]
     pub scrub_repair: bool,
 }
@@ -267,8 +267,8 @@ pub struct ServeArgs {
     /// Failure domain of this node, such as a zone.
     #[arg(long, env = "STATOR_RACK", default_value = "default")]
     pub rack: String,
-    /// Nodes of the cluster: `name=host:port,...`, with the RPC port. For a new cluster, all with which it begins, this one included.
-    /// For a node that joins a cluster, itself and any nodes of that.
+    /// Nodes of the cluster: `name=host:port,...`, with the RPC port. For a new cluster, all initial nodes, including this one.
+    /// For a node that joins a cluster, itself and any existing members.
     #[arg(long, env = "STATOR_PEERS", value_delimiter = ',', value_parser = parse_peer, required = true)]
     pub peers: Vec<Peer>,
     /// Where other nodes reach this one, `host:port`. Default: its own entry in `--peers`.
@@ -373,7 +373,7 @@ pub enum ConfigError {
     Region(String),
     /// The same URL on two servers is refused, too: a restore tells the stores apart by their URLs.
     #[error(
-        "--backup-copy-store {0} and --backup-store {1} are not apart; choose another bucket or folder, even if the servers differ"
+        "--backup-copy-store {0} and --backup-store {1} overlap; choose another bucket or folder, even if the servers differ"
     )]
     CopiesInStore(String, String),
     #[error("--backup-copy-store copies the backups in --backup-store, which is not given")]

@@ -158,7 +158,7 @@ impl Disk {
                 let (directory, shortage) = (Arc::clone(&directory), Arc::clone(&shortage));
                 let looked = owner.spawn_blocking("look at disk", move || {
                     if let Err(problem) = disk.look(&directory, &*engine, &mut shortage.lock()) {
-                        tracing::warn!(%problem, "the room on the disk is unknown");
+                        tracing::warn!(%problem, "cannot determine the free disk space");
                     }
                 });
                 tokio::select! {
@@ -198,15 +198,19 @@ impl Disk {
                 tracing::warn!(
                     free,
                     reserved,
-                    "the disk is short of room: writes that add data are refused"
+                    "the disk is low on space: writes that add data are refused"
                 );
             } else {
-                tracing::info!(free, reserved, "the disk has room again: all writes are taken");
+                tracing::info!(
+                    free,
+                    reserved,
+                    "the disk has free space again: all writes are accepted"
+                );
             }
         }
         if free_bytes < START_BYTES {
             if give_up_spare(directory)? {
-                tracing::warn!("the spare file is given up, so that deletions can go on");
+                tracing::warn!("releasing the spare file so that deletions can continue");
             }
         } else if !is_short {
             make_spare(directory, size_bytes, free_bytes - reserved_bytes)?;
@@ -219,7 +223,7 @@ impl Disk {
 #[must_use]
 pub fn shortage_text(node: &str, disk: &DiskStatus) -> String {
     format!(
-        "the disk of storage node {node} is short of room: {} of {} are free, and {} are kept for deletions",
+        "the disk of storage node {node} is low on space: {} of {} are free, and {} are kept for deletions",
         mebibytes(disk.free_bytes),
         mebibytes(disk.size_bytes),
         mebibytes(disk.reserved_bytes)

@@ -102,7 +102,7 @@ pub fn this_is_dev(address: SocketAddr) {
 pub fn needs_level(what: &str, needed: FormatLevel, present: FormatLevel) -> ApiError {
     let how = how_to_raise(DEV_API.get());
     ApiError::validation(format!(
-        "Format level {needed} is needed for {what}, and this cluster is at level {present}. To raise it for good, {how}"
+        "Format level {needed} is needed for {what}, and this cluster is at level {present}. To raise it irreversibly, {how}"
     ))
 }
 
@@ -129,7 +129,7 @@ mod tests {
         let error = needs_level("backups", FormatLevel::BACKUPS, FormatLevel::FIRST);
         assert_eq!(
             error.message.unwrap(),
-            "Format level 2 is needed for backups, and this cluster is at level 1. To raise it for good, run \
+            "Format level 2 is needed for backups, and this cluster is at level 1. To raise it irreversibly, run \
              `storage-node raise-formats`"
         );
         let of_dev = |address: &str| how_to_raise(Some(&address.parse().unwrap()));

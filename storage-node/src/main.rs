@@ -129,7 +129,7 @@ async fn until_stopped(options: NodeOptions, seams: Seams) -> anyhow::Result<()>
 
 /// Replaces this process by a new one with the same id and flags, so that a repair needs no supervisor. Returns only an error.
 fn start_anew() -> anyhow::Result<()> {
-    tracing::warn!("starting anew, to repair the data of this node");
+    tracing::warn!("restarting to repair the data of this node");
     let mut command = std::process::Command::new(std::env::current_exe()?);
     let problem = command.args(std::env::args_os().skip(1)).exec();
     anyhow::bail!("start this node again to repair its data; it cannot do so itself: {problem}")

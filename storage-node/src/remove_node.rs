@@ -42,7 +42,9 @@ pub async fn remove(
             "{name} gives its data to other nodes, and then leaves. It has left when `GET /v1/cluster` does not list it any more"
         ));
     }
-    tell(&format!("{name} gives its data to other nodes. That goes on if you stop this command"));
+    tell(&format!(
+        "{name} is moving its replicas to other nodes. This continues if you stop this command"
+    ));
     let mut said = None;
     let mut heard_at = Instant::now();
     loop {
@@ -70,7 +72,7 @@ pub async fn remove(
             }
             Progress::Stays => {
                 return Err(AdminError::Refused(format!(
-                    "{name} stays: somebody has taken the removal back"
+                    "{name} stays: its removal was cancelled"
                 )));
             }
             Progress::Leaving(line) if said.as_ref() != Some(&line) => {

@@ -22,7 +22,7 @@ pub async fn run(args: ReplaceNodeArgs, clock: &dyn WallClock) -> Result<String,
     let path = format!("/v1/nodes/{name}/replace");
     let ReplaceNodeResponse { node_id, incarnation } = admin.ask(Method::POST, &path).await?;
     Ok(format!(
-        "{name} is a new member, node {node_id}, with volume {incarnation} of this name. It gets copies of all its data now; \
+        "{name} is a new member, node {node_id}, with volume {incarnation} of this name. It is rebuilding its replicas now; \
          `GET /v1/cluster` shows `underReplicatedGroups: 0` when it has them"
     ))
 }

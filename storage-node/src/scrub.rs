@@ -44,7 +44,7 @@ pub async fn run(
     if no_wait {
         open.clear();
     } else {
-        tell("The nodes check their data. That goes on if you stop this command");
+        tell("The nodes check their data. This continues if you stop this command");
     }
     while !open.is_empty() {
         sleep(LOOK_EVERY).await;
@@ -69,11 +69,11 @@ pub async fn run(
         });
     }
     if !unwell.is_empty() {
-        return Err(AdminError::Refused(format!("not found whole: {}", unwell.join(", "))));
+        return Err(AdminError::Refused(format!("not verified as healthy: {}", unwell.join(", "))));
     }
     Ok(match no_wait {
         true => "The nodes check their data. `scrub` in `GET /v1/cluster` shows the results",
-        false => "All data is whole",
+        false => "All data is healthy",
     }
     .to_owned())
 }
@@ -83,7 +83,7 @@ fn finding(scrub: &ScrubStatus, since: u64) -> Option<Finding> {
     let repaired = scrub.repaired.as_ref();
     if let Some(damage) = repaired.filter(|damage| damage.repaired_at_millis >= Some(since)) {
         return Some(Err(format!(
-            "was damaged: {}. It has given up its data, and gets copies from the other nodes",
+            "was damaged: {}. It has discarded its data, and is rebuilding its replicas from the other nodes",
             damage.description
         )));
     }
@@ -99,10 +99,10 @@ fn finding(scrub: &ScrubStatus, since: u64) -> Option<Finding> {
         ))
     } else if !last.uncompared_groups.is_empty() {
         Err(format!(
-            "its files are whole, but these groups were not compared, because nodes are away or the formats are of level 1: {}",
+            "its files are healthy, but these groups were not compared, because nodes are unreachable or the formats are of level 1: {}",
             list(&last.uncompared_groups)
         ))
     } else {
-        Ok(format!("whole, {} MiB checked", last.checked_bytes.div_ceil(1 << 20)))
+        Ok(format!("healthy, {} MiB checked", last.checked_bytes.div_ceil(1 << 20)))
     })
 }

@@ -86,9 +86,9 @@ impl NativeService {
         match connection.run(&mut stream, stop).await {
             Ok(()) => {}
             Err(End::Io(error)) => debug!(%error, "native connection ended"),
-            Err(End::Late) => debug!("native connection given up: too slow"),
+            Err(End::Late) => debug!("native connection aborted: too slow"),
             Err(End::NoMemory) => connection.discard_rest(&mut stream).await,
-            Err(End::Frame(error)) => debug!(%error, "native connection given up"),
+            Err(End::Frame(error)) => debug!(%error, "native connection aborted"),
         }
         stream.shutdown().await.ok();
     }

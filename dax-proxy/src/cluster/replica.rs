@@ -123,7 +123,7 @@ impl Cluster {
             tracing::debug!(
                 primary = peer.name,
                 session,
-                "the primary could not be told that this node leaves"
+                "cannot notify the primary that this node is leaving"
             );
         }
     }

@@ -14,7 +14,7 @@ use crate::run::{CacheOptions, CoherenceOptions};
 pub struct CacheArgs {
     #[command(flatten)]
     size: SizeArgs,
-    /// Read the stream of every table that has one, and drop items that others than this cache change, within a second. Tables
+    /// Read the stream of every table that has one, and invalidate items changed by other writers, within a second. Tables
     /// without a stream are cached as usual. Needs consistent fills.
     #[arg(long, env = "STATOR_COHERENT", value_parser = BoolishValueParser::new())]
     coherent: bool,
@@ -30,7 +30,7 @@ pub struct CacheArgs {
 /// How much the caches hold, and how long.
 #[derive(Args, Clone, Debug)]
 pub struct SizeArgs {
-    /// Bytes that both caches may hold, overhead counted: three quarters for items and one for pages.
+    /// Bytes that both caches may hold, including overhead: three quarters for items and one for pages.
     #[arg(long, env = "STATOR_CACHE_SIZE_BYTES", default_value_t = 256 * 1024 * 1024,
           value_parser = clap::value_parser!(u64).range(1024 * 1024..))]
     cache_size_bytes: u64,
@@ -40,7 +40,7 @@ pub struct SizeArgs {
     /// Milliseconds that a page of Query or Scan is served; 0: pages are not cached (DAX: query-ttl-millis).
     #[arg(long, env = "STATOR_QUERY_TTL_MILLIS", default_value_t = 300_000)]
     query_ttl_millis: u64,
-    /// Requests in flight; more are answered ThrottlingException.
+    /// Maximum number of requests in flight; further requests get ThrottlingException.
     #[arg(long, env = "STATOR_REQUESTS_MAX", default_value_t = 1_024,
           value_parser = clap::value_parser!(u32).range(1..=65_536))]
     requests_max: u32,

@@ -13,7 +13,7 @@ use crate::run::{ClusterOptions, PrimaryOptions};
 
 #[derive(Args, Clone, Debug)]
 pub struct ClusterArgs {
-    /// All nodes of the cache cluster, this one among them: NAME=HOST:PORT of their ports for peers, separated by commas.
+    /// All nodes of the cache cluster, including this one: NAME=HOST:PORT of their peer ports, separated by commas.
     /// Without it this node is alone.
     #[arg(long, env = "STATOR_PEERS", value_delimiter = ',')]
     peers: Vec<Peer>,

@@ -24,7 +24,7 @@ pub struct ServeArgs {
     /// Account of the store, 12 digits; part of the ARNs that policies name.
     #[arg(long, env = "STATOR_ACCOUNT_ID", default_value = "000000000000")]
     account_id: String,
-    /// JSON file of those who may call: {"credentials": [{"accessKeyId": "..", "secretAccessKey": "..", "principal": ".."}]}.
+    /// JSON file of the callers' credentials: {"credentials": [{"accessKeyId": "..", "secretAccessKey": "..", "principal": ".."}]}.
     /// It is read again when it changes.
     #[arg(long, env = "STATOR_CREDENTIALS_FILE")]
     credentials_file: PathBuf,
@@ -50,7 +50,7 @@ pub struct ServeArgs {
     #[arg(long, env = "STATOR_DATA_DIR")]
     data_dir: PathBuf,
     /// Milliseconds between SIGTERM and the closing of the ports. New clients are still served in that time, so that load
-    /// balancers can learn that this node goes.
+    /// balancers can deregister this node.
     #[arg(long, env = "STATOR_LAME_DUCK_MILLIS", default_value_t = 0,
           value_parser = clap::value_parser!(u64).range(..=60_000))]
     lame_duck_millis: u64,

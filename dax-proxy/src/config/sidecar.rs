@@ -17,7 +17,7 @@ pub struct SidecarArgs {
     /// Endpoint of the cache cluster, http or https.
     #[arg(long, env = "STATOR_CLUSTER")]
     cluster: Uri,
-    /// PEM file of the authorities that an https endpoint is verified against. It is read again when it changes.
+    /// PEM file of the CA certificates that an https endpoint is verified against. It is read again when it changes.
     #[arg(
         long,
         env = "STATOR_CLUSTER_CA_FILE",

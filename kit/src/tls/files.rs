@@ -168,7 +168,7 @@ fn malformed(path: &Path, expected: &'static str, bytes: &[u8]) -> TlsError {
         // An ASN.1 sequence with a length of two bytes.
         [0x30, 0x82, ..] => ": it is binary (DER or PKCS #12), and has to be PEM",
         _ if bytes.windows(encrypted.len()).any(|part| part == encrypted) => {
-            ": it is encrypted, and nobody is asked for its passphrase"
+            ": it is encrypted, and passphrases are not supported"
         }
         _ => "",
     };

@@ -156,7 +156,7 @@ fn of_groups(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
     found.extend(behind.into_iter().map(|(node, groups)| {
         Severity::Warning.finding(
             format!("{node} is behind in {}", counted(groups, "replica group")),
-            "it catches up by itself; stop no other node until then. If this stays, its disk or network is too slow",
+            "it catches up automatically; stop no other node until then. If this persists, its disk or network is too slow",
         )
     }));
     let changing = led
@@ -165,7 +165,10 @@ fn of_groups(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
     let changing = changing.count();
     if changing > 0 {
         found.push(Severity::Warning.finding(
-            format!("copies of {} are being made or moved", counted(changing, "replica group")),
+            format!(
+                "replicas of {} are being created or moved",
+                counted(changing, "replica group")
+            ),
             "wait, and stop no node until then",
         ));
     }
@@ -180,7 +183,7 @@ fn of_rollback(node: &NodeStatus, cluster: &ClusterStatus, commands: &Commands) 
         }
         Rollback::Unconfirmed => {
             format!(
-                "start the other nodes. If one is gone for good: {} choose-state --discard",
+                "start the other nodes. If one is permanently lost: {} choose-state --discard",
                 commands.stator
             )
         }
@@ -220,7 +223,7 @@ fn of_state(node: &NodeStatus, cluster: &ClusterStatus, commands: &Commands) -> 
         (NodeState::Unreachable, None) => (
             format!("{name} does not answer"),
             format!(
-                "start it with its volume, and it catches up. If it is gone for good: {stator} drain {word} --replicas"
+                "start it with its volume, and it catches up. If it is permanently lost: {stator} drain {word} --replicas"
             ),
         ),
         (NodeState::NotVoting, Some(_)) => (
@@ -236,7 +239,7 @@ fn of_state(node: &NodeStatus, cluster: &ClusterStatus, commands: &Commands) -> 
         (NodeState::Ready, _) if cause == Some(NodeCause::NoLeader) => return None,
         _ if cause == Some(NodeCause::ClockSkew) => (
             format!("{name}: {reason}"),
-            "set the clocks right, and keep them so with NTP".to_owned(),
+            "synchronize the clocks with NTP".to_owned(),
         ),
         _ if cause == Some(NodeCause::StorageFailure) => (
             format!("{name}: {reason}"),
@@ -263,7 +266,7 @@ fn of_disk(node: &NodeStatus, commands: &Commands) -> Option<Finding> {
         return Some(Severity::Error.finding(what, remedy));
     }
     (usable < disk.size_bytes / 10).then(|| {
-        Severity::Note.finding(format!("the disk of {name} has room for {}", size(usable)), remedy)
+        Severity::Note.finding(format!("the disk of {name} has space for {}", size(usable)), remedy)
     })
 }
 
@@ -274,7 +277,7 @@ fn of_data(node: &NodeStatus, commands: &Commands) -> Vec<Finding> {
     if let Some(damage) = node.scrub.as_ref().and_then(|scrub| scrub.damage.as_ref()) {
         let remedy = match &damage.repair_waits_for {
             Some(obstacle) => format!("the repair waits: {obstacle}"),
-            None => "it gets new copies from the other nodes; check its disk".to_owned(),
+            None => "its replicas are rebuilt from the other nodes; check its disk".to_owned(),
         };
         let what = format!("{name} has damaged data: {}", damage.description);
         found.push(Severity::Warning.finding(what, remedy));
@@ -319,7 +322,7 @@ fn of_the_whole(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
         found.push(Severity::Warning.finding(what, "wait until the catalog has a leader"));
     }
     if cluster.nodes.len() == 2 {
-        let what = "with two nodes each item still has only one copy";
+        let what = "with two nodes each item still has only one replica";
         found.push(Severity::Warning.finding(what, "add a third node"));
     }
     let versions = cluster.nodes.iter().map(|node| node.version.as_str());

@@ -122,7 +122,7 @@ impl Filling<'_> {
     pub fn health(&self, spec: &StorageClusterSpec, step: &RoomStep, before: Health) -> Health {
         let detail = match (step, &before) {
             (RoomStep::Stuck(why), Health::Synced) => why.as_str(),
-            (_, Health::Synced) if self.disk.is_short => "the operator is making room",
+            (_, Health::Synced) if self.disk.is_short => "the operator is adding disk space",
             (_, Health::Progressing { message, .. }) if self.disk.is_short => message.as_str(),
             _ => return before,
         };
@@ -160,7 +160,9 @@ impl Filling<'_> {
             return RoomStep::Wait;
         }
         if file_system / 2 > bytes {
-            return stuck("the volume is a part of a larger disk, so a larger volume adds no room");
+            return stuck(
+                "the volume is a part of a larger disk, so a larger volume adds no disk space",
+            );
         }
         let size = format!("{}Gi", (bytes + bytes / 2 + GIB - 1) / GIB);
         RoomStep::Grow { claim, size: if is_less(limit, &size) { limit.clone() } else { size } }
@@ -186,9 +188,11 @@ fn more_nodes(observed: &RoomObservation<'_>) -> RoomStep {
     } else if spec.nodes_per_rack >= limit {
         stuck("the racks have reached spec.autoscaling.maxNodesPerRack")
     } else if nodes < COPIES {
-        stuck("a single node gets no room from others, since each of three has all data")
+        stuck(
+            "adding nodes to a single node frees no disk space, since each of three stores all data",
+        )
     } else if nodes >= copies {
-        stuck("more nodes add no room, since each has only one replica group left")
+        stuck("more nodes free no disk space, since each has only one replica group left")
     } else if cluster.format_level < LEVEL {
         stuck("nodes can be added only after `storage-node raise-formats`")
     } else if observed.volumes.iter().any(is_young) {

@@ -404,7 +404,7 @@ fn lacks_files() -> Health {
 }
 
 fn deleted() -> Health {
-    let message = "somebody has deleted the backup in the database; delete this object, too";
+    let message = "the backup was deleted in the database; delete this object, too";
     Health::Terminal { available: false, reason: "BackupDeleted", message: message.to_owned() }
 }
 

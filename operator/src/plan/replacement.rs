@@ -66,7 +66,7 @@ pub(super) fn health(observed: &StorageObservation, available: bool) -> Option<H
     }
     let groups = cluster.groups.len();
     let message = format!(
-        "storage node {node} gets new copies: {complete_groups} of {groups} replica groups are complete"
+        "storage node {node} is rebuilding its replicas: {complete_groups} of {groups} replica groups are complete"
     );
     Some(match age(known, observed.now) >= DEADLINE {
         false => progress(message),

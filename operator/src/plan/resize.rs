@@ -203,8 +203,8 @@ impl<'a> Change<'a> {
         }
         (level < LEVEL).then(|| {
             Refusal::Level(format!(
-                "storage nodes can come and go from format level {LEVEL} on, and this cluster is at level {level}. To raise it for \
-                 good, run `storage-node raise-formats` beside `kubectl port-forward pod/{} 7001 --namespace={}`",
+                "adding or removing storage nodes requires format level {LEVEL}, and this cluster is at level {level}. To raise it irreversibly, \
+                 run `storage-node raise-formats` beside `kubectl port-forward pod/{} 7001 --namespace={}`",
                 self.observed.present.first().map(String::as_str).unwrap_or_default(),
                 self.names.namespace
             ))
@@ -241,7 +241,7 @@ impl<'a> Change<'a> {
         }
         let runs = self.observed.pods.iter().any(|pod| pod.name == node && pod.is_ready);
         if runs && *rollout != RolloutStep::Done {
-            return Some("a rolling update is under way".to_owned());
+            return Some("a rolling update is in progress".to_owned());
         }
         let groups = &self.cluster.groups;
         let is_short = |group: &GroupView| {
@@ -250,7 +250,7 @@ impl<'a> Change<'a> {
         let without_node = groups.iter().filter(|group| group.behind.iter().any(|b| b == node));
         let short = usize::try_from(self.cluster.under_replicated_groups).unwrap_or(usize::MAX);
         let lack = groups.iter().any(is_short) || short > without_node.count();
-        lack.then(|| "not every replica group has all its copies".to_owned())
+        lack.then(|| "some replica groups are under-replicated".to_owned())
     }
 
     /// How many copies the replica groups lack because the cluster had fewer nodes.

@@ -39,7 +39,7 @@ pub fn advice(error: &CallError, is_on_kubernetes: bool) -> Option<&'static str>
              --endpoint http://HOST:8000, and the admin API with --admin http://HOST:7001"
         }
         ErrorCode::InvalidSignatureException if says("Signature expired") || says("not yet") => {
-            "the clocks of this machine and of the server are apart: set them right"
+            "the clocks of this machine and of the server differ: synchronize them"
         }
         ErrorCode::InvalidSignatureException | ErrorCode::UnrecognizedClientException => {
             if is_on_kubernetes {

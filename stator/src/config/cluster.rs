@@ -27,7 +27,7 @@ pub struct TablesOptions {
 
 #[derive(Debug, Args)]
 pub struct ConsoleOptions {
-    /// The port on 127.0.0.1. Without it: a free one.
+    /// The port on 127.0.0.1. Default: a free port.
     #[arg(long)]
     pub port: Option<u16>,
     /// Only print the URL.
@@ -40,10 +40,10 @@ pub struct LogsOptions {
     /// `storage`, `cache`, `operator`, or the name of a pod.
     #[arg(default_value = "storage")]
     pub pods: Vec<String>,
-    /// Go on printing new lines.
+    /// Stream new lines.
     #[arg(long, short)]
     pub follow: bool,
-    /// How many of the last lines of each pod.
+    /// Number of most recent lines to show for each pod.
     #[arg(
         long,
         value_name = "LINES",
@@ -63,13 +63,13 @@ pub struct LogsOptions {
 pub struct DrainOptions {
     /// The storage node, as `status` lists it. On Kubernetes: its pod.
     pub node: String,
-    /// Also move its data to the other nodes. It then leaves the cluster for good.
+    /// Also move its data to the other nodes. It then leaves the cluster permanently.
     #[arg(long)]
     pub replicas: bool,
     /// With --replicas: do not wait until the node has left.
     #[arg(long, requires = "replicas")]
     pub no_wait: bool,
-    /// Let a node stay that is giving its data away.
+    /// Cancel the removal of a node.
     #[arg(long, conflicts_with = "replicas")]
     pub cancel: bool,
 }
@@ -78,14 +78,14 @@ pub struct DrainOptions {
 pub struct ChooseStateOptions {
     /// The node whose history continues. Required only if the cluster has two histories.
     pub node: Option<String>,
-    /// Erase the data of nodes that have another history or do not answer. They are refilled.
+    /// Erase the data of nodes that have another history or do not answer. Their replicas are rebuilt.
     #[arg(long)]
     pub discard: bool,
 }
 
 #[derive(Debug, Args)]
 pub struct ReportOptions {
-    /// The file; `-` is standard output. Without it: stator-report-TIME.tar.gz.
+    /// The file; `-` is standard output. Default: stator-report-TIME.tar.gz.
     #[arg(long, short, value_name = "FILE")]
     pub out: Option<PathBuf>,
     /// Replace the file if it exists.

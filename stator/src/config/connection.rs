@@ -25,13 +25,13 @@ pub struct Connection {
     /// The admin API, if it is not at --endpoint.
     #[arg(long, global = true, value_name = "URL")]
     pub admin: Option<String>,
-    /// The Region to sign for. Without it: AWS_REGION, AWS_DEFAULT_REGION, the profile, us-east-1.
+    /// The Region to sign for. Default: AWS_REGION, AWS_DEFAULT_REGION, the profile, us-east-1.
     #[arg(long, global = true)]
     pub region: Option<String>,
-    /// A profile of ~/.aws/credentials and ~/.aws/config. An access key in the environment comes first.
+    /// A profile of ~/.aws/credentials and ~/.aws/config. An access key in the environment takes precedence.
     #[arg(long, global = true, env = "AWS_PROFILE")]
     pub profile: Option<String>,
-    /// Certificates (PEM) of the authorities that may sign the endpoint's certificate.
+    /// CA certificates (PEM) to verify the endpoint against.
     #[arg(
         long,
         global = true,
@@ -48,10 +48,10 @@ pub struct Connection {
 /// With any of these the program looks for the database on Kubernetes.
 #[derive(Debug, Default, Args, PartialEq, Eq)]
 pub struct KubernetesOptions {
-    /// The namespace of the StorageCluster. Without it: that of the context.
+    /// The namespace of the StorageCluster. Default: the context's namespace.
     #[arg(long, short, global = true, help_heading = "Kubernetes")]
     pub namespace: Option<String>,
-    /// The name of the StorageCluster. Without it: the only one of the namespace, or `default`.
+    /// The name of the StorageCluster. Default: the only one in the namespace, or `default`.
     #[arg(long, global = true, value_name = "NAME", help_heading = "Kubernetes")]
     pub cluster: Option<String>,
     /// The context of the kubeconfig.

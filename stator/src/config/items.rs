@@ -54,13 +54,13 @@ pub struct PutOptions {
     pub table: String,
     /// NAME=TEXT and NAME:=JSON for each attribute, or the item as JSON with or without types. Without any: standard input.
     pub item: Vec<String>,
-    /// Read up to 1,000 items from a file: JSON, or CSV and Ion by the end of its name. `-` is standard input.
+    /// Read up to 1,000 items from a file: JSON, or CSV and Ion by file extension. `-` is standard input.
     #[arg(long, short, conflicts_with = "item")]
     pub file: Option<PathBuf>,
     /// The file is in the Windows code page 1252 and not in Unicode.
     #[arg(long)]
     pub windows_1252: bool,
-    /// Leave an item as it is if the table has one with its key.
+    /// Do not overwrite existing items.
     #[arg(long)]
     pub if_absent: bool,
 }
@@ -70,7 +70,7 @@ pub struct PutOptions {
 pub struct QueryOptions {
     /// The table.
     pub table: String,
-    /// The value of the partition key, and if you like of the sort key: in their order, or NAME=VALUE, or JSON.
+    /// The value of the partition key, and optionally of the sort key: in their order, or NAME=VALUE, or JSON.
     pub key: Vec<String>,
     #[command(flatten)]
     pub sort_key: SortKeyOptions,
@@ -108,7 +108,7 @@ pub struct ListOptions {
     /// Read this index of the table.
     #[arg(long, short)]
     pub index: Option<String>,
-    /// At most this many items. Without it: 100 in a table, and all of them as JSON.
+    /// At most this many items. Default: 100 in a table, and all of them as JSON.
     #[arg(long, value_name = "ITEMS", value_parser = clap::value_parser!(u64).range(1..))]
     pub limit: Option<u64>,
     /// Read strongly consistently.

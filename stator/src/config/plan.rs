@@ -38,10 +38,10 @@ pub struct PlanOptions {
         value_parser = clap::value_parser!(u8).range(..=20)
     )]
     pub indexes: u8,
-    /// The size of an entry in an index. Without it: that of the item.
+    /// The size of an entry in an index. Default: the item size.
     #[arg(long, value_name = "SIZE", value_parser = size, requires = "indexes")]
     pub index_entry_size: Option<f64>,
-    /// The processors of one node.
+    /// CPUs per node.
     #[arg(
         long,
         value_name = "COUNT",

@@ -49,7 +49,7 @@ impl ItemFile {
         keys: &KeySchema,
     ) -> Result<Self> {
         let csv = |style| -> Result<LineFormat> {
-            let waiting = tempfile().context("no room for a file that is written meanwhile")?;
+            let waiting = tempfile().context("cannot create a temporary file")?;
             let columns = Columns::new(keys);
             Ok(LineFormat::Csv { style, columns, waiting: BufWriter::new(waiting) })
         };
@@ -74,7 +74,7 @@ impl ItemFile {
         while let Some(page) = blocking::recv(&mut pages) {
             let items = parse_items(page.get().as_bytes())
                 .map_err(|error| anyhow::anyhow!(error.message.unwrap_or_default()))
-                .context("the service sent something that is no item")?;
+                .context("the service sent an invalid item")?;
             for item in &items {
                 line.clear();
                 self.write_item(item, &mut line)?;

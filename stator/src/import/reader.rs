@@ -40,7 +40,7 @@ impl Source {
         let name = path.display().to_string();
         let format = options.format.or_else(|| FileFormat::of_name(&name));
         let Some(format) = format else {
-            bail!("the name of {name} does not tell what it holds: give --format");
+            bail!("cannot infer the format of {name} from its name: give --format");
         };
         let (input, size_bytes): (Box<dyn Read + Send>, _) = if name == "-" {
             check_standard_input()?;

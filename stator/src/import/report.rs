@@ -71,7 +71,7 @@ impl Report {
         if let Some(rejects) = &self.rejects
             && let Err(error) = rejects.lock().flush()
         {
-            self.say(&format!("the file of --rejects is not whole: {error}"));
+            self.say(&format!("the file of --rejects is incomplete: {error}"));
         }
         let accepted = self.accepted.load(Ordering::Relaxed);
         let what = if dry_run { "could be written" } else { "written" };

@@ -115,7 +115,7 @@ fn cluster(options: &PlanOptions, busy_processors: f64) -> Cluster {
     let for_data = whole(disk / (options.node_disk - FIXED_DISK_BYTES));
     let nodes = for_load.max(for_data).next_multiple_of(3);
     let decided_by = match nodes {
-        3 => "the need for three copies",
+        3 => "the need for three replicas",
         _ if for_load >= for_data => "the load",
         _ => "the size of the data",
     };
@@ -166,7 +166,7 @@ fn assumptions(options: &PlanOptions, reads: f64) -> Vec<String> {
         ),
         "The keys spread the load evenly. Each write changes one entry of each index, and no key of it.".to_owned(),
         format!(
-            "An item has {COPIES} copies. Each takes {REWRITE_FACTOR} × (its size + {ITEM_OVERHEAD_BYTES} bytes) of disk and {ITEM_MEMORY_BYTES} bytes of memory. Streams and backups come on top."
+            "An item has {COPIES} replicas. Each takes {REWRITE_FACTOR} × (its size + {ITEM_OVERHEAD_BYTES} bytes) of disk and {ITEM_MEMORY_BYTES} bytes of memory. Streams and backups come on top."
         ),
     ]
 }

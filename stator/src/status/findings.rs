@@ -16,7 +16,7 @@ pub(super) fn of(seen: &Seen, commands: &Commands) -> Vec<Finding> {
             let what = format!("the cache at {}: {}", cache.name, cache.problem.as_ref()?);
             Some(
                 Severity::Warning
-                    .finding(what, "start it; it holds only copies, so nothing is lost"),
+                    .finding(what, "start it; it holds only cached data, so nothing is lost"),
             )
         })),
     }

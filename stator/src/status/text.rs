@@ -43,7 +43,7 @@ fn backups(store: &BackupStoreStatus) -> String {
     if store.is_unknown {
         return "unknown".to_owned();
     }
-    let state = if store.problem.is_some() { "not possible" } else { "possible" };
+    let state = if store.problem.is_some() { "unavailable" } else { "available" };
     let checked = store
         .checked_at_millis
         .and_then(|millis| jiff::Timestamp::from_millisecond(millis.try_into().ok()?).ok());
@@ -77,10 +77,7 @@ fn summary(seen: &Seen) -> String {
         facts.extend([
             ("Cluster", format!("{} in {}", cluster.cluster_id, cluster.region)),
             ("Nodes", format!("{ready} of {} ready", cluster.nodes.len())),
-            (
-                "Groups",
-                format!("{whole} of {} with all their copies{leaderless}", cluster.groups.len()),
-            ),
+            ("Groups", format!("{whole} of {} fully replicated{leaderless}", cluster.groups.len())),
             ("Backups", backups),
         ]);
         let location = cluster.backup_store.as_ref().and_then(|store| store.location.clone());

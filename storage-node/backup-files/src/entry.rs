@@ -78,7 +78,7 @@ pub mod stamp {
         type Value = Hlc;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("a stamp, which is a string of digits")
+            f.write_str("a timestamp, which is a string of digits")
         }
 
         fn visit_str<E: Error>(self, text: &str) -> Result<Hlc, E> {

@@ -225,7 +225,7 @@ impl Merged {
                 row.old = row.new.take();
             }
             let new = item.as_deref().map(item_of).transpose();
-            let path = || format!("the change with the stamp {}", hlc.0);
+            let path = || format!("the change with the timestamp {}", hlc.0);
             let new = new.map_err(|reason| FileError::Damaged { path: path(), reason })?;
             row = Row { key, hlc, old: row.old, new };
         }

@@ -19,7 +19,7 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 #[derive(Clone, Args)]
 pub struct BackupCopyArgs {
     /// A second store, into which every backup is copied when it is complete. Its URL looks as that of `--backup-store`, and neither
-    /// place may lie in the other. All nodes of a cluster have to see the same place.
+    /// place may lie in the other. All nodes of a cluster must use the same location.
     #[arg(long, env = "STATOR_BACKUP_COPY_STORE", value_name = "URL")]
     pub backup_copy_store: Option<String>,
     /// As `--backup-option`, for the second store.
@@ -38,7 +38,7 @@ pub struct BackupCopyArgs {
     /// As `--backup-ca`, for the second store.
     #[arg(long, env = "STATOR_BACKUP_COPY_CA", value_name = "FILE")]
     pub backup_copy_ca: Option<PathBuf>,
-    /// Days for which a copy stays after its backup was deleted.
+    /// Days to retain a copy after its backup was deleted.
     #[arg(
         long,
         env = "STATOR_BACKUP_COPY_KEEP_DELETED_DAYS",

@@ -12,7 +12,7 @@ use crate::backup_files::store::StoreSettings;
 #[derive(Clone, Args)]
 pub struct BackupArgs {
     /// Where backups and archives go: `s3://bucket/prefix`, `gs://bucket/prefix`, `az://container/prefix` or `file:///folder`. All nodes of
-    /// a cluster have to see the same place. Without it, `serve` refuses backups, and `dev` uses the folder `backups` in its data
+    /// a cluster must use the same location. Without it, `serve` refuses backups, and `dev` uses the folder `backups` in its data
     /// directory.
     #[arg(long, env = "STATOR_BACKUP_STORE", value_name = "URL")]
     pub backup_store: Option<String>,
@@ -31,10 +31,10 @@ pub struct BackupArgs {
     /// again when it changes. Without it, the node uses the identity of its machine or pod.
     #[arg(long, env = "STATOR_BACKUP_SECRET", value_name = "DIR")]
     pub backup_secret: Option<PathBuf>,
-    /// PEM file with the authority that has signed the store's certificate.
+    /// PEM file with the CA certificate of the store.
     #[arg(long, env = "STATOR_BACKUP_CA", value_name = "FILE")]
     pub backup_ca: Option<PathBuf>,
-    /// Point-in-time recovery for every table that never set it itself, for so many days.
+    /// Days of point-in-time recovery for tables that have never configured it.
     #[arg(
         long,
         env = "STATOR_RECOVERY_DAYS",

@@ -76,7 +76,7 @@ async fn a_node_leaves_only_if_enough_others_stay_and_can_be_kept() {
     // While one of the others does not run, there is no place for all replicas of this one.
     cluster.nodes[new].kill();
     let (done, said) = run(&["remove-node", "node-0", "--no-wait"], admin);
-    assert!(done && said.contains("node-0 gives its data"), "{said}");
+    assert!(done && said.contains("node-0 is moving its replicas"), "{said}");
     assert_eq!(cluster.seen(&client, 1, "node-0").await["isLeaving"], true);
     refused(&["remove-node", "node-2"], admin, "only 2 nodes would stay");
     let (done, said) = run(&["keep-node", "node-0"], admin);

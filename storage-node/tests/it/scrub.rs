@@ -105,7 +105,7 @@ async fn wait_repaired(client: &Client, cluster: &Cluster, incarnation: u64) {
     .await;
     cluster.wait_replicated(client, 0).await;
     let (is_whole, said) = scrub(cluster.nodes[0].admin).await;
-    assert!(is_whole && said.contains("node-2: whole"), "{said}");
+    assert!(is_whole && said.contains("node-2: healthy"), "{said}");
     for (at, node) in cluster.nodes.iter().enumerate() {
         check_items(client, node).await;
         let seen = cluster.seen(client, 0, &format!("node-{at}")).await;
@@ -123,7 +123,7 @@ async fn a_flipped_bit_is_found_reported_and_repaired_while_clients_write() {
 
     let (is_whole, said) = scrub(cluster.nodes[0].admin).await;
     let found = format!("damaged: the file {} does not have its checksum", file.display());
-    assert!(!is_whole && said.contains(&found) && said.contains("node-1: whole"), "{said}");
+    assert!(!is_whole && said.contains(&found) && said.contains("node-1: healthy"), "{said}");
     wait_repaired(&client, &cluster, 2).await;
 
     let node = &cluster.nodes[2];
@@ -158,7 +158,7 @@ async fn a_replica_that_differs_is_not_read_and_is_kept_until_the_others_are_who
     let (is_whole, said) = scrub(cluster.nodes[0].admin).await;
     let found = "differs from those of the majority. Not repaired yet: the node runs with --scrub";
     assert!(
-        !is_whole && said.contains(found) && said.contains("not found whole: node-2"),
+        !is_whole && said.contains(found) && said.contains("not verified as healthy: node-2"),
         "{said}"
     );
     check_items(&client, &cluster.nodes[2]).await;

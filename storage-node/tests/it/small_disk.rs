@@ -116,7 +116,7 @@ async fn a_full_disk_takes_no_more_data_and_deletions_make_room() {
         let (status, answer) = answer.unwrap();
         let text = answer.to_string();
         status == StatusCode::SERVICE_UNAVAILABLE
-            && text.contains("the disk of storage node dev is short of room")
+            && text.contains("the disk of storage node dev is low on space")
     })
     .await;
     let transaction = json!({"TransactItems": [{"Put": put("small", 1, 1_000)}]});
@@ -129,9 +129,8 @@ async fn a_full_disk_takes_no_more_data_and_deletions_make_room() {
     node.wait_ready(&client).await;
     eventually("short again", || async {
         let ready = client.get(node.ops, "/readyz").await;
-        ready.is_some_and(|(status, text)| {
-            status == StatusCode::OK && text.contains("short of room")
-        })
+        ready
+            .is_some_and(|(status, text)| status == StatusCode::OK && text.contains("low on space"))
     })
     .await;
     let (_, metrics) = client.get(node.ops, "/metrics").await.unwrap();
@@ -183,7 +182,7 @@ async fn one_full_disk_of_three_refuses_data_on_every_node() {
         eventually("refusing", || async {
             let item = put("table", tried.fetch_add(1, Ordering::Relaxed), 1_000);
             let (status, answer) = client.try_call(node.api, "PutItem", &item).await.unwrap();
-            let names_it = answer.to_string().contains("the disk of storage node node-2 is short");
+            let names_it = answer.to_string().contains("the disk of storage node node-2 is low on");
             status == StatusCode::SERVICE_UNAVAILABLE && names_it
         })
         .await;

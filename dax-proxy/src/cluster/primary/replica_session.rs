@@ -218,7 +218,7 @@ impl ReplicaSession {
                 continue;
             }
             if self.run_out(now) {
-                return "its lease ran out while it was told of a change";
+                return "its lease expired while it was being notified of a change";
             }
             if since.is_some_and(|since| now >= since + STALLED_AFTER) {
                 self.condemn();

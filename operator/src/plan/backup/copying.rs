@@ -48,7 +48,7 @@ pub(super) fn add(observed: &BackupObservation, mut plan: BackupPlan) -> BackupP
     plan.again = Some(plan.again.map_or(again, |planned| planned.min(again)));
     if let Some(problem) = copy.problem.filter(|_| age >= PATIENCE && plan.health == Health::Synced)
     {
-        let message = format!("the backup is whole, but not in the second store: {problem}");
+        let message = format!("the backup is complete, but not in the second store: {problem}");
         plan.health = Health::Recoverable { available: true, reason: "NotCopied", message };
     }
     plan

@@ -98,7 +98,7 @@ pub(super) fn plan(observed: &BackupObservation, mut status: BackupStatus) -> Ba
             if record.problem.is_none() {
                 let stator = status.stator.get_or_insert_default();
                 stator.verified_at = Some(format!("{:.0}", observed.now));
-                let note = format!("backup {name} was restored, and is whole");
+                let note = format!("backup {name} was restored, and is intact");
                 event = Some(EventDraft::normal("Verified", note));
             }
             (BackupStep::Report, IDLE)

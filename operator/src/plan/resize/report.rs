@@ -55,7 +55,7 @@ pub(in crate::plan) fn under_way(
     if let Some(node) = change.leaving() {
         let known = follow(observed)?;
         let message = format!(
-            "storage node {node} leaves the cluster, which moves its copies of {} replica groups to other nodes",
+            "storage node {node} leaves the cluster, which moves its replicas of {} replica groups to other nodes",
             known.copies
         );
         return Some(judged(&known, observed.now, available, REMOVING, message));
@@ -116,7 +116,7 @@ pub(in crate::plan) fn pending(
 pub(in crate::plan) fn copying(observed: &StorageObservation, available: bool) -> Option<Health> {
     let known = follow(observed).filter(|known| known.leaving.is_none())?;
     let message = format!(
-        "the replica groups get three copies each, and lack {} of them: until then the loss of a node may stop some of the data",
+        "the replica groups are growing to three replicas each, with {} still missing: until then the loss of a node may make some data unavailable",
         known.copies
     );
     Some(judged(&known, observed.now, available, COPYING, message))

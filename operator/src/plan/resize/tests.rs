@@ -108,7 +108,7 @@ fn a_node_leaves_only_while_nothing_else_goes_on() {
     waits(
         |o| o.cluster.as_mut().unwrap().under_replicated_groups = 1,
         REMOVING,
-        "because not every replica group has all its copies",
+        "because some replica groups are under-replicated",
     );
     // Its own pod needs an update, too.
     waits(|o| o.sets[0].template_is_observed = false, "RollingUpdate", "has not observed");
@@ -162,7 +162,7 @@ fn a_node_that_was_asked_a_moment_ago_counts_as_leaving() {
     for set in &mut observed.sets {
         set.update_revision = Some("new".to_owned());
     }
-    check(&observed, None, REMOVING, "copies of 2 replica groups");
+    check(&observed, None, REMOVING, "replicas of 2 replica groups");
     let rollout = plan(&observed).rollout;
     assert!(matches!(rollout, RolloutStep::Wait(why) if why.contains("leaves the cluster")));
     later(&mut observed, 30);

@@ -126,7 +126,7 @@ pub(super) fn way_back(cluster: &StorageCluster, lost: &str) -> String {
     let (name, namespace) =
         (cluster.metadata.name.as_deref(), cluster.metadata.namespace.as_deref());
     let (name, namespace) = (name.unwrap_or_default(), namespace.unwrap_or_default());
-    let anew = "to begin anew without them, delete this StorageCluster and apply it again";
+    let anew = "to start over without them, delete this StorageCluster and apply it again";
     match location(cluster, lost, None) {
         Some(location) => {
             let patch = serde_json::json!({"spec": {"restore": {"location": location}}});

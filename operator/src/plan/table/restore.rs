@@ -73,7 +73,7 @@ pub(super) fn begin(observed: &TableObservation, view: &RestoreView) -> TablePla
         let rest = PAUSE - view.now.duration_since(asked).abs();
         if let Ok(rest) = Duration::try_from(rest) {
             let message = format!(
-                "the restore of table {name} from {} has left no table{why}; the operator tries again ten minutes after the last \
+                "the restore of table {name} from {} has left no table{why}; the operator retries ten minutes after the last \
                  attempt",
                 last.source
             );

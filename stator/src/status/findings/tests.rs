@@ -141,13 +141,16 @@ fn copies_that_are_behind_or_on_their_way_are_told_apart() {
     let short = ("/groups/1/underReplicated", json!(true));
     let behind = seen(&[short.clone(), ("/groups/1/voters/1/caughtUp", json!(false))]);
     check(&behind, &[(Warning, "b is behind in 1 replica group", "catches up")]);
-    check(&seen(&[short]), &[(Warning, "being made or moved", "wait")]);
+    check(&seen(&[short]), &[(Warning, "being created or moved", "wait")]);
 }
 
 #[test]
 fn a_disk_is_noted_before_it_is_full() {
     check(&seen(&[("/nodes/0/disk/freeBytes", json!(160))]), &[]);
-    check(&seen(&[("/nodes/0/disk/freeBytes", json!(159))]), &[(Note, "room for 99 B", "enlarge")]);
+    check(
+        &seen(&[("/nodes/0/disk/freeBytes", json!(159))]),
+        &[(Note, "space for 99 B", "enlarge")],
+    );
     check(
         &seen(&[("/nodes/0/disk/isShort", json!(true))]),
         &[(Error, "disk of a is full", "enlarge")],

@@ -88,7 +88,7 @@ const REFUSALS: &[(&[&str], &str)] = &[
             "AuthorizationFailure",
             "AllAccessDisabled",
         ],
-        "the key has no right to do this",
+        "the key lacks permission for this",
     ),
     (
         &["AuthorizationHeaderMalformed", "PermanentRedirect", "incorrectly configured region"],

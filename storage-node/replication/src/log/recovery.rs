@@ -249,7 +249,7 @@ impl Replay {
         let mut later = offset;
         while let Some(rest) = bytes.get(later..).filter(|rest| !rest.is_empty()) {
             if BatchHeader::decode(rest, salt).is_some_and(|header| header.sequence > expected) {
-                return Err(damaged(segment, offset, "a later batch is whole"));
+                return Err(damaged(segment, offset, "a later batch is intact"));
             }
             later += SECTOR;
         }
