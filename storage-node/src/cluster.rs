@@ -53,7 +53,7 @@ pub use self::rollback::guard::RollbackGuard;
 pub(crate) use self::scrub::startup::Repair;
 pub use self::scrub::state::Scrub;
 pub use self::tables::plan::PARTITIONS_DEFAULT;
-pub use self::tables::unsupported::UnbackedSettings;
+pub use self::tables::unsupported::UnsupportedSettings;
 pub use self::transactions::{
     self as transaction, TransactAction, TransactWrite, TransactionToken,
 };

@@ -11,7 +11,7 @@ use stator_kit::rng::OsRandom;
 use stator_kit::shutdown::Signals;
 use stator_kit::task::TaskOwner;
 use stator_storage_node::admin_client::AdminError;
-use stator_storage_node::cluster::UnbackedSettings;
+use stator_storage_node::cluster::UnsupportedSettings;
 use stator_storage_node::cluster::catalog::groups::{GROUPS_MAX, GROUPS_PER_NODE};
 use stator_storage_node::config::{Cli, Command, DevArgs, Peer, ServeArgs};
 use stator_storage_node::formats::{self, FormatLevel};
@@ -184,7 +184,7 @@ fn dev(args: DevArgs) -> anyhow::Result<NodeOptions> {
         read_leases,
         request_memory_bytes: memory.request_memory_bytes,
         throttling,
-        unbacked: UnbackedSettings::Store,
+        unsupported_settings: UnsupportedSettings::Store,
         index_wait: DEV_INDEX_WAIT,
         upkeep: upkeep.upkeep(),
         backups: backup_place,
@@ -253,7 +253,7 @@ fn serve(args: ServeArgs) -> anyhow::Result<NodeOptions> {
         read_leases,
         request_memory_bytes: memory.request_memory_bytes,
         throttling,
-        unbacked: UnbackedSettings::Refuse,
+        unsupported_settings: UnsupportedSettings::Refuse,
         index_wait: Duration::ZERO,
         upkeep: upkeep.upkeep(),
         backups: backups

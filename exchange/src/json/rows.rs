@@ -24,7 +24,7 @@ use crate::window::{ROW_BYTES_MAX, Window};
 pub(crate) struct JsonRows<'s> {
     window: Window<'s>,
     is_plain: bool,
-    place: Place,
+    place: Nesting,
     /// The table whose requests are read, once it is known.
     requests_for: Option<String>,
     /// Something broke off, so its closing brackets may still come.
@@ -35,7 +35,7 @@ pub(crate) struct JsonRows<'s> {
 
 /// What the window's beginning lies in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
+enum Nesting {
     Top,
     /// A list that is no member of an object.
     List,
@@ -78,7 +78,7 @@ type Found = Option<Result<Item, Fault>>;
 
 impl<'s> JsonRows<'s> {
     pub(crate) fn new(window: Window<'s>, requests_for: Option<String>) -> JsonRows<'s> {
-        let place = Place::Top;
+        let place = Nesting::Top;
         JsonRows { window, is_plain: false, place, requests_for, is_mended: false, row_start: 0 }
     }
 
@@ -89,19 +89,21 @@ impl<'s> JsonRows<'s> {
 
     fn step(&mut self, byte: u8) -> Result<Found, Broken> {
         match (self.place, byte) {
-            (Place::Top, b'{') if self.is_plain => self.element(),
-            (Place::Top, b'{') => match self.line_item() {
+            (Nesting::Top, b'{') if self.is_plain => self.element(),
+            (Nesting::Top, b'{') => match self.line_item() {
                 Some(item) => Ok(Some(Ok(item))),
                 None => self.object(),
             },
-            (Place::Top, b'[') => self.enter(1, Place::List),
-            (Place::Top, b']' | b'}') if self.is_mended => self.enter(1, Place::Top),
-            (Place::List | Place::Member { .. }, b'{') => self.element(),
-            (Place::List, b']') => self.enter(1, Place::Top),
-            (Place::Member { depth, .. }, b']') => self.enter(1, Place::Object { depth }),
-            (Place::Object { depth: 0 }, b'}') => self.enter(1, Place::Top),
-            (Place::Object { depth }, b'}') => self.enter(1, Place::Object { depth: depth - 1 }),
-            (Place::Object { depth }, b'"') => {
+            (Nesting::Top, b'[') => self.enter(1, Nesting::List),
+            (Nesting::Top, b']' | b'}') if self.is_mended => self.enter(1, Nesting::Top),
+            (Nesting::List | Nesting::Member { .. }, b'{') => self.element(),
+            (Nesting::List, b']') => self.enter(1, Nesting::Top),
+            (Nesting::Member { depth, .. }, b']') => self.enter(1, Nesting::Object { depth }),
+            (Nesting::Object { depth: 0 }, b'}') => self.enter(1, Nesting::Top),
+            (Nesting::Object { depth }, b'}') => {
+                self.enter(1, Nesting::Object { depth: depth - 1 })
+            }
+            (Nesting::Object { depth }, b'"') => {
                 let member = self.member(0)?;
                 self.enter_member(member, depth)
             }
@@ -109,7 +111,7 @@ impl<'s> JsonRows<'s> {
         }
     }
 
-    fn enter(&mut self, count: usize, place: Place) -> Result<Found, Broken> {
+    fn enter(&mut self, count: usize, place: Nesting) -> Result<Found, Broken> {
         self.window.advance(count);
         self.place = place;
         Ok(None)
@@ -118,15 +120,15 @@ impl<'s> JsonRows<'s> {
     /// Goes behind a member of an object with lists, or into it.
     fn enter_member(&mut self, member: Member, depth: u32) -> Result<Found, Broken> {
         match member {
-            Member::Other { end } => self.enter(end, Place::Object { depth }),
+            Member::Other { end } => self.enter(end, Nesting::Object { depth }),
             Member::Object { start } => {
-                self.enter(start, Place::Object { depth: depth.saturating_add(1) })
+                self.enter(start, Nesting::Object { depth: depth.saturating_add(1) })
             }
             Member::List { name, start } => {
                 // Scan and Query call their list `Items`. Any other name is that of a table.
                 let is_read = name == "Items"
                     || *self.requests_for.get_or_insert_with(|| name.clone()) == name;
-                self.enter(start, Place::Member { depth, is_read })?;
+                self.enter(start, Nesting::Member { depth, is_read })?;
                 let read = self.requests_for.as_deref().unwrap_or_default();
                 Ok((!is_read).then(|| {
                     Err(Fault::new(format!(
@@ -178,7 +180,7 @@ impl<'s> JsonRows<'s> {
     /// An object in a list.
     fn element(&mut self) -> Result<Found, Broken> {
         let (IgnoredAny, end) = self.value(0)?;
-        if matches!(self.place, Place::Member { is_read: false, .. }) {
+        if matches!(self.place, Nesting::Member { is_read: false, .. }) {
             self.window.advance(end);
             return Ok(None);
         }
@@ -301,7 +303,7 @@ impl<'s> JsonRows<'s> {
         };
         self.window.waste(searched);
         if skip_broken(&mut self.window) {
-            self.place = Place::Top;
+            self.place = Nesting::Top;
         }
         self.is_mended = true;
         Some(Err(fault))

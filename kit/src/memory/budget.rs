@@ -94,7 +94,7 @@ struct Waiter {
 }
 
 /// A place in a queue. Dropping it leaves the queue, or adds the grant to the reservation.
-struct Place<'a> {
+struct QueueSlot<'a> {
     held: &'a Held,
     class: Class,
     id: u64,
@@ -278,7 +278,7 @@ impl Reservation {
         let (granted, mut grant) = oneshot::channel();
         let id = shared.join(class, more_bytes, parked_bytes, granted);
         let place =
-            Place { held: &self.0, class, id: id.ok_or_else(|| self.refuse())?, more_bytes };
+            QueueSlot { held: &self.0, class, id: id.ok_or_else(|| self.refuse())?, more_bytes };
         shared.counters.waits.inc();
         let in_time = tokio::time::timeout(WAIT_MAX, &mut grant).await.is_ok();
         drop(place);
@@ -330,7 +330,7 @@ impl Shared {
                 && self.take(class, first.more_bytes)
                 && let Some(waiter) = self.remove(queues, class, 0)
             {
-                // If the receiver is gone, its `Place` still finds the grant.
+                // If the receiver is gone, its `QueueSlot` still finds the grant.
                 waiter.granted.send(()).ok();
             }
         }
@@ -376,7 +376,7 @@ impl<T> PerClass<T> {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for QueueSlot<'_> {
     fn drop(&mut self) {
         let shared = &*self.held.budget.0;
         let mut queues = shared.queues.lock();

@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::check_standard_input;
-use super::report::{Place, Report};
+use super::report::{Report, RowOrigin};
 use super::writer::{Batch, Put};
 use crate::config::{FileFormat, ImportOptions};
 use crate::progress::Counted;
@@ -120,7 +120,7 @@ impl Files {
         }
         for row in rows {
             let row = row.with_context(|| name.to_string())?;
-            let place = Place { file: Arc::clone(&name), line: row.line };
+            let place = RowOrigin { file: Arc::clone(&name), line: row.line };
             let checked = row.item.and_then(|item| Ok((self.keys.check(&item)?, item)));
             let (key, item) = match checked {
                 Ok(checked) => checked,

@@ -17,7 +17,7 @@ const SHOWN_MAX: u64 = 20;
 
 /// Where a row stands.
 #[derive(Clone, Debug)]
-pub(super) struct Place {
+pub(super) struct RowOrigin {
     pub(super) file: Arc<str>,
     pub(super) line: u64,
 }
@@ -46,8 +46,8 @@ impl Report {
     }
 
     /// Names a row that no item was made of.
-    pub(super) fn leave_out(&self, place: &Place, reason: &str) {
-        let Place { file, line } = place;
+    pub(super) fn leave_out(&self, place: &RowOrigin, reason: &str) {
+        let RowOrigin { file, line } = place;
         let number = self.left_out.fetch_add(1, Ordering::Relaxed);
         if number < SHOWN_MAX {
             self.say(&format!("{file}:{line}: {reason}"));
@@ -102,7 +102,7 @@ mod tests {
         report.accepted(1);
         assert_eq!(report.summary(false), "1 item written");
         report.accepted(1);
-        report.leave_out(&Place { file: "a.csv".into(), line: 2 }, "it has no key");
+        report.leave_out(&RowOrigin { file: "a.csv".into(), line: 2 }, "it has no key");
         assert_eq!(report.summary(true), "2 items could be written, 1 row left out");
     }
 }

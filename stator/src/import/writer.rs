@@ -10,7 +10,7 @@ use stator_model::json::{Object, write_text};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::report::{Place, Report};
+use super::report::{Report, RowOrigin};
 use crate::client::{CallError, Client, Pause};
 
 /// What BatchWriteItem takes.
@@ -23,7 +23,7 @@ const PATIENCE: std::time::Duration = std::time::Duration::from_secs(300);
 /// An item on its way to the table.
 #[derive(Debug)]
 pub(super) struct Put {
-    pub(super) place: Place,
+    pub(super) place: RowOrigin,
     /// DynamoDB JSON of the key attributes.
     pub(super) key: Vec<u8>,
     /// DynamoDB JSON.
@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     fn put(key: &str, size: usize) -> Put {
-        let place = Place { file: "f".into(), line: 1 };
+        let place = RowOrigin { file: "f".into(), line: 1 };
         Put { place, key: key.as_bytes().to_vec(), item: vec![b'x'; size] }
     }
 

@@ -113,7 +113,7 @@ impl ChangeFile {
         mut entry: FileEntry,
     ) -> Self {
         let FileEntry { first, last, items, sha256, .. } = &entry;
-        let (from, to) = (Place(after), Place(through));
+        let (from, to) = (PositionText(after), PositionText(through));
         let name = format!("{from}-{to}-{}-{}-{items}-{sha256}{ENDING}", first.0, last.0);
         entry.path = within(folder, &name);
         Self { after, through, entry }
@@ -124,8 +124,8 @@ impl ChangeFile {
     pub fn parse(file: &StoredFile) -> Option<Self> {
         let name = file.path.rsplit('/').next()?.strip_suffix(ENDING)?;
         let mut parts = name.split('-');
-        let after: Place = parts.next()?.parse().ok()?;
-        let through: Place = parts.next()?.parse().ok()?;
+        let after: PositionText = parts.next()?.parse().ok()?;
+        let through: PositionText = parts.next()?.parse().ok()?;
         let entry = FileEntry {
             path: file.path.clone(),
             size_bytes: file.size_bytes,
@@ -141,16 +141,16 @@ impl ChangeFile {
 
 /// A place in a change log as text: `epoch.index.number`. Zeros in front make names sort in the order of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Place(pub ChangePosition);
+pub struct PositionText(pub ChangePosition);
 
-impl fmt::Display for Place {
+impl fmt::Display for PositionText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ChangePosition { epoch, log_index, number } = self.0;
         write!(f, "{epoch:06}.{log_index:014}.{number:05}")
     }
 }
 
-impl FromStr for Place {
+impl FromStr for PositionText {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -173,7 +173,7 @@ pub mod place {
     use serde::{Deserialize as _, Deserializer, Serializer};
     use stator_table::change_log::ChangePosition;
 
-    use super::Place;
+    use super::PositionText;
 
     /// Writes a place.
     ///
@@ -183,7 +183,7 @@ pub mod place {
         place: &ChangePosition,
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(&Place(*place))
+        serializer.collect_str(&PositionText(*place))
     }
 
     /// Reads a place.
@@ -194,7 +194,7 @@ pub mod place {
         deserializer: D,
     ) -> Result<ChangePosition, D::Error> {
         let text = String::deserialize(deserializer)?;
-        text.parse().map(|Place(place)| place).map_err(D::Error::custom)
+        text.parse().map(|PositionText(place)| place).map_err(D::Error::custom)
     }
 }
 

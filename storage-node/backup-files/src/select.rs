@@ -3,14 +3,14 @@
 use stator_table::change_log::ChangePosition;
 use stator_types::Hlc;
 
-use crate::names::{ChangeFile, Place};
+use crate::names::{ChangeFile, PositionText};
 
 /// Changes of a partition that are in no file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the changes between {after} and {through} of the partition's log are missing")]
 pub struct MissingChanges {
-    pub after: Place,
-    pub through: Place,
+    pub after: PositionText,
+    pub through: PositionText,
 }
 
 /// As few files of one partition as have all its changes behind the place `from`, up to `through`.
@@ -43,7 +43,10 @@ pub fn complete(
             }
             _ => {
                 let next = files.peek().map_or(through, |file| file.after.min(through));
-                return Err(MissingChanges { after: Place(reached), through: Place(next) });
+                return Err(MissingChanges {
+                    after: PositionText(reached),
+                    through: PositionText(next),
+                });
             }
         }
     }

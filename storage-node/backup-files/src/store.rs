@@ -23,7 +23,7 @@ use std::sync::Arc;
 use object_store::path::Path;
 
 use self::connection::Connection;
-use self::place::{Place, Service, joined};
+use self::place::{Service, StoreUrl, joined};
 
 pub use self::connect::{StoreSettings, parse_option};
 pub use self::encrypted::FileEncryption;
@@ -45,14 +45,14 @@ pub struct BackupStore {
 struct Bucket {
     settings: StoreSettings,
     /// Of the settings' URL, or another one of the same service.
-    place: Place,
+    place: StoreUrl,
     connection: Arc<Connection>,
 }
 
 /// As the URL of the folder.
 impl std::fmt::Display for BackupStore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let place = Place { folder: self.folder.clone(), ..self.bucket.place.clone() };
+        let place = StoreUrl { folder: self.folder.clone(), ..self.bucket.place.clone() };
         write!(f, "{place}")
     }
 }
@@ -72,7 +72,7 @@ impl BackupStore {
     /// [`StoreError::Refused`] if the URL or the name of an option is invalid.
     pub fn open(settings: &StoreSettings, folder: &str) -> Result<Self, StoreError> {
         let place =
-            Place::parse(&settings.url).map_err(|reason| refused("backup store", reason))?;
+            StoreUrl::parse(&settings.url).map_err(|reason| refused("backup store", reason))?;
         options::of_flags(place.service, &settings.options)
             .map_err(|reason| refused(&place.to_string(), reason))?;
         let connection = Connection::new(settings, &place);
@@ -83,7 +83,7 @@ impl BackupStore {
     #[must_use]
     pub fn in_memory() -> Self {
         let place =
-            Place { service: Service::Memory, bucket: String::new(), folder: String::new() };
+            StoreUrl { service: Service::Memory, bucket: String::new(), folder: String::new() };
         let settings = StoreSettings::default();
         let connection = Connection::new(&settings, &place);
         Self::with(&settings, place, Arc::new(connection))
@@ -98,7 +98,7 @@ impl BackupStore {
             |error: std::io::Error| refused(&directory.display().to_string(), error.to_string());
         std::fs::create_dir_all(directory).map_err(told)?;
         let bucket = std::fs::canonicalize(directory).map_err(told)?.display().to_string();
-        let place = Place { service: Service::Directory, bucket, folder: String::new() };
+        let place = StoreUrl { service: Service::Directory, bucket, folder: String::new() };
         Self::at(&StoreSettings::default(), place)
     }
 
@@ -142,7 +142,7 @@ impl BackupStore {
     /// # Errors
     /// [`StoreError::Refused`] if the URL makes no sense, or is of another service.
     pub fn other_location(&self, url: &str) -> Result<Self, StoreError> {
-        let place = Place::parse(url).map_err(|reason| refused("location", reason))?;
+        let place = StoreUrl::parse(url).map_err(|reason| refused("location", reason))?;
         if place.service == Service::Directory {
             return Self::at(&StoreSettings::default(), place);
         }
@@ -156,11 +156,11 @@ impl BackupStore {
     /// Whether a folder lies in this store, by its URL. It may be that of another cluster.
     #[must_use]
     pub fn has(&self, url: &str) -> bool {
-        Place::parse(url).is_ok_and(|place| self.bucket.place.has(&place))
+        StoreUrl::parse(url).is_ok_and(|place| self.bucket.place.has(&place))
     }
 
     /// Another location on the same service. Within one bucket the client is shared, because building one parses all CA roots.
-    fn sibling(&self, place: Place) -> Result<Self, StoreError> {
+    fn sibling(&self, place: StoreUrl) -> Result<Self, StoreError> {
         let Bucket { settings, place: own, connection } = &*self.bucket;
         if place.bucket == own.bucket {
             return Ok(Self::with(settings, place, Arc::clone(connection)));
@@ -169,13 +169,13 @@ impl BackupStore {
     }
 
     /// Fails if no client can be built now.
-    fn at(settings: &StoreSettings, place: Place) -> Result<Self, StoreError> {
+    fn at(settings: &StoreSettings, place: StoreUrl) -> Result<Self, StoreError> {
         let connection = Connection::new(settings, &place);
         connection.current().map_err(|reason| refused(&place.to_string(), reason))?;
         Ok(Self::with(settings, place, Arc::new(connection)))
     }
 
-    fn with(settings: &StoreSettings, place: Place, connection: Arc<Connection>) -> Self {
+    fn with(settings: &StoreSettings, place: StoreUrl, connection: Arc<Connection>) -> Self {
         let folder = place.folder.clone();
         Self { bucket: Arc::new(Bucket { settings: settings.clone(), place, connection }), folder }
     }
@@ -184,7 +184,7 @@ impl BackupStore {
 /// Whether one of two stores lies in the other, by their URLs. Text that is no such URL lies nowhere.
 #[must_use]
 pub fn overlap(one: &str, other: &str) -> bool {
-    match (Place::parse(one), Place::parse(other)) {
+    match (StoreUrl::parse(one), StoreUrl::parse(other)) {
         (Ok(one), Ok(other)) => one.has(&other) || other.has(&one),
         _ => false,
     }

@@ -15,23 +15,27 @@ use crate::cluster::expiry;
 use crate::cluster::membership::{join_plan, leave_plan, node_plan, replace_plan};
 use crate::cluster::message::{ControlMessage, ControlOperation, Refusal};
 use crate::cluster::tables::plan::Planner;
-use crate::cluster::tables::unsupported::UnbackedSettings;
+use crate::cluster::tables::unsupported::UnsupportedSettings;
 use crate::formats::FormatLevel;
 use crate::replication::RequestId;
 
 pub struct Control {
     cluster: Arc<Cluster>,
     archive: Arc<Archive>,
-    unbacked: UnbackedSettings,
+    unsupported_settings: UnsupportedSettings,
 }
 
 impl Control {
     pub(super) fn new(
         cluster: &Arc<Cluster>,
         archive: &Arc<Archive>,
-        unbacked: UnbackedSettings,
+        unsupported_settings: UnsupportedSettings,
     ) -> Arc<Self> {
-        Arc::new(Self { cluster: Arc::clone(cluster), archive: Arc::clone(archive), unbacked })
+        Arc::new(Self {
+            cluster: Arc::clone(cluster),
+            archive: Arc::clone(archive),
+            unsupported_settings,
+        })
     }
 
     /// Runs an operation as the leader of the meta group.
@@ -56,7 +60,7 @@ impl Control {
                     now_millis: self.cluster.now_millis(),
                     table_id: self.cluster.request_id(),
                     groups: &groups,
-                    unbacked: self.unbacked,
+                    unsupported_settings: self.unsupported_settings,
                     is_alone: self.cluster.is_alone(),
                     sizes: &sizes,
                     backups: unavailable.as_ref().map_or(Ok(()), Err),

@@ -111,7 +111,7 @@ impl Database {
         let health = rooms.add(Health::new(core, metrics.health));
         let scrubber = Scrubber::new(core, &health);
         let rollbacks = Rollbacks::new(core, &health, &scrubber);
-        let control = Control::new(core, &archive, options.unbacked);
+        let control = Control::new(core, &archive, options.unsupported_settings);
         let status = rooms.add(Arc::new(Status {
             cluster: Arc::clone(core),
             archive: Arc::clone(&archive),

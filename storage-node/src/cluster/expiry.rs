@@ -79,7 +79,7 @@ impl Expiry {
                         biased;
                         () = token.cancelled() => return,
                         result = scanned => if let Err(refusal) = result {
-                            tracing::debug!(table = table.row.name, ?refusal, "expiry goes on later");
+                            tracing::debug!(table = table.row.name, ?refusal, "expiry failed; will retry");
                         }
                     }
                 }

@@ -123,7 +123,7 @@ impl Reshaper {
                 ReshapeAsk::Measure => Ok(ReshapeAnswer::Measured(self.measures(&leader))),
                 ReshapeAsk::Prepare(name) => self.prepare_sources(&leader, name, deadline).await,
                 ReshapeAsk::HandOver(name) => self.end_sources(&leader, name, deadline).await,
-                ReshapeAsk::Withdraw(name) => self.tell_of_sources(&leader, name, deadline).await,
+                ReshapeAsk::Withdraw(name) => self.report_sources(&leader, name, deadline).await,
                 ReshapeAsk::Fill(name, parcel) => {
                     self.fill_copy(&leader, name, parcel, deadline).await
                 }

@@ -165,7 +165,7 @@ impl Scrubber {
                     self.distrust_damaged(scrub);
                 }
                 Err(problem) => {
-                    tracing::warn!(%problem, "the scrub goes on later");
+                    tracing::warn!(%problem, "a scrub step failed; will retry");
                     sleep(AGAIN_AFTER).await;
                 }
             }

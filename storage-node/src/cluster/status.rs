@@ -59,7 +59,7 @@ impl Status {
     pub fn remark(&self) -> Option<String> {
         // Without numbers: every change of the text is logged, and numbers change all the time.
         let name = &self.cluster.identity.name;
-        let text = || format!("the disk of storage node {name} is short of room for new data");
+        let text = || format!("the disk of storage node {name} is low on space for new data");
         self.cluster
             .disks
             .own

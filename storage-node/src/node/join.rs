@@ -280,7 +280,7 @@ impl Joining {
             random: Arc::clone(&self.seams.random),
             tasks: self.tasks.clone(),
             throttling: self.options.throttling,
-            unbacked: self.options.unbacked,
+            unsupported_settings: self.options.unsupported_settings,
             index_wait: self.options.index_wait,
             upkeep: self.options.upkeep,
             newest_level: self.options.newest_level,

@@ -11,7 +11,7 @@ use stator_kit::telemetry::LogFilterHandle;
 
 use super::backups::BackupPlace;
 use super::regions::Regions;
-use crate::cluster::{OwnAddress, UnbackedSettings, Upkeep};
+use crate::cluster::{OwnAddress, UnsupportedSettings, Upkeep};
 use crate::config::Peer;
 use crate::formats::FormatLevel;
 use crate::throttle::Throttling;
@@ -70,7 +70,7 @@ pub struct NodeOptions {
     /// The limits to which tables are held.
     pub throttling: Throttling,
     /// What the node does with settings that nothing stands behind.
-    pub unbacked: UnbackedSettings,
+    pub unsupported_settings: UnsupportedSettings,
     /// The longest time that a read of a global index waits for changes that were acknowledged before it.
     pub index_wait: Duration,
     /// Times of background work.

@@ -12,7 +12,7 @@ use serde_json::json;
 use stator_kit::clock::{SystemWallClock, WallClock};
 use stator_kit::rng::OsRandom;
 use stator_kit::telemetry::LogFilterHandle;
-use stator_storage_node::cluster::{UnbackedSettings, Upkeep};
+use stator_storage_node::cluster::{UnsupportedSettings, Upkeep};
 use stator_storage_node::config::Peer;
 use stator_storage_node::formats::FormatLevel;
 use stator_storage_node::node::{
@@ -74,7 +74,7 @@ impl Member {
             request_memory_bytes: None,
             read_leases: true,
             throttling: Throttling::Off,
-            unbacked: UnbackedSettings::Store,
+            unsupported_settings: UnsupportedSettings::Store,
             index_wait: Duration::ZERO,
             backups: BackupPlace::None,
             recovery_days: None,

@@ -14,7 +14,7 @@ use stator_kit::rng::OsRandom;
 use stator_kit::task::TaskOwner;
 use stator_kit::telemetry::LogFilterHandle;
 use stator_storage_node::cluster::message::{DataAnswer, DataRequest, decode, encode};
-use stator_storage_node::cluster::{UnbackedSettings, Upkeep};
+use stator_storage_node::cluster::{UnsupportedSettings, Upkeep};
 use stator_storage_node::config::Peer;
 use stator_storage_node::formats::FormatLevel;
 use stator_storage_node::node::{
@@ -50,7 +50,7 @@ pub(crate) fn dev_of_release(data_dir: PathBuf, newest: FormatLevel) -> NodeOpti
         request_memory_bytes: None,
         read_leases: true,
         throttling: Throttling::Off,
-        unbacked: UnbackedSettings::Store,
+        unsupported_settings: UnsupportedSettings::Store,
         index_wait: Duration::ZERO,
         backups: BackupPlace::None,
         recovery_days: None,
@@ -85,7 +85,7 @@ async fn of_next_release(cluster: &Cluster, at: usize) -> Node {
         rpc_listen: Some(loopback(process.rpc)),
         admin_listen: Some(loopback(process.admin)),
         ops_listen: Some(loopback(process.ops)),
-        unbacked: UnbackedSettings::Refuse,
+        unsupported_settings: UnsupportedSettings::Refuse,
         regions: Regions::Own,
         ..dev_of_release(cluster.data_dir(at), NEXT)
     };

@@ -17,7 +17,7 @@ use object_store::{
 use stator_kit::text;
 
 use super::options::{self, GOOGLE_KEY_FILES, Options};
-use super::place::{Place, Service};
+use super::place::{Service, StoreUrl};
 use super::redaction::Redaction;
 use super::refusal::explain_build;
 
@@ -50,7 +50,7 @@ impl fmt::Debug for StoreSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names: Vec<_> = self.options.iter().map(|(name, _)| options::shown(name)).collect();
         let url =
-            Place::parse(&self.url).map_or_else(|_| "invalid".to_owned(), |at| at.to_string());
+            StoreUrl::parse(&self.url).map_or_else(|_| "invalid".to_owned(), |at| at.to_string());
         f.debug_struct("StoreSettings")
             .field("url", &url)
             .field("options", &names)
@@ -119,7 +119,7 @@ impl Client {
 
 /// Makes a client. It connects with the first request.
 pub(super) fn connect(
-    place: &Place,
+    place: &StoreUrl,
     settings: &StoreSettings,
     secret: Option<&Secret>,
 ) -> Result<Client, String> {
@@ -222,7 +222,11 @@ fn retries() -> RetryConfig {
     RetryConfig { backoff, max_retries: RETRIES, retry_timeout: RETRY_TIME }
 }
 
-fn s3(place: &Place, mut options: Options, client: ClientOptions) -> object_store::Result<Client> {
+fn s3(
+    place: &StoreUrl,
+    mut options: Options,
+    client: ClientOptions,
+) -> object_store::Result<Client> {
     adapt_s3(&place.bucket, &mut options);
     let mut builder = AmazonS3Builder::new().with_client_options(client).with_retry(retries());
     for (name, value) in options {
@@ -232,7 +236,7 @@ fn s3(place: &Place, mut options: Options, client: ClientOptions) -> object_stor
 }
 
 fn google(
-    place: &Place,
+    place: &StoreUrl,
     mut options: Options,
     client: ClientOptions,
 ) -> object_store::Result<Client> {
@@ -246,7 +250,7 @@ fn google(
 }
 
 fn azure(
-    place: &Place,
+    place: &StoreUrl,
     mut options: Options,
     client: ClientOptions,
 ) -> object_store::Result<Client> {

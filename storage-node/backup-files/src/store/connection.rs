@@ -8,14 +8,14 @@ use stator_kit::task::blocking;
 use tokio::time::Instant;
 
 use super::connect::{Client, Secret, StoreSettings, connect, read_secret};
-use super::place::Place;
+use super::place::StoreUrl;
 
 /// How often the folder of a Secret is read again. Kubernetes itself needs up to a minute or two to renew it.
 const SECRET_INTERVAL: Duration = Duration::from_secs(15);
 
 pub(super) struct Connection {
     settings: StoreSettings,
-    place: Place,
+    place: StoreUrl,
     state: Mutex<State>,
 }
 
@@ -29,7 +29,7 @@ struct State {
 
 impl Connection {
     /// Blocks while it reads the Secret and the CA roots.
-    pub(super) fn new(settings: &StoreSettings, place: &Place) -> Self {
+    pub(super) fn new(settings: &StoreSettings, place: &StoreUrl) -> Self {
         let state = State { client: Err(String::new()), secret: None, read_at: Instant::now() };
         let connection =
             Self { settings: settings.clone(), place: place.clone(), state: Mutex::new(state) };

@@ -14,13 +14,13 @@ pub(super) enum Service {
 
 /// A bucket, a container or a directory, and a folder in it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct StoreUrl {
     pub service: Service,
     pub bucket: String,
     pub folder: String,
 }
 
-impl Place {
+impl StoreUrl {
     /// Reads the URL of a store.
     pub(super) fn parse(url: &str) -> Result<Self, String> {
         let url = url.trim();
@@ -71,7 +71,7 @@ impl Place {
 }
 
 /// As in a URL.
-impl fmt::Display for Place {
+impl fmt::Display for StoreUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scheme = match self.service {
             Service::S3 => "s3",
@@ -102,11 +102,11 @@ fn has_credentials(url: &str) -> bool {
         || url.contains("&sig=")
 }
 
-fn directory(url: &str, rest: &str) -> Result<Place, String> {
+fn directory(url: &str, rest: &str) -> Result<StoreUrl, String> {
     match unescaped(rest) {
         Some(path) if path.starts_with('/') => {
             let bucket = path.trim_end_matches('/').to_owned();
-            Ok(Place { service: Service::Directory, bucket, folder: String::new() })
+            Ok(StoreUrl { service: Service::Directory, bucket, folder: String::new() })
         }
         _ => Err(format!("{url}: the URL of a folder has three slashes, file:///folder")),
     }
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     fn check(url: &str, expected: Result<(Service, &str, &str), &str>) {
-        let found = Place::parse(url);
+        let found = StoreUrl::parse(url);
         let found = found.as_ref().map(|at| (at.service, &*at.bucket, &*at.folder));
         assert_eq!(found.map_err(|error| &**error), expected, "{url}");
     }
@@ -188,12 +188,12 @@ mod tests {
     #[test]
     fn another_bucket_of_a_directory_is_a_folder_in_it() {
         let check = |url: &str, expected: &str| {
-            let other = Place::parse(url).unwrap().other("exports", "/a/").unwrap();
+            let other = StoreUrl::parse(url).unwrap().other("exports", "/a/").unwrap();
             assert_eq!(other.to_string(), expected);
         };
         check("s3://bucket/prefix", "s3://exports/a");
         check("file:///mnt/backups", "file:///mnt/backups/exports/a");
-        let place = Place::parse("file:///mnt/backups").unwrap();
+        let place = StoreUrl::parse("file:///mnt/backups").unwrap();
         for odd in ["..", "", "a/b", ".hidden"] {
             assert!(place.other(odd, "").is_err(), "{odd:?}");
         }

@@ -35,20 +35,20 @@ pub(super) struct GroupLog {
 #[derive(Copy, Clone, Debug)]
 struct Slot {
     term: u64,
-    place: Place,
+    place: EntryLocation,
 }
 
 /// A [`Location`] in half of its size. A record is never empty, so a length of 0 marks an entry that is not yet in a
 /// segment.
 #[derive(Copy, Clone, Debug, Default, Eq, PartialEq)]
-struct Place {
+struct EntryLocation {
     segment: u32,
     offset: u32,
     length: u32,
     checksum: u32,
 }
 
-impl Place {
+impl EntryLocation {
     /// # Errors
     /// More than 2^32 segments, or a segment of more than 4 GiB.
     fn of(location: Location) -> io::Result<Self> {
@@ -80,7 +80,7 @@ impl GroupLog {
     /// A log as recovery found it.
     ///
     /// # Errors
-    /// An entry in a place beyond the bounds of [`Place`].
+    /// An entry in a place beyond the bounds of [`EntryLocation`].
     pub(super) fn recovered(
         vote: Option<Vote>,
         purged: Option<LogPosition>,
@@ -88,7 +88,7 @@ impl GroupLog {
         entries: impl Iterator<Item = (u64, Location)>,
     ) -> io::Result<Self> {
         let slots = entries.map(|(term, location)| {
-            let place = Place::of(location)?;
+            let place = EntryLocation::of(location)?;
             Ok(Slot { term, place })
         });
         let slots = slots.collect::<io::Result<_>>()?;
@@ -159,7 +159,7 @@ impl GroupLog {
             )));
         }
         self.cached_bytes += entry.payload.size_bytes();
-        self.slots.push_back(Slot { term: entry.position.term, place: Place::default() });
+        self.slots.push_back(Slot { term: entry.position.term, place: EntryLocation::default() });
         self.cached.push_back(entry.payload.clone());
         Ok(())
     }
@@ -197,13 +197,13 @@ impl GroupLog {
     /// Notes where an entry was written, unless it was replaced or purged meanwhile, and drops old payloads from memory.
     ///
     /// # Errors
-    /// A place beyond the bounds of [`Place`].
+    /// A place beyond the bounds of [`EntryLocation`].
     pub(super) fn written(&mut self, position: LogPosition, location: Location) -> io::Result<()> {
         let slot = self.slot_number(position.log_index).and_then(|at| self.slots.get_mut(at));
         if let Some(slot) = slot
             && slot.term == position.term
         {
-            slot.place = Place::of(location)?;
+            slot.place = EntryLocation::of(location)?;
         }
         while self.cached_bytes > CACHE_SIZE_BYTES {
             let oldest = self.slots.get(self.uncached());

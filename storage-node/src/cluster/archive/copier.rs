@@ -109,7 +109,7 @@ impl<'a> Copier<'a> {
     }
 
     /// Makes the copy, and keeps the result as long as somebody asks.
-    pub(super) async fn see_through(&mut self) {
+    pub(super) async fn run_to_completion(&mut self) {
         let (token, copying) = (self.archive.cluster.tasks.token(), self.copying);
         let made = tokio::select! {
             biased;
@@ -119,7 +119,7 @@ impl<'a> Copier<'a> {
         };
         let has_failed = match made {
             Ok(answer) => {
-                copying.tell(answer);
+                copying.report_progress(answer);
                 false
             }
             Err(stop) => {
@@ -131,7 +131,7 @@ impl<'a> Copier<'a> {
                 };
                 let table = &self.table.row.name;
                 tracing::warn!(table, reason = ?answer, "a partition was not copied");
-                copying.tell(answer);
+                copying.report_progress(answer);
                 true
             }
         };
@@ -179,7 +179,7 @@ impl<'a> Copier<'a> {
         let items = held.await.map_err(|_| Stop::Abandoned)?;
         let ended = self.readable()?.local.replica.next_hlc().0;
         self.held = Some(CopyPeriod { from, began: began.0, ended });
-        self.tell();
+        self.report_progress();
         Ok(if faults::has(Fault::NothingHeld) { self.live() } else { Items::Held(items) })
     }
 
@@ -216,7 +216,7 @@ impl<'a> Copier<'a> {
                 self.items += file.entry.items;
                 self.bytes += made.size_bytes;
                 self.files.push(file.entry);
-                self.tell();
+                self.report_progress();
             }
             if !made.has_more {
                 break;
@@ -236,9 +236,9 @@ impl<'a> Copier<'a> {
     }
 
     /// Tells whoever asks how far the copy is.
-    fn tell(&self) {
+    fn report_progress(&self) {
         let (items, bytes, held) = (self.items, self.bytes, self.held);
-        self.copying.tell(CopyAnswer::Running { items, bytes, held });
+        self.copying.report_progress(CopyAnswer::Running { items, bytes, held });
     }
 
     /// The keys of the partition's items.
@@ -275,7 +275,7 @@ impl<'a> Copier<'a> {
                     let epoch = self.partition.epoch;
                     return Ok((ChangePosition { epoch, log_index, number: u16::MAX }, closed));
                 }
-                Err(refusal) => tracing::debug!(?refusal, "a copy begins later"),
+                Err(refusal) => tracing::debug!(?refusal, "cannot start a copy; will retry"),
             }
             sleep(RETRY_AFTER).await;
         }

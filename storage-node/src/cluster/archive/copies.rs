@@ -100,7 +100,7 @@ impl Copying {
         }
     }
 
-    pub(in crate::cluster) fn tell(&self, progress: CopyAnswer) {
+    pub(in crate::cluster) fn report_progress(&self, progress: CopyAnswer) {
         self.progress.send_replace(progress);
     }
 
@@ -130,7 +130,7 @@ mod tests {
         let copies = Copies::default();
         let Entered::First(first) = copies.enter((1, 7), 3) else { panic!("it is new") };
         let Entered::Known(same) = copies.enter((1, 7), 3) else { panic!("it has begun") };
-        first.tell(CopyAnswer::Failed("full".to_owned()));
+        first.report_progress(CopyAnswer::Failed("full".to_owned()));
         let answer = same.answer(false, Instant::now() + WANTED_FOR).await;
         assert_eq!(answer, CopyAnswer::Failed("full".to_owned()));
         let Entered::First(second) = copies.enter((1, 7), 4) else { panic!("a new term") };

@@ -112,7 +112,7 @@ impl Archive {
                 self.cluster.tasks.spawn("copy partition", async move {
                     let mut copier =
                         Copier::new(&archive, &made, &table, &partition, folder, holds);
-                    copier.see_through().await;
+                    copier.run_to_completion().await;
                     archive.copies.forget(&made);
                 });
                 copying

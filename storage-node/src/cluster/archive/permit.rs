@@ -177,7 +177,7 @@ impl Archive {
         if !self.leader_marks().await.unwrap_or(true) {
             let needed = FormatLevel::HISTORIES;
             return Err(ApiError::validation(format!(
-                "The leader of the catalog runs a release that does not know format level {needed}"
+                "The leader of the meta group runs a release that does not know format level {needed}"
             )));
         }
         Ok(self.cluster.route(&StoreMessage { request, deadline_millis: 0 }, deadline).await?)

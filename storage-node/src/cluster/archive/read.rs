@@ -25,7 +25,7 @@ const FILE_RECORDS_MAX: usize = 16_384;
 
 /// A partition with records for the archive.
 #[derive(Debug, Clone)]
-pub(super) struct Place {
+pub(super) struct PendingPartition {
     pub(super) partition: PartitionRow,
     /// Of the table.
     pub(super) storage_id: u64,
@@ -70,7 +70,7 @@ impl Count {
     }
 }
 
-impl Place {
+impl PendingPartition {
     /// The last record that was removed. All others lie behind it.
     pub(super) fn position(&self) -> ChangePosition {
         self.row.map_or_else(ChangePosition::default, |row| row.position)
@@ -92,7 +92,7 @@ impl Place {
 #[derive(Debug, Default)]
 pub(super) struct Survey {
     pub(super) archived: ArchivedRow,
-    pub(super) places: Vec<Place>,
+    pub(super) places: Vec<PendingPartition>,
     /// Whether some records up to the survey's log index belong into the store.
     pub(super) has_records: bool,
 }
@@ -117,7 +117,7 @@ pub(super) fn survey(
             continue;
         }
         let position = state.get(Keyspace::Changes, &reader_key(partition_id, READER))?;
-        let place = Place {
+        let place = PendingPartition {
             partition: row.partition(group.0, partition_id),
             storage_id: row.storage_id,
             reader,
@@ -188,7 +188,7 @@ pub(super) struct Part {
 }
 
 impl Part {
-    pub(super) fn of(place: &Place, upto: u64) -> Self {
+    pub(super) fn of(place: &PendingPartition, upto: u64) -> Self {
         let PartitionRow { partition_id, epoch, .. } = place.partition;
         Self { partition_id, epoch, after: place.position(), upto }
     }

@@ -80,7 +80,7 @@ impl Archive {
                     () = token.cancelled() => return,
                     ended = self.archive_as_leader(leader) => {
                         if let Err(refusal) = ended {
-                            tracing::debug!(%group, ?refusal, "the archive goes on later");
+                            tracing::debug!(%group, ?refusal, "archiving failed; will retry");
                         }
                     }
                 }

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Archive;
 use super::permit::Permit;
-use super::read::{Batch, Count, Part, Place, survey};
+use super::read::{Batch, Count, Part, PendingPartition, survey};
 use super::rows::{ArchivedRow, PositionRow, READER};
 use super::uploads::Waiting;
 use crate::backup_files::manifest::{GroupManifest, PartitionMark};
@@ -21,7 +21,7 @@ use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::group::changes::Changes;
 use crate::cluster::group::close::Closing;
 use crate::cluster::group::guard::Known;
-use crate::cluster::group::leader::{Entry, Leader, Place as EntryPlace, Unconfirmed};
+use crate::cluster::group::leader::{Entry, Leader, LogTarget, Unconfirmed};
 use crate::cluster::group::state::archived_key;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::archive::{Gap, GroupProgress};
@@ -68,7 +68,7 @@ struct Removals {
 
 /// The work on one partition.
 struct Job {
-    place: Place,
+    place: PendingPartition,
     count: Count,
     is_done: bool,
 }
@@ -106,7 +106,7 @@ impl<'a> Work<'a> {
         let (id, left) = (leader.local.replica.id(), left.clone());
         let found = read(archive, move |engine| survey(engine, id, &left, upto)).await?;
         drop(settled);
-        let job = |place: Place| {
+        let job = |place: PendingPartition| {
             let known = counts.get(&place.partition.partition_id);
             Job { count: Count::behind(place.position(), known), place, is_done: false }
         };
@@ -142,7 +142,7 @@ impl<'a> Work<'a> {
         self.tables.len() == wanted.len()
     }
 
-    fn archived_places(&self) -> impl Iterator<Item = &Place> {
+    fn archived_places(&self) -> impl Iterator<Item = &PendingPartition> {
         self.jobs.iter().map(|job| &job.place).filter(|place| place.reader.is_some())
     }
 
@@ -315,7 +315,7 @@ impl<'a> Work<'a> {
     async fn log(&self, removals: Removals) -> Result<(), Refusal> {
         let (writes, held) = self.hold(removals).await?;
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let entry = Entry::new(EntryPlace::GROUP, Changes::of_rows(writes, Vec::new()));
+        let entry = Entry::new(LogTarget::GROUP, Changes::of_rows(writes, Vec::new()));
         self.leader.log(entry, Unconfirmed::new(()), held, deadline).await
     }
 
@@ -361,7 +361,7 @@ impl<'a> Work<'a> {
                 table,
                 partition = place.partition.partition_id,
                 after = %Hlc(after),
-                "too many changes wait for the backup store: they are dropped, and recovery begins anew when it is back"
+                "too many changes wait for the backup store: they are dropped, and the recovery window restarts when it is back"
             );
         }
     }

@@ -46,13 +46,13 @@ impl BackupsUnavailable {
         let (cause, remedy, outlook) = match fault {
             StoreFaultRow::Missing { .. } => (
                 STORE_LACKS_FILES,
-                "Changes wait on the nodes. Mount or repair the store. If its files are gone for good, run `storage-node backup-store \
-                 begin-history`; the cluster does that by itself after an hour at the latest",
+                "Changes wait on the nodes. Mount or repair the store. If its files are permanently lost, run `storage-node backup-store \
+                 begin-history`; the cluster does that automatically within an hour",
                 Outlook::Passing,
             ),
             StoreFaultRow::OtherWriter => (
                 OTHER_WRITER,
-                "This cluster goes on in a history of its own once it has format level 3: run `storage-node raise-formats`",
+                "This cluster continues in a history of its own once it has format level 3: run `storage-node raise-formats`",
                 Outlook::Passing,
             ),
         };

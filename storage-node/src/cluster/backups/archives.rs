@@ -15,7 +15,7 @@ use super::describe::table_uuid;
 use super::driver::Done;
 use super::due::{archive_is_as_needed, lacks_default, settings_hash};
 use super::lineage::last_marks;
-use super::retry::{Later, Obstacle};
+use super::retry::{JobError, RetryLater};
 use crate::backup_files::manifest::{TableManifest, write};
 use crate::backup_files::names;
 use crate::cluster::catalog::rows::{
@@ -42,7 +42,7 @@ impl Backups {
     pub(super) async fn change_for_backups(
         &self,
         plan: impl FnOnce(&CatalogState, &mut CountersRow) -> Change + Send,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), JobError> {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         let plan = |state: &CatalogState, counters: &mut CountersRow| -> Result<Change, ApiError> {
             Ok(plan(state, counters))
@@ -56,7 +56,7 @@ impl Backups {
         &self,
         table_id: u128,
         change: impl FnOnce(&mut ArchiveRow) + Send,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), JobError> {
         self.change_for_backups(|state, _| {
             let Some(held) = state.archives.get(&table_id) else { return Change::default() };
             let mut row = (**held).clone();
@@ -70,7 +70,7 @@ impl Backups {
     }
 
     /// Begins an archive or a new span of it, or ends it.
-    pub(super) async fn switch_archive(&self, table_id: u128) -> Result<Done, Later> {
+    pub(super) async fn switch_archive(&self, table_id: u128) -> Result<Done, RetryLater> {
         let now = self.cluster.now_millis();
         let switched = self.change_for_backups(|state, counters| {
             switched(state, table_id, now, counters.version + 1).unwrap_or_default()
@@ -83,7 +83,7 @@ impl Backups {
     ///
     /// The write may happen without being noted. If the settings then changed back, the old hash would vouch for a file with other
     /// groups, and a partition could move to a group for which no restore waits.
-    async fn doubt_settings(&self, table_id: u128) -> Result<(), Obstacle> {
+    async fn invalidate_settings(&self, table_id: u128) -> Result<(), JobError> {
         let state = self.cluster.catalog.current();
         let Some(table) = state.table_by_id(table_id) else { return Ok(()) };
         let hash = settings_hash(table, &state);
@@ -98,8 +98,8 @@ impl Backups {
     }
 
     /// Writes the table's settings beside its archive, for a time when there is no catalog.
-    pub(super) async fn tell_settings(&self, table_id: u128) -> Result<Done, Later> {
-        self.doubt_settings(table_id).await?;
+    pub(super) async fn write_settings_file(&self, table_id: u128) -> Result<Done, RetryLater> {
+        self.invalidate_settings(table_id).await?;
         let state = self.cluster.catalog.current();
         let found = (state.table_by_id(table_id), state.archives.get(&table_id));
         let (Some(table), Some(archive)) = found else { return Ok(Done::default()) };
@@ -107,13 +107,13 @@ impl Backups {
         let outdated = |span: &&SpanRow| span.removed_millis.is_none() && span.told == 0;
         let outdated: Vec<SpanRow> = archive.spans.iter().filter(outdated).cloned().collect();
         let groups = table.groups_for_store();
-        self.await_new_group(table).await.map_err(Obstacle::from)?;
+        self.await_new_group(table).await.map_err(JobError::from)?;
         for span in &outdated {
             let folder = names::span(&table_uuid(table_id), span.began_millis);
             let partitions = match span.ended {
                 Some(_) => {
-                    let store = self.archive.standing_permit().await.map_err(Obstacle::from)?.store;
-                    last_marks(&store, &folder).await.map_err(Obstacle::from)?
+                    let store = self.archive.standing_permit().await.map_err(JobError::from)?.store;
+                    last_marks(&store, &folder).await.map_err(JobError::from)?
                 }
                 None => Vec::new(),
             };
@@ -128,7 +128,7 @@ impl Backups {
             self.archive
                 .put_in_span(span.began_millis, &path, write(&manifest))
                 .await
-                .map_err(Obstacle::from)?;
+                .map_err(JobError::from)?;
         }
         let told: BTreeMap<u64, Option<u64>> =
             outdated.iter().map(|span| (span.began_millis, span.ended)).collect();
@@ -145,7 +145,7 @@ impl Backups {
     }
 
     /// Ends the spans that have lost changes.
-    pub(super) async fn find_gaps(&self) -> Result<Done, Later> {
+    pub(super) async fn find_gaps(&self) -> Result<Done, RetryLater> {
         let state = self.cluster.catalog.current();
         let mut gaps = Vec::new();
         for group in state.archived_groups() {
@@ -182,7 +182,7 @@ impl Backups {
         &self,
         state: &CatalogState,
         is_chosen: impl Fn(&Table, &SpanRow) -> bool,
-    ) -> Result<SpanEnds, Obstacle> {
+    ) -> Result<SpanEnds, JobError> {
         let spans = state.tables.values().filter_map(|table| {
             let span = state.archives.get(&table.row.table_id)?.open_span()?;
             is_chosen(table, span).then_some((table, span))
@@ -209,7 +209,7 @@ impl Backups {
     }
 
     /// Switches recovery on for tables that never set it.
-    pub(super) async fn apply_default_recovery(&self) -> Result<Done, Later> {
+    pub(super) async fn apply_default_recovery(&self) -> Result<Done, RetryLater> {
         let (now, default) = (self.cluster.now_millis(), self.recovery_days);
         let applied = self.change_for_backups(|state, _| {
             let lacking =

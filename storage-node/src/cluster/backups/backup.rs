@@ -26,7 +26,7 @@ use super::Backups;
 use super::copying::TableCopy;
 use super::driver::Done;
 use super::recovery::copy_job;
-use super::retry::{Failure, Later, Obstacle, Patience, persist};
+use super::retry::{Failure, JobError, RetryBudget, RetryLater, retry};
 use crate::backup_files::check::{self, Depth};
 use crate::backup_files::manifest::BackupManifest;
 use crate::backup_files::{BackupStore, names};
@@ -62,7 +62,7 @@ pub(super) fn job_of(id: BackupIdRow, span_millis: u64) -> u128 {
 
 impl Backups {
     /// Makes a backup. If that is impossible, the backup is removed, and its row says why.
-    pub(super) async fn make_backup(&self, id: BackupIdRow) -> Result<Done, Later> {
+    pub(super) async fn make_backup(&self, id: BackupIdRow) -> Result<Done, RetryLater> {
         let state = self.cluster.catalog.current();
         let Some(row) = state.backups.get(&id) else { return Ok(Done::default()) };
         let history = state.history_number();
@@ -106,7 +106,7 @@ impl Backups {
     }
 
     /// Notes where the files will be, if the backup was requested in an earlier history.
-    async fn move_to_history(&self, id: BackupIdRow, history: u32) -> Result<(), Obstacle> {
+    async fn move_to_history(&self, id: BackupIdRow, history: u32) -> Result<(), JobError> {
         let subject = SubjectRow::Backup(id);
         if self.cluster.catalog.current().is_in_present_history(subject) {
             return Ok(());
@@ -122,12 +122,12 @@ impl Backups {
         let attempt = |takes_copy| async move {
             let made = async {
                 let counted = Box::pin(self.try_backup(row, history, takes_copy)).await?;
-                let store = persist(|| self.archive.permit_in(history)).await?.store;
-                persist(|| check::backup(&store, path, Depth::Contents)).await.map(|()| counted)
+                let store = retry(|| self.archive.permit_in(history)).await?.store;
+                retry(|| check::backup(&store, path, Depth::Contents)).await.map(|()| counted)
             };
             let made = made.await;
             if made.is_err() {
-                persist(|| async {
+                retry(|| async {
                     self.archive.permit_in(history).await?.store.delete_folder(path).await
                 })
                 .await?;
@@ -154,15 +154,15 @@ impl Backups {
         takes_copy: bool,
     ) -> Result<Counted, Failure> {
         let record = row.record().map_err(|error| Failure(error.to_string()))?;
-        let store = &persist(|| self.archive.permit_in(history)).await?.store;
+        let store = &retry(|| self.archive.permit_in(history)).await?.store;
         let path = names::backup(&JobId::from(row.id).to_string());
-        if let Some(manifest) = persist(|| find_manifest(store, &path)).await? {
+        if let Some(manifest) = retry(|| find_manifest(store, &path)).await? {
             return Ok(finish(self, history, &path, &manifest).await?.into());
         }
         let (mut copy, cut) = match self.copy_held(row, store, &path).await? {
             Some(copied) => copied,
             None => {
-                persist(|| self.change_recording(row.id, RecordingRow::Throughout)).await?;
+                retry(|| self.change_recording(row.id, RecordingRow::Throughout)).await?;
                 self.copy_live(row, store, &path, takes_copy).await?
             }
         };
@@ -203,7 +203,7 @@ impl Backups {
                 // Such a copy may be old. The changes behind it have to reach the table's last write.
                 Some(copy) => {
                     let groups = Vec::from_iter(table.groups_for_store());
-                    (Some(copy), persist(|| self.archive.stamp_after_writes(&groups)).await?)
+                    (Some(copy), retry(|| self.archive.stamp_after_writes(&groups)).await?)
                 }
                 None => {
                     let (items, job) = (names::within(path, "items"), job_of(row.id, span_millis));
@@ -233,7 +233,7 @@ impl Backups {
         lost: Option<u64>,
     ) -> Result<(Arc<Table>, u64), Failure> {
         let mut versions = self.cluster.catalog.versions();
-        let mut patience = Patience::new();
+        let mut retry_budget = RetryBudget::new();
         loop {
             let state = self.cluster.catalog.current();
             let table = state.table_by_id(row.table_id);
@@ -253,7 +253,7 @@ impl Backups {
                 let unavailable = self.archive.store_state.unavailable().map(|why| why.reason);
                 let reason = unavailable
                     .unwrap_or_else(|| "the table's partitions do not answer".to_owned());
-                patience.wait(Obstacle::Passing(reason)).await?;
+                retry_budget.wait(JobError::Transient(reason)).await?;
             }
         }
     }
@@ -263,7 +263,7 @@ impl Backups {
         &self,
         id: BackupIdRow,
         recording: RecordingRow,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), JobError> {
         self.change_for_backups(|state, _| {
             let held = state
                 .backups
@@ -283,7 +283,7 @@ impl Backups {
         from: &BackupStateRow,
         to: BackupStateRow,
         counted: Option<Counted>,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), JobError> {
         self.change_for_backups(|state, _| {
             let held = state.backups.get(&id).filter(|row| row.state == *from);
             let Some(held) = held else { return Change::default() };

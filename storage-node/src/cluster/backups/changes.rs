@@ -1,6 +1,6 @@
 //! Finding files of changes in the store.
 
-use crate::backup_files::names::{ChangeFile, Place};
+use crate::backup_files::names::{ChangeFile, PositionText};
 use crate::backup_files::select::{MissingChanges, between, complete};
 use crate::backup_files::{BackupStore, FileEntry, StoreError};
 use crate::table::change_log::ChangePosition;
@@ -86,7 +86,7 @@ pub(super) async fn size_behind(
     place: ChangePosition,
 ) -> Result<u64, StoreError> {
     let mut size_bytes = 0;
-    for_each_file(store, folder, format!("{folder}/{}", Place(place)), |files| {
+    for_each_file(store, folder, format!("{folder}/{}", PositionText(place)), |files| {
         size_bytes += files.iter().map(|file| file.entry.size_bytes).sum::<u64>();
         true
     })

@@ -18,7 +18,7 @@ pub(super) use self::span::SpanFiles;
 use super::Backups;
 use super::driver::Done;
 use super::restore_cluster::TablesManifest;
-use super::retry::{Later, Obstacle};
+use super::retry::{JobError, RetryLater};
 use super::source::{GroupFiles, unless_damaged};
 use super::store_work::CheckTimes;
 use crate::backup_files::check::{self, Depth};
@@ -53,7 +53,7 @@ struct Pass {
 
 impl Backups {
     /// Runs until the driver stops it, which it also does while the store lacks the cluster's files.
-    pub(super) async fn check_store(&self) -> Result<Done, Later> {
+    pub(super) async fn check_store(&self) -> Result<Done, RetryLater> {
         let (work, timing) = (&self.store_work, self.timing);
         let (mut pass, mut next_pass_at) = (None::<Pass>, Instant::now());
         let mut growth = Growth::default();
@@ -102,7 +102,10 @@ impl Backups {
             return true;
         }
         if let Err(obstacle) = self.renew_shared_files().await {
-            tracing::warn!(reason = Later::from(obstacle).0, "the backup store is checked later");
+            tracing::warn!(
+                reason = RetryLater::from(obstacle).0,
+                "the backup store is checked later"
+            );
             return false;
         }
         pass.left = self.check_subjects(std::mem::take(&mut pass.left), pass.depth).await;
@@ -110,7 +113,7 @@ impl Backups {
     }
 
     /// Rewrites the files that the cluster can derive from its own state: those of the groups, `cluster.json` and `tables.json`.
-    async fn renew_shared_files(&self) -> Result<(), Obstacle> {
+    async fn renew_shared_files(&self) -> Result<(), JobError> {
         let state = self.cluster.catalog.current();
         if state.store_fault() == Some(StoreFaultRow::OtherWriter) {
             return Ok(());
@@ -120,7 +123,9 @@ impl Backups {
             permit.store.put("cluster.json", write(&self.own_manifest())).await?;
         }
         if is_lost(load::<TablesManifest>(&permit.store, TABLE_LIST).await)? {
-            self.list_tables_in_store().await.map_err(|Later(reason)| Obstacle::Passing(reason))?;
+            self.list_tables_in_store()
+                .await
+                .map_err(|RetryLater(reason)| JobError::Transient(reason))?;
         }
         if let Err(problem) = self.renew_second_store().await {
             // The first store is checked all the same.
@@ -140,7 +145,7 @@ impl Backups {
         let groups = &GroupFiles::default();
         let checks = subjects.into_iter().map(|subject| async move {
             let problem = Box::pin(self.check_subject(subject, depth, groups)).await.err()?;
-            Some((subject, Later::from(problem).0))
+            Some((subject, RetryLater::from(problem).0))
         });
         let checks = futures::stream::iter(checks).buffer_unordered(SUBJECTS_AT_ONCE);
         let failed: Vec<_> = checks.filter_map(std::future::ready).collect().await;
@@ -155,7 +160,7 @@ impl Backups {
         subject: SubjectRow,
         depth: Depth,
         groups: &GroupFiles,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), JobError> {
         let state = self.cluster.catalog.current();
         let known = state.files.get(&subject).and_then(|row| row.defect.as_ref());
         let depth =
@@ -186,7 +191,7 @@ impl Backups {
         subject: SubjectRow,
         depth: Depth,
         groups: &GroupFiles,
-    ) -> Result<Option<DefectRow>, Obstacle> {
+    ) -> Result<Option<DefectRow>, JobError> {
         let state = self.cluster.catalog.current();
         let store = self.archive.store_of(&state, subject)?;
         let defect = match subject {
@@ -209,7 +214,7 @@ impl Backups {
         subject: SubjectRow,
         checked_in: u32,
         defect: Option<DefectRow>,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), JobError> {
         let plan = |state: &CatalogState| finding(state, subject, checked_in, defect.clone());
         let state = self.cluster.catalog.current();
         let Some(row) = plan(&state) else { return Ok(()) };
@@ -231,7 +236,7 @@ impl Backups {
     }
 
     /// Removes the rows about backups and spans that a node of release 0.2 has removed.
-    async fn forget_stale_findings(&self) -> Result<(), Obstacle> {
+    async fn forget_stale_findings(&self) -> Result<(), JobError> {
         let stale = |state: &CatalogState| -> Vec<_> {
             let stale = state.files.keys().filter(|subject| !state.has_subject(**subject));
             stale.take(1_000).map(|subject| (files_key(*subject), None)).collect()
@@ -245,11 +250,11 @@ impl Backups {
 
 /// Distinguishes missing or damaged files from an unavailable store.
 pub(super) fn damage<T>(
-    checked: Result<T, impl Into<Obstacle>>,
-) -> Result<Option<String>, Obstacle> {
+    checked: Result<T, impl Into<JobError>>,
+) -> Result<Option<String>, JobError> {
     match checked.map_err(Into::into) {
         Ok(_) => Ok(None),
-        Err(Obstacle::Final(reason)) => Ok(Some(reason)),
+        Err(JobError::Permanent(reason)) => Ok(Some(reason)),
         Err(passing) => Err(passing),
     }
 }

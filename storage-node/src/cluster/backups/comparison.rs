@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::Backups;
 use super::driver::Done;
-use super::retry::{Failure, Later, Obstacle, Patience};
+use super::retry::{Failure, JobError, RetryBudget, RetryLater};
 use crate::cluster::catalog::rows::{
     ComparisonRow, ContentsRow, CountersRow, JobRow, JobStateRow, PartitionRow, Row as _, job_key,
 };
@@ -55,7 +55,7 @@ impl Backups {
                 .route(&CompareMessage { job: job.id, deadline_millis: 0 }, deadline)
                 .await?;
         }
-        Ok(Some(told(table_name, job, compare)))
+        Ok(Some(restored_response(table_name, job, compare)))
     }
 
     /// Notes that somebody wants the comparison, as the leader of the meta group.
@@ -72,7 +72,7 @@ impl Backups {
     }
 
     /// Counts what a restored table has.
-    pub(super) async fn compare_restored(&self, id: u128) -> Result<Done, Later> {
+    pub(super) async fn compare_restored(&self, id: u128) -> Result<Done, RetryLater> {
         let state = self.cluster.catalog.current();
         let found = state.table_by_id(id).zip(state.jobs.get(&id));
         let found = found.filter(|(table, _)| !table.row.is_handing_over());
@@ -109,7 +109,7 @@ impl Backups {
             after: None,
             deadline_millis: 0,
         };
-        let (mut contents, mut patience) = (ContentsRow::default(), Patience::new());
+        let (mut contents, mut retry_budget) = (ContentsRow::default(), RetryBudget::new());
         loop {
             let obstacle =
                 match self.cluster.route(&message, Instant::now() + REQUEST_TIMEOUT).await {
@@ -119,13 +119,13 @@ impl Backups {
                             return Ok(contents);
                         }
                         message.after = next;
-                        patience.renew();
+                        retry_budget.renew();
                         continue;
                     }
-                    Err(RouteError::Stale) => Obstacle::Final("the table is gone".to_owned()),
-                    Err(RouteError::Api(error)) => Obstacle::Passing(error.to_string()),
+                    Err(RouteError::Stale) => JobError::Permanent("the table is gone".to_owned()),
+                    Err(RouteError::Api(error)) => JobError::Transient(error.to_string()),
                 };
-            patience.wait(obstacle).await?;
+            retry_budget.wait(obstacle).await?;
         }
     }
 
@@ -190,7 +190,7 @@ fn comparison(job: &JobRow) -> Option<ComparisonRow> {
     }
 }
 
-fn told(table_name: &str, job: &JobRow, compare: bool) -> RestoredResponse {
+fn restored_response(table_name: &str, job: &JobRow, compare: bool) -> RestoredResponse {
     let contents = |contents: ContentsRow| TableContents {
         items: contents.items,
         size_bytes: contents.size_bytes,

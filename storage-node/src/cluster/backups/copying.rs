@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::Backups;
-use super::retry::{Failure, Patience};
+use super::retry::{Failure, RetryBudget};
 use crate::backup_files::manifest::PartitionFiles;
 use crate::cluster::archive::{CopyPartition, CopyProgress, PartitionCopy};
 use crate::cluster::catalog::Table;
@@ -118,7 +118,7 @@ impl Backups {
     ) -> Result<(u64, PartitionCopy), Option<Failure>> {
         let id = partition.partition_id;
         let is_held = |period| all_held.is_none_or(|held| held.note(id, period));
-        let mut patience = Patience::new();
+        let mut retry_budget = RetryBudget::new();
         let mut copied = 0;
         loop {
             let deadline = Instant::now() + REQUEST_TIMEOUT;
@@ -132,12 +132,12 @@ impl Backups {
                     copy.knows_period = held.is_some();
                     // A copy that waits for its turn has nothing yet, maybe for hours.
                     if bytes != copied || bytes == 0 {
-                        patience.renew();
+                        retry_budget.renew();
                     }
                     copied = bytes;
                 }
                 Ok(CopyProgress::Failed(reason)) => return Err(Some(Failure(reason))),
-                Err(refusal) => patience.wait(refusal).await.map_err(Some)?,
+                Err(refusal) => retry_budget.wait(refusal).await.map_err(Some)?,
             }
         }
     }

@@ -21,7 +21,7 @@ use super::Backups;
 use super::due::copies::uncopied_since;
 use super::due::{Memory, Terms, Work, due};
 use super::restore_cluster::TablesManifest;
-use super::retry::Later;
+use super::retry::RetryLater;
 use super::store_work::CheckTimes;
 use super::transfers::due::TRANSFERS;
 use crate::cluster::catalog::CatalogState;
@@ -217,7 +217,7 @@ impl Driver {
 
     fn start(&mut self, backups: &Arc<Backups>, work: Work) {
         if work == Work::ListTables {
-            self.memory.doubt_listed();
+            self.memory.invalidate_table_list();
         }
         let stop = backups.cluster.tasks.token().child_token();
         let (node, stopped) = (Arc::clone(backups), stop.clone());
@@ -258,9 +258,9 @@ impl Backups {
         if self.cluster.barrier(deadline).await.is_err() || !self.cluster.leads_meta() {
             return Done::for_now(RETRY_AFTER);
         }
-        let done: BoxFuture<'_, Result<Done, Later>> = match work {
+        let done: BoxFuture<'_, Result<Done, RetryLater>> = match work {
             Work::SwitchArchive(table_id) => Box::pin(self.switch_archive(table_id)),
-            Work::TellSettings(table_id) => Box::pin(self.tell_settings(table_id)),
+            Work::TellSettings(table_id) => Box::pin(self.write_settings_file(table_id)),
             Work::CopyTable(table_id) => Box::pin(self.copy_for_recovery(table_id)),
             Work::RemoveSpan(table_id, began) => Box::pin(self.remove_span(table_id, began)),
             Work::ForgetArchive(table_id) => Box::pin(self.forget_archive(table_id)),
@@ -282,8 +282,8 @@ impl Backups {
             Work::CheckStore => Box::pin(self.check_store()),
             Work::CompareStores => Box::pin(async { Ok(self.compare_backup_stores().await) }),
         };
-        done.await.unwrap_or_else(|Later(reason)| {
-            tracing::warn!(?work, reason, "work for backups goes on later");
+        done.await.unwrap_or_else(|RetryLater(reason)| {
+            tracing::warn!(?work, reason, "a backup job failed; will retry");
             Done::for_now(RETRY_AFTER)
         })
     }

@@ -139,7 +139,7 @@ impl Memory {
     }
 
     /// Call this before the names are written again. A write that fails or is stopped may have replaced them all the same.
-    pub(super) fn doubt_listed(&mut self) {
+    pub(super) fn invalidate_table_list(&mut self) {
         (self.listed, self.listed_version) = (None, 0);
     }
 

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::Backups;
 use super::driver::Done;
-use super::retry::{Later, Obstacle};
+use super::retry::{JobError, RetryLater};
 use super::store_work::Demand;
 use crate::backup_files::claim::claim;
 use crate::backup_files::writers::{self, Marker, Sighting};
@@ -35,7 +35,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 impl Backups {
     /// Runs until the driver stops it.
-    pub(super) async fn keep_history(&self) -> Result<Done, Later> {
+    pub(super) async fn keep_history(&self) -> Result<Done, RetryLater> {
         let work = &self.store_work;
         let mut look_at = Instant::now();
         let mut has_failed = true;
@@ -43,7 +43,7 @@ impl Backups {
             let mut demand = work.demands.take();
             demand.looks |= has_failed || Instant::now() >= look_at;
             let outcome =
-                self.serve_demand(demand).await.map_err(|obstacle| Later::from(obstacle).0);
+                self.serve_demand(demand).await.map_err(|obstacle| RetryLater::from(obstacle).0);
             has_failed = outcome.is_err();
             if has_failed {
                 look_at = Instant::now() + RETRY_AFTER;
@@ -59,7 +59,7 @@ impl Backups {
         }
     }
 
-    async fn serve_demand(&self, demand: Demand) -> Result<(), Obstacle> {
+    async fn serve_demand(&self, demand: Demand) -> Result<(), JobError> {
         let state = self.cluster.catalog.current();
         if state.store.is_none() {
             // A cluster without backups writes nothing.
@@ -141,7 +141,7 @@ impl Backups {
         &self,
         mut row: Arc<StoreRow>,
         store: &BackupStore,
-    ) -> Result<(Arc<StoreRow>, Sighting), Obstacle> {
+    ) -> Result<(Arc<StoreRow>, Sighting), JobError> {
         let marker = row.markers.pending.unwrap_or_else(|| self.next_marker(&row));
         let mut next = StoreRow::clone(&row);
         next.markers.pending = Some(marker);
@@ -155,7 +155,7 @@ impl Backups {
             _ if faults::has(Fault::MarkersIgnored) => {
                 Ok((row, Sighting::Own { has_pending: true }))
             }
-            Sighting::Own { has_pending: false } => Err(Obstacle::Passing(format!(
+            Sighting::Own { has_pending: false } => Err(JobError::Transient(format!(
                 "{store} does not list {marker}, which was just written"
             ))),
             sighting => Ok((row, sighting)),
@@ -166,9 +166,9 @@ impl Backups {
         Marker { sequence: row.markers.sequence() + 1, nonce: self.cluster.random.next_u64() }
     }
 
-    fn store_row(&self) -> Result<Arc<StoreRow>, Obstacle> {
+    fn store_row(&self) -> Result<Arc<StoreRow>, JobError> {
         let row = self.cluster.catalog.current().store.clone();
-        row.ok_or_else(|| Obstacle::Passing("the catalog is being founded".to_owned()))
+        row.ok_or_else(|| JobError::Transient("the catalog is being founded".to_owned()))
     }
 
     /// Replaces the row, unless another leader has changed it.
@@ -176,7 +176,7 @@ impl Backups {
         &self,
         held: &Arc<StoreRow>,
         next: StoreRow,
-    ) -> Result<Arc<StoreRow>, Obstacle> {
+    ) -> Result<Arc<StoreRow>, JobError> {
         if **held == next {
             return Ok(Arc::clone(held));
         }
@@ -191,7 +191,7 @@ impl Backups {
         });
         replaced.await?;
         if !is_replaced {
-            return Err(Obstacle::Passing("the catalog has another leader".to_owned()));
+            return Err(JobError::Transient("the catalog has another leader".to_owned()));
         }
         if held.fault.is_some() && next.fault.is_none() {
             tracing::info!("the backup store has the files of this cluster again");

@@ -13,7 +13,7 @@ use super::Backups;
 use super::changes::{Wanted, choose, find, for_each_file};
 use super::describe::table_uuid;
 use super::due::settings_hash;
-use super::retry::Obstacle;
+use super::retry::JobError;
 use super::source::groups;
 use crate::backup_files::manifest::{
     GroupManifest, PartitionFiles, PartitionMark, SuccessorManifest, load, write,
@@ -64,7 +64,7 @@ impl Lineage {
     }
 
     /// Checks that each partition that began after the copy and has changes descends from one of the copy.
-    pub(super) fn check(&self, copy: &[PartitionFiles]) -> Result<(), Obstacle> {
+    pub(super) fn check(&self, copy: &[PartitionFiles]) -> Result<(), JobError> {
         let newest = copy.iter().map(|files| files.partition).max().unwrap_or(u64::MAX);
         let known: BTreeSet<u64> =
             copy.iter().flat_map(|files| self.family(files).into_keys()).collect();
@@ -73,7 +73,7 @@ impl Lineage {
             .find(|id| *id > newest && !known.contains(id))
             .filter(|_| !faults::has(Fault::SuccessorsIgnored))
         {
-            Some(id) => Err(Obstacle::Final(format!(
+            Some(id) => Err(JobError::Permanent(format!(
                 "a file in {} that leads to partition {id} is missing in the backup store",
                 names::lineage(&self.span)
             ))),
@@ -103,7 +103,7 @@ impl Lineage {
         copied: &PartitionFiles,
         cut: Hlc,
         groups: &[GroupManifest],
-    ) -> Result<Vec<(u64, Vec<FileEntry>)>, Obstacle> {
+    ) -> Result<Vec<(u64, Vec<FileEntry>)>, JobError> {
         let mut changes = Vec::new();
         for (id, from) in self.family(copied) {
             let last = match self.ended.contains(&id) {
@@ -127,7 +127,7 @@ impl Lineage {
             };
             changes.push((
                 id,
-                found.map_err(|missing| Obstacle::Final(format!("{folder}: {missing}")))?,
+                found.map_err(|missing| JobError::Permanent(format!("{folder}: {missing}")))?,
             ));
         }
         Ok(changes)
@@ -195,7 +195,7 @@ impl CatalogState {
 
 impl Backups {
     /// Writes the files that name the successors, if the changes of the sources are archived.
-    pub(in crate::cluster) async fn tell_successors(
+    pub(in crate::cluster) async fn write_successor_files(
         &self,
         table: &Table,
         reshape: &ReshapeRow,
@@ -236,7 +236,7 @@ impl Backups {
     }
 
     /// Has groups replace their files in the store, which are missing or older than the groups say. Returns the obstacle for the caller.
-    pub(super) async fn publish_again(&self, groups: &[u32]) -> Obstacle {
+    pub(super) async fn publish_again(&self, groups: &[u32]) -> JobError {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         if let Ok(stamp) = self.archive.stamp_after_writes(groups).await {
             let asked = groups
@@ -244,7 +244,7 @@ impl Backups {
                 .map(|group| self.archive.archive_progress(GroupId(*group), stamp, deadline));
             futures::future::join_all(Vec::from_iter(asked)).await;
         }
-        Obstacle::Passing("the backup store lacks the newest file of a group".to_owned())
+        JobError::Transient("the backup store lacks the newest file of a group".to_owned())
     }
 
     /// Waits until the store has the last changes of a former partition, and notes there where they end.
@@ -275,7 +275,7 @@ impl Backups {
                     .put_in_span(span_millis, &names::lineage_end(&span, id), write(&mark))
                     .await?;
             }
-            Ok::<(), Obstacle>(())
+            Ok::<(), JobError>(())
         };
         noted.await.map_err(|_| Refusal::NotExecuted)
     }

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Backups;
-use super::retry::{Failure, Obstacle, Patience};
+use super::retry::{Failure, JobError, RetryBudget};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{ContentsRow, PartitionRow, TableStatusRow};
 use crate::cluster::core::routing::{REQUEST_TIMEOUT, RouteError};
@@ -191,8 +191,8 @@ impl Backups {
             items,
             deadline_millis: 0,
         };
-        let mut patience = Patience::new();
-        while !self.ask_to_load(&message, &mut patience).await?.taken {
+        let mut retry_budget = RetryBudget::new();
+        while !self.ask_to_load(&message, &mut retry_budget).await?.taken {
             sleep(PAUSE).await;
         }
         Ok((id, count))
@@ -212,14 +212,14 @@ impl Backups {
                 items: Vec::new(),
                 deadline_millis: 0,
             };
-            let (mut patience, mut waiting) = (Patience::new(), u64::MAX);
+            let (mut retry_budget, mut waiting) = (RetryBudget::new(), u64::MAX);
             while waiting > 0 {
-                let left = self.ask_to_load(&message, &mut patience).await?.waiting;
+                let left = self.ask_to_load(&message, &mut retry_budget).await?.waiting;
                 if left == waiting {
                     let reason = "a global index takes no changes".to_owned();
-                    patience.wait(Obstacle::Passing(reason)).await?;
+                    retry_budget.wait(JobError::Transient(reason)).await?;
                 } else {
-                    patience.renew();
+                    retry_budget.renew();
                     sleep(PAUSE).await;
                 }
                 waiting = left;
@@ -231,17 +231,17 @@ impl Backups {
     async fn ask_to_load(
         &self,
         message: &LoadMessage,
-        patience: &mut Patience,
+        retry_budget: &mut RetryBudget,
     ) -> Result<LoadAnswer, Failure> {
         loop {
             let obstacle = match self.cluster.route(message, Instant::now() + REQUEST_TIMEOUT).await
             {
                 Ok(answer) => return Ok(answer),
-                Err(RouteError::Stale) => Obstacle::Final("the table is gone".to_owned()),
+                Err(RouteError::Stale) => JobError::Permanent("the table is gone".to_owned()),
                 // This includes a lack of disk space.
-                Err(RouteError::Api(error)) => Obstacle::Passing(error.to_string()),
+                Err(RouteError::Api(error)) => JobError::Transient(error.to_string()),
             };
-            patience.wait(obstacle).await?;
+            retry_budget.wait(obstacle).await?;
         }
     }
 
@@ -267,7 +267,7 @@ impl Backups {
         if waiting > WAITING_MAX {
             return Ok(LoadAnswer { taken: false, waiting });
         }
-        self.cluster.check_room(&table, &partition).map_err(|error| Refusal::api(&error))?;
+        self.cluster.check_disk_space(&table, &partition).map_err(|error| Refusal::api(&error))?;
         let changes = self.loaded(&led, &message.items, local.replica.next_hlc())?;
         let entry = Entry::new(&partition, changes);
         leader.log(entry, Unconfirmed::new(()), latch, deadline).await?;

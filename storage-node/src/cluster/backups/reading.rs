@@ -7,7 +7,7 @@ use stator_kit::task::blocking;
 use tokio::sync::mpsc;
 
 use super::Backups;
-use super::retry::{Failure, Obstacle, persist};
+use super::retry::{Failure, JobError, retry};
 use super::source::Source;
 use crate::backup_files::FileEntry;
 use crate::backup_files::manifest::PartitionFiles;
@@ -41,14 +41,14 @@ impl Backups {
     /// Reads a partition to its end. `merge` begins a merge, such as `Merge::until`.
     ///
     /// # Errors
-    /// [`Obstacle::Passing`] if the disk has no space for the changes. Then everything has to be read again.
+    /// [`JobError::Transient`] if the disk has no space for the changes. Then everything has to be read again.
     pub(in crate::cluster) async fn read_partition<R: Rows>(
         &self,
         source: &Source,
         files: &PartitionFiles,
         merge: impl FnOnce(Scratch) -> Merge,
         rows: R,
-    ) -> Result<R::Output, Obstacle> {
+    ) -> Result<R::Output, JobError> {
         let (read, to_merge) = mpsc::channel(FILES_AHEAD);
         let scratch = Scratch { directory: self.scratch.clone(), memory_bytes: SORTED_BYTES };
         let merge = merge(scratch);
@@ -57,10 +57,10 @@ impl Backups {
             .tasks
             .spawn_blocking("merge files", move || merge_files(merge, to_merge, rows));
         let merging = async {
-            let stopped = || Err(Obstacle::Final("the storage node is stopping".to_owned()));
+            let stopped = || Err(JobError::Permanent("the storage node is stopping".to_owned()));
             merging.await.unwrap_or_else(|_| stopped())
         };
-        let reading = async { read_files(source, files, read).await.map_err(Obstacle::from) };
+        let reading = async { read_files(source, files, read).await.map_err(JobError::from) };
         let (output, ()) = tokio::try_join!(merging, reading)?;
         Ok(output)
     }
@@ -75,7 +75,7 @@ async fn read_files(
     let changes = files.changes.iter().map(|entry| (entry, true));
     let items = files.items.iter().map(|entry| (entry, false));
     for (entry, is_change) in changes.chain(items) {
-        let body = persist(|| source.store.get(&entry.path)).await?;
+        let body = retry(|| source.store.get(&entry.path)).await?;
         let entry = entry.clone();
         let file = if is_change { Read::Changes(entry, body) } else { Read::Items(entry, body) };
         if read.send(file).await.is_err() {
@@ -91,7 +91,7 @@ fn merge_files<R: Rows>(
     mut merge: Merge,
     mut files: mpsc::Receiver<Read>,
     mut rows: R,
-) -> Result<R::Output, Obstacle> {
+) -> Result<R::Output, JobError> {
     let mut next = blocking::recv(&mut files);
     while let Some(Read::Changes(entry, body)) = next {
         merge.add_changes(&entry, body)?;
@@ -104,14 +104,14 @@ fn merge_files<R: Rows>(
         next = blocking::recv(&mut files);
     }
     let Some(Read::End) = next else {
-        return Err(Obstacle::Final("the files could not be read to the end".to_owned()));
+        return Err(JobError::Permanent("the files could not be read to the end".to_owned()));
     };
     merged.end_items();
     take_rows(&mut merged, &mut rows)?;
-    rows.end().map_err(Obstacle::from)
+    rows.end().map_err(JobError::from)
 }
 
-fn take_rows(merged: &mut Merged, rows: &mut impl Rows) -> Result<(), Obstacle> {
+fn take_rows(merged: &mut Merged, rows: &mut impl Rows) -> Result<(), JobError> {
     while let Some(row) = merged.next_row()? {
         rows.take(row)?;
     }

@@ -11,7 +11,7 @@ use super::Backups;
 use super::check::damage;
 use super::describe::table_uuid;
 use super::driver::Done;
-use super::retry::{Later, Obstacle, persist};
+use super::retry::{JobError, RetryLater, retry};
 use crate::backup_files::check::{self, Depth};
 use crate::backup_files::manifest::{CopyManifest, load, write};
 use crate::backup_files::names;
@@ -22,7 +22,7 @@ const COPY_AGAIN_AFTER: Duration = Duration::from_secs(60);
 
 impl Backups {
     /// Makes a copy of a table, for restores to later moments.
-    pub(super) async fn copy_for_recovery(&self, table_id: u128) -> Result<Done, Later> {
+    pub(super) async fn copy_for_recovery(&self, table_id: u128) -> Result<Done, RetryLater> {
         let now = self.cluster.now_millis();
         self.change_archive(table_id, |row| {
             if let Some(span) = row.open_span_mut() {
@@ -57,9 +57,9 @@ impl Backups {
             if defect.is_some() {
                 store.delete_folder(&folder).await?;
             }
-            Ok::<_, Obstacle>((manifest, defect))
+            Ok::<_, JobError>((manifest, defect))
         };
-        let (manifest, defect) = persist(finish).await?;
+        let (manifest, defect) = retry(finish).await?;
         if let Some(reason) = defect {
             tracing::error!(table = table.row.name, reason, "a copy for recovery is made again");
             self.change_archive(table_id, |row| {

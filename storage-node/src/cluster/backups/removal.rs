@@ -14,7 +14,7 @@ use super::driver::Done;
 use super::due::needs_archive_files;
 use super::lineage::Lineage;
 use super::recovery::copy_folder;
-use super::retry::{Later, Obstacle};
+use super::retry::{JobError, RetryLater};
 use crate::backup_files::manifest::{CopyManifest, load, write};
 use crate::backup_files::notes::{DELETED, DeletionNote, EXPIRED};
 use crate::backup_files::retention::{is_in_copy, oldest};
@@ -34,7 +34,7 @@ const SECOND_STORE_AGAIN: Duration = Duration::from_secs(300);
 
 impl Backups {
     /// Removes a backup that was deleted, has failed or has expired.
-    pub(super) async fn remove_backup(&self, id: BackupIdRow) -> Result<Done, Later> {
+    pub(super) async fn remove_backup(&self, id: BackupIdRow) -> Result<Done, RetryLater> {
         let (state, subject) = (self.cluster.catalog.current(), SubjectRow::Backup(id));
         let Some(row) = state.backups.get(&id) else { return Ok(Done::default()) };
         let BackupStateRow::Removed { since_millis, .. } = row.state else {
@@ -46,7 +46,8 @@ impl Backups {
         let folder = names::backup(&JobId::from(id).to_string());
         let rest = self.delete_after_note(&state, subject, &folder, "backup.json").await?;
         // At once, so that a recovery from the second store knows of the deletion too.
-        if !state.is_inherited(subject) && !self.copy_is_left_to_itself(row, since_millis).await {
+        if !state.is_inherited(subject) && !self.tombstone_in_second_store(row, since_millis).await
+        {
             return Ok(Done::for_now(SECOND_STORE_AGAIN));
         }
         if let Some(rest) = rest {
@@ -58,7 +59,7 @@ impl Backups {
     }
 
     /// Marks all spans of an archive that nobody needs as removed.
-    pub(super) async fn forget_archive(&self, table_id: u128) -> Result<Done, Later> {
+    pub(super) async fn forget_archive(&self, table_id: u128) -> Result<Done, RetryLater> {
         let now = self.cluster.now_millis();
         self.change_for_backups(|state, _| {
             let held = state.archives.get(&table_id).filter(|row| !needs_archive_files(state, row));
@@ -79,7 +80,7 @@ impl Backups {
         &self,
         table_id: u128,
         began_millis: u64,
-    ) -> Result<Done, Later> {
+    ) -> Result<Done, RetryLater> {
         let (state, subject) =
             (self.cluster.catalog.current(), SubjectRow::Span { table_id, began_millis });
         let folder = names::span(&table_uuid(table_id), began_millis);
@@ -104,7 +105,7 @@ impl Backups {
         subject: SubjectRow,
         folder: &str,
         manifest: &str,
-    ) -> Result<Option<Duration>, Obstacle> {
+    ) -> Result<Option<Duration>, JobError> {
         if !state.may_delete(subject) {
             return Ok(None);
         }
@@ -131,7 +132,7 @@ impl Backups {
         &self,
         table_id: u128,
         began_millis: u64,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), JobError> {
         let (state, now) = (self.cluster.catalog.current(), self.cluster.now_millis());
         let subject = SubjectRow::Span { table_id, began_millis };
         let (Some(span), Some(oldest)) =
@@ -173,7 +174,7 @@ impl Backups {
         table_id: u128,
         began_millis: u64,
         change: impl FnOnce(&mut SpanRow) + Send,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), JobError> {
         self.change_archive(table_id, |row| {
             row.spans.iter_mut().find(|span| span.began_millis == began_millis).map(change);
         })
@@ -218,7 +219,7 @@ async fn delete_before(
     folder: &str,
     span: &SpanRow,
     kept: &CopyRow,
-) -> Result<(), Obstacle> {
+) -> Result<(), JobError> {
     let manifest: CopyManifest =
         load(store, &names::within(&copy_folder(folder, kept), "copy.json")).await?;
     for copy in span.copies.iter().filter(|copy| copy.began_millis < kept.began_millis) {

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::Backups;
 use super::describe::{no_backup, table_uuid};
 use super::restore::plan::{RestoreOrder, check_target};
-use super::retry::Obstacle;
+use super::retry::JobError;
 use super::source::Source;
 use super::window::second_at;
 use crate::backup_files::read::FileError;
@@ -132,7 +132,7 @@ impl Backups {
     ) -> Result<RestoreTableResponse, ApiError> {
         request.check()?;
         let (url, time) = (&request.location, request.restore_date_time);
-        let source = self.source_at(url, time.map(second_at)).await.map_err(told)?;
+        let source = self.source_at(url, time.map(second_at)).await.map_err(into_api_error)?;
         let restore = RestoreRow {
             table_name: request.table_name.clone(),
             source: SourceRow::Location { url: url.clone(), cut: source.cut.0 },
@@ -175,19 +175,19 @@ impl Backups {
     }
 
     /// The files that a job reads.
-    pub(super) async fn source_of(&self, job: &JobRow) -> Result<Source, Obstacle> {
+    pub(super) async fn source_of(&self, job: &JobRow) -> Result<Source, JobError> {
         match job.restore().map(|restore| &restore.source) {
             Some(SourceRow::Backup(id)) => self.source_of_backup(*id).await,
             Some(SourceRow::Table { table_id, cut }) => {
                 self.source_of_table(*table_id, Hlc(*cut), Hlc(*cut)).await
             }
             Some(SourceRow::Location { url, cut }) => self.source_at(url, Some(Hlc(*cut))).await,
-            None => Err(Obstacle::Final("the job reads nothing".to_owned())),
+            None => Err(JobError::Permanent("the job reads nothing".to_owned())),
         }
     }
 
     /// A backup of this cluster, from the second store if the first lacks files of it.
-    pub(super) async fn source_of_backup(&self, id: BackupIdRow) -> Result<Source, Obstacle> {
+    pub(super) async fn source_of_backup(&self, id: BackupIdRow) -> Result<Source, JobError> {
         let (state, subject) = (self.cluster.catalog.current(), SubjectRow::Backup(id));
         let folder = names::backup(&JobId::from(id).to_string());
         let mut stores = vec![self.archive.store_of(&state, subject)?];
@@ -199,12 +199,12 @@ impl Backups {
         for store in stores {
             match Source::of_backup(store.folder(&folder)?).await {
                 Ok(source) => return Ok(source),
-                Err(problem) => drop(first_problem.get_or_insert_with(|| Obstacle::from(problem))),
+                Err(problem) => drop(first_problem.get_or_insert_with(|| JobError::from(problem))),
             }
         }
         match (first_problem, state.files_of(subject)) {
             (Some(problem), Files::Complete | Files::Defective(_)) => Err(problem),
-            _ => Err(Obstacle::Passing(format!("the backup store lacks {folder}"))),
+            _ => Err(JobError::Transient(format!("the backup store lacks {folder}"))),
         }
     }
 
@@ -214,10 +214,10 @@ impl Backups {
         table_id: u128,
         since: Hlc,
         cut: Hlc,
-    ) -> Result<Source, Obstacle> {
+    ) -> Result<Source, JobError> {
         let state = self.cluster.catalog.current();
         if matches!(state.store_fault(), Some(StoreFaultRow::Missing { .. })) {
-            return Err(Obstacle::Passing(format!(
+            return Err(JobError::Transient(format!(
                 "the backup store cannot be used: {STORE_LACKS_FILES}"
             )));
         }
@@ -225,11 +225,13 @@ impl Backups {
             let [from, to] = [since, cut].map(|stamp| stream_label(stamp.millis()));
             let times =
                 if from == to { format!("at {to}") } else { format!("between {from} and {to}") };
-            Obstacle::Final(format!("the backup store does not have the table as it was {times}"))
+            JobError::Permanent(format!(
+                "the backup store does not have the table as it was {times}"
+            ))
         };
         let span = span_with(&state, table_id, since, cut).ok_or_else(not_archived)?;
         if span.told == 0 {
-            return Err(Obstacle::Passing("table.json is being written".to_owned()));
+            return Err(JobError::Transient("table.json is being written".to_owned()));
         }
         let store = self
             .archive
@@ -259,19 +261,20 @@ impl Backups {
     }
 
     /// The backup or the archive of a table in any folder.
-    async fn source_at(&self, url: &str, cut: Option<Hlc>) -> Result<Source, Obstacle> {
+    async fn source_at(&self, url: &str, cut: Option<Hlc>) -> Result<Source, JobError> {
         let folder = self.store_at(url)?;
         match Source::of_backup(folder.clone()).await {
             Err(FileError::Store(StoreError::Missing { .. })) => {}
             Ok(source) if cut.is_some_and(|cut| cut != source.cut) => {
-                return Err(Obstacle::Final(format!(
+                return Err(JobError::Permanent(format!(
                     "{folder} has a backup, which has only one moment: leave the time out"
                 )));
             }
             found => return Ok(found?),
         }
-        let neither =
-            || Obstacle::Final(format!("{folder} has neither a backup nor the archive of a table"));
+        let neither = || {
+            JobError::Permanent(format!("{folder} has neither a backup nor the archive of a table"))
+        };
         let (cluster, table) = url.split_once("/tables/").ok_or_else(neither)?;
         let table = table.split('/').next().unwrap_or_default();
         Source::of_archive(&self.store_at(cluster)?, table, cut).await
@@ -289,9 +292,9 @@ fn span_with(state: &CatalogState, table_id: u128, since: Hlc, cut: Hlc) -> Opti
 }
 
 /// The error for somebody who has named a folder.
-pub(super) fn told(obstacle: Obstacle) -> ApiError {
+pub(super) fn into_api_error(obstacle: JobError) -> ApiError {
     match obstacle {
-        Obstacle::Passing(reason) => ApiError::unavailable(reason),
-        Obstacle::Final(reason) => ApiError::validation(reason),
+        JobError::Transient(reason) => ApiError::unavailable(reason),
+        JobError::Permanent(reason) => ApiError::validation(reason),
     }
 }

@@ -22,7 +22,7 @@ use super::Backups;
 use super::driver::Done;
 use super::load::{Batch, Batches, LoadRow};
 use super::reading::Rows;
-use super::retry::{Failure, Later, Obstacle, persist, persist_long};
+use super::retry::{Failure, JobError, RetryLater, retry, retry_long};
 use super::source::Source;
 use crate::backup_files::manifest::PartitionFiles;
 use crate::backup_files::merge::{Merge, Row};
@@ -37,7 +37,7 @@ const BATCHES_AHEAD: usize = 4;
 
 impl Backups {
     /// Does the work of a job, or goes on with it.
-    pub(super) async fn run_job(&self, id: u128) -> Result<Done, Later> {
+    pub(super) async fn run_job(&self, id: u128) -> Result<Done, RetryLater> {
         let state = self.cluster.catalog.current();
         let Some(job) = state.jobs.get(&id) else { return Ok(Done::default()) };
         let Some(restore) = job.restore() else { return Ok(Done::default()) };
@@ -66,7 +66,7 @@ impl Backups {
     }
 
     /// Forgets a job that has ended.
-    pub(super) async fn forget_job(&self, id: u128) -> Result<Done, Later> {
+    pub(super) async fn forget_job(&self, id: u128) -> Result<Done, RetryLater> {
         self.change_for_backups(|_, _| Change::of_rows(vec![(job_key(id), None)], Vec::new()))
             .await?;
         Ok(Done::default())
@@ -77,16 +77,16 @@ impl Backups {
         let table = self.cluster.catalog.table(table_name);
         let table = table.filter(|table| table.row.extras.loading == Some(job.id));
         let table = table.ok_or_else(|| Failure("the new table was removed".to_owned()))?;
-        let source = persist(|| self.source_of(job)).await?;
+        let source = retry(|| self.source_of(job)).await?;
         let keys = source.table.request().map_err(Failure)?.settings.key_schema;
         let left = source.partitions.iter();
         let left = left.filter(|files| !job.units_done.contains(&files.partition));
         let (source, keys, table) = (&source, &keys, &table);
         let units = left.map(|files| async move {
             let restore = || self.restore_partition(source, files, keys, table, job.id);
-            let contents = persist_long(restore).await?;
+            let contents = retry_long(restore).await?;
             // If it were not noted, the whole restore would fail here, and its table would go.
-            persist(|| self.note_unit(job.id, files.partition, contents)).await?;
+            retry(|| self.note_unit(job.id, files.partition, contents)).await?;
             Ok::<u64, Failure>(contents.items)
         });
         let units: Vec<_> = units.collect();
@@ -97,7 +97,7 @@ impl Backups {
     }
 
     /// Notes that a unit of a job is done.
-    async fn note_unit(&self, job: u128, unit: u64, contents: ContentsRow) -> Result<(), Obstacle> {
+    async fn note_unit(&self, job: u128, unit: u64, contents: ContentsRow) -> Result<(), JobError> {
         self.change_for_backups(|state, _| {
             let held = state.jobs.get(&job).filter(|row| row.state == JobStateRow::Running);
             let Some(held) = held.filter(|row| !row.units_done.contains(&unit)) else {
@@ -119,13 +119,13 @@ impl Backups {
         keys: &KeySchema,
         table: &Arc<Table>,
         job: u128,
-    ) -> Result<ContentsRow, Obstacle> {
+    ) -> Result<ContentsRow, JobError> {
         let (batches, to_load) = mpsc::channel(BATCHES_AHEAD);
         let loader =
             Loader { keys: keys.clone(), gathered: Batches::new(Arc::clone(table)), batches };
         let merge = |scratch| Merge::until(keys.clone(), source.cut, scratch);
         let reading = self.read_partition(source, files, merge, loader);
-        let loading = async { self.load(table, job, to_load).await.map_err(Obstacle::from) };
+        let loading = async { self.load(table, job, to_load).await.map_err(JobError::from) };
         let (contents, _items) = tokio::try_join!(reading, loading)?;
         Ok(contents)
     }
@@ -148,9 +148,10 @@ impl Rows for Loader {
 
     fn take(&mut self, row: Row) -> Result<(), Failure> {
         let Some(item) = row.new else { return Ok(()) };
-        let told = |error: ApiError| Failure(format!("an item does not fit the table: {error}"));
-        let key = self.keys.key_of_item(&item).map_err(told)?;
-        match self.gathered.add(&LoadRow { key, item, hlc: None }).map_err(told)? {
+        let into_failure =
+            |error: ApiError| Failure(format!("an item does not fit the table: {error}"));
+        let key = self.keys.key_of_item(&item).map_err(into_failure)?;
+        match self.gathered.add(&LoadRow { key, item, hlc: None }).map_err(into_failure)? {
             Some(batch) => send(&self.batches, batch),
             None => Ok(()),
         }

@@ -23,8 +23,8 @@ use super::Backups;
 use super::check::damage;
 use super::describe::table_uuid;
 use super::driver::Done;
-use super::request::told;
-use super::retry::{Later, Obstacle};
+use super::request::into_api_error;
+use super::retry::{JobError, RetryLater};
 use super::source::{ClosedStamps, GroupFiles, Span, last_of, spans, unless_damaged};
 use super::window::second_at;
 use crate::backup_files::check::{self, Depth};
@@ -162,13 +162,13 @@ impl Found {
 
 impl Backups {
     /// Writes the names of all tables into the store.
-    pub(super) async fn list_tables_in_store(&self) -> Result<Done, Later> {
+    pub(super) async fn list_tables_in_store(&self) -> Result<Done, RetryLater> {
         let tables = TablesManifest::of(&self.cluster.catalog.current());
-        let permit = self.archive.permit(Hlc::ZERO).await.map_err(Obstacle::from)?;
+        let permit = self.archive.permit(Hlc::ZERO).await.map_err(JobError::from)?;
         self.archive
             .put_in(&permit.store, TABLE_LIST, write(&tables))
             .await
-            .map_err(Obstacle::from)?;
+            .map_err(JobError::from)?;
         Ok(Done { listed: Some(tables), ..Done::default() })
     }
 
@@ -177,10 +177,10 @@ impl Backups {
     /// # Errors
     /// The folder has none, or cannot be read.
     pub async fn recoverable(&self, location: &str) -> Result<RecoverableResponse, ApiError> {
-        let store = self.cluster_at(location).await.map_err(told)?;
+        let store = self.cluster_at(location).await.map_err(into_api_error)?;
         let Inventory { tables: found, unreadable } =
-            find_tables(&store, LATEST).await.map_err(told)?;
-        let continued_in = continued_in(&store).await.map_err(told)?;
+            find_tables(&store, LATEST).await.map_err(into_api_error)?;
+        let continued_in = continued_in(&store).await.map_err(into_api_error)?;
         let mut warnings = self.other_histories(&store, &continued_in).await;
         warnings.extend(unreadable);
         let tables = found.into_iter().map(|(table_id, found)| {
@@ -235,8 +235,8 @@ impl Backups {
         &self,
         request: &RestoreClusterRequest,
     ) -> Result<RestoreClusterResponse, ApiError> {
-        let store = self.cluster_at(&request.location).await.map_err(told)?;
-        let continued_in = continued_in(&store).await.map_err(told)?;
+        let store = self.cluster_at(&request.location).await.map_err(into_api_error)?;
+        let continued_in = continued_in(&store).await.map_err(into_api_error)?;
         let wanted = request.restore_date_time.map(second_at);
         if wanted.is_none() && !continued_in.is_empty() {
             let successors = continued_in.join(" and in ");
@@ -248,7 +248,7 @@ impl Backups {
         let mut warnings = self.other_histories(&store, &continued_in).await;
         let limit = wanted.unwrap_or(LATEST);
         let Inventory { tables: found, unreadable } =
-            find_tables(&store, limit).await.map_err(told)?;
+            find_tables(&store, limit).await.map_err(into_api_error)?;
         warnings.extend(unreadable);
         let common = wanted.unwrap_or_else(|| common_moment(found.values()));
         let mut tables = Vec::new();
@@ -293,21 +293,22 @@ impl Backups {
         choice: Option<Choice<'_>>,
         common: Hlc,
     ) -> RestoredTable {
-        let mut told = RestoredTable { table_name: name.to_owned(), ..RestoredTable::default() };
+        let mut table_report =
+            RestoredTable { table_name: name.to_owned(), ..RestoredTable::default() };
         let (record, url, cut) = match choice {
             Some(Choice::Archive { cut, table }) => {
-                told.source = RestoreSource::Archive;
+                table_report.source = RestoreSource::Archive;
                 (table, format!("{store}/{}", names::table(table_id)), cut)
             }
             Some(Choice::Backup { folder, manifest }) => {
-                told.source = RestoreSource::Backup;
-                told.backup_arn = Some(manifest.backup_arn.clone());
+                table_report.source = RestoreSource::Backup;
+                table_report.backup_arn = Some(manifest.backup_arn.clone());
                 (&manifest.table, format!("{store}/{folder}"), manifest.cut)
             }
             None => {
-                told.reason =
+                table_report.reason =
                     Some("this history has no complete backup or archive of it".to_owned());
-                return told;
+                return table_report;
             }
         };
         // All tables that return to the same second say so.
@@ -315,10 +316,10 @@ impl Backups {
             true => cut.millis() / 1_000 * 1_000,
             false => cut.millis(),
         });
-        told.restore_date_time = Some(time);
+        table_report.restore_date_time = Some(time);
         let source = SourceRow::Location { url, cut: cut.0 };
         if is_restored_from(&self.cluster.catalog.current(), name, &source) {
-            return told;
+            return table_report;
         }
         let ordered = match record.request() {
             Err(reason) => Err(ApiError::validation(reason)),
@@ -326,7 +327,7 @@ impl Backups {
                 let restore = RestoreRow {
                     table_name: name.to_owned(),
                     source,
-                    backup_arn: told.backup_arn.clone(),
+                    backup_arn: table_report.backup_arn.clone(),
                     table_arn: Some(record.table_arn.clone()),
                     restore_date_time: time,
                     later: LaterSettingsRow {
@@ -339,12 +340,13 @@ impl Backups {
             }
         };
         if let Err(error) = ordered {
-            (told.source, told.reason) = (RestoreSource::Nothing, Some(error.to_string()));
+            (table_report.source, table_report.reason) =
+                (RestoreSource::Nothing, Some(error.to_string()));
         }
-        told
+        table_report
     }
 
-    async fn cluster_at(&self, location: &str) -> Result<BackupStore, Obstacle> {
+    async fn cluster_at(&self, location: &str) -> Result<BackupStore, JobError> {
         let own_id = table_uuid(self.cluster.identity.founding.cluster_id);
         find_cluster(self.store_at(location)?, &own_id).await
     }
@@ -358,7 +360,7 @@ fn is_restored_from(state: &CatalogState, name: &str, source: &SourceRow) -> boo
 }
 
 /// The folder of a cluster. Also found from the folder around it, if that has only one beside the folder of the cluster that asks.
-async fn find_cluster(store: BackupStore, own_id: &str) -> Result<BackupStore, Obstacle> {
+async fn find_cluster(store: BackupStore, own_id: &str) -> Result<BackupStore, JobError> {
     if cluster_id(&store).await?.is_some() {
         return Ok(store);
     }
@@ -374,11 +376,11 @@ async fn find_cluster(store: BackupStore, own_id: &str) -> Result<BackupStore, O
     let clusters = if others.is_empty() { own } else { others };
     match clusters.as_slice() {
         [one] => Ok(one.clone()),
-        [] => Err(Obstacle::Final(format!("{store} is not the folder of a cluster"))),
+        [] => Err(JobError::Permanent(format!("{store} is not the folder of a cluster"))),
         several => {
             let names: Vec<String> = several.iter().map(ToString::to_string).collect();
             let names = names.join(", ");
-            Err(Obstacle::Final(format!(
+            Err(JobError::Permanent(format!(
                 "{store} has several clusters or histories; name one of them: {names}"
             )))
         }
@@ -386,7 +388,7 @@ async fn find_cluster(store: BackupStore, own_id: &str) -> Result<BackupStore, O
 }
 
 /// The URLs of the folders in which the writers of a closed history have continued.
-async fn continued_in(store: &BackupStore) -> Result<Vec<String>, Obstacle> {
+async fn continued_in(store: &BackupStore) -> Result<Vec<String>, JobError> {
     let url = store.to_string();
     let around = url.rsplit_once('/').map_or("", |(around, _)| around);
     Ok(successors(store).await?.iter().map(|name| format!("{around}/{name}")).collect())
@@ -409,7 +411,7 @@ fn common_moment<'a>(found: impl Iterator<Item = &'a Found>) -> Hlc {
 }
 
 /// The id is empty if `cluster.json` is damaged. The folder is that of a cluster all the same.
-async fn cluster_id(store: &BackupStore) -> Result<Option<String>, Obstacle> {
+async fn cluster_id(store: &BackupStore) -> Result<Option<String>, JobError> {
     match load::<ClusterManifest>(store, "cluster.json").await {
         Ok(manifest) => Ok(Some(manifest.cluster_id)),
         Err(FileError::Damaged { .. }) => Ok(Some(String::new())),
@@ -419,7 +421,7 @@ async fn cluster_id(store: &BackupStore) -> Result<Option<String>, Obstacle> {
 }
 
 /// All tables that a cluster had in the end, by their ids. Each has the backup that is best for a restore to `limit`.
-async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<Inventory, Obstacle> {
+async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<Inventory, JobError> {
     let (list, mut damaged) = (load(store, &table_list_path(store).await?).await, Vec::new());
     let living: Option<TablesManifest> = unless_damaged(list, &mut damaged)?;
     let mut unreadable = Vec::from_iter(
@@ -449,7 +451,7 @@ async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<Inventory, Obsta
             // It is not complete.
             Err(FileError::Store(StoreError::Missing { .. })) => Ok(None),
             Err(damaged @ FileError::Damaged { .. }) => Ok(Some(Err(damaged))),
-            Err(problem) => Err(Obstacle::from(problem)),
+            Err(problem) => Err(JobError::from(problem)),
         }
     });
     let backups: Vec<_> = backups.collect();
@@ -491,7 +493,7 @@ async fn find_archives(
     store: &BackupStore,
     ids: Vec<String>,
     warnings: &mut Vec<String>,
-) -> Result<Vec<(String, Found)>, Obstacle> {
+) -> Result<Vec<(String, Found)>, JobError> {
     let closed = &ClosedStamps::default();
     let archives = ids
         .into_iter()
@@ -516,7 +518,7 @@ async fn find_archives(
             table.spans.extend(parts);
             table.defects.extend(defect.map(|defect| format!("its archive has a gap: {defect}")));
         }
-        Ok::<_, Obstacle>((id, table))
+        Ok::<_, JobError>((id, table))
     });
     let archives: Vec<_> = archives.collect();
     futures::stream::iter(archives).buffered(READ_AT_ONCE).try_collect().await

@@ -11,7 +11,7 @@ use crate::backup_files::read::FileError;
 use crate::cluster::message::Refusal;
 
 /// A job fails after this long without progress, so it survives a shorter outage of the store.
-const PATIENCE: Duration = Duration::from_secs(3_600);
+const STALL_MAX: Duration = Duration::from_secs(3_600);
 /// Pauses between attempts. Each is twice as long as the one before it.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -20,11 +20,11 @@ const LONG_PAUSE: Duration = Duration::from_secs(60);
 
 /// Why a step of a job did not succeed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::cluster) enum Obstacle {
+pub(in crate::cluster) enum JobError {
     /// Another attempt may succeed.
-    Passing(String),
+    Transient(String),
     /// No attempt ever will.
-    Final(String),
+    Permanent(String),
 }
 
 /// Why a job has failed, for people.
@@ -37,9 +37,9 @@ impl fmt::Display for Failure {
     }
 }
 
-impl From<Refusal> for Obstacle {
+impl From<Refusal> for JobError {
     fn from(refusal: Refusal) -> Self {
-        Self::Passing(match refusal {
+        Self::Transient(match refusal {
             Refusal::Api { status, body } => {
                 let error = ApiError::from_json_body(status, &body);
                 error.message.unwrap_or_else(|| error.code.as_str().to_owned())
@@ -49,47 +49,47 @@ impl From<Refusal> for Obstacle {
     }
 }
 
-impl From<Failure> for Obstacle {
+impl From<Failure> for JobError {
     fn from(Failure(reason): Failure) -> Self {
-        Self::Final(reason)
+        Self::Permanent(reason)
     }
 }
 
 /// Why a task stopped early. The leader retries it after a pause.
 ///
-/// [`Obstacle`] has no conversion to [`Failure`]: a failure is final for the user, so the job must retry first.
+/// [`JobError`] has no conversion to [`Failure`]: a failure is final for the user, so the job must retry first.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::cluster) struct Later(pub(in crate::cluster) String);
+pub(in crate::cluster) struct RetryLater(pub(in crate::cluster) String);
 
-impl From<Obstacle> for Later {
-    fn from(obstacle: Obstacle) -> Self {
-        let (Obstacle::Passing(reason) | Obstacle::Final(reason)) = obstacle;
+impl From<JobError> for RetryLater {
+    fn from(obstacle: JobError) -> Self {
+        let (JobError::Transient(reason) | JobError::Permanent(reason)) = obstacle;
         Self(reason)
     }
 }
 
-impl From<Failure> for Later {
+impl From<Failure> for RetryLater {
     fn from(Failure(reason): Failure) -> Self {
         Self(reason)
     }
 }
 
-impl From<StoreError> for Obstacle {
+impl From<StoreError> for JobError {
     fn from(problem: StoreError) -> Self {
         if problem.may_pass() {
-            Self::Passing(problem.to_string())
+            Self::Transient(problem.to_string())
         } else {
-            Self::Final(problem.to_string())
+            Self::Permanent(problem.to_string())
         }
     }
 }
 
-impl From<FileError> for Obstacle {
+impl From<FileError> for JobError {
     fn from(problem: FileError) -> Self {
         match problem {
             FileError::Store(problem) => problem.into(),
-            FileError::Scratch(_) => Self::Passing(problem.to_string()),
-            _ => Self::Final(problem.to_string()),
+            FileError::Scratch(_) => Self::Transient(problem.to_string()),
+            _ => Self::Permanent(problem.to_string()),
         }
     }
 }
@@ -98,33 +98,31 @@ impl From<FileError> for Obstacle {
 ///
 /// # Errors
 /// The error is permanent, or the retry budget is spent.
-pub(in crate::cluster) async fn persist<T, E, F>(mut step: impl FnMut() -> F) -> Result<T, Failure>
+pub(in crate::cluster) async fn retry<T, E, F>(mut step: impl FnMut() -> F) -> Result<T, Failure>
 where
-    E: Into<Obstacle>,
+    E: Into<JobError>,
     F: Future<Output = Result<T, E>>,
 {
-    let mut patience = Patience::new();
+    let mut retry_budget = RetryBudget::new();
     loop {
         match step().await {
             Ok(done) => return Ok(done),
-            Err(problem) => patience.wait(problem).await?,
+            Err(problem) => retry_budget.wait(problem).await?,
         }
     }
 }
 
-/// As [`persist`], for a step that takes long. The time until it fails for the first time does not count.
-pub(in crate::cluster) async fn persist_long<T, F>(
-    mut step: impl FnMut() -> F,
-) -> Result<T, Failure>
+/// As [`retry`], for a step that takes long. The time until it fails for the first time does not count.
+pub(in crate::cluster) async fn retry_long<T, F>(mut step: impl FnMut() -> F) -> Result<T, Failure>
 where
-    F: Future<Output = Result<T, Obstacle>>,
+    F: Future<Output = Result<T, JobError>>,
 {
-    let mut patience = None::<Patience>;
+    let mut retry_budget = None::<RetryBudget>;
     loop {
         match step().await {
             Ok(done) => return Ok(done),
             Err(obstacle) => {
-                patience.get_or_insert_with(Patience::for_long_steps).wait(obstacle).await?;
+                retry_budget.get_or_insert_with(RetryBudget::for_long_steps).wait(obstacle).await?;
             }
         }
     }
@@ -132,16 +130,16 @@ where
 
 /// Tracks a job's time without progress, and its backoff.
 #[derive(Debug)]
-pub(in crate::cluster) struct Patience {
+pub(in crate::cluster) struct RetryBudget {
     since: Instant,
     pause: Duration,
     /// Whether the log says that the job waits.
-    is_told: bool,
+    is_logged: bool,
 }
 
-impl Patience {
+impl RetryBudget {
     pub(in crate::cluster) fn new() -> Self {
-        Self { since: Instant::now(), pause: PAUSE_MIN, is_told: false }
+        Self { since: Instant::now(), pause: PAUSE_MIN, is_logged: false }
     }
 
     pub(in crate::cluster) fn for_long_steps() -> Self {
@@ -159,15 +157,17 @@ impl Patience {
     /// There is no point in another attempt.
     pub(in crate::cluster) async fn wait(
         &mut self,
-        obstacle: impl Into<Obstacle>,
+        obstacle: impl Into<JobError>,
     ) -> Result<(), Failure> {
         let reason = match obstacle.into() {
-            Obstacle::Passing(reason) if self.since.elapsed() < PATIENCE => reason,
-            Obstacle::Passing(reason) | Obstacle::Final(reason) => return Err(Failure(reason)),
+            JobError::Transient(reason) if self.since.elapsed() < STALL_MAX => reason,
+            JobError::Transient(reason) | JobError::Permanent(reason) => {
+                return Err(Failure(reason));
+            }
         };
-        if self.pause >= PAUSE_MAX && !self.is_told {
+        if self.pause >= PAUSE_MAX && !self.is_logged {
             tracing::warn!(reason, "a backup, restore, export, import or bulk put waits");
-            self.is_told = true;
+            self.is_logged = true;
         }
         sleep(self.pause).await;
         self.pause = (self.pause * 2).min(PAUSE_MAX.max(self.pause));
@@ -182,15 +182,15 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_store_may_be_away_for_less_than_an_hour() {
         let away = || StoreError::Unavailable { store: "s".to_owned(), reason: "away".to_owned() };
-        let mut patience = Patience::new();
+        let mut retry_budget = RetryBudget::new();
         let began = Instant::now();
-        while patience.wait(away()).await.is_ok() {}
-        assert!(began.elapsed() >= PATIENCE && began.elapsed() < PATIENCE + PAUSE_MAX);
-        patience.renew();
-        assert_eq!(patience.wait(away()).await, Ok(()));
+        while retry_budget.wait(away()).await.is_ok() {}
+        assert!(began.elapsed() >= STALL_MAX && began.elapsed() < STALL_MAX + PAUSE_MAX);
+        retry_budget.renew();
+        assert_eq!(retry_budget.wait(away()).await, Ok(()));
         let missing = StoreError::Missing { path: "a/b".to_owned() };
         assert!(
-            patience.wait(missing).await.unwrap_err().to_string().starts_with("a/b is missing")
+            retry_budget.wait(missing).await.unwrap_err().to_string().starts_with("a/b is missing")
         );
     }
 
@@ -202,16 +202,16 @@ mod tests {
             attempts += 1;
             async move {
                 // Longer than the patience.
-                sleep(2 * PATIENCE).await;
+                sleep(2 * STALL_MAX).await;
                 if attempts < 2 { Err(full().into()) } else { Ok(attempts) }
             }
         };
-        assert_eq!(persist_long(step).await, Ok(2));
-        assert_eq!(began.elapsed(), 4 * PATIENCE + LONG_PAUSE);
+        assert_eq!(retry_long(step).await, Ok(2));
+        assert_eq!(began.elapsed(), 4 * STALL_MAX + LONG_PAUSE);
         let began = Instant::now();
-        let failed = persist_long(|| async { Err::<(), _>(full().into()) }).await.unwrap_err();
+        let failed = retry_long(|| async { Err::<(), _>(full().into()) }).await.unwrap_err();
         assert!(failed.to_string().contains("scratch directory"), "{failed}");
-        assert!(began.elapsed() >= PATIENCE && began.elapsed() <= PATIENCE + LONG_PAUSE);
+        assert!(began.elapsed() >= STALL_MAX && began.elapsed() <= STALL_MAX + LONG_PAUSE);
     }
 
     #[tokio::test(start_paused = true)]
@@ -222,6 +222,6 @@ mod tests {
             let away = StoreError::Unavailable { store: "s".to_owned(), reason: "away".to_owned() };
             std::future::ready(if attempts < 5 { Err(away) } else { Ok(attempts) })
         };
-        assert_eq!(persist(step).await, Ok(5));
+        assert_eq!(retry(step).await, Ok(5));
     }
 }

@@ -18,7 +18,7 @@ use super::Backups;
 use super::check::damage;
 use super::driver::Done;
 use super::restore_cluster::TablesManifest;
-use super::retry::{Later, Obstacle};
+use super::retry::{JobError, RetryLater};
 use crate::backup_files::check::{self, Depth};
 use crate::backup_files::claim::claim;
 use crate::backup_files::manifest::write;
@@ -106,22 +106,22 @@ impl Backups {
     }
 
     /// Copies a complete backup.
-    pub(super) async fn copy_backup(&self, id: BackupIdRow) -> Result<Done, Later> {
+    pub(super) async fn copy_backup(&self, id: BackupIdRow) -> Result<Done, RetryLater> {
         // A store that was emptied needs its `cluster.json` again, and then has another mark.
         self.look_at_second_store().await;
         let state = self.cluster.catalog.current();
         let Some((row, mark)) = state.backups.get(&id).zip(self.second.mark()) else {
             return Ok(Done::default());
         };
-        let second = &self.second_history().map_err(Obstacle::from)?;
+        let second = &self.second_history().map_err(JobError::from)?;
         let copied = self.try_to_copy(id, second).await;
         let (since_millis, mut refused) = (self.cluster.now_millis(), None);
         let copy = match copied {
             Ok(()) => BackupCopyRow::Complete { since_millis, store: mark },
-            Err(CopyError::Source(problem)) => match Obstacle::from(problem) {
+            Err(CopyError::Source(problem)) => match JobError::from(problem) {
                 // The first store is unavailable. Others tell that.
-                Obstacle::Passing(reason) => return Err(Later(reason)),
-                Obstacle::Final(reason) => BackupCopyRow::Failed { reason, since_millis },
+                JobError::Transient(reason) => return Err(RetryLater(reason)),
+                JobError::Permanent(reason) => BackupCopyRow::Failed { reason, since_millis },
             },
             Err(CopyError::Target(problem)) => {
                 refused = Some(problem.to_string());
@@ -149,7 +149,7 @@ impl Backups {
         Ok(Done::default())
     }
 
-    async fn note_copy(&self, id: BackupIdRow, copy: BackupCopyRow) -> Result<(), Obstacle> {
+    async fn note_copy(&self, id: BackupIdRow, copy: BackupCopyRow) -> Result<(), JobError> {
         self.change_for_backups(|state, _| {
             let held = state.backups.get(&id).filter(|row| row.state == BackupStateRow::Available);
             let Some(held) = held else { return Change::default() };
@@ -191,7 +191,7 @@ impl Backups {
         &self,
         id: BackupIdRow,
         depth: Depth,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), JobError> {
         let (state, subject) = (self.cluster.catalog.current(), SubjectRow::Backup(id));
         let row = state.backups.get(&id).filter(|row| row.state == BackupStateRow::Available);
         let Some(row) = row.filter(|row| matches!(row.copy, BackupCopyRow::Complete { .. })) else {
@@ -241,11 +241,11 @@ impl Backups {
     }
 
     /// Brings the names of all tables up to date, and removes copies whose time is over. Returns when either is due again.
-    pub(super) async fn tend_second_store(&self) -> Result<Done, Later> {
+    pub(super) async fn tend_second_store(&self) -> Result<Done, RetryLater> {
         if self.cluster.catalog.current().store_fault().is_some() {
             return Ok(Done::for_now(RETRY_AFTER));
         }
-        let store = &self.second_history().map_err(Obstacle::from)?;
+        let store = &self.second_history().map_err(JobError::from)?;
         let keep = self.second.keep_deleted().max(self.timing.deletion_delay).as_millis();
         let until =
             self.cluster.now_millis().saturating_sub(u64::try_from(keep).unwrap_or(u64::MAX));
@@ -276,7 +276,7 @@ impl Backups {
     }
 
     /// Notes in the second store that a backup was deleted. Returns whether its row may go.
-    pub(super) async fn copy_is_left_to_itself(
+    pub(super) async fn tombstone_in_second_store(
         &self,
         row: &BackupRow,
         deleted_millis: u64,
@@ -301,7 +301,7 @@ impl Backups {
             Err(problem) => Err(problem),
         };
         if let Err(problem) = &noted {
-            tracing::debug!(%problem, backup = row.name, "the copy of a deleted backup is noted later");
+            tracing::debug!(%problem, backup = row.name, "cannot mark the copy of a deleted backup; will retry");
         }
         noted.is_ok()
     }

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use stator_model::operations::stream_label;
 
 use super::lineage::Lineage;
-use super::retry::Obstacle;
+use super::retry::JobError;
 use crate::backup_files::manifest::{
     BackupManifest, CopyManifest, GroupManifest, PartitionFiles, TableManifest, TableRecord, load,
 };
@@ -66,10 +66,10 @@ impl Source {
         cluster: &BackupStore,
         table_id: &str,
         cut: Option<Hlc>,
-    ) -> Result<Self, Obstacle> {
+    ) -> Result<Self, JobError> {
         let (spans, damaged) = spans(cluster, table_id, &ClosedStamps::default()).await?;
         if let (None, Some(damage)) = (cut, damaged.first()) {
-            return Err(Obstacle::Final(format!(
+            return Err(JobError::Permanent(format!(
                 "{damage}. So the latest restorable time is unknown; name a time"
             )));
         }
@@ -83,7 +83,7 @@ impl Source {
         let (span, copy) = copy.ok_or_else(|| {
             let time = stream_label(cut.millis());
             let damage = damaged.first().map(|damage| format!("; {damage}")).unwrap_or_default();
-            Obstacle::Final(format!(
+            JobError::Permanent(format!(
                 "{cluster} does not have the table {table_id} as it was at {time}{damage}"
             ))
         })?;
@@ -97,7 +97,7 @@ impl Source {
         folder: String,
         since: Hlc,
         cut: Hlc,
-    ) -> Result<Option<Self>, Obstacle> {
+    ) -> Result<Option<Self>, JobError> {
         let reached = reach(cluster, &folder, &ClosedStamps::default()).await?;
         let Some((manifest, through)) = reached.filter(|(_, through)| cut <= *through) else {
             return Ok(None);
@@ -105,8 +105,9 @@ impl Source {
         let copies = copies(cluster, &folder, &mut Vec::new()).await?;
         let span = Span { copies, folder, manifest, through };
         let copy = copy_for(&span.copies, since);
-        let missing =
-            || Obstacle::Final(format!("a copy in {} is missing in the backup store", span.folder));
+        let missing = || {
+            JobError::Permanent(format!("a copy in {} is missing in the backup store", span.folder))
+        };
         Self::of_span(cluster, &span, copy.ok_or_else(missing)?, cut).await.map(Some)
     }
 
@@ -115,7 +116,7 @@ impl Source {
         span: &Span,
         copy: &ArchivedCopy,
         cut: Hlc,
-    ) -> Result<Self, Obstacle> {
+    ) -> Result<Self, JobError> {
         let (_, marks) = GroupFiles::default().reach_of(cluster, &span.manifest).await?;
         let lineage = Lineage::of(cluster, &span.folder).await?;
         lineage.check(&copy.manifest.partitions)?;
@@ -177,7 +178,7 @@ impl GroupFiles {
         &self,
         cluster: &BackupStore,
         span: &TableManifest,
-    ) -> Result<(Hlc, Vec<GroupManifest>), Obstacle> {
+    ) -> Result<(Hlc, Vec<GroupManifest>), JobError> {
         if let Some(closed) = span.ended_millis.map(last_of) {
             return Ok((
                 closed,
@@ -207,7 +208,7 @@ pub(super) async fn spans(
     cluster: &BackupStore,
     table_id: &str,
     closed: &ClosedStamps,
-) -> Result<(Vec<Span>, Vec<FileError>), Obstacle> {
+) -> Result<(Vec<Span>, Vec<FileError>), JobError> {
     let root = names::table(table_id);
     let (mut spans, mut damaged) = (Vec::new(), Vec::new());
     let span_names = cluster.folders(&root).await?;
@@ -262,7 +263,7 @@ async fn copies(
     cluster: &BackupStore,
     span: &str,
     damaged: &mut Vec<FileError>,
-) -> Result<Vec<ArchivedCopy>, Obstacle> {
+) -> Result<Vec<ArchivedCopy>, JobError> {
     let items = names::within(span, "items");
     let mut copies = Vec::new();
     for name in cluster.folders(&items).await? {

@@ -203,7 +203,7 @@ impl Backups {
         });
         match reports.first() {
             Some((name, _)) => Err(format!(
-                "storage node {name} sees another backup store than the leader of the catalog"
+                "storage node {name} sees another backup store than the leader of the meta group"
             )),
             None => Ok(()),
         }

@@ -31,10 +31,10 @@ mod tests;
 
 use std::time::Duration;
 
-use self::bucket::Trouble;
+use self::bucket::TransferFailure;
 use super::Backups;
 use super::driver::Done;
-use super::retry::{Later, Obstacle};
+use super::retry::{JobError, RetryLater};
 use crate::cluster::catalog::rows::{
     BackupIdRow, Row as _, TransferCountsRow, TransferRow, TransferStateRow, transfer_key,
 };
@@ -49,7 +49,7 @@ impl Backups {
         &self,
         id: BackupIdRow,
         change: impl FnOnce(&mut TransferRow) + Send,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), JobError> {
         self.change_for_backups(|state, _| {
             let Some(held) = state.transfers.get(&id) else { return Change::default() };
             let mut row = (**held).clone();
@@ -63,9 +63,9 @@ impl Backups {
     }
 
     /// Forgets a transfer that has ended long ago.
-    pub(super) async fn forget_transfer(&self, id: BackupIdRow) -> Result<Done, Later> {
-        let store = self.archive.store().map_err(Obstacle::from)?;
-        store.delete_folder(&faults::folder(id)).await.map_err(Obstacle::from)?;
+    pub(super) async fn forget_transfer(&self, id: BackupIdRow) -> Result<Done, RetryLater> {
+        let store = self.archive.store().map_err(JobError::from)?;
+        store.delete_folder(&faults::folder(id)).await.map_err(JobError::from)?;
         self.change_for_backups(|_, _| Change::of_rows(vec![(transfer_key(id), None)], Vec::new()))
             .await?;
         Ok(Done::default())
@@ -73,7 +73,10 @@ impl Backups {
 }
 
 /// The state of a transfer that ends now.
-fn ended(now_millis: u64, outcome: &Result<TransferCountsRow, Trouble>) -> TransferStateRow {
+fn ended(
+    now_millis: u64,
+    outcome: &Result<TransferCountsRow, TransferFailure>,
+) -> TransferStateRow {
     let failure = outcome.as_ref().err();
     TransferStateRow::Ended {
         at_millis: now_millis,

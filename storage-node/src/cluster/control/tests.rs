@@ -15,7 +15,7 @@ use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::core::change::Change;
 use crate::cluster::message::ControlOperation;
 use crate::cluster::tables::plan::Planner;
-use crate::cluster::tables::unsupported::UnbackedSettings;
+use crate::cluster::tables::unsupported::UnsupportedSettings;
 
 const NOW: u64 = 1_700_000_000_000;
 const CREATE: &str = r#"{"TableName":"orders","BillingMode":"PAY_PER_REQUEST",
@@ -32,7 +32,7 @@ const REMOVE: &str =
 struct Catalog {
     counters: CountersRow,
     row: Option<TableRow>,
-    unbacked: UnbackedSettings,
+    unsupported_settings: UnsupportedSettings,
 }
 
 impl Catalog {
@@ -40,7 +40,7 @@ impl Catalog {
         Self {
             counters: CountersRow { version: 7, ..CountersRow::default() },
             row: None,
-            unbacked: UnbackedSettings::Store,
+            unsupported_settings: UnsupportedSettings::Store,
         }
     }
 
@@ -76,7 +76,7 @@ impl Catalog {
             now_millis: NOW,
             table_id: 42,
             groups: &[1, 2, 3],
-            unbacked: self.unbacked,
+            unsupported_settings: self.unsupported_settings,
             is_alone: true,
             sizes: &Sizes::EMPTY,
             backups: Ok(()),
@@ -170,7 +170,7 @@ fn a_change_of_capacity_tells_no_partition() {
 #[test]
 fn serve_refuses_promises_and_keeps_nothing_of_them() {
     let mut catalog = Catalog::with_table();
-    catalog.unbacked = UnbackedSettings::Refuse;
+    catalog.unsupported_settings = UnsupportedSettings::Refuse;
     let arn = "arn:aws:dynamodb:us-east-1:000000000000:table/orders";
     let before = catalog.row().clone();
     for (operation, body, member) in [

@@ -17,7 +17,7 @@ use crate::cluster::catalog::rows::{
 };
 use crate::cluster::catalog::{CatalogState, Table, read};
 use crate::cluster::group::changes::Changes;
-use crate::cluster::group::leader::{Entry, Place, Unconfirmed};
+use crate::cluster::group::leader::{Entry, LogTarget, Unconfirmed};
 use crate::cluster::message::{ControlMessage, ControlOperation, Refusal};
 use crate::engine::Keyspace;
 use crate::formats::FormatLevel;
@@ -128,7 +128,7 @@ impl Cluster {
         writes.push(catalog_write(Bytes::from_static(COUNTERS_KEY), &counters));
         let entry = Entry {
             request_id: Some(request_id),
-            ..Entry::new(Place::GROUP, Changes::of_rows(writes, Vec::new()))
+            ..Entry::new(LogTarget::GROUP, Changes::of_rows(writes, Vec::new()))
         };
         let answer = leader.log(entry, Unconfirmed::new(change.answer), latch, deadline).await?;
         // The next request on this node sees the change without waiting for the task that follows the catalog.

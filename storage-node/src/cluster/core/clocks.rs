@@ -96,7 +96,7 @@ impl Clocks {
             Verdict::Wrong => {
                 let side = if held.ahead_millis < 0 { "behind" } else { "ahead of" };
                 let reason = format!(
-                    "the clock of this node is {seconds} s {side} most others; set it right and use NTP"
+                    "the clock of this node is {seconds} s {side} most others; synchronize it with NTP"
                 );
                 (reason, Extent::Final)
             }

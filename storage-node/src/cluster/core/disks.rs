@@ -38,7 +38,7 @@ impl Cluster {
     ///
     /// # Errors
     /// A 503 that names the disk.
-    pub(in crate::cluster) fn check_room(
+    pub(in crate::cluster) fn check_disk_space(
         &self,
         table: &Table,
         partition: &PartitionRow,
@@ -48,11 +48,11 @@ impl Cluster {
         }
         let of_indexes = table.row.global_indexes.iter().flat_map(|index| &index.partitions);
         let groups = std::iter::once(partition).chain(of_indexes).map(|row| row.group_id);
-        self.check_room_in(&self.catalog.current(), groups)
+        self.check_disk_space_in(&self.catalog.current(), groups)
     }
 
     /// The same for the disks of some groups.
-    pub(in crate::cluster) fn check_room_in(
+    pub(in crate::cluster) fn check_disk_space_in(
         &self,
         state: &CatalogState,
         groups: impl IntoIterator<Item = u32>,
@@ -68,7 +68,7 @@ impl Cluster {
                     others.get(voter)
                 };
                 if let Some(disk) = short {
-                    return Err(no_room(&self.name_of(NodeId(*voter)), disk));
+                    return Err(disk_space_error(&self.name_of(NodeId(*voter)), disk));
                 }
             }
         }
@@ -76,7 +76,7 @@ impl Cluster {
     }
 }
 
-fn no_room(node: &str, disk: &DiskStatus) -> ApiError {
+fn disk_space_error(node: &str, disk: &DiskStatus) -> ApiError {
     ApiError::unavailable(format!(
         "Writes that add data are refused: {}. Reads, deletions and DeleteTable go on",
         shortage_text(node, disk)
@@ -95,11 +95,11 @@ mod tests {
             reserved_bytes: 228 << 20,
             is_short: true,
         };
-        let error = no_room("node-1", &disk);
+        let error = disk_space_error("node-1", &disk);
         assert_eq!(error.code.http_status(), 503);
         assert_eq!(
             error.message.unwrap(),
-            "Writes that add data are refused: the disk of storage node node-1 is short of room: 96 MiB of 2048 MiB \
+            "Writes that add data are refused: the disk of storage node node-1 is low on space: 96 MiB of 2048 MiB \
              are free, and 228 MiB are kept for deletions. Reads, deletions and DeleteTable go on"
         );
     }

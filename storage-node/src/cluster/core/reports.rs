@@ -24,7 +24,7 @@ type Unreported = Result<Standing, Option<String>>;
 
 impl Cluster {
     /// A group with fewer voters is under-replicated. A growing cluster adds replicas to one group at a time.
-    pub(in crate::cluster) fn copies_min(&self) -> usize {
+    pub(in crate::cluster) fn replicas_min(&self) -> usize {
         let staying = self.nodes().iter().filter(|node| !node.extras.is_leaving).count();
         if staying >= COPIES { COPIES } else { 1 }
     }
@@ -75,14 +75,14 @@ impl Cluster {
         }
         // A leader knows how far a follower was when it last answered. A node that answers nobody, or came back with an
         // empty or old volume, has not caught up however short the log is.
-        let copies_min = self.copies_min();
+        let replicas_min = self.replicas_min();
         for group in groups.values_mut() {
             for voter in &mut group.voters {
                 let name = voter.name.as_str();
                 voter.caught_up &=
                     !silent.contains(&name) && !stalled.contains(&(group.group_id, name));
             }
-            group.under_replicated |= group.voters.len() < copies_min;
+            group.under_replicated |= group.voters.len() < replicas_min;
             group.under_replicated |= group.voters.iter().any(|voter| !voter.caught_up);
         }
         // While the members of a group change, it may lack a replica that it should have.

@@ -19,7 +19,7 @@ use crate::cluster::indexes::metrics::IndexMetrics;
 use crate::cluster::options::Upkeep;
 use crate::cluster::reshape::metrics::ReshapeMetrics;
 use crate::cluster::status::gauges::Surveyed;
-use crate::cluster::tables::unsupported::UnbackedSettings;
+use crate::cluster::tables::unsupported::UnsupportedSettings;
 use crate::disk::Disk;
 use crate::engine::Engine;
 use crate::formats::FormatLevel;
@@ -46,7 +46,7 @@ pub struct DatabaseOptions {
     pub tasks: TaskOwner,
     pub throttling: Throttling,
     /// Whether settings that this version does not act on are refused or stored.
-    pub unbacked: UnbackedSettings,
+    pub unsupported_settings: UnsupportedSettings,
     /// How long a read of a global index waits at most for changes that were acknowledged before it.
     pub index_wait: Duration,
     pub upkeep: Upkeep,

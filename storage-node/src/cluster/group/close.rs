@@ -37,7 +37,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::changes::Changes;
-use super::leader::{Entry, Leader, Place, Unconfirmed};
+use super::leader::{Entry, Leader, LogTarget, Unconfirmed};
 use crate::cluster::faults;
 use crate::cluster::message::Refusal;
 use crate::types::Hlc;
@@ -77,7 +77,7 @@ impl Closing {
             "a closed timestamp must not be newer than its log entry: {}, {hlc}",
             self.stamp
         );
-        Entry { hlc: Some(hlc), ..Entry::new(Place::GROUP, changes) }
+        Entry { hlc: Some(hlc), ..Entry::new(LogTarget::GROUP, changes) }
     }
 }
 

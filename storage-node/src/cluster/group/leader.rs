@@ -55,23 +55,23 @@ impl<T> Unconfirmed<T> {
 
 /// The partition that a log entry belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::cluster) struct Place {
+pub(in crate::cluster) struct LogTarget {
     partition_id: u64,
     epoch: u64,
 }
 
-impl Place {
+impl LogTarget {
     /// No partition: the entry is about the group itself, or about the catalog.
     pub(in crate::cluster) const GROUP: Self = Self { partition_id: 0, epoch: 0 };
 }
 
-impl From<&PartitionRow> for Place {
+impl From<&PartitionRow> for LogTarget {
     fn from(partition: &PartitionRow) -> Self {
         Self { partition_id: partition.partition_id, epoch: partition.epoch }
     }
 }
 
-impl From<Route> for Place {
+impl From<Route> for LogTarget {
     fn from(route: Route) -> Self {
         Self { partition_id: route.partition_id, epoch: route.epoch }
     }
@@ -80,7 +80,7 @@ impl From<Route> for Place {
 /// What the leader logs.
 #[derive(Debug)]
 pub(in crate::cluster) struct Entry {
-    pub(in crate::cluster) place: Place,
+    pub(in crate::cluster) place: LogTarget,
     pub(in crate::cluster) changes: Changes,
     /// The client's request, whose answer the group remembers. `None` for work that nobody repeats.
     pub(in crate::cluster) request_id: Option<RequestId>,
@@ -94,7 +94,7 @@ pub(in crate::cluster) struct Entry {
 
 impl Entry {
     /// An entry that no client asked for.
-    pub(in crate::cluster) fn new(place: impl Into<Place>, changes: Changes) -> Self {
+    pub(in crate::cluster) fn new(place: impl Into<LogTarget>, changes: Changes) -> Self {
         Self {
             place: place.into(),
             changes,
@@ -237,7 +237,7 @@ impl Leader {
     /// As [`Leader::log`].
     pub(in crate::cluster) async fn log_own(
         &self,
-        place: impl Into<Place>,
+        place: impl Into<LogTarget>,
         changes: Changes,
         deadline: Instant,
     ) -> Result<(), Refusal> {

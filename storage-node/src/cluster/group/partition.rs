@@ -9,7 +9,7 @@ use stator_model::value::Item;
 
 use super::changes::{Changes, Opened};
 use super::guard::Known;
-use super::leader::{Leader, Place};
+use super::leader::{Leader, LogTarget};
 use super::state::{deletion_mark, partition_opened};
 use crate::cluster::catalog::rows::{PartitionRow, ReadersRow};
 use crate::cluster::catalog::{Catalog, Table};
@@ -177,8 +177,8 @@ impl LedPartition {
         &self.partition
     }
 
-    pub(in crate::cluster) fn place(&self) -> Place {
-        Place::from(&self.partition)
+    pub(in crate::cluster) fn place(&self) -> LogTarget {
+        LogTarget::from(&self.partition)
     }
 
     /// The indexes, the stream and the archive that a change of an item concerns.

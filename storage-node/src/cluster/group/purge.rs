@@ -45,19 +45,19 @@ struct Purge {
     term: u64,
     /// Whether the records of streams stay. That changes the ranges.
     keep_streams: bool,
-    place: Place,
+    place: PurgeCursor,
 }
 
 /// A place in a list of ranges. Nothing is left before it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Place {
+struct PurgeCursor {
     range: usize,
     /// The last key that was removed in the range.
     after: Option<Vec<u8>>,
 }
 
 impl Purges {
-    fn place(&self, partition: u64, term: u64, keep_streams: bool) -> Place {
+    fn place(&self, partition: u64, term: u64, keep_streams: bool) -> PurgeCursor {
         let places = self.places.lock();
         let purge = places
             .get(&partition)
@@ -78,7 +78,7 @@ impl Purges {
 struct Batch {
     writes: Vec<EngineWrite>,
     /// Where the next batch begins; `None` if nothing comes after this one.
-    next: Option<Place>,
+    next: Option<PurgeCursor>,
 }
 
 impl Leader {
@@ -127,7 +127,7 @@ impl Leader {
 fn next_batch(
     engine: &dyn Engine,
     ranges: &[OwnedRange],
-    mut place: Place,
+    mut place: PurgeCursor,
 ) -> Result<Batch, EngineError> {
     let mut writes = Vec::new();
     let mut size = 0;
@@ -147,7 +147,7 @@ fn next_batch(
             place.after = Some(key.to_vec());
             writes.push(EngineWrite { keyspace: *keyspace, key, value: None });
         }
-        place = Place { range: place.range + 1, after: None };
+        place = PurgeCursor { range: place.range + 1, after: None };
     }
     Ok(Batch { writes, next: None })
 }

@@ -12,7 +12,7 @@ use futures::future::join_all;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use self::judge::{ROUND, Round, Trouble};
+use self::judge::{ROUND, Round, UnfitReason};
 use super::Health;
 use crate::cluster::message::report::Vitals;
 use crate::replication::NodeId;
@@ -30,12 +30,12 @@ impl Health {
                     let (began, before) = (Instant::now(), self.trouble());
                     let round = self.observe_round(began).await;
                     self.fitness.lock().take(round);
-                    self.tell_fitness(before);
+                    self.publish_fitness(before);
                     judged.notify_one();
                     sleep_until(began + ROUND).await;
                 }
                 self.fitness.lock().forget();
-                self.tell_fitness(None);
+                self.publish_fitness(None);
             }
         };
         // Beside the rounds, because a handover may take seconds, and a late round counts as a pause.
@@ -73,12 +73,12 @@ impl Health {
     }
 
     /// Tells the groups and the metrics of the judgement, and the log if it is not the one `before`.
-    fn tell_fitness(&self, before: Option<Trouble>) {
+    fn publish_fitness(&self, before: Option<UnfitReason>) {
         let trouble = self.trouble();
         for local in self.cluster.groups.all().values() {
             local.replica.set_eager(trouble.is_none());
         }
-        for cause in Trouble::ALL {
+        for cause in UnfitReason::ALL {
             self.metrics.unfit_to_lead(cause.label(), trouble == Some(cause));
         }
         match trouble {
@@ -96,7 +96,7 @@ impl Health {
     }
 
     /// Why other nodes should lead in place of this one.
-    pub(in crate::cluster) fn trouble(&self) -> Option<Trouble> {
+    pub(in crate::cluster) fn trouble(&self) -> Option<UnfitReason> {
         self.fitness.lock().trouble()
     }
 

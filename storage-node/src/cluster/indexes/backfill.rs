@@ -99,7 +99,7 @@ impl Indexes {
             }
             // The outbox or a disk is full.
             _ if local.backlog.waiting(partition.partition_id) > WAITING_MAX
-                || self.cluster.check_room(&table, &partition).is_err() =>
+                || self.cluster.check_disk_space(&table, &partition).is_err() =>
             {
                 Ok(NOTHING_YET)
             }

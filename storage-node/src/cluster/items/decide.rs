@@ -50,7 +50,7 @@ pub(in crate::cluster) trait Knowledge {
     fn backlog(&self, led: &LedPartition) -> Result<(), ApiError>;
     fn item(&self) -> Result<Option<StoredItem>, Refusal>;
     /// Whether the disks have room for more data.
-    fn room(&self, led: &LedPartition) -> Result<(), ApiError>;
+    fn check_space(&self, led: &LedPartition) -> Result<(), ApiError>;
     /// The stamp of the change.
     fn next_hlc(&self) -> Hlc;
     /// Whether the global indexes have capacity for their part of the write.
@@ -161,7 +161,7 @@ fn allow<'a>(
     let Evaluated { mutation, change, attributes, units } = evaluated;
     let mutation = if asker.only_checks() { Mutation::Nothing } else { mutation };
     if adds_data(old.as_ref(), &mutation)
-        && let Err(error) = leader.room(&led)
+        && let Err(error) = leader.check_space(&led)
     {
         return refuse(Why::NoRoom, error);
     }

@@ -75,8 +75,8 @@ impl Knowledge for Known<'_> {
         self.items.stored(self.key)
     }
 
-    fn room(&self, led: &LedPartition) -> Result<(), ApiError> {
-        self.items.cluster.check_room(&led.table, led.partition())
+    fn check_space(&self, led: &LedPartition) -> Result<(), ApiError> {
+        self.items.cluster.check_disk_space(&led.table, led.partition())
     }
 
     fn next_hlc(&self) -> Hlc {

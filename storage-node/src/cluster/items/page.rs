@@ -22,7 +22,7 @@ use stator_model::limits::PAGE_SIZE_BYTES_MAX;
 use stator_model::value::{AttributeValue, Item};
 use tokio::time::Instant;
 
-use self::evaluate::Room;
+use self::evaluate::PageBudget;
 use self::routed::RoutedPage;
 pub use self::source::PageSource;
 use super::Items;
@@ -225,7 +225,7 @@ impl Items {
         deadline: Instant,
     ) -> Result<usize, RouteError> {
         let query = &PageQuery { consistent, count_only: true, ..PageQuery::default() };
-        let room = Room { limit: 1, size_bytes: u32::MAX, first_always: true };
+        let room = PageBudget { limit: 1, size_bytes: u32::MAX, first_always: true };
         let is_empty = |partition| async move {
             let Some(range) = source.part_in(partition, range) else { return Ok(true) };
             let probe = RoutedPage { items: self, query, source, partition, range, room };
@@ -252,7 +252,7 @@ impl Items {
         let size_max = u64::try_from(PAGE_SIZE_BYTES_MAX).unwrap_or(u64::MAX);
         let used = page.scanned_size_bytes + page.fetched_size_bytes;
         let left = size_max.saturating_sub(used);
-        let room = Room {
+        let room = PageBudget {
             limit: query.limit.unwrap_or(u32::MAX).saturating_sub(page.scanned_count),
             size_bytes: u32::try_from(left).unwrap_or(u32::MAX),
             first_always: page.scanned_count == 0,

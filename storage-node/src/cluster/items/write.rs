@@ -115,7 +115,7 @@ impl Items {
         let (table, partition) =
             match self.cluster.resolve_route(&message.table, message.route, deadline).await {
                 Err(Refusal::StaleRoute) => {
-                    return self.answer_of_the_past(&message, deadline).await;
+                    return self.deduplicated_outcome(&message, deadline).await;
                 }
                 resolved => resolved?,
             };
@@ -133,7 +133,7 @@ impl Items {
 
     /// For a write to a partition that is gone. It may be the repetition of one that took effect there. The router must not take it
     /// to another group then, which would not know that.
-    async fn answer_of_the_past(
+    async fn deduplicated_outcome(
         &self,
         message: &WriteMessage,
         deadline: Instant,

@@ -75,7 +75,10 @@ impl Membership {
             rows.push((group_key(group_id), None));
             rows.push((ending_key(group_id), Some(EndingRow { group_id }.encode())));
             if self.change_placement(state, Change::of_rows(rows, Vec::new())).await? {
-                tracing::info!(group = group_id, "a new group is given up: a founder is away");
+                tracing::info!(
+                    group = group_id,
+                    "abandoning a new group: a founding node is unreachable"
+                );
             }
         }
         Ok(())
@@ -98,7 +101,7 @@ impl Membership {
                             tracing::debug!(
                                 group = row.group_id,
                                 ?refusal,
-                                "a new group begins later"
+                                "cannot start a new group; will retry"
                             );
                         }
                     }

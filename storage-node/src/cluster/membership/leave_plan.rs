@@ -63,7 +63,7 @@ fn may_leave(state: &CatalogState, node: &NodeRow) -> Result<(), ApiError> {
     let name = &node.name;
     if state.replacements.get(name).is_some_and(|row| !row.is_finished) {
         return Err(ApiError::validation(format!(
-            "{name} is being replaced, and has not got all its copies yet. Remove it when that is done"
+            "{name} is being replaced, and does not have all its replicas yet. Remove it when that is done"
         )));
     }
     let stays = |other: &&NodeRow| !other.extras.is_leaving && other.node_id != node.node_id;

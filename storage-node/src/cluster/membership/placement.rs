@@ -31,7 +31,7 @@ impl Membership {
         }
         if let Some(forming) = &state.forming {
             if let Err(refusal) = self.note_formed(&state, forming).await {
-                tracing::debug!(?refusal, "a new group is noted later");
+                tracing::debug!(?refusal, "cannot record a new group; will retry");
             }
             return;
         }

@@ -49,7 +49,7 @@ pub(in crate::cluster) fn plan(
         state.replacements.values().find(|row| !row.is_finished && row.name != name)
     {
         return Err(ApiError::validation(format!(
-            "{} is still being replaced, and has not got all its copies yet. Replace {name} when that is done",
+            "{} is still being replaced, and does not have all its replicas yet. Replace {name} when that is done",
             other.name
         )));
     }

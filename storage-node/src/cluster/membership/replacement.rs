@@ -43,7 +43,7 @@ impl Membership {
         };
         if self.cluster.is_alone() {
             return Err(ApiError::validation(format!(
-                "{name} is the only node of its cluster, so nobody has a copy of its data"
+                "{name} is the only node of its cluster, so its data has no other replica"
             )));
         }
         let level = self.cluster.format_level();
@@ -92,9 +92,11 @@ impl Membership {
         });
         match noted.await {
             Ok(_) => {
-                tracing::info!(name, node_id, "the new node has all copies of its predecessor")
+                tracing::info!(name, node_id, "the new node has all replicas of its predecessor")
             }
-            Err(refusal) => tracing::debug!(?refusal, "the end of a replacement is noted later"),
+            Err(refusal) => {
+                tracing::debug!(?refusal, "cannot record the end of a replacement; will retry")
+            }
         }
     }
 }
@@ -156,7 +158,7 @@ fn check_copies(status: &ClusterStatus, unfinished: Option<&str>) -> Result<(), 
         return Ok(());
     }
     Err(format!(
-        "A majority of the volumes of these replica groups is lost: {}. What the last copy lacks cannot be known, so no node is \
+        "A majority of the volumes of these replica groups is lost: {}. The remaining replica may be missing writes, so no node is \
          replaced. If one of the volumes still exists, start its node with it. Otherwise bring the tables back from the backup \
          store, into a new cluster: `stator recover`",
         lost.join(", ")

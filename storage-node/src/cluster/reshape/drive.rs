@@ -54,7 +54,11 @@ impl Reshaper {
                 Ok(Stepped::Waits(pause)) => sleep(pause).await,
                 Ok(Stepped::Ended(end)) => return end,
                 Err(refusal) => {
-                    tracing::debug!(table = name.table, ?refusal, "a reshape goes on later");
+                    tracing::debug!(
+                        table = name.table,
+                        ?refusal,
+                        "a reshape step failed; will retry"
+                    );
                     sleep(PAUSE).await;
                 }
             }
@@ -88,7 +92,7 @@ impl Reshaper {
             *patient_until = Instant::now() + PATIENCE;
             return Ok(Stepped::Waits(PAUSE));
         }
-        self.backups.tell_successors(table, &reshape.row).await?;
+        self.backups.write_successor_files(table, &reshape.row).await?;
         let has_begun = self.cluster.change_table(&table.row, |state, newest, _| {
             let may_begin = is_free(state, newest)
                 && self.may_go_on(reshape, &newest.row)
@@ -159,7 +163,7 @@ impl Reshaper {
         }
         let (table, kind) = (&table.name, reshape.row.kind());
         self.metrics.reshaped(kind, "given_up");
-        tracing::info!(table, kind, successor = id, why = ?end, "a change of partitions is given up");
+        tracing::info!(table, kind, successor = id, why = ?end, "aborting a reshape");
         Ok(Stepped::Ended(end))
     }
 

@@ -15,7 +15,7 @@ use crate::cluster::faults::{self, Fault};
 use crate::cluster::group::changes::Changes;
 use crate::cluster::group::copying::Copier;
 use crate::cluster::group::guard::Known;
-use crate::cluster::group::leader::{Entry, Leader, Place, Unconfirmed};
+use crate::cluster::group::leader::{Entry, Leader, LogTarget, Unconfirmed};
 use crate::cluster::group::stage::Stage;
 use crate::cluster::group::state::{delivery_mark, delivery_marks_of};
 use crate::cluster::message::Refusal;
@@ -86,7 +86,8 @@ impl Reshaper {
     ) -> Result<ReshapeAnswer, Refusal> {
         let until = Instant::now() + COPY_FOR;
         loop {
-            let room = self.cluster.check_room_in(&self.cluster.catalog.current(), [copy.group_id]);
+            let room =
+                self.cluster.check_disk_space_in(&self.cluster.catalog.current(), [copy.group_id]);
             if copier.copying.has_overflowed() || room.is_err() {
                 return Ok(ReshapeAnswer::Lost);
             }
@@ -171,7 +172,7 @@ impl Reshaper {
                 changes.add_row(delivery_mark(successor.partition_id, *source, *position));
             }
         }
-        let entry = Entry { hlc: Some(hlc), ..Entry::new(Place::GROUP, changes) };
+        let entry = Entry { hlc: Some(hlc), ..Entry::new(LogTarget::GROUP, changes) };
         leader.log(entry, Unconfirmed::new(()), (fence, turn), deadline).await?;
         // The turn is free when this leader refuses reads of the sources. Before that no successor may take a write.
         drop(self::turn(leader, deadline).await?);
@@ -218,7 +219,7 @@ impl Reshaper {
         }
     }
 
-    pub(super) async fn tell_of_sources(
+    pub(super) async fn report_sources(
         &self,
         leader: &Leader,
         name: &ReshapeName,

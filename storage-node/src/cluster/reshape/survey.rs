@@ -130,7 +130,7 @@ impl Reshaper {
             let memory = memory.lock();
             let is_open = |group: &u32| {
                 memory.answering.contains(group)
-                    && self.cluster.check_room_in(&state, [*group]).is_ok()
+                    && self.cluster.check_disk_space_in(&state, [*group]).is_ok()
             };
             let seen = Seen {
                 limits: self.limits,
@@ -149,7 +149,11 @@ impl Reshaper {
         let room = RESHAPES_AT_ONCE.saturating_sub(running.count());
         for (table, wish) in wishes.into_iter().take(room) {
             if let Err(refusal) = self.begin_reshape(table, &wish).await {
-                tracing::debug!(table = table.row.name, ?refusal, "a reshape begins later");
+                tracing::debug!(
+                    table = table.row.name,
+                    ?refusal,
+                    "cannot start a reshape; will retry"
+                );
             }
         }
     }

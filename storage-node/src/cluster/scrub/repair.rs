@@ -40,7 +40,9 @@ enum Wait {
 impl Wait {
     fn in_words(&self) -> String {
         match self {
-            Self::Checks(nodes) => format!("the copies on {} are being checked", nodes.join(", ")),
+            Self::Checks(nodes) => {
+                format!("the replicas on {} are being checked", nodes.join(", "))
+            }
             Self::Obstacle(reason) => reason.clone(),
         }
     }
@@ -60,7 +62,7 @@ impl Scrubber {
                 self.health.drain_leaders().await;
             }
             let reason = if self.cluster.is_alone() {
-                format!("no other node has a copy: {NO_COPY}")
+                format!("no other node has a replica: {NO_COPY}")
             } else if !scrub.options.repairs {
                 "the node runs with --scrub-repair=false".to_owned()
             } else if !has_peers {
@@ -200,7 +202,7 @@ fn witnesses<'s>(
             continue;
         }
         if votes && voters.len() < 3 {
-            return Err(format!("replica group {id} has too few other copies: {NO_COPY}"));
+            return Err(format!("replica group {id} has too few other replicas: {NO_COPY}"));
         }
         if group.leader.is_none() {
             return Err(format!("replica group {id} has no leader"));
@@ -236,7 +238,7 @@ fn check_witnesses(witnesses: &[&NodeStatus], since: u64) -> Result<(), Wait> {
         match scrub.last.as_ref().filter(|last| last.started_at_millis >= since) {
             Some(last) if last.is_clean() => {}
             Some(_) => {
-                return Err(Wait::Obstacle(format!("{name} could not confirm all its copies")));
+                return Err(Wait::Obstacle(format!("{name} could not verify all its replicas")));
             }
             None => unchecked.push(name.clone()),
         }
@@ -297,7 +299,7 @@ mod tests {
         waits("on c are being checked", |status| {
             scrub(status).last.as_mut().unwrap().started_at_millis = 9;
         });
-        waits("c could not confirm", |status| {
+        waits("c could not verify", |status| {
             scrub(status).last.as_mut().unwrap().disputed_groups.push(1);
         });
     }

@@ -45,7 +45,7 @@ impl Scrub {
             Err(problem) => Err(problem.to_string()),
         };
         let record: Record = record.unwrap_or_else(|problem| {
-            tracing::warn!(problem, "the file `scrub` cannot be read; the scrub begins anew");
+            tracing::warn!(problem, "the file `scrub` cannot be read; the scrub restarts");
             Record::default()
         });
         let metrics = ScrubMetrics::register(registry);

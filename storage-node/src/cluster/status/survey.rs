@@ -84,11 +84,11 @@ impl Status {
             |node| PeerLag { is_silent: self.cluster.reach.is_silent(node), lag: Lag::default() };
         let mut peers: BTreeMap<_, _> =
             self.cluster.other_nodes().map(|node| (node, peer(node))).collect();
-        let copies_min = self.cluster.copies_min();
+        let replicas_min = self.cluster.replicas_min();
         for (group, led) in &mut memory.led {
             let copies = 1 + current_followers(led, &mut peers, &mut survey.stalled, now);
             let lacks_one =
-                wanted.get(group).is_some_and(|voters| copies < voters.len().max(copies_min));
+                wanted.get(group).is_some_and(|voters| copies < voters.len().max(replicas_min));
             survey.groups.under_replicated += usize::from(lacks_one);
         }
         survey.peers =

@@ -11,7 +11,7 @@ use stator_model::table::{
 };
 
 /// Leaves out dates of things that do not exist yet, and warm throughput unless the request set it for the table.
-pub(in crate::cluster) fn tell_as_creating(
+pub(in crate::cluster) fn describe_as_creating(
     description: &mut TableDescription,
     settings: &TableSettings,
 ) {
@@ -31,7 +31,7 @@ pub(in crate::cluster) fn tell_as_creating(
 
 /// Keeps the settings from `before` that DynamoDB reports until the new ones are in force. Only things that the change takes out
 /// of service get the status `UPDATING`.
-pub(super) fn tell_as_updating(
+pub(super) fn describe_as_updating(
     description: &mut TableDescription,
     request: &UpdateTableRequest,
     before: &TableDescription,
@@ -61,7 +61,7 @@ pub(super) fn tell_as_updating(
             kms_master_key_arn: held.and_then(|held| held.kms_master_key_arn.clone()),
         });
     }
-    tell_limits(&mut description.on_demand_throughput, request.on_demand_throughput);
+    describe_throughput_limits(&mut description.on_demand_throughput, request.on_demand_throughput);
     description.warm_throughput = before.warm_throughput;
     if let (Some(_), Some(warm)) = (request.warm_throughput, &mut description.warm_throughput) {
         warm.status = TableStatus::Updating;
@@ -76,12 +76,12 @@ pub(super) fn tell_as_updating(
             described.find(|index| index.index_name == update.index_name),
             held.find(|index| index.index_name == update.index_name),
         ) {
-            tell_index_as_updating(index, update, held, same_mode);
+            describe_index_as_updating(index, update, held, same_mode);
         }
     }
 }
 
-fn tell_index_as_updating(
+fn describe_index_as_updating(
     index: &mut GlobalSecondaryIndexDescription,
     update: &IndexCapacityUpdate,
     before: &GlobalSecondaryIndexDescription,
@@ -96,7 +96,7 @@ fn tell_index_as_updating(
         units.write_capacity_units = before.provisioned_throughput.write_capacity_units;
     }
     units.number_of_decreases_today = before.provisioned_throughput.number_of_decreases_today;
-    tell_limits(&mut index.on_demand_throughput, update.on_demand_throughput);
+    describe_throughput_limits(&mut index.on_demand_throughput, update.on_demand_throughput);
     index.warm_throughput = before.warm_throughput;
     if let (Some(_), Some(warm)) = (update.warm_throughput, &mut index.warm_throughput) {
         warm.status = IndexStatus::Updating;
@@ -117,7 +117,7 @@ pub(super) fn takes_the_table(request: &UpdateTableRequest) -> bool {
 }
 
 /// A removed limit is reported as the request has it: -1.
-fn tell_limits(
+fn describe_throughput_limits(
     described: &mut Option<OnDemandThroughputDescription>,
     asked: Option<OnDemandThroughput>,
 ) {

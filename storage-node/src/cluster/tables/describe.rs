@@ -25,7 +25,7 @@ impl Tables {
         if let Some(job) = table.row.extras.loading
             && let Some(job) = self.cluster.catalog.current().jobs.get(&job)
         {
-            tell_restore(&mut description, job);
+            add_restore_summary(&mut description, job);
         }
         description
     }
@@ -261,7 +261,7 @@ pub(in crate::cluster) fn seconds(millis: u64) -> f64 {
 }
 
 /// Adds to a table's description what fills it, and how far that is.
-pub(in crate::cluster) fn tell_restore(description: &mut TableDescription, job: &JobRow) {
+pub(in crate::cluster) fn add_restore_summary(description: &mut TableDescription, job: &JobRow) {
     let Some(restore) = job.restore() else { return };
     description.item_count = job.contents.items;
     description.restore_summary = Some(RestoreSummary {

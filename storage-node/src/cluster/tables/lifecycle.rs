@@ -58,7 +58,11 @@ impl Tables {
                 TableStep::Tell => self.settle_readers(&table).await,
             };
             if let Err(refusal) = ended {
-                tracing::debug!(?refusal, table = table.row.name, "its change goes on later");
+                tracing::debug!(
+                    ?refusal,
+                    table = table.row.name,
+                    "a table change failed; will retry"
+                );
             }
         });
         futures::stream::iter(steps).buffer_unordered(TABLES_AT_ONCE).collect::<()>().await;

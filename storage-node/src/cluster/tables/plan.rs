@@ -8,12 +8,12 @@ use stator_model::operations::{
 };
 use stator_model::table::{BillingMode, table_name_of};
 
-use super::answer::{takes_the_table, tell_as_creating, tell_as_updating};
+use super::answer::{describe_as_creating, describe_as_updating, takes_the_table};
 use super::capacity_plan::count_changes;
 use super::describe::{definition_row, key_rows, take_settings};
 use super::index_plan::check_one_online;
 use super::stream_plan::take_stream;
-use super::unsupported::UnbackedSettings;
+use super::unsupported::UnsupportedSettings;
 use crate::cluster::archive::store_state::BackupsUnavailable;
 use crate::cluster::catalog::rows::{
     BackupRow, BillingRow, ClusterRow, CountersRow, Cuts, IndexStatusRow, PartitionRow, Row as _,
@@ -37,7 +37,7 @@ pub(in crate::cluster) struct Planner<'a> {
     pub(in crate::cluster) table_id: u128,
     /// The groups that may get partitions.
     pub(in crate::cluster) groups: &'a [u32],
-    pub(in crate::cluster) unbacked: UnbackedSettings,
+    pub(in crate::cluster) unsupported_settings: UnsupportedSettings,
     /// Whether the cluster has only one node.
     pub(in crate::cluster) is_alone: bool,
     /// For descriptions.
@@ -61,7 +61,7 @@ impl Planner<'_> {
         take_stream(&mut row, settings.stream_view_type, self.now_millis);
         let table = Table::new(row, cluster);
         let mut description = table.description(self.now_millis, self.sizes);
-        tell_as_creating(&mut description, &settings);
+        describe_as_creating(&mut description, &settings);
         let answer = CreateTableResponse { table_description: description }.to_json();
         Ok(change_of(&table.row, answer))
     }
@@ -77,7 +77,7 @@ impl Planner<'_> {
         cluster: &ClusterRow,
         counters: &mut CountersRow,
     ) -> Result<TableRow, ApiError> {
-        self.unbacked.check_create(&request)?;
+        self.unsupported_settings.check_create(&request)?;
         let CreateTableRequest { settings, names_class, tags, resource_policy } = request;
         let name = settings.table_name.clone();
         if state.tables.contains_key(name.as_str()) {
@@ -185,7 +185,7 @@ impl Planner<'_> {
         counters: &mut CountersRow,
     ) -> Result<Change, ApiError> {
         let request = UpdateTableRequest::parse(body)?;
-        self.unbacked.check_update(&request)?;
+        self.unsupported_settings.check_update(&request)?;
         let table = find(state, &request.table_name)?;
         request.check_replicas(&cluster.region)?;
         check_one_online(&table.row, &request)?;
@@ -213,7 +213,7 @@ impl Planner<'_> {
         }
         let table = Table::new(row, cluster);
         let mut description = table.description(self.now_millis, self.sizes);
-        tell_as_updating(&mut description, &request, &told_before);
+        describe_as_updating(&mut description, &request, &told_before);
         let answer = UpdateTableResponse { table_description: description }.to_json();
         Ok(change_of(&table.row, answer))
     }

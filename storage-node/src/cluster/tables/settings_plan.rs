@@ -93,7 +93,7 @@ impl Planner<'_> {
         let request = PutResourcePolicyRequest::parse(body)?;
         let (table, stream_label) = resource(state, cluster, &request.resource_arn)?;
         let mut row = table.row.clone();
-        self.unbacked.check("Policy", true)?;
+        self.unsupported_settings.check("Policy", true)?;
         let held = row.settings.resource_policies.get(stream_label);
         let revision = held.map(|(_, revision)| *revision);
         let resource = match stream_label {

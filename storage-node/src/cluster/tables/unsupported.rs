@@ -6,7 +6,7 @@ use stator_model::operations::{CreateTableRequest, UpdateTableRequest};
 
 /// What happens to such settings.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum UnbackedSettings {
+pub enum UnsupportedSettings {
     /// They are refused.
     #[default]
     Refuse,
@@ -14,14 +14,14 @@ pub enum UnbackedSettings {
     Store,
 }
 
-impl UnbackedSettings {
+impl UnsupportedSettings {
     /// Refuses a setting that a request contains, unless it is stored.
     ///
     /// # Errors
     /// A ValidationException that names the member.
     pub(in crate::cluster) fn check(self, member: &str, asked: bool) -> Result<(), ApiError> {
         match self {
-            UnbackedSettings::Refuse if asked => Err(ApiError::not_supported(member)),
+            UnsupportedSettings::Refuse if asked => Err(ApiError::not_supported(member)),
             _ => Ok(()),
         }
     }
@@ -29,7 +29,7 @@ impl UnbackedSettings {
     /// Checks the settings of CreateTable.
     ///
     /// # Errors
-    /// As [`UnbackedSettings::check`].
+    /// As [`UnsupportedSettings::check`].
     pub(in crate::cluster) fn check_create(
         self,
         request: &CreateTableRequest,
@@ -42,7 +42,7 @@ impl UnbackedSettings {
     /// Checks the settings of UpdateTable.
     ///
     /// # Errors
-    /// As [`UnbackedSettings::check`].
+    /// As [`UnsupportedSettings::check`].
     pub(in crate::cluster) fn check_update(
         self,
         request: &UpdateTableRequest,
@@ -58,10 +58,10 @@ mod tests {
 
     #[test]
     fn only_what_is_asked_for_is_refused_and_by_name() {
-        let refuse = UnbackedSettings::Refuse;
+        let refuse = UnsupportedSettings::Refuse;
         assert!(refuse.check("SSESpecification", false).is_ok());
         let refused = refuse.check("SSESpecification", true).unwrap_err();
         assert!(refused.message.unwrap().contains("SSESpecification"));
-        assert!(UnbackedSettings::Store.check("SSESpecification", true).is_ok());
+        assert!(UnsupportedSettings::Store.check("SSESpecification", true).is_ok());
     }
 }

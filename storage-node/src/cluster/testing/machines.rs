@@ -25,7 +25,7 @@ use crate::cluster::membership::replace_plan::ReplaceOrder;
 use crate::cluster::message::{ControlOperation, encode};
 use crate::cluster::{
     Database, DatabaseMetrics, DatabaseOptions, RollbackGuard, Scrub, SecondStoreOptions,
-    UnbackedSettings, Upkeep,
+    UnsupportedSettings, Upkeep,
 };
 use crate::disk::{Disk, DiskMetrics};
 use crate::engine::testing::{RecordingEngine, Written};
@@ -350,7 +350,7 @@ impl TestNodes {
             random: self.random.clone(),
             tasks: owner,
             throttling: Throttling::Off,
-            unbacked: UnbackedSettings::Store,
+            unsupported_settings: UnsupportedSettings::Store,
             index_wait: Duration::ZERO,
             upkeep: site.upkeep,
             newest_level: FormatLevel::NEWEST,

@@ -34,13 +34,13 @@ impl PartitionLimits {
 pub(in crate::cluster) struct Traffic {
     limits: PartitionLimits,
     /// A lock for each of several maps, because every request comes here.
-    partitions: [Mutex<BTreeMap<u64, Load>>; 16],
+    partitions: [Mutex<BTreeMap<u64, PartitionTraffic>>; 16],
     /// The term in which this node leads each group, and when it was first asked in it.
     led: Mutex<BTreeMap<GroupId, (u64, Instant)>>,
 }
 
 #[derive(Debug)]
-struct Load {
+struct PartitionTraffic {
     counted: Option<Counted>,
     /// Since that count began.
     written_bytes: u64,
@@ -138,10 +138,10 @@ impl Traffic {
         }
     }
 
-    fn with(&self, partition: u64, change: impl FnOnce(&mut Load)) {
+    fn with(&self, partition: u64, change: impl FnOnce(&mut PartitionTraffic)) {
         let now = Instant::now();
         let mut held = self.shard(partition).lock();
-        let load = held.entry(partition).or_insert_with(|| Load {
+        let load = held.entry(partition).or_insert_with(|| PartitionTraffic {
             counted: None,
             written_bytes: 0,
             window: Window::new(&self.limits, now),
@@ -152,12 +152,12 @@ impl Traffic {
     }
 
     #[expect(clippy::indexing_slicing, reason = "the remainder is below the length")]
-    fn shard(&self, partition: u64) -> &Mutex<BTreeMap<u64, Load>> {
+    fn shard(&self, partition: u64) -> &Mutex<BTreeMap<u64, PartitionTraffic>> {
         &self.partitions[usize::from(partition.to_le_bytes()[0]) % self.partitions.len()]
     }
 }
 
-impl Load {
+impl PartitionTraffic {
     fn turn(&mut self, limits: &PartitionLimits, now: Instant) {
         let length = now.saturating_duration_since(self.window.began);
         if length >= limits.window {

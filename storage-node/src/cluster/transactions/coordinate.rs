@@ -16,7 +16,7 @@ use super::running::{Entered, Ran, Registration};
 use super::{TOKEN_KEPT_FOR, Transactions};
 use crate::cluster::core::routing::RouteError;
 use crate::cluster::group::changes::Changes;
-use crate::cluster::group::leader::{Entry, Leader, Place, Unconfirmed};
+use crate::cluster::group::leader::{Entry, Leader, LogTarget, Unconfirmed};
 use crate::cluster::group::transaction_rows::{
     RecordRow, commit_hlc, decode, lock_write, record_key, record_writes,
 };
@@ -234,7 +234,7 @@ impl Transactions {
         for write in record_writes(replica.id(), record) {
             changes.add_row(write);
         }
-        let entry = Entry { hlc: Some(Hlc(record.hlc)), ..Entry::new(Place::GROUP, changes) };
+        let entry = Entry { hlc: Some(Hlc(record.hlc)), ..Entry::new(LogTarget::GROUP, changes) };
         // The attempt counts as running until the log has settled it.
         let held = (guard, Arc::clone(registration));
         leader.log(entry, Unconfirmed::new(()), held, Instant::now() + DECIDE_WITHIN).await

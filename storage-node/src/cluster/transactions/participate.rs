@@ -14,7 +14,7 @@ use super::Transactions;
 use super::decide::{Decided, Denial};
 use crate::cluster::group::changes::Changes;
 use crate::cluster::group::latch::Latch;
-use crate::cluster::group::leader::{Entry, Leader, Place, Unconfirmed};
+use crate::cluster::group::leader::{Entry, Leader, LogTarget, Unconfirmed};
 use crate::cluster::group::transaction_rows::{
     LockRow, LockedChange, decode, lock_key, lock_write,
 };
@@ -62,7 +62,7 @@ impl Transactions {
             charges: decided.iter().map(|one| one.charge.clone()).collect(),
         };
         let guard = local.lock_guard(items_of(&decided), latches);
-        let place = decided.first().map_or(Place::GROUP, |one| one.led.place());
+        let place = decided.first().map_or(LogTarget::GROUP, |one| one.led.place());
         let mut chunks = lock_chunks(&decided, message, hlc);
         let last = chunks.pop().unwrap_or_default();
         for chunk in chunks {
@@ -119,7 +119,7 @@ impl Transactions {
         if let Some(hlc) = commit {
             leader.local.replica.observe_hlc(hlc);
         }
-        let place = locked.last().map_or(Place::GROUP, |(_, row)| row.route.into());
+        let place = locked.last().map_or(LogTarget::GROUP, |(_, row)| row.route.into());
         let mut chunk = Changes::default();
         let mut chunks = Vec::new();
         for (key, row) in locked {

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use super::Transactions;
 use crate::cluster::core::routing::calls::OldestLock;
 use crate::cluster::group::changes::Changes;
-use crate::cluster::group::leader::{Leader, Place, Unconfirmed};
+use crate::cluster::group::leader::{Leader, LogTarget, Unconfirmed};
 use crate::cluster::group::locks::Holder;
 use crate::cluster::group::transaction_rows::{
     Due, RecordRow, decode, due_records, due_removal, record_key, record_removal,
@@ -57,7 +57,7 @@ impl Transactions {
                 continue;
             };
             if let Err(refusal) = self.finish_old(&leader).await {
-                tracing::debug!(%group, ?refusal, "old locks are tried again");
+                tracing::debug!(%group, ?refusal, "cannot resolve old locks; will retry");
             }
         }
     }
@@ -166,7 +166,7 @@ impl Transactions {
         if changes.is_empty() {
             return Ok(more);
         }
-        leader.log_own(Place::GROUP, changes, Instant::now() + ASK_WITHIN).await?;
+        leader.log_own(LogTarget::GROUP, changes, Instant::now() + ASK_WITHIN).await?;
         Ok(more)
     }
 

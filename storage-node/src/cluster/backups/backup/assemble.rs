@@ -12,7 +12,7 @@ use crate::cluster::backups::copying::TableCopy;
 use crate::cluster::backups::describe::table_uuid;
 use crate::cluster::backups::lineage::Lineage;
 use crate::cluster::backups::recovery::copy_folder;
-use crate::cluster::backups::retry::{Failure, Obstacle, Patience, persist};
+use crate::cluster::backups::retry::{Failure, JobError, RetryBudget, retry};
 use crate::cluster::backups::source::groups;
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::SubjectRow;
@@ -50,7 +50,7 @@ impl Folder<'_> {
         };
         let from = copy_folder(&self.span(), copy);
         let path = names::within(&from, "copy.json");
-        let manifest: CopyManifest = persist(|| load(self.store, &path)).await?;
+        let manifest: CopyManifest = retry(|| load(self.store, &path)).await?;
         let files = manifest.partitions.iter().flat_map(|files| &files.items);
         self.take_files(files, &from, "items").await?;
         let size = backups.cluster.sizes().of(self.table.row.storage_id);
@@ -69,9 +69,9 @@ impl Folder<'_> {
         let copies = files.map(|file| {
             let (from, to) = (names::within(from, &file.path), names::within(&to, &file.path));
             async move {
-                let mut patience = Patience::new();
+                let mut retry_budget = RetryBudget::new();
                 while let Err(problem) = self.store.copy(&from, &to).await {
-                    patience.wait(problem).await?;
+                    retry_budget.wait(problem).await?;
                 }
                 Ok::<(), Failure>(())
             }
@@ -88,7 +88,7 @@ impl Folder<'_> {
         partitions: &mut [PartitionFiles],
         cut: Hlc,
     ) -> Result<bool, Failure> {
-        let mut patience = Patience::new();
+        let mut retry_budget = RetryBudget::new();
         loop {
             let deadline = Instant::now() + REQUEST_TIMEOUT;
             match backups.archive.table_archived_through(self.table, cut, deadline).await {
@@ -96,9 +96,9 @@ impl Folder<'_> {
                 Ok(archived) if archived.has_gap => return Ok(false),
                 Ok(_) => {
                     let reason = "changes wait for the backup store".to_owned();
-                    patience.wait(Obstacle::Passing(reason)).await?;
+                    retry_budget.wait(JobError::Transient(reason)).await?;
                 }
-                Err(refusal) => patience.wait(refusal).await?,
+                Err(refusal) => retry_budget.wait(refusal).await?,
             }
         }
         // Leaders that were told of the next span say nothing of the gap that has ended this one.
@@ -109,7 +109,7 @@ impl Folder<'_> {
             return Ok(false);
         }
         let ids = Vec::from_iter(self.table.groups_for_store());
-        let groups = persist(|| async {
+        let groups = retry(|| async {
             let groups = groups(self.store, &ids).await?;
             // Only these files show that no file of changes is missing.
             match groups.iter().all(|group| group.closed >= cut) {
@@ -119,10 +119,10 @@ impl Folder<'_> {
         })
         .await?;
         let span = self.span();
-        let lineage = persist(|| Lineage::of(self.store, &span)).await?;
-        persist(|| std::future::ready(lineage.check(partitions))).await?;
+        let lineage = retry(|| Lineage::of(self.store, &span)).await?;
+        retry(|| std::future::ready(lineage.check(partitions))).await?;
         for files in partitions {
-            let found = persist(|| lineage.changes(self.store, files, cut, &groups)).await?;
+            let found = retry(|| lineage.changes(self.store, files, cut, &groups)).await?;
             files.changes.clear();
             for (id, found) in found {
                 files.changes.extend(self.take_changes(id, found).await?);
@@ -154,7 +154,7 @@ impl Folder<'_> {
 pub(super) async fn find_manifest(
     store: &BackupStore,
     folder: &str,
-) -> Result<Option<BackupManifest>, Obstacle> {
+) -> Result<Option<BackupManifest>, JobError> {
     match load(store, &names::within(folder, "backup.json")).await {
         Ok(manifest) => Ok(Some(manifest)),
         Err(FileError::Store(StoreError::Missing { .. })) => Ok(None),
@@ -174,7 +174,7 @@ pub(super) async fn finish(
         let store = backups.archive.permit_in(history).await?.store;
         write_once(&store, folder, own).await.map(|(written, stored)| (store, written, stored))
     };
-    let (store, written, stored) = persist(write).await?;
+    let (store, written, stored) = retry(write).await?;
     let mut superfluous = stored;
     superfluous.remove(&names::within(folder, "backup.json"));
     let files = written.partitions.iter().flat_map(|part| part.items.iter().chain(&part.changes));
@@ -196,7 +196,7 @@ async fn write_once(
     store: &BackupStore,
     folder: &str,
     own: &BackupManifest,
-) -> Result<(BackupManifest, BTreeMap<String, u64>), Obstacle> {
+) -> Result<(BackupManifest, BTreeMap<String, u64>), JobError> {
     let path = names::within(folder, "backup.json");
     store.put_new(&path, write(own)).await?;
     let written = load(store, &path).await?;

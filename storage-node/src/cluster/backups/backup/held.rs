@@ -21,7 +21,7 @@ use crate::backup_files::manifest::{CopyManifest, Manifest, PartitionFiles, load
 use crate::backup_files::{BackupStore, FileError, StoreError, names};
 use crate::cluster::backups::Backups;
 use crate::cluster::backups::copying::{Held, PARTITIONS_HELD_MAX, TableCopy};
-use crate::cluster::backups::retry::{Failure, Obstacle, persist};
+use crate::cluster::backups::retry::{Failure, JobError, retry};
 use crate::cluster::catalog::rows::{BackupRow, RecordingRow};
 use crate::cluster::message::archive::CopyPeriod;
 use crate::types::Hlc;
@@ -61,7 +61,7 @@ impl Backups {
                 let state = self.cluster.catalog.current();
                 let table = state.table_by_id(row.table_id).map(Arc::clone);
                 let table = table.ok_or_else(|| Failure("the table was deleted".to_owned()))?;
-                let Some(note) = persist(|| find_note(store, path)).await? else {
+                let Some(note) = retry(|| find_note(store, path)).await? else {
                     return Ok(None);
                 };
                 (table, note.span_millis, Some(CopyManifest { partitions: note.partitions }))
@@ -95,7 +95,7 @@ impl Backups {
             Ok(both) => both,
             Err(None) => {
                 let (table, backup) = (&row.table_name, &row.name);
-                tracing::info!(table, backup, "a backup begins anew, and changes are recorded");
+                tracing::info!(table, backup, "restarting a backup, with changes recorded");
                 return Ok(None);
             }
             Err(Some(failure)) => return Err(failure),
@@ -135,14 +135,14 @@ impl Backups {
         }
         let path = names::within(&folder.path, NOTE);
         let note = Note { span_millis: folder.span_millis, partitions: recorded.partitions };
-        persist(|| self.archive.put_in_span(folder.span_millis, &path, write(&note))).await?;
-        persist(|| self.change_recording(row.id, RecordingRow::Over)).await?;
+        retry(|| self.archive.put_in_span(folder.span_millis, &path, write(&note))).await?;
+        retry(|| self.change_recording(row.id, RecordingRow::Over)).await?;
         Ok(Some(CopyManifest { partitions: note.partitions }))
     }
 }
 
 /// The note of an earlier leader. `None` if that one completes the backup just now, and has removed it.
-async fn find_note(store: &BackupStore, folder: &str) -> Result<Option<Note>, Obstacle> {
+async fn find_note(store: &BackupStore, folder: &str) -> Result<Option<Note>, JobError> {
     match load(store, &names::within(folder, NOTE)).await {
         Ok(note) => Ok(Some(note)),
         Err(FileError::Store(StoreError::Missing { .. })) => Ok(None),

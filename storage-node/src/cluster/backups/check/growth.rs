@@ -12,7 +12,7 @@ use crate::cluster::backups::changes::size_behind;
 use crate::cluster::backups::describe::table_uuid;
 use crate::cluster::backups::lineage::Lineage;
 use crate::cluster::backups::recovery::copy_folder;
-use crate::cluster::backups::retry::Obstacle;
+use crate::cluster::backups::retry::JobError;
 use crate::cluster::backups::source::groups;
 use crate::cluster::catalog::rows::SpanRow;
 use crate::table::change_log::ChangePosition;
@@ -45,7 +45,7 @@ impl Backups {
         growth.next_at
     }
 
-    async fn measure_written_tables(&self, growth: &mut Growth) -> Result<(), Obstacle> {
+    async fn measure_written_tables(&self, growth: &mut Growth) -> Result<(), JobError> {
         let state = self.cluster.catalog.current();
         let reach = state.store.as_ref().map_or(0, |row| row.reach);
         if reach == growth.reach {
@@ -76,7 +76,7 @@ async fn size_after_newest_copy(
     store: &BackupStore,
     table_id: u128,
     span: &SpanRow,
-) -> Result<u64, Obstacle> {
+) -> Result<u64, JobError> {
     let Some(copy) = span.copies.last() else { return Ok(0) };
     let folder = names::span(&table_uuid(table_id), span.began_millis);
     let path = names::within(&copy_folder(&folder, copy), "copy.json");

@@ -10,15 +10,15 @@ use crate::cluster::backups::Backups;
 use crate::cluster::backups::describe::table_uuid;
 use crate::cluster::backups::lineage::Lineage;
 use crate::cluster::backups::recovery::copy_folder;
-use crate::cluster::backups::retry::Obstacle;
+use crate::cluster::backups::retry::JobError;
 use crate::cluster::backups::source::GroupFiles;
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{DefectRow, SpanRow};
 use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::types::Hlc;
 
-fn later<T>(reason: &str) -> Result<T, Obstacle> {
-    Err(Obstacle::Passing(reason.to_owned()))
+fn later<T>(reason: &str) -> Result<T, JobError> {
+    Err(JobError::Transient(reason.to_owned()))
 }
 
 impl Backups {
@@ -29,7 +29,7 @@ impl Backups {
         (table_id, began_millis): (u128, u64),
         depth: Depth,
         groups: &GroupFiles,
-    ) -> Result<Option<DefectRow>, Obstacle> {
+    ) -> Result<Option<DefectRow>, JobError> {
         let span = state.span(table_id, began_millis);
         let Some(span) = span.filter(|span| !span.copies.is_empty()) else { return Ok(None) };
         if span.told == 0 {
@@ -38,13 +38,13 @@ impl Backups {
         let folder = names::span(&table_uuid(table_id), began_millis);
         let manifest = load::<TableManifest>(store, &names::within(&folder, "table.json")).await;
         let open = state.table_by_id(table_id).filter(|_| span.ended.is_none());
-        let manifest = match (manifest.map_err(Obstacle::from), open) {
-            (Err(passing @ Obstacle::Passing(_)), _) => return Err(passing),
+        let manifest = match (manifest.map_err(JobError::from), open) {
+            (Err(passing @ JobError::Transient(_)), _) => return Err(passing),
             (Ok(manifest), None) => manifest,
             (Ok(manifest), Some(table)) if manifest.groups.iter().eq(&table.groups_for_store()) => {
                 manifest
             }
-            (Err(Obstacle::Final(reason)), None) => {
+            (Err(JobError::Permanent(reason)), None) => {
                 let broken_copies = span.copies.iter().map(|copy| copy.began_millis).collect();
                 return Ok(Some(DefectRow { reason, broken_copies, ..DefectRow::default() }));
             }
@@ -87,7 +87,7 @@ impl SpanFiles<'_> {
         &self,
         span: &SpanRow,
         through: Hlc,
-    ) -> Result<(Option<DefectRow>, u64), Obstacle> {
+    ) -> Result<(Option<DefectRow>, u64), JobError> {
         let lineage = Lineage::of(self.store, self.folder).await?;
         let end = span.ended.map_or(through, |ended| through.min(Hlc(ended)));
         let (mut defect, mut grown) = (DefectRow::default(), 0);
@@ -117,7 +117,7 @@ impl SpanFiles<'_> {
         lineage: &Lineage,
         folder: &str,
         cut: Hlc,
-    ) -> Result<u64, Obstacle> {
+    ) -> Result<u64, JobError> {
         let copy: CopyManifest = load(self.store, &names::within(folder, "copy.json")).await?;
         let items = Vec::from_iter(copy.partitions.iter().flat_map(|files| &files.items));
         check::files(self.store, folder, &items, self.depth).await?;

@@ -9,13 +9,13 @@ use crate::backup_files::writers::{self, exists};
 use crate::cluster::archive::store_state::{OTHER_WRITER, STORE_LACKS_FILES};
 use crate::cluster::backups::Backups;
 use crate::cluster::backups::describe::table_uuid;
-use crate::cluster::backups::retry::Obstacle;
+use crate::cluster::backups::retry::JobError;
 use crate::cluster::backups::store_work::Demand;
 use crate::cluster::catalog::rows::{HistoryCauseRow, StoreFaultRow, StoreRow};
 use crate::formats::FormatLevel;
 
 impl Backups {
-    pub(super) async fn leave_to_other_writer(&self, row: &Arc<StoreRow>) -> Result<(), Obstacle> {
+    pub(super) async fn leave_to_other_writer(&self, row: &Arc<StoreRow>) -> Result<(), JobError> {
         let fault = Some(StoreFaultRow::OtherWriter);
         let is_news = row.fault != fault;
         let row = self.replace_store_row(row, StoreRow { fault, ..StoreRow::clone(row) }).await?;
@@ -27,7 +27,7 @@ impl Backups {
         if self.cluster.format_level() >= FormatLevel::HISTORIES {
             return self.begin_history(&row, HistoryCauseRow::OtherWriter).await;
         }
-        Err(Obstacle::Passing(OTHER_WRITER.to_owned()))
+        Err(JobError::Transient(OTHER_WRITER.to_owned()))
     }
 
     /// Notes that the files are missing. Begins a new history once no node sees them, and they are unlikely to come back.
@@ -35,7 +35,7 @@ impl Backups {
         &self,
         row: &Arc<StoreRow>,
         demand: Demand,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), JobError> {
         let (store, now) = (self.archive.store()?, self.cluster.now_millis());
         let since_millis = match row.fault {
             Some(StoreFaultRow::Missing { since_millis }) => since_millis,
@@ -52,9 +52,9 @@ impl Backups {
         let is_given_up = demand.given_up == Some(row.history.number)
             || waited >= self.timing.patience(store.is_directory());
         if !is_other && !is_given_up {
-            return Err(Obstacle::Passing(STORE_LACKS_FILES.to_owned()));
+            return Err(JobError::Transient(STORE_LACKS_FILES.to_owned()));
         }
-        self.all_nodes_lack_files().await.map_err(Obstacle::Passing)?;
+        self.all_nodes_lack_files().await.map_err(JobError::Transient)?;
         let cause = if is_other { HistoryCauseRow::OtherStore } else { HistoryCauseRow::Missing };
         self.begin_history(&row, cause).await
     }
@@ -64,7 +64,7 @@ impl Backups {
         &self,
         row: &Arc<StoreRow>,
         cause: HistoryCauseRow,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), JobError> {
         let (store, now_millis) = (self.archive.store()?, self.cluster.now_millis());
         let is_taken = match cause {
             HistoryCauseRow::OtherWriter => true,

@@ -14,7 +14,7 @@ use crate::cluster::catalog::rows::{
 };
 use crate::cluster::core::change::Change;
 use crate::cluster::tables::plan::Planner;
-use crate::cluster::tables::unsupported::UnbackedSettings;
+use crate::cluster::tables::unsupported::UnsupportedSettings;
 use crate::formats::FormatLevel;
 
 impl Planner<'_> {
@@ -30,7 +30,9 @@ impl Planner<'_> {
         let table = table.ok_or_else(|| backup_table_not_found(name))?;
         let has_archives = state.formats.level >= FormatLevel::BACKUPS;
         // `dev` has always stored the setting. What stands behind it begins when somebody raises the formats.
-        if request.enabled && (has_archives || self.unbacked == UnbackedSettings::Refuse) {
+        if request.enabled
+            && (has_archives || self.unsupported_settings == UnsupportedSettings::Refuse)
+        {
             self.check_backups("point-in-time recovery", state)?;
         }
         let mut row = table.row.clone();

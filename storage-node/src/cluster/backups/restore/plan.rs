@@ -15,8 +15,8 @@ use crate::cluster::catalog::rows::{
 };
 use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::core::change::Change;
-use crate::cluster::tables::answer::tell_as_creating;
-use crate::cluster::tables::describe::tell_restore;
+use crate::cluster::tables::answer::describe_as_creating;
+use crate::cluster::tables::describe::add_restore_summary;
 use crate::cluster::tables::plan::Planner;
 use crate::cluster::tables::stream_plan::take_stream;
 use crate::formats::FormatLevel;
@@ -85,8 +85,8 @@ impl Planner<'_> {
         }
         let table = Table::new(row, cluster);
         let mut description = table.description(self.now_millis, self.sizes);
-        tell_as_creating(&mut description, &settings);
-        tell_restore(&mut description, &job);
+        describe_as_creating(&mut description, &settings);
+        add_restore_summary(&mut description, &job);
         let answer = RestoreTableFromBackupResponse { table_description: description }.to_json();
         let writes = vec![
             (table_key(&table.row.name), Some(table.row.encode())),

@@ -4,7 +4,7 @@ use crate::backup_files::BackupStore;
 use crate::backup_files::check::Depth;
 use crate::cluster::backups::check::{SpanFiles, damage};
 use crate::cluster::backups::lineage::Lineage;
-use crate::cluster::backups::retry::Obstacle;
+use crate::cluster::backups::retry::JobError;
 use crate::cluster::backups::source::{GroupFiles, Span, last_of};
 use crate::types::Hlc;
 
@@ -13,7 +13,7 @@ pub(super) async fn restorable_parts(
     store: &BackupStore,
     mut span: Span,
     groups: &GroupFiles,
-) -> Result<(Vec<Span>, Option<String>), Obstacle> {
+) -> Result<(Vec<Span>, Option<String>), JobError> {
     let mut copies = std::mem::take(&mut span.copies);
     copies.retain(|copy| copy.manifest.ended() <= span.through);
     copies.sort_by_key(|copy| copy.manifest.ended());
@@ -47,7 +47,7 @@ async fn last_restorable(
     lineage: &Lineage,
     copy: &str,
     (first, broken): (Hlc, Hlc),
-) -> Result<Option<Hlc>, Obstacle> {
+) -> Result<Option<Hlc>, JobError> {
     let (mut seconds, mut found) = (first.millis() / 1_000..broken.millis() / 1_000, None);
     while !seconds.is_empty() {
         let middle = seconds.start.midpoint(seconds.end);

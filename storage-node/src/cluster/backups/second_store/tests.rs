@@ -66,7 +66,7 @@ fn a_backup_is_restored_from_its_copy_when_the_first_store_is_lost() {
         let row = row(&leader);
         let removed = BackupStateRow::Removed { since_millis: 5, failure: None };
         let deleted = BackupRow { state: removed, ..(*row).clone() };
-        assert!(leader.backups.copy_is_left_to_itself(&deleted, 5).await);
+        assert!(leader.backups.tombstone_in_second_store(&deleted, 5).await);
         let manifest = format!("backups/{id}/backup.json");
         assert!(nodes.second_store.get(&manifest).await.is_ok());
         // The nodes of tests keep no copies of deleted backups. After its work, the call waits for a change.

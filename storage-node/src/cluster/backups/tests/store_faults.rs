@@ -26,7 +26,7 @@ use crate::backup_files::BackupStore;
 use crate::backup_files::manifest::{ClusterManifest, load};
 use crate::cluster::Database;
 use crate::cluster::backups::describe::table_uuid;
-use crate::cluster::backups::retry::{Failure, Obstacle};
+use crate::cluster::backups::retry::{Failure, JobError};
 use crate::cluster::backups::source::Source;
 use crate::cluster::backups::window::second_at;
 use crate::cluster::catalog::Table;
@@ -249,7 +249,7 @@ async fn violation(
     nodes: &TestNodes,
     table: &Table,
     versions: &Versions,
-    source: Result<Source, Obstacle>,
+    source: Result<Source, JobError>,
 ) -> Option<String> {
     match source {
         Ok(source) => Restored { cut: source.cut, items: read(nodes, table, &source).await }

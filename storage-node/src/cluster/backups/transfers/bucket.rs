@@ -12,16 +12,16 @@ use stator_model::operations::S3SseAlgorithm;
 use crate::backup_files::store::FileEncryption;
 use crate::backup_files::{BackupStore, StoreError, StoredFile};
 use crate::cluster::backups::Backups;
-use crate::cluster::backups::retry::{Failure, Obstacle, Patience, persist};
+use crate::cluster::backups::retry::{Failure, JobError, RetryBudget, retry};
 
 /// Why a transfer has failed: `FailureCode` and `FailureMessage`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Trouble {
+pub(super) struct TransferFailure {
     pub(super) code: &'static str,
     pub(super) text: String,
 }
 
-impl Trouble {
+impl TransferFailure {
     pub(super) fn new(code: &'static str, text: impl Into<String>) -> Self {
         Self { code, text: text.into() }
     }
@@ -41,13 +41,13 @@ impl Trouble {
 }
 
 /// Everything but the buckets of users.
-impl From<Failure> for Trouble {
+impl From<Failure> for TransferFailure {
     fn from(Failure(reason): Failure) -> Self {
         Self::new("InternalFailure", reason)
     }
 }
 
-impl From<ApiError> for Trouble {
+impl From<ApiError> for TransferFailure {
     fn from(error: ApiError) -> Self {
         Self::new("ValidationException", error.to_string())
     }
@@ -67,9 +67,9 @@ impl Backups {
         &self,
         name: &str,
         encryption: Option<FileEncryption>,
-    ) -> Result<Bucket, Trouble> {
-        let own = persist(|| ready(self.archive.store())).await?.clone();
-        let told = own.to_string();
+    ) -> Result<Bucket, TransferFailure> {
+        let own = retry(|| ready(self.archive.store())).await?.clone();
+        let own_url = own.to_string();
         let name = name.to_owned();
         // Making a client reads all authorities that the system trusts.
         let opened = self.cluster.tasks.spawn_blocking("open a bucket", move || {
@@ -77,8 +77,8 @@ impl Backups {
             encryption.map_or(Ok(store.clone()), |encryption| store.encrypted(&encryption))
         });
         let opened = opened.await.map_err(|_| stopping())?;
-        let store = opened.map_err(|problem| Trouble::of_bucket(&problem, &told))?;
-        Ok(Bucket { store, own: told })
+        let store = opened.map_err(|problem| TransferFailure::of_bucket(&problem, &own_url))?;
+        Ok(Bucket { store, own: own_url })
     }
 
     /// Refuses a place that no transfer may use. Without a store, the leader of the catalog refuses the request.
@@ -97,8 +97,8 @@ impl Backups {
     }
 }
 
-pub(super) fn stopping() -> Trouble {
-    Trouble::new("InternalFailure", "the storage node is stopping")
+pub(super) fn stopping() -> TransferFailure {
+    TransferFailure::new("InternalFailure", "the storage node is stopping")
 }
 
 /// How a request wants files to be encrypted.
@@ -152,29 +152,32 @@ fn is_private(own: &str, url: &str) -> bool {
 
 impl Bucket {
     /// Retries `call` while the service is unavailable. A missing permission or bucket is a permanent error.
-    pub(super) async fn persist<T, F>(&self, call: impl Fn(BackupStore) -> F) -> Result<T, Trouble>
+    pub(super) async fn retry<T, F>(
+        &self,
+        call: impl Fn(BackupStore) -> F,
+    ) -> Result<T, TransferFailure>
     where
         F: Future<Output = Result<T, StoreError>>,
     {
-        let mut patience = Patience::new();
+        let mut retry_budget = RetryBudget::new();
         loop {
             let problem = match call(self.store.clone()).await {
                 Ok(found) => return Ok(found),
                 Err(problem) => problem,
             };
-            let trouble = Trouble::of_bucket(&problem, &self.store.to_string());
+            let trouble = TransferFailure::of_bucket(&problem, &self.store.to_string());
             let obstacle = match problem.is_temporary() {
-                true => Obstacle::Passing(trouble.text.clone()),
-                false => Obstacle::Final(trouble.text.clone()),
+                true => JobError::Transient(trouble.text.clone()),
+                false => JobError::Permanent(trouble.text.clone()),
             };
-            if patience.wait(obstacle).await.is_err() {
+            if retry_budget.wait(obstacle).await.is_err() {
                 return Err(trouble);
             }
         }
     }
 
-    pub(super) async fn put(&self, key: &str, body: Bytes) -> Result<(), Trouble> {
-        self.persist(|store| {
+    pub(super) async fn put(&self, key: &str, body: Bytes) -> Result<(), TransferFailure> {
+        self.retry(|store| {
             let (key, body) = (key.to_owned(), body.clone());
             async move { store.put(&key, body).await }
         })
@@ -182,8 +185,8 @@ impl Bucket {
     }
 
     /// All files whose keys begin with `prefix`, in the order of their keys, without those of clusters.
-    pub(super) async fn list(&self, prefix: &str) -> Result<Vec<StoredFile>, Trouble> {
-        let listed = self.persist(|store| {
+    pub(super) async fn list(&self, prefix: &str) -> Result<Vec<StoredFile>, TransferFailure> {
+        let listed = self.retry(|store| {
             let prefix = prefix.to_owned();
             async move { store.list_with_prefix(&prefix).await }
         });

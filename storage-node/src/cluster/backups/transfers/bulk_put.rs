@@ -21,12 +21,12 @@ use self::put::Put;
 use self::rate::Rate;
 use self::records::{Found, Reader};
 use self::report::Report;
-use super::bucket::{Bucket, Trouble, encryption, stopping};
+use super::bucket::{Bucket, TransferFailure, encryption, stopping};
 use super::files::{PIECES_AHEAD, fetch, find_files, read_options, table_keys};
 use super::{NOTE_EVERY, ended};
 use crate::cluster::backups::Backups;
 use crate::cluster::backups::driver::Done;
-use crate::cluster::backups::retry::{Later, Obstacle};
+use crate::cluster::backups::retry::{JobError, RetryLater};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{
     BackupIdRow, TransferCountsRow, TransferKind, TransferProgressRow, TransferRow,
@@ -49,7 +49,7 @@ struct BulkPut {
     input_bytes: Option<u64>,
     written: WrittenBytesRow,
     /// Why the first file was none of which anything could be read.
-    unsuitable: Option<Trouble>,
+    unsuitable: Option<TransferFailure>,
     noted_at: Instant,
 }
 
@@ -58,7 +58,7 @@ impl Backups {
     pub(in crate::cluster::backups) async fn run_bulk_put(
         &self,
         id: BackupIdRow,
-    ) -> Result<Done, Later> {
+    ) -> Result<Done, RetryLater> {
         let state = self.cluster.catalog.current();
         let Some(row) = state.transfers.get(&id) else { return Ok(Done::default()) };
         let TransferWorkRow::BulkPut { written, input_bytes, reports } = row.work.clone() else {
@@ -105,7 +105,7 @@ impl Backups {
         row: &TransferRow,
         work: &mut BulkPut,
         reports: u32,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), TransferFailure> {
         let request = StartBulkPutItemsRequest::parse(row.request.as_bytes())?;
         work.rate = Rate::new(request.max_write_request_units);
         let input = request.input_s3_configuration;
@@ -140,7 +140,7 @@ impl Backups {
             while let Some(step) = steps.recv().await {
                 self.do_step(work, step).await?;
             }
-            Ok::<_, Trouble>(())
+            Ok::<_, TransferFailure>(())
         };
         let fetching = fetch(&bucket, files, fetched);
         let ((), (), ()) = tokio::try_join!(putting, fetching, reading)?;
@@ -150,10 +150,10 @@ impl Backups {
         }
     }
 
-    async fn do_step(&self, work: &mut BulkPut, step: Found) -> Result<(), Trouble> {
+    async fn do_step(&self, work: &mut BulkPut, step: Found) -> Result<(), TransferFailure> {
         if self.is_cancelling(work.id) {
             let text = "The bulk operation was cancelled. What it has written stays in the table.";
-            return Err(Trouble::new(CANCELLED, text));
+            return Err(TransferFailure::new(CANCELLED, text));
         }
         let before = work.done.counts;
         match step {
@@ -180,7 +180,7 @@ impl Backups {
                 if let Some(reason) = problem {
                     if rows == 0 && work.unsuitable.is_none() {
                         let text = format!("{}: {reason}", file.path);
-                        work.unsuitable = Some(Trouble::new("ValidationException", text));
+                        work.unsuitable = Some(TransferFailure::new("ValidationException", text));
                     }
                     // What follows is lost, however many records that are.
                     work.done.counts.items += 1;
@@ -214,7 +214,7 @@ impl Backups {
         if is_due {
             work.noted_at = Instant::now();
             if let Err(problem) = self.note_bulk_put(work, None).await {
-                tracing::debug!(?problem, "the progress of a bulk put is told later");
+                tracing::debug!(?problem, "cannot report the progress of a bulk put; will retry");
             }
         }
         Ok(())
@@ -224,7 +224,7 @@ impl Backups {
         &self,
         work: &BulkPut,
         end: Option<TransferStateRow>,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), JobError> {
         let made = work.output.as_ref().map(|(_, report)| report.files());
         self.change_transfer(work.id, |row| {
             row.seen = work.done.counts;
@@ -245,11 +245,11 @@ impl Backups {
     }
 
     /// The table, by the newest catalog. Another one with the same name does not count.
-    fn filled_table(&self, work: &BulkPut) -> Result<Arc<Table>, Trouble> {
+    fn filled_table(&self, work: &BulkPut) -> Result<Arc<Table>, TransferFailure> {
         let table = self.cluster.catalog.table(&work.table_name);
         let table = table.filter(|table| table.row.table_id == work.table_id && table.is_active());
         table.ok_or_else(|| {
-            Trouble::new("DynamoDBResourceNotFoundException", "The table was deleted")
+            TransferFailure::new("DynamoDBResourceNotFoundException", "The table was deleted")
         })
     }
 }

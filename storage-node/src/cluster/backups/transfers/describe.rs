@@ -81,7 +81,7 @@ impl TransferRow {
                 ExportPeriod::Changes { from, to, view: view.unwrap_or_default() }
             }
             TransferWorkRow::Export { from: None, to } => ExportPeriod::At(to),
-            _ => return Err(ApiError::internal("this is no export")),
+            _ => return Err(ApiError::internal("the job is not an export")),
         };
         let mut description = ExportDescription::begin(
             &request,

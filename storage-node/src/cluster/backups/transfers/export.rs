@@ -29,14 +29,14 @@ use tokio::time::{Instant, timeout};
 use xxhash_rust::xxh3::xxh3_64;
 
 use self::rows::{Exported, ExportedRows, Selection};
-use super::bucket::{Bucket, Trouble, encryption};
+use super::bucket::{Bucket, TransferFailure, encryption};
 use super::ended;
 use crate::backup_files::manifest::PartitionFiles;
 use crate::backup_files::merge::Merge;
 use crate::cluster::backups::Backups;
 use crate::cluster::backups::describe::table_uuid;
 use crate::cluster::backups::driver::Done;
-use crate::cluster::backups::retry::{Failure, Later, Obstacle, Patience, persist};
+use crate::cluster::backups::retry::{Failure, JobError, RetryBudget, RetryLater, retry};
 use crate::cluster::backups::source::{Source, last_of};
 use crate::cluster::backups::window::cut_at;
 use crate::cluster::catalog::rows::{
@@ -91,9 +91,9 @@ struct Export<'a> {
 /// Why a partition was not exported.
 enum Stop {
     /// The bucket takes no files.
-    Trouble(Trouble),
+    TransferFailure(TransferFailure),
     /// The files of the table could not be merged.
-    Obstacle(Obstacle),
+    JobError(JobError),
 }
 
 impl Backups {
@@ -101,7 +101,7 @@ impl Backups {
     pub(in crate::cluster::backups) async fn run_export(
         &self,
         id: BackupIdRow,
-    ) -> Result<Done, Later> {
+    ) -> Result<Done, RetryLater> {
         let state = self.cluster.catalog.current();
         let Some(row) = state.transfers.get(&id) else { return Ok(Done::default()) };
         let outcome = self.export(row).await;
@@ -120,7 +120,7 @@ impl Backups {
         Ok(Done::default())
     }
 
-    async fn export(&self, row: &TransferRow) -> Result<TransferCountsRow, Trouble> {
+    async fn export(&self, row: &TransferRow) -> Result<TransferCountsRow, TransferFailure> {
         let request = ExportTableToPointInTimeRequest::parse(row.request.as_bytes())?;
         let encryption = encryption(request.s3_sse_algorithm, request.s3_sse_kms_key_id.as_ref());
         let export = Export {
@@ -144,11 +144,12 @@ impl Backups {
         &self,
         row: &TransferRow,
         export: &Export<'_>,
-    ) -> Result<TransferCountsRow, Trouble> {
+    ) -> Result<TransferCountsRow, TransferFailure> {
         export.bucket.put(&export.keys.started(), Bytes::new()).await?;
         let (row, period) = self.settled_period(row).await?;
         let source = self.exported_source(&row, period).await?;
-        let request = source.table.request().map_err(|text| Trouble::from(Failure(text)))?;
+        let request =
+            source.table.request().map_err(|text| TransferFailure::from(Failure(text)))?;
         let keys = request.settings.key_schema;
         let filter = export.request.filter_specification.as_ref();
         let filter = filter.map(|filter| filter.resolve(&keys)).transpose()?;
@@ -183,18 +184,18 @@ impl Backups {
         period: Period,
         keys: &KeySchema,
         filter: Option<&ExportFilter>,
-    ) -> Result<(TransferCountsRow, Vec<ManifestFile>), Trouble> {
-        let mut patience = None::<Patience>;
+    ) -> Result<(TransferCountsRow, Vec<ManifestFile>), TransferFailure> {
+        let mut retry_budget = None::<RetryBudget>;
         loop {
             match self.merge_partition(export, source, files, period, keys, filter).await {
                 Ok(done) => {
                     self.metrics.transfers.moved(TransferKind::Export, done.0);
                     return Ok(done);
                 }
-                Err(Stop::Trouble(trouble)) => return Err(trouble),
-                Err(Stop::Obstacle(obstacle)) => {
-                    let patience = patience.get_or_insert_with(Patience::for_long_steps);
-                    patience.wait(obstacle).await?;
+                Err(Stop::TransferFailure(trouble)) => return Err(trouble),
+                Err(Stop::JobError(obstacle)) => {
+                    let retry_budget = retry_budget.get_or_insert_with(RetryBudget::for_long_steps);
+                    retry_budget.wait(obstacle).await?;
                 }
             }
         }
@@ -227,14 +228,14 @@ impl Backups {
         };
         let merging = async {
             let merged = self.read_partition(source, files, merge, rows).await;
-            merged.map_err(Stop::Obstacle)
+            merged.map_err(Stop::JobError)
         };
         let putting = async {
             let mut lines = Vec::new();
             while let Some(file) = to_put.recv().await {
                 let number = lines.len() as u64;
                 let put = export.put_data(files.partition, number, file).await;
-                lines.push(put.map_err(Stop::Trouble)?);
+                lines.push(put.map_err(Stop::TransferFailure)?);
             }
             Ok::<_, Stop>(lines)
         };
@@ -245,10 +246,13 @@ impl Backups {
 
     /// The moment of an export. If the table could not be restored to the moment of the request, it is the first one behind it to which
     /// that is possible, and the row tells so.
-    async fn settled_period(&self, row: &TransferRow) -> Result<(TransferRow, Period), Trouble> {
+    async fn settled_period(
+        &self,
+        row: &TransferRow,
+    ) -> Result<(TransferRow, Period), TransferFailure> {
         let period = Period::of(row);
-        let period =
-            period.ok_or_else(|| Trouble::from(Failure("this is no export".to_owned())))?;
+        let period = period
+            .ok_or_else(|| TransferFailure::from(Failure("the job is not an export".to_owned())))?;
         if period.since.is_some() {
             return Ok((row.clone(), period));
         }
@@ -258,7 +262,7 @@ impl Backups {
         }
         let work = TransferWorkRow::Export { from: None, to: seconds(first.millis()) };
         let row = TransferRow { work: work.clone(), ..row.clone() };
-        persist(|| {
+        retry(|| {
             let work = work.clone();
             self.change_transfer(row.id, |row| row.work = work)
         })
@@ -268,8 +272,9 @@ impl Backups {
     }
 
     /// Waits for [`first_copy`].
-    async fn first_copy_behind(&self, table_id: u128, cut: Hlc) -> Result<Hlc, Trouble> {
-        let gone = || Trouble::new("InternalFailure", "point-in-time recovery was switched off");
+    async fn first_copy_behind(&self, table_id: u128, cut: Hlc) -> Result<Hlc, TransferFailure> {
+        let gone =
+            || TransferFailure::new("InternalFailure", "point-in-time recovery was switched off");
         let mut versions = self.cluster.catalog.versions();
         let until = Instant::now() + FIRST_COPY_WITHIN;
         loop {
@@ -282,7 +287,10 @@ impl Backups {
                 return Err(gone());
             }
             if Instant::now() >= until {
-                return Err(Trouble::new("InternalFailure", "the table has no copy for recovery"));
+                return Err(TransferFailure::new(
+                    "InternalFailure",
+                    "the table has no copy for recovery",
+                ));
             }
             // The store may be away, and then nothing changes for a while.
             let _changed = timeout(REQUEST_TIMEOUT, versions.changed()).await.is_ok();
@@ -290,8 +298,12 @@ impl Backups {
     }
 
     /// The files that have the table in a period, once all its changes are in the store.
-    async fn exported_source(&self, row: &TransferRow, period: Period) -> Result<Source, Trouble> {
-        let mut patience = Patience::new();
+    async fn exported_source(
+        &self,
+        row: &TransferRow,
+        period: Period,
+    ) -> Result<Source, TransferFailure> {
+        let mut retry_budget = RetryBudget::new();
         // The archive of a deleted table is complete.
         while let Some(table) = self.cluster.catalog.current().table_by_id(row.table_id).cloned() {
             let deadline = Instant::now() + REQUEST_TIMEOUT;
@@ -299,17 +311,17 @@ impl Backups {
                 Ok(archived) if archived.through >= period.cut || archived.has_gap => break,
                 Ok(_) => {
                     let reason = "changes wait for the backup store".to_owned();
-                    patience.wait(Obstacle::Passing(reason)).await?;
+                    retry_budget.wait(JobError::Transient(reason)).await?;
                 }
-                Err(refusal) => patience.wait(refusal).await?,
+                Err(refusal) => retry_budget.wait(refusal).await?,
             }
         }
-        patience.renew();
+        retry_budget.renew();
         let since = period.since.unwrap_or(period.cut);
         loop {
             match self.source_of_table(row.table_id, since, period.cut).await {
                 Ok(source) => return Ok(source),
-                Err(obstacle) => patience.wait(obstacle).await?,
+                Err(obstacle) => retry_budget.wait(obstacle).await?,
             }
         }
     }
@@ -322,7 +334,7 @@ impl Export<'_> {
         partition: u64,
         number: u64,
         exported: Exported,
-    ) -> Result<ManifestFile, Trouble> {
+    ) -> Result<ManifestFile, TransferFailure> {
         let Exported { body, file } = exported;
         let key = self.keys.data_file(data_name(&self.id, Some((partition, number))), self.format);
         self.bucket.put(&key, Bytes::from(body)).await?;
@@ -336,7 +348,7 @@ impl Export<'_> {
         now_millis: u64,
         counts: TransferCountsRow,
         files: &[ManifestFile],
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), TransferFailure> {
         let (keys, request) = (&self.keys, self.request);
         let time = |seconds: f64| time_of(cut_at(seconds).millis());
         let (moment, from, to) = match row.work {

@@ -9,7 +9,7 @@ use stator_kit::task::blocking;
 use stator_model::operations::{CsvOptions as GivenCsv, InputCompressionType, InputFormat};
 use tokio::sync::mpsc;
 
-use super::bucket::{Bucket, Trouble};
+use super::bucket::{Bucket, TransferFailure};
 use crate::backup_files::StoredFile;
 use crate::cluster::catalog::Table;
 
@@ -28,12 +28,12 @@ pub(super) async fn find_files(
     bucket: &Bucket,
     prefix: Option<&str>,
     after: &str,
-) -> Result<Vec<StoredFile>, Trouble> {
+) -> Result<Vec<StoredFile>, TransferFailure> {
     let prefix = prefix.unwrap_or_default();
     let mut files = bucket.list(prefix).await?;
     if files.is_empty() {
         let text = format!("there are no files with the prefix {prefix:?} in {bucket}");
-        return Err(Trouble::new("S3NoSuchKey", text));
+        return Err(TransferFailure::new("S3NoSuchKey", text));
     }
     // Storage has empty objects in place of folders.
     files.retain(|file| file.path.as_str() > after && file.size_bytes > 0);
@@ -55,13 +55,13 @@ pub(super) async fn fetch(
     bucket: &Bucket,
     files: Vec<StoredFile>,
     pieces: mpsc::Sender<Piece>,
-) -> Result<(), Trouble> {
+) -> Result<(), TransferFailure> {
     for file in files {
         let size = file.size_bytes;
         let starts = (0..size).step_by(usize::try_from(PIECE_BYTES).unwrap_or(usize::MAX));
         let reads = starts.map(|start| {
             let (key, end) = (file.path.clone(), size.min(start + PIECE_BYTES));
-            bucket.persist(move |store| {
+            bucket.retry(move |store| {
                 let key = key.clone();
                 async move { store.get_range(&key, start..end).await }
             })

@@ -22,7 +22,7 @@ use tokio::time::sleep;
 
 pub(super) use self::parse::check;
 use self::parse::{Parsed, Parser};
-use super::bucket::{Bucket, Trouble, stopping};
+use super::bucket::{Bucket, TransferFailure, stopping};
 use super::faults::FaultList;
 use super::files::{PIECES_AHEAD, fetch, find_files, read_options, table_keys};
 use super::plan::ended_import;
@@ -31,7 +31,7 @@ use crate::backup_files::StoredFile;
 use crate::cluster::backups::Backups;
 use crate::cluster::backups::driver::Done;
 use crate::cluster::backups::load::Batches;
-use crate::cluster::backups::retry::{Later, persist};
+use crate::cluster::backups::retry::{RetryLater, retry};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{
     BackupIdRow, TransferCountsRow, TransferKind, TransferProgressRow, TransferRow,
@@ -67,7 +67,7 @@ impl Backups {
     pub(in crate::cluster::backups) async fn run_import(
         &self,
         id: BackupIdRow,
-    ) -> Result<Done, Later> {
+    ) -> Result<Done, RetryLater> {
         let state = self.cluster.catalog.current();
         let Some(row) = state.transfers.get(&id) else { return Ok(Done::default()) };
         let (table, outcome) = (&row.table_name, self.import(row).await);
@@ -99,12 +99,12 @@ impl Backups {
         Ok(Done::default())
     }
 
-    async fn import(&self, row: &TransferRow) -> Result<TransferCountsRow, Trouble> {
+    async fn import(&self, row: &TransferRow) -> Result<TransferCountsRow, TransferFailure> {
         let request = ImportTableRequest::parse(row.request.as_bytes())?;
         let table = self.cluster.catalog.table(&row.table_name);
         let table = table.filter(|table| table.row.extras.loading == Some(row.job()));
-        let table =
-            table.ok_or_else(|| Trouble::new("InternalFailure", "the new table was removed"))?;
+        let table = table
+            .ok_or_else(|| TransferFailure::new("InternalFailure", "the new table was removed"))?;
         let source = &request.s3_bucket_source;
         let bucket = self.bucket(&source.s3_bucket, None).await?;
         let files = find_files(&bucket, source.s3_key_prefix.as_deref(), &row.done.through).await?;
@@ -147,7 +147,7 @@ impl Backups {
             sleep(NOTE_EVERY).await;
             let seen = *import.seen.lock();
             if let Err(problem) = self.change_transfer(import.id, |row| row.seen = seen).await {
-                tracing::debug!(?problem, "the progress of an import is told later");
+                tracing::debug!(?problem, "cannot report the progress of an import; will retry");
             }
         }
     }
@@ -158,7 +158,7 @@ impl Backups {
         import: &Import,
         files: Vec<StoredFile>,
         mut done: TransferProgressRow,
-    ) -> Result<(TransferCountsRow, Option<Trouble>), Trouble> {
+    ) -> Result<(TransferCountsRow, Option<TransferFailure>), TransferFailure> {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let at_once = processors.min(PARTS_AT_ONCE_MAX);
         let left: u64 = files.iter().map(|file| file.size_bytes).sum();
@@ -185,7 +185,7 @@ impl Backups {
         &self,
         import: &Import,
         files: Vec<StoredFile>,
-    ) -> Result<(String, Parsed), Trouble> {
+    ) -> Result<(String, Parsed), TransferFailure> {
         let keys = (files.first().cloned(), files.last().cloned());
         let (Some(first), Some(last)) = keys else {
             return Ok((String::new(), Parsed::default()));
@@ -207,14 +207,15 @@ impl Backups {
         };
         let parsing = self.cluster.tasks.spawn_blocking("parse items", move || parser.run(pieces));
         let parsing = async { parsing.await.unwrap_or_else(|_| Err(stopping())) };
-        let loading =
-            async { Ok::<_, Trouble>(self.load(&import.table, import.job, to_load).await?) };
+        let loading = async {
+            Ok::<_, TransferFailure>(self.load(&import.table, import.job, to_load).await?)
+        };
         let fetching = fetch(&import.bucket, files, fetched);
         // A thread that was left alone only says that, so the others come first.
         let (_, (), mut parsed) = tokio::try_join!(loading, fetching, parsing)?;
         let faults = std::mem::take(&mut parsed.faults);
         if let Some((path, lines)) = faults.finish(import.id, &first.path) {
-            persist(|| self.archive.put(&path, lines.clone())).await?;
+            retry(|| self.archive.put(&path, lines.clone())).await?;
         }
         Ok((last.path, parsed))
     }

@@ -33,7 +33,7 @@ fn a_batch_does_not_pass_over_what_the_batches_before_it_removed() {
     let ranges = owned_ranges(7, false);
     let rows = BATCH_KEYS_MAX * 3 + 5;
     fill(&engine, &ranges, rows);
-    let (mut place, mut removed, mut batches) = (Some(Place::default()), 0, 0);
+    let (mut place, mut removed, mut batches) = (Some(PurgeCursor::default()), 0, 0);
     while let Some(at) = place {
         let batch = next_batch(&engine, &ranges, at).unwrap();
         assert!(batch.writes.len() <= BATCH_KEYS_MAX);
@@ -45,7 +45,7 @@ fn a_batch_does_not_pass_over_what_the_batches_before_it_removed() {
     assert_eq!((removed, batches), (rows, 4));
     assert_eq!(engine.take_passed(), 0);
     // Nothing is left, which a look from the beginning confirms, over all the tombstones.
-    let left = next_batch(&engine, &ranges, Place::default()).unwrap();
+    let left = next_batch(&engine, &ranges, PurgeCursor::default()).unwrap();
     assert!(left.writes.is_empty() && left.next.is_none());
     assert_eq!(engine.take_passed(), rows);
 }
@@ -53,14 +53,14 @@ fn a_batch_does_not_pass_over_what_the_batches_before_it_removed() {
 #[test]
 fn a_place_holds_for_its_term_and_its_ranges() {
     let purges = Purges::default();
-    let place = Place { range: 1, after: Some(vec![1]) };
+    let place = PurgeCursor { range: 1, after: Some(vec![1]) };
     let purge = Purge { term: 3, keep_streams: true, place: place.clone() };
     purges.reached(7, purge);
     assert_eq!(purges.place(7, 3, true), place);
     for (partition, term, keep_streams) in [(8, 3, true), (7, 4, true), (7, 3, false)] {
         let begun_anew = purges.place(partition, term, keep_streams);
-        assert_eq!(begun_anew, Place::default());
+        assert_eq!(begun_anew, PurgeCursor::default());
     }
     purges.ended(7);
-    assert_eq!(purges.place(7, 3, true), Place::default());
+    assert_eq!(purges.place(7, 3, true), PurgeCursor::default());
 }

@@ -25,14 +25,14 @@ const REST_MAX: Duration = Duration::from_secs(480);
 const PROBATION: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::cluster) enum Trouble {
+pub(in crate::cluster) enum UnfitReason {
     Disk,
     Network,
     Pause,
     Damage,
 }
 
-impl Trouble {
+impl UnfitReason {
     pub(in crate::cluster) const ALL: [Self; 4] =
         [Self::Disk, Self::Network, Self::Pause, Self::Damage];
 
@@ -86,7 +86,7 @@ pub(in crate::cluster) struct Judge {
 /// The last time of trouble.
 #[derive(Debug, Clone, Copy)]
 struct Episode {
-    trouble: Trouble,
+    trouble: UnfitReason,
     last_seen: Duration,
     rest: Duration,
 }
@@ -111,7 +111,7 @@ impl Judge {
         self.own.clone()
     }
 
-    pub(in crate::cluster) fn trouble(&self) -> Option<Trouble> {
+    pub(in crate::cluster) fn trouble(&self) -> Option<UnfitReason> {
         self.episode.filter(|_| self.own.is_unfit).map(|episode| episode.trouble)
     }
 
@@ -145,10 +145,10 @@ impl Judge {
             self.own.rounds = 0;
         }
         let found = [
-            (std::mem::replace(&mut self.suspicions, suspicions) < suspicions, Trouble::Damage),
-            (was_paused, Trouble::Pause),
-            (sync.is_some() && self.slow_rounds >= ROUNDS_IN_A_ROW, Trouble::Disk),
-            (self.is_cut_off() || self.has_worse_links(), Trouble::Network),
+            (std::mem::replace(&mut self.suspicions, suspicions) < suspicions, UnfitReason::Damage),
+            (was_paused, UnfitReason::Pause),
+            (sync.is_some() && self.slow_rounds >= ROUNDS_IN_A_ROW, UnfitReason::Disk),
+            (self.is_cut_off() || self.has_worse_links(), UnfitReason::Network),
         ];
         if let Some((_, trouble)) = found.into_iter().find(|(is_found, _)| *is_found) {
             self.episode = Some(Episode { trouble, last_seen: at, rest: self.rest_after(at) });

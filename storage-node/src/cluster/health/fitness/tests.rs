@@ -61,7 +61,7 @@ async fn while_clients_write(nodes: &TestNodes, scenario: impl Future<Output = (
 }
 
 /// Gives the first node a fault, and takes it away again.
-async fn check(expected: Trouble, set_fault: impl Fn(&TestNodes, bool)) {
+async fn check(expected: UnfitReason, set_fault: impl Fn(&TestNodes, bool)) {
     let nodes = settled_nodes(1).await;
     let scenario = async {
         sleep(Duration::from_secs(1)).await;
@@ -81,7 +81,7 @@ async fn check(expected: Trouble, set_fault: impl Fn(&TestNodes, bool)) {
 #[test]
 fn a_node_with_a_slow_disk_gives_way() {
     simulate(async {
-        check(Trouble::Disk, |nodes, is_slow| {
+        check(UnfitReason::Disk, |nodes, is_slow| {
             let delay = Duration::from_millis(if is_slow { 300 } else { 0 });
             nodes.nodes[0].cluster.replication.sync_times().simulate_delay(delay);
         })
@@ -92,7 +92,7 @@ fn a_node_with_a_slow_disk_gives_way() {
 #[test]
 fn a_node_whose_disk_hangs_gives_way() {
     simulate(async {
-        check(Trouble::Disk, |nodes, hangs| {
+        check(UnfitReason::Disk, |nodes, hangs| {
             let node = &nodes.nodes[0];
             node.cluster
                 .replication
@@ -106,7 +106,7 @@ fn a_node_whose_disk_hangs_gives_way() {
 #[test]
 fn a_node_that_nobody_can_call_gives_way() {
     simulate(async {
-        check(Trouble::Network, |nodes, is_cut| {
+        check(UnfitReason::Network, |nodes, is_cut| {
             nodes.cut_calls(1, 0, is_cut);
             nodes.cut_calls(2, 0, is_cut);
         })
@@ -117,7 +117,7 @@ fn a_node_that_nobody_can_call_gives_way() {
 #[test]
 fn a_node_that_one_other_cannot_reach_gives_way() {
     simulate(async {
-        check(Trouble::Network, |nodes, is_cut| {
+        check(UnfitReason::Network, |nodes, is_cut| {
             nodes.cut_calls(1, 0, is_cut);
             nodes.cut_calls(0, 1, is_cut);
         })
@@ -165,7 +165,7 @@ fn other_nodes_answer_what_a_leader_cannot_read() {
         assert!(began.elapsed() < Duration::from_millis(50), "any replica will do");
         assert!(leader.items.get(&table, &put.key, true, soon()).await.unwrap().is_some());
         leader.items.write(&write(&table, "k", None), soon()).await.unwrap();
-        assert_eq!(leader.health.trouble(), Some(Trouble::Damage));
+        assert_eq!(leader.health.trouble(), Some(UnfitReason::Damage));
         nodes.stop().await;
     });
 }

@@ -14,7 +14,7 @@ use stator_kit::telemetry::LogFilterHandle;
 use super::*;
 use crate::cluster::group::backlog::WAITING_MAX;
 use crate::cluster::options::Upkeep;
-use crate::cluster::tables::unsupported::UnbackedSettings;
+use crate::cluster::tables::unsupported::UnsupportedSettings;
 use crate::config::Peer;
 use crate::formats::FormatLevel;
 use crate::node::{BackupPlace, DataDir, Node, NodeOptions, Seams, Security};
@@ -43,7 +43,7 @@ pub(super) async fn start() -> Node {
         request_memory_bytes: None,
         read_leases: true,
         throttling: Throttling::Off,
-        unbacked: UnbackedSettings::Store,
+        unsupported_settings: UnsupportedSettings::Store,
         index_wait: Duration::ZERO,
         backups: BackupPlace::None,
         recovery_days: None,

@@ -74,7 +74,7 @@ impl Knowledge for Leader {
         Ok(self.item.as_ref().map(stored))
     }
 
-    fn room(&self, _: &LedPartition) -> Result<(), ApiError> {
+    fn check_space(&self, _: &LedPartition) -> Result<(), ApiError> {
         self.ask("room")
     }
 
@@ -169,8 +169,8 @@ fn a_write_is_refused_at_the_first_obstacle() {
     check(Asker::Client, &put(), Leader::locked_by(other), &all[..1], conflict);
     check(Asker::Client, &put(), Leader::refusing("capacity"), &all[..2], throttled);
     check(Asker::Client, &put(), Leader::refusing("backlog"), &all[..3], throttled);
-    let no_room = "NoRoom: ThrottlingException, 0 units";
-    check(Asker::Client, &put(), Leader::refusing("room"), &all[..5], no_room);
+    let disk_space_error = "NoRoom: ThrottlingException, 0 units";
+    check(Asker::Client, &put(), Leader::refusing("room"), &all[..5], disk_space_error);
     check(Asker::Client, &put(), Leader::refusing("index"), &all, throttled);
     check(Asker::Client, &put(), Leader::with(None), &all, "log Insert by Client, 1 + 1 units");
 }

@@ -21,7 +21,7 @@ const ITEMS_BETWEEN_YIELDS: u32 = 64;
 
 /// How much of a page one partition may still fill.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Room {
+pub(super) struct PageBudget {
     pub(super) limit: u32,
     pub(super) size_bytes: u32,
     /// The page is still empty, so it takes the first item whatever its size.
@@ -32,7 +32,7 @@ pub(super) async fn evaluate_page(
     state: &dyn EngineSnapshot,
     range: &KeyRange,
     query: &PageQuery,
-    room: Room,
+    room: PageBudget,
     fetch: Option<Fetch<'_>>,
 ) -> Result<PageOutcome, Refusal> {
     let direction = if query.backward { Direction::Backward } else { Direction::Forward };

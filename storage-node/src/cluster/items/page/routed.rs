@@ -9,7 +9,7 @@ use stator_model::expression::{
 };
 use tokio::time::Instant;
 
-use super::evaluate::{Room, evaluate_page};
+use super::evaluate::{PageBudget, evaluate_page};
 use super::source::Fetch;
 use super::{PageQuery, PageSource, PageTexts};
 use crate::cluster::catalog::rows::PartitionRow;
@@ -28,7 +28,7 @@ pub(super) struct RoutedPage<'a> {
     pub(super) source: PageSource<'a>,
     pub(super) partition: &'a PartitionRow,
     pub(super) range: KeyRange,
-    pub(super) room: Room,
+    pub(super) room: PageBudget,
 }
 
 impl Items {
@@ -37,7 +37,7 @@ impl Items {
         partition: &PartitionRow,
         range: &KeyRange,
         query: &PageQuery,
-        room: Room,
+        room: PageBudget,
         fetch: Option<Fetch<'_>>,
         deadline: Instant,
     ) -> Result<PageOutcome, Refusal> {
@@ -80,7 +80,7 @@ impl Items {
             }),
         };
         let range = (owned(message.lower.clone()), owned(message.upper.clone()));
-        let room = Room {
+        let room = PageBudget {
             limit: message.limit,
             size_bytes: message.size_bytes_max,
             first_always: message.first_always,

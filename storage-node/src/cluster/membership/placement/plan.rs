@@ -176,7 +176,7 @@ impl<'a> Map<'a> {
                 !present.contains(node) && !self.stays(**node) && !self.seen.is_ready(**node)
             };
             let leaver = row.voters.iter().find(is_lost)?;
-            self.replace(row, *leaver, "a node that was to get a copy does not come")
+            self.replace(row, *leaver, "the target node of a new replica is unavailable")
         })
     }
 
@@ -184,10 +184,14 @@ impl<'a> Map<'a> {
         self.state.groups.values().find_map(|row| {
             // The missing replica first.
             if let Some(lost) = row.voters.iter().find(|node| self.seen.lost.contains(node)) {
-                return self.replace(row, *lost, "a node with a copy has been away for too long");
+                return self.replace(
+                    row,
+                    *lost,
+                    "a node with a replica has been unreachable for too long",
+                );
             }
             let leaver = row.voters.iter().find(|node| !self.stays(**node))?;
-            self.replace(row, *leaver, "a node with a copy leaves the cluster")
+            self.replace(row, *leaver, "a node with a replica is leaving the cluster")
         })
     }
 
@@ -198,7 +202,7 @@ impl<'a> Map<'a> {
             while voters.len() < VOTERS {
                 voters.push(self.best(row, &voters)?);
             }
-            let reason = "there are enough nodes for three copies";
+            let reason = "there are enough nodes for three replicas";
             Some(Assignment { group_id: row.group_id, voters, reason })
         })
     }
@@ -219,7 +223,7 @@ impl<'a> Map<'a> {
                     way.to,
                 )
             })?;
-            let reason = "another rack has no copy yet";
+            let reason = "another rack has no replica yet";
             Some(Assignment { group_id: row.group_id, voters: best.voters, reason })
         })
     }
@@ -232,7 +236,7 @@ impl<'a> Map<'a> {
         for row in self.state.groups.values() {
             let present = self.racks_of(&row.voters);
             for way in self.exchanges(row).filter(|way| self.racks_of(&way.voters) >= present) {
-                let reason = "another node has fewer copies";
+                let reason = "another node has fewer replicas";
                 let step = Assignment { group_id: row.group_id, voters: way.voters, reason };
                 ways.entry(way.from).or_default().entry(way.to).or_insert(step);
             }

@@ -12,7 +12,7 @@ const PLANNER: Planner<'_> = Planner {
     now_millis: 1_700_000_000_123,
     table_id: 42,
     groups: &[1, 2, 3],
-    unbacked: UnbackedSettings::Refuse,
+    unsupported_settings: UnsupportedSettings::Refuse,
     is_alone: false,
     backups: Ok(()),
 };

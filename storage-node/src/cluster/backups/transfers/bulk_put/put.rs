@@ -10,12 +10,12 @@ use stator_model::operations::{Authorized, PutItemRequest, WriteCondition};
 use stator_model::value::{Item, item_size_bytes};
 use tokio::time::Instant;
 
-use super::super::bucket::Trouble;
+use super::super::bucket::TransferFailure;
 use super::super::import::check;
 use super::records::{BadRecord, Record};
 use super::{BulkPut, CANCELLED};
 use crate::cluster::backups::Backups;
-use crate::cluster::backups::retry::{Obstacle, Patience};
+use crate::cluster::backups::retry::{JobError, RetryBudget};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::WrittenBytesRow;
 use crate::cluster::core::routing::REQUEST_TIMEOUT;
@@ -68,7 +68,7 @@ impl Backups {
         work: &BulkPut,
         table: &Arc<Table>,
         records: Vec<Record>,
-    ) -> Result<Vec<(u64, Put)>, Trouble> {
+    ) -> Result<Vec<(u64, Put)>, TransferFailure> {
         let mut lanes: Vec<Vec<Record>> = (0..WRITES_AT_ONCE).map(|_| Vec::new()).collect();
         for record in records {
             let key = record.put.as_ref().ok();
@@ -92,7 +92,7 @@ impl Backups {
                 };
                 puts.push((index, put));
             }
-            Ok::<_, Trouble>(puts)
+            Ok::<_, TransferFailure>(puts)
         });
         let puts = try_join_all(puts).await?;
         let mut puts: Vec<_> = puts.into_iter().flatten().collect();
@@ -106,13 +106,13 @@ impl Backups {
         table: &Arc<Table>,
         item: Item,
         condition: Option<PutCondition>,
-    ) -> Result<Put, Trouble> {
+    ) -> Result<Put, TransferFailure> {
         let write = match item_write(table, &item, condition) {
             Ok(write) => write,
             Err(error) => return Ok(refused(error, item)),
         };
         let about = write_units(0, item_size_bytes(&item));
-        let mut patience = Patience::new();
+        let mut retry_budget = RetryBudget::new();
         loop {
             work.rate.take(about).await;
             let error = match self.items.write(&write, Instant::now() + REQUEST_TIMEOUT).await {
@@ -129,14 +129,14 @@ impl Backups {
                 }
                 ErrorCode::ResourceNotFoundException => {
                     let code = "DynamoDBResourceNotFoundException";
-                    return Err(Trouble::new(code, "The table was deleted"));
+                    return Err(TransferFailure::new(code, "The table was deleted"));
                 }
                 ErrorCode::ValidationException => return Ok(refused(error, item)),
                 // The table has no capacity now, somebody has locked the item, or its leader is away.
-                _ => patience.wait(Obstacle::Passing(error.to_string())).await?,
+                _ => retry_budget.wait(JobError::Transient(error.to_string())).await?,
             }
             if self.is_cancelling(work.id) {
-                return Err(Trouble::new(CANCELLED, "The bulk operation was cancelled."));
+                return Err(TransferFailure::new(CANCELLED, "The bulk operation was cancelled."));
             }
         }
     }

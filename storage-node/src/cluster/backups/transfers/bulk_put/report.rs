@@ -18,7 +18,7 @@ use serde::Serialize;
 use stator_model::json::{Object, write_list, write_text};
 use stator_model::operations::{BulkOutputType, JobId, OutputS3Configuration};
 
-use super::super::bucket::{Bucket, Trouble};
+use super::super::bucket::{Bucket, TransferFailure};
 use super::put::Put;
 use crate::backup_files::StoredFile;
 use crate::cluster::catalog::rows::{BackupIdRow, TransferProgressRow};
@@ -140,7 +140,7 @@ impl Report {
     }
 
     /// Writes what waits.
-    pub(super) async fn flush(&mut self, bucket: &Bucket) -> Result<(), Trouble> {
+    pub(super) async fn flush(&mut self, bucket: &Bucket) -> Result<(), TransferFailure> {
         let number = self.files;
         for (kind, lines) in
             [("errors", &mut self.errors), ("condition-check-failures", &mut self.unfulfilled)]
@@ -150,8 +150,8 @@ impl Report {
             }
             let mut out = GzEncoder::new(Vec::new(), Compression::fast());
             let written = out.write_all(lines).and_then(|()| out.finish());
-            let body =
-                written.map_err(|error| Trouble::new("InternalFailure", error.to_string()))?;
+            let body = written
+                .map_err(|error| TransferFailure::new("InternalFailure", error.to_string()))?;
             let key = format!("{}-1/output/{kind}/output-{number:05}.json.gz", self.folder);
             bucket.put(&key, Bytes::from(body)).await?;
             lines.clear();
@@ -165,7 +165,7 @@ impl Report {
         &mut self,
         bucket: &Bucket,
         done: &TransferProgressRow,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), TransferFailure> {
         self.flush(bucket).await?;
         let mut lines = Vec::new();
         for (key, input) in &self.inputs {

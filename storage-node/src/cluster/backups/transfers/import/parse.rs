@@ -11,7 +11,7 @@ use stator_model::operations::check_put_size;
 use stator_model::value::Item;
 use tokio::sync::mpsc;
 
-use super::super::bucket::{Trouble, stopping};
+use super::super::bucket::{TransferFailure, stopping};
 use super::super::faults::{FaultList, RowPlace};
 use super::super::files::{FileReader, Piece, is_cut_off};
 use crate::backup_files::StoredFile;
@@ -41,7 +41,7 @@ pub(super) struct Parsed {
     pub(super) counts: TransferCountsRow,
     pub(super) faults: FaultList,
     /// Why the first file was none of which anything could be read.
-    pub(super) unsuitable: Option<Trouble>,
+    pub(super) unsuitable: Option<TransferFailure>,
 }
 
 impl Parser {
@@ -49,7 +49,10 @@ impl Parser {
     ///
     /// # Errors
     /// Nobody takes the items, or the rest of the input did not come. The other side knows why.
-    pub(super) fn run(mut self, mut pieces: mpsc::Receiver<Piece>) -> Result<Parsed, Trouble> {
+    pub(super) fn run(
+        mut self,
+        mut pieces: mpsc::Receiver<Piece>,
+    ) -> Result<Parsed, TransferFailure> {
         while let Some(piece) = blocking::recv(&mut pieces) {
             let Piece::File(file) = piece else { continue };
             let before = self.parsed.counts.items;
@@ -57,7 +60,8 @@ impl Parser {
                 let index = self.parsed.counts.items - before;
                 if index == 0 && self.parsed.unsuitable.is_none() {
                     let text = format!("{}: {reason}", file.path);
-                    self.parsed.unsuitable = Some(Trouble::new("ValidationException", text));
+                    self.parsed.unsuitable =
+                        Some(TransferFailure::new("ValidationException", text));
                 }
                 // What follows is lost, however many rows that are.
                 self.parsed.counts.items += 1;
@@ -76,7 +80,7 @@ impl Parser {
         &mut self,
         file: &StoredFile,
         pieces: &mut mpsc::Receiver<Piece>,
-    ) -> Result<Option<String>, Trouble> {
+    ) -> Result<Option<String>, TransferFailure> {
         let ended = |problem: FileError| match problem {
             FileError::Unreadable(error) if is_cut_off(&error) => Err(stopping()),
             problem => Ok(Some(problem.to_string())),
@@ -92,8 +96,8 @@ impl Parser {
             };
             self.parsed.counts.items += 1;
             let checked = item.map_err(|fault| fault.to_string()).and_then(|item| {
-                let told = |error: ApiError| error.message.unwrap_or_default();
-                Ok((check(&self.table, &item).map_err(told)?, item))
+                let into_message = |error: ApiError| error.message.unwrap_or_default();
+                Ok((check(&self.table, &item).map_err(into_message)?, item))
             });
             match checked {
                 Ok((key, item)) => {
@@ -126,7 +130,7 @@ impl Parser {
     }
 }
 
-fn send(batches: &mpsc::Sender<Batch>, batch: Batch) -> Result<(), Trouble> {
+fn send(batches: &mpsc::Sender<Batch>, batch: Batch) -> Result<(), TransferFailure> {
     blocking::send(batches, batch).map_err(|_| stopping())
 }
 

@@ -5,7 +5,7 @@ use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::TableRow;
 use crate::cluster::catalog::sizes::Sizes;
 use crate::cluster::message::ControlOperation;
-use crate::cluster::tables::unsupported::UnbackedSettings;
+use crate::cluster::tables::unsupported::UnsupportedSettings;
 use crate::formats::FormatLevel;
 use crate::formats::message::encode;
 
@@ -40,7 +40,7 @@ impl Catalog {
             now_millis: self.now_millis,
             table_id: 42 << 96,
             groups: &[1, 2, 3],
-            unbacked: UnbackedSettings::Refuse,
+            unsupported_settings: UnsupportedSettings::Refuse,
             is_alone: true,
             sizes: &Sizes::EMPTY,
             backups: Ok(()),

@@ -27,7 +27,7 @@ impl World {
         world
     }
 
-    fn after(&mut self, rounds: u32) -> [Option<Trouble>; 3] {
+    fn after(&mut self, rounds: u32) -> [Option<UnfitReason>; 3] {
         for _ in 0..rounds {
             self.at += ROUND;
             let said = self.judges.each_ref().map(Judge::vitals);
@@ -59,7 +59,7 @@ impl World {
     }
 }
 
-const NETWORK: Option<Trouble> = Some(Trouble::Network);
+const NETWORK: Option<UnfitReason> = Some(UnfitReason::Network);
 
 #[test]
 fn a_cut_makes_the_nodes_unfit_that_have_worse_links_than_another() {
@@ -102,17 +102,17 @@ fn a_pause_counts_against_the_node_that_was_paused() {
     let mut world = World { stopped: Some(0), ..World::new() };
     world.after(10);
     world.stopped = None;
-    assert_eq!(world.after(10), [Some(Trouble::Pause), None, None]);
+    assert_eq!(world.after(10), [Some(UnfitReason::Pause), None, None]);
     assert!(!world.judges[1].is_fit(0) && world.judges[1].is_fit(2));
 }
 
 #[test]
 fn a_node_rests_after_each_read_that_has_met_damage() {
     let mut world = World { suspicions: 1, ..World::new() };
-    assert_eq!(world.after(1), [Some(Trouble::Damage), None, None]);
+    assert_eq!(world.after(1), [Some(UnfitReason::Damage), None, None]);
     assert_eq!(world.rest().as_secs(), 30);
     world.suspicions += 1;
-    assert_eq!(world.after(1), [Some(Trouble::Damage), None, None]);
+    assert_eq!(world.after(1), [Some(UnfitReason::Damage), None, None]);
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn a_disk_is_slow_only_for_some_rounds_and_beside_a_faster_one() {
         assert_eq!(world.after(rounds), expected, "{sync_millis:?}");
     };
     check([300, 1, 1], 2, [None; 3]);
-    check([300, 1, 1], 3, [Some(Trouble::Disk), None, None]);
+    check([300, 1, 1], 3, [Some(UnfitReason::Disk), None, None]);
     check([90, 1, 1], 20, [None; 3]);
     check([300, 200, 250], 20, [None; 3]);
 }

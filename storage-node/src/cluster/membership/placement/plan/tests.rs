@@ -204,7 +204,7 @@ fn a_single_node_gets_company_only_when_there_are_three() {
     let mut nodes = Nodes::new(&[0, 0], &[&[1], &[1]]);
     assert_eq!(nodes.next(), None, "two copies would be lost with either node");
     nodes.join(3, 0);
-    let reason = "there are enough nodes for three copies";
+    let reason = "there are enough nodes for three replicas";
     assert_eq!(nodes.next(), Some(Assignment { group_id: 1, voters: vec![1, 2, 3], reason }));
 }
 
