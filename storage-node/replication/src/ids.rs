@@ -2,12 +2,15 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
+
 pub use crate::rpc::NodeId;
 
 macro_rules! id {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {
         $(#[$doc])*
-        #[derive(Copy, Clone, Debug, Default, Eq, PartialEq, Ord, PartialOrd, Hash)]
+        #[derive(Copy, Clone, Debug, Default, Eq, PartialEq, Ord, PartialOrd, Hash, Serialize, Deserialize)]
+        #[serde(transparent)]
         pub struct $name(pub $inner);
 
         impl fmt::Display for $name {
@@ -29,6 +32,10 @@ id! {
 id! {
     /// The identity of one client request: 128 random bits, made once and kept through all retries.
     RequestId(u128)
+}
+id! {
+    /// Part of the key prefix of a partition. A move raises it.
+    Epoch(u64)
 }
 
 impl GroupId {

@@ -51,7 +51,7 @@ pub use self::directory::{DiskDirectory, LogDirectory, LogFile};
 pub use self::gate::{Gate, LogEnd, LogFinding, TermAndIndex};
 pub use self::group::GroupHandle;
 pub use self::group::member_plan::GroupMembers;
-pub use self::ids::{GroupId, NodeId, PartitionId, RequestId};
+pub use self::ids::{Epoch, GroupId, NodeId, PartitionId, RequestId};
 pub use self::log::{LogExtent, SyncTimes, SyncedBatch, inspect_log};
 pub use self::metrics::ReplicationMetrics;
 pub use self::node::{InitializeError, Replication, StartError};

@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::call::{Call, Gate};
 use super::request::newest_catalog;
 use super::streams::find_stream;
+use crate::cluster::PartitionId;
 use crate::cluster::message::ShardOutcome;
 use crate::cluster::streams::StreamSource;
 use crate::table::shards::{sequence_number, shard_id};
@@ -28,8 +29,8 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     for (partition, outcomes) in &by_partition {
         let predecessor = source.predecessor_of(*partition).map(|row| row.partition.partition_id);
         let last = predecessor.and_then(|id| Some((id, by_partition.get(&id)?.last()?)));
-        let mut inherited = last.map(|(id, outcome)| shard_id(outcome.start_millis, id));
-        shards.extend(outcomes.iter().map(|outcome| shard(*partition, outcome, inherited.take())));
+        let mut inherited = last.map(|(id, outcome)| shard_id(outcome.start_millis, id.0));
+        shards.extend(outcomes.iter().map(|outcome| shard(partition.0, outcome, inherited.take())));
     }
     shards.sort_by(|a, b| a.shard_id.cmp(&b.shard_id));
     if let Some(parent) = &request.child_shards_of {
@@ -60,7 +61,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
 async fn whole_lineage(
     call: &Call<'_>,
     arn: &str,
-) -> Result<(StreamSource, BTreeMap<u64, Vec<ShardOutcome>>), ApiError> {
+) -> Result<(StreamSource, BTreeMap<PartitionId, Vec<ShardOutcome>>), ApiError> {
     loop {
         newest_catalog(call).await?;
         let source = find_stream(call, arn).await?;

@@ -14,6 +14,7 @@ use super::streams::{find_stream, no_such_stream};
 use crate::cluster::streams::StreamSource;
 use crate::table::change_log::{ChangePosition, StreamEvent, StreamRecord};
 use crate::table::codec::{CodecError, decode_attributes};
+use crate::table::keys::StorageId;
 use crate::table::shards::sequence_number;
 use crate::types::Hlc;
 
@@ -24,7 +25,9 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let (arn, place) = ShardPlace::from_iterator(&request.shard_iterator, cluster_id, now_millis)?;
     let call = gate.authorize(Operation::GetRecords.action(), arn)?;
     let source = find_stream(&call, arn).await?;
-    if source.storage_id != place.storage_id || source.row.enabled_millis != place.enabled_millis {
+    if source.storage_id != StorageId(place.storage_id)
+        || source.row.enabled_millis != place.enabled_millis
+    {
         return Err(no_such_stream(arn));
     }
     let shard = (place.start_millis, place.partition_id);
@@ -77,7 +80,7 @@ fn record(
     let sequence_number = sequence_number(position);
     let identity = format!(
         "{}/{}/{partition_id}/{sequence_number}",
-        source.storage_id, source.row.enabled_millis
+        source.storage_id.0, source.row.enabled_millis
     );
     Ok(Record {
         event_id: format!("{:032x}", xxh3_128(identity.as_bytes())),

@@ -29,7 +29,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let shard = parse_shard_id(&request.shard_id).ok_or_else(no_such_shard)?;
     let from = call.database.streams.stream_place(&source, shard, place, call.deadline).await?;
     let place = ShardPlace {
-        storage_id: source.storage_id,
+        storage_id: source.storage_id.0,
         enabled_millis: source.row.enabled_millis,
         partition_id: shard.1,
         start_millis: shard.0,

@@ -28,11 +28,12 @@ use self::rows::{
     FORMATS_KEY, FORMING_KEY, FilesRow, FormatsRow, FormingRow, GROUP_PREFIX, GlobalIndexRow,
     GroupRow, IndexStatusRow, JOB_PREFIX, JobRow, LastChange, NODE_PREFIX, NodeRow,
     REPLACEMENT_PREFIX, ReplacementRow, Row, RowError, STORE_KEY, StoreRow, SubjectRow,
-    TABLE_PREFIX, TRANSFER_PREFIX, TableRow, TableStatusRow, TransferRow, archive_key, backup_key,
-    files_key, job_key, table_key, transfer_key,
+    TABLE_PREFIX, TRANSFER_PREFIX, TableId, TableRow, TableStatusRow, TransferRow, archive_key,
+    backup_key, files_key, job_key, table_key, transfer_key,
 };
 pub use self::table::Table;
 use crate::engine::{Direction, Engine, EngineError, EngineSnapshot, Keyspace};
+use crate::replication::{GroupId, NodeId};
 use crate::table::keys::{StorageId, after_prefix};
 
 /// Why the catalog cannot be read.
@@ -56,20 +57,20 @@ pub struct CatalogState {
     pub tables: Arc<BTreeMap<Arc<str>, Arc<Table>>>,
     pub formats: FormatsRow,
     /// By id.
-    pub nodes: Arc<BTreeMap<u64, NodeRow>>,
+    pub nodes: Arc<BTreeMap<NodeId, NodeRow>>,
     /// By id.
-    pub groups: Arc<BTreeMap<u32, GroupRow>>,
+    pub groups: Arc<BTreeMap<GroupId, GroupRow>>,
     pub forming: Option<FormingRow>,
     /// The groups that are being emptied, and those that have ended.
-    pub ending: Arc<BTreeSet<u32>>,
+    pub ending: Arc<BTreeSet<GroupId>>,
     /// The names whose node was replaced.
     pub replacements: Arc<BTreeMap<String, ReplacementRow>>,
     /// Deleted tables and indexes whose data is still being removed, by storage id.
-    pub dropped: Arc<BTreeMap<u64, DroppedRow>>,
+    pub dropped: Arc<BTreeMap<StorageId, DroppedRow>>,
     /// By id, and so by time. Also those whose files are still being removed.
     pub backups: Arc<BTreeMap<BackupIdRow, Arc<BackupRow>>>,
     /// What the object store has of tables, by table id.
-    pub archives: Arc<BTreeMap<u128, Arc<ArchiveRow>>>,
+    pub archives: Arc<BTreeMap<TableId, Arc<ArchiveRow>>>,
     /// Restores and their like, by id.
     pub jobs: Arc<BTreeMap<u128, Arc<JobRow>>>,
     /// Exports, imports and bulk puts, by id, and so by time.
@@ -125,12 +126,12 @@ impl Catalog {
     }
 
     /// A global index by its storage id, with the name of its table. `None` if the index or its table is gone or being deleted.
-    pub fn global_index(&self, storage_id: u64) -> Option<(String, GlobalIndexRow)> {
+    pub fn global_index(&self, storage_id: StorageId) -> Option<(String, GlobalIndexRow)> {
         let state = self.current();
         let mut living =
             state.tables.values().filter(|table| table.row.status != TableStatusRow::Deleting);
         living.find_map(|table| {
-            let row = table.global_index_row(StorageId(storage_id))?;
+            let row = table.global_index_row(storage_id)?;
             (row.status != IndexStatusRow::Deleting).then(|| (table.row.name.clone(), row.clone()))
         })
     }
@@ -189,7 +190,7 @@ fn rows_of<R: Row>(state: &dyn EngineSnapshot, prefix: &[u8]) -> Result<Vec<R>, 
         .collect()
 }
 
-fn dropped(state: &dyn EngineSnapshot) -> Result<BTreeMap<u64, DroppedRow>, CatalogError> {
+fn dropped(state: &dyn EngineSnapshot) -> Result<BTreeMap<StorageId, DroppedRow>, CatalogError> {
     let rows: Vec<DroppedRow> = rows_of(state, DROPPED_PREFIX)?;
     Ok(rows.into_iter().map(|row| (row.storage_id, row)).collect())
 }

@@ -17,7 +17,7 @@ use crate::cluster::message::{ControlMessage, ControlOperation, Refusal};
 use crate::cluster::tables::plan::Planner;
 use crate::cluster::tables::unsupported::UnsupportedSettings;
 use crate::formats::FormatLevel;
-use crate::replication::RequestId;
+use crate::replication::GroupId;
 
 pub struct Control {
     cluster: Arc<Cluster>,
@@ -51,14 +51,14 @@ impl Control {
             true => self.archive.store_state.settled(deadline).await,
             false => self.archive.store_state.unavailable(),
         };
-        let request_id = RequestId(message.request_id);
+        let request_id = message.request_id;
         self.cluster
             .change_catalog(request_id, deadline, |state, counters| {
                 // By the very catalog that is changed: a group may just have begun to end.
-                let groups: Vec<u32> = state.receiving_groups().collect();
+                let groups: Vec<GroupId> = state.receiving_groups().collect();
                 let planner = Planner {
                     now_millis: self.cluster.now_millis(),
-                    table_id: self.cluster.request_id(),
+                    table_id: self.cluster.random.next_u128(),
                     groups: &groups,
                     unsupported_settings: self.unsupported_settings,
                     is_alone: self.cluster.is_alone(),

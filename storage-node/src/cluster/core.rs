@@ -31,7 +31,7 @@ use crate::cluster::catalog::sizes::Sizes;
 use crate::engine::Engine;
 use crate::formats::FormatLevel;
 use crate::identity::VolumeIdentity;
-use crate::replication::{NodeId, Replication};
+use crate::replication::{NodeId, Replication, RequestId};
 use crate::rpc::Transport;
 
 /// The catalog, the replica groups and the peers, as this node sees them.
@@ -90,9 +90,8 @@ impl Cluster {
         self.clock.now_unix_millis()
     }
 
-    /// A fresh 128-bit request id.
-    pub fn request_id(&self) -> u128 {
-        self.random.next_u128()
+    pub fn request_id(&self) -> RequestId {
+        RequestId(self.random.next_u128())
     }
 
     /// The level of the formats to write. A node that learns late of a new level goes on writing the one before, which

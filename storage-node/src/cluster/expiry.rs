@@ -25,9 +25,7 @@ use crate::cluster::items::decide::{Allowed, Asker, Verdict, decide};
 use crate::cluster::message::{Refusal, WriteOutcome};
 use crate::cluster::options::Upkeep;
 use crate::engine::{Direction, Keyspace};
-use crate::replication::GroupId;
 use crate::table::expiry::is_expired;
-use crate::table::keys::StorageId;
 use crate::table::{ReturnValues, StoredItem, WriteAction, WriteOperation};
 
 /// Items and bytes that one step reads.
@@ -94,10 +92,10 @@ impl Expiry {
         partition: &PartitionRow,
         attribute: &str,
     ) -> Result<(), Refusal> {
-        let Some(local) = self.cluster.groups.get(GroupId(partition.group_id)) else {
+        let Some(local) = self.cluster.groups.get(partition.group_id) else {
             return Ok(());
         };
-        let storage = StorageId(table.row.storage_id);
+        let storage = table.row.storage_id;
         let (mut lower, upper) = partition.stored_range(storage);
         let is_led = || local.lead().and_then(|leader| leader.check(partition)).is_ok();
         while is_led() && self.cluster.may_delete_by_time() {
@@ -157,7 +155,7 @@ impl Expiry {
         attribute: &str,
     ) -> Result<(), Refusal> {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let local = self.cluster.local_group(GroupId(partition.group_id))?;
+        let local = self.cluster.local_group(partition.group_id)?;
         let latch = local.latch(&key, deadline).await?;
         let leader = local.lead()?;
         // The scan takes long, and expiry may have been turned off meanwhile.

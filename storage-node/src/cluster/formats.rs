@@ -25,7 +25,6 @@ use crate::cluster::core::routing::calls::RaiseFormats;
 use crate::cluster::membership::replacement::unfinished;
 use crate::cluster::message::Refusal;
 use crate::formats::FormatLevel;
-use crate::replication::RequestId;
 
 pub struct Formats {
     cluster: Arc<Cluster>,
@@ -122,7 +121,7 @@ impl Formats {
         deadline: Instant,
         change: impl FnOnce(FormatsRow) -> FormatsRow + Send,
     ) -> Result<(), Refusal> {
-        let request_id = RequestId(self.cluster.request_id());
+        let request_id = self.cluster.request_id();
         self.cluster
             .change_catalog(request_id, deadline, |state, _| {
                 let next = change(state.formats);

@@ -107,7 +107,7 @@ impl LocalGroup {
 
     /// The refusal of a replica that does not lead.
     pub(super) fn not_leader(&self) -> Refusal {
-        Refusal::NotLeader { hint: self.replica.leader().map(|node| node.0) }
+        Refusal::NotLeader { hint: self.replica.leader() }
     }
 
     /// Refuses what was read while the replica must not be read ([`Replica::is_readable`]).

@@ -41,7 +41,7 @@ impl Health {
     pub(super) fn new(cluster: &Arc<Cluster>, metrics: HealthMetrics) -> Arc<Self> {
         Arc::new(Self {
             cluster: Arc::clone(cluster),
-            fitness: Mutex::new(Judge::new(cluster.identity.node_id)),
+            fitness: Mutex::new(Judge::new(cluster.node_id())),
             opened_at: Instant::now(),
             draining: AtomicBool::new(false),
             drained_at: Mutex::default(),

@@ -45,7 +45,9 @@ use self::transactions::{TransactionAnswer, TransactionRequest};
 use crate::cluster::catalog::rows::PartitionRow;
 use crate::formats::FormatLevel;
 pub use crate::formats::message::{MESSAGE_VERSION, MessageError, decode, encode};
+use crate::replication::{Epoch, GroupId, NodeId, PartitionId, RequestId};
 pub use crate::table::ReturnValues as ReturnValuesMessage;
+use crate::table::keys::StorageId;
 use crate::throttle::{Share, ShareRequest};
 
 /// A request to another node.
@@ -70,9 +72,9 @@ pub enum DataRequest {
     DrainLeaders,
     /// Hand the leadership of a group to the asking node, which is preferred and caught up.
     YieldLeader {
-        group: u32,
+        group: GroupId,
         /// The node that asks.
-        to: u64,
+        to: NodeId,
     },
     /// Close partitions for ever, because their table was deleted.
     Retire {
@@ -82,10 +84,10 @@ pub enum DataRequest {
     /// Remove the next rows that a retired partition keeps beside its items.
     Purge {
         /// Storage id of the table.
-        storage_id: u64,
+        storage_id: StorageId,
         partition: PartitionRow,
         /// Storage ids of the table's local indexes.
-        local_indexes: Vec<u64>,
+        local_indexes: Vec<StorageId>,
         /// Keep the records of the table's streams.
         keep_streams: bool,
     },
@@ -119,7 +121,7 @@ pub enum DataRequest {
     Compare(CompareMessage),
     /// Name the members of a group, as its leader. Since format level 2.
     Members {
-        group: u32,
+        group: GroupId,
         /// Time left for the request.
         deadline_millis: u32,
     },
@@ -182,7 +184,7 @@ pub enum DataAnswer {
     /// To `Count`.
     Counted(CountAnswer),
     /// To `Members`: all nodes that vote in the group or follow it.
-    Members(Vec<u64>),
+    Members(Vec<NodeId>),
     /// To `Metrics`: OpenMetrics text.
     Metrics(String),
     /// To `Scrub`.
@@ -197,7 +199,7 @@ pub enum Refusal {
     /// Another node leads, or none. Surely not executed.
     NotLeader {
         /// The leader, if known.
-        hint: Option<u64>,
+        hint: Option<NodeId>,
     },
     /// Surely not executed. The request may be repeated.
     NotExecuted,
@@ -220,11 +222,11 @@ pub enum Refusal {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Route {
     /// Prefix of the keys of the table or global index.
-    pub storage_id: u64,
-    pub partition_id: u64,
-    pub group_id: u32,
+    pub storage_id: StorageId,
+    pub partition_id: PartitionId,
+    pub group_id: GroupId,
     /// Of the partition. It grows when the items are copied to a successor.
-    pub epoch: u64,
+    pub epoch: Epoch,
 }
 
 /// Operations that change the catalog.
@@ -275,7 +277,7 @@ impl ControlOperation {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ControlMessage {
     /// The same for every repetition of the request.
-    pub request_id: u128,
+    pub request_id: RequestId,
     pub operation: ControlOperation,
     /// The request body, mostly JSON.
     pub body: Bytes,
@@ -287,9 +289,9 @@ pub struct ControlMessage {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ThroughputMessage {
     /// The group whose leader keeps the accounts.
-    pub group_id: u32,
+    pub group_id: GroupId,
     /// The node that consumed.
-    pub node_id: u64,
+    pub node_id: NodeId,
     /// By table or index, and by reads or writes.
     pub requests: Vec<ShareRequest>,
 }
@@ -297,7 +299,7 @@ pub struct ThroughputMessage {
 /// The items of a table, or the entries of an index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableSize {
-    pub storage_id: u64,
+    pub storage_id: StorageId,
     pub items: u64,
     pub bytes: u64,
 }

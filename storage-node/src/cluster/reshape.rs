@@ -57,6 +57,7 @@ use crate::cluster::throughput::Throughput;
 use crate::cluster::transactions::Transactions;
 use crate::replication::GroupId;
 use crate::table::change_log::{MarkKind, ShardMark};
+use crate::table::keys::StorageId;
 use crate::types::Hlc;
 
 /// A reshape as one version of the catalog has it.
@@ -118,7 +119,7 @@ impl Reshaper {
         deadline: Instant,
     ) -> BoxFuture<'a, Result<ReshapeAnswer, Refusal>> {
         Box::pin(async move {
-            let leader = self.cluster.local_group(GroupId(message.group))?.lead()?;
+            let leader = self.cluster.local_group(message.group)?.lead()?;
             match &message.ask {
                 ReshapeAsk::Measure => Ok(ReshapeAnswer::Measured(self.measures(&leader))),
                 ReshapeAsk::Prepare(name) => self.prepare_sources(&leader, name, deadline).await,
@@ -144,7 +145,7 @@ impl Reshaper {
 
     pub(in crate::cluster) async fn ask_group(
         &self,
-        group: u32,
+        group: GroupId,
         ask: ReshapeAsk,
         deadline: Instant,
     ) -> Result<ReshapeAnswer, Refusal> {
@@ -193,7 +194,7 @@ impl Reshape {
     }
 
     /// The local indexes whose entries lie in the partitions.
-    fn local_indexes(&self) -> Vec<u64> {
+    fn local_indexes(&self) -> Vec<StorageId> {
         let is_table = self.row.storage_id == self.table.row.storage_id;
         let indexes = self.table.row.local_indexes.iter().filter(|_| is_table);
         indexes.map(|index| index.storage_id).collect()

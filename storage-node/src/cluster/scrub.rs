@@ -78,7 +78,7 @@ impl Scrubber {
     /// Has every node begin a pass without long pauses.
     pub async fn scrub_now(&self) -> ScrubResponse {
         let begun = self.cluster.nodes().into_iter().map(|node| async move {
-            let started_at_millis = self.hurry_scrub_of(NodeId(node.node_id), None).await;
+            let started_at_millis = self.hurry_scrub_of(node.node_id, None).await;
             ScrubBegun { name: node.name, started_at_millis }
         });
         ScrubResponse { nodes: join_all(begun).await }
@@ -104,8 +104,7 @@ impl Scrubber {
             // A damaged node is no witness against others.
             ScrubRequest::Digest { .. } if scrub.damage().is_some() => Err(Refusal::StorageFailed),
             ScrubRequest::Digest { group, log_index, start, deadline_millis } => {
-                let replica =
-                    self.cluster.replication.group(GroupId(group)).ok_or(Refusal::StaleRoute)?;
+                let replica = self.cluster.replication.group(group).ok_or(Refusal::StaleRoute)?;
                 let sight = replica.piece_at(log_index, start, deadline_in(deadline_millis));
                 Ok(ScrubAnswer::Digest(sight.await?))
             }
@@ -231,8 +230,8 @@ impl Scrubber {
         let me = self.cluster.node_id().0;
         let mut groups = self.cluster.voters_of_groups().into_iter();
         let Some((group, voters)) = groups.find(|(group, voters)| {
-            let is_here = *group == GroupId::META || voters.contains(&me);
-            group.0 >= running.group && is_here && voters.iter().any(|voter| *voter != me)
+            let is_here = *group == GroupId::META || voters.contains(&NodeId(me));
+            group.0 >= running.group && is_here && voters.iter().any(|voter| *voter != NodeId(me))
         }) else {
             return false;
         };

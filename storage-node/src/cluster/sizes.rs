@@ -20,7 +20,8 @@ use crate::cluster::message::{DataAnswer, DataRequest, Refusal, TableSize};
 use crate::cluster::options::Upkeep;
 use crate::cluster::reshape::Reshaper;
 use crate::cluster::reshape::measure::Pace;
-use crate::replication::{GroupId, NodeId};
+use crate::replication::{GroupId, NodeId, PartitionId};
+use crate::table::keys::StorageId;
 
 /// How often other nodes are asked between two counts.
 const ASKS_PER_COUNT: u32 = 6;
@@ -99,7 +100,7 @@ impl SizeCounter {
             let is_filled = |(name, table): (&Arc<str>, &Arc<Table>)| {
                 let was_loading = match before.tables.get(name) {
                     Some(before) => before.row.extras.loading.is_some(),
-                    None => now.jobs.contains_key(&table.row.table_id),
+                    None => now.jobs.contains_key(&table.row.table_id.0),
                 };
                 was_loading && table.is_active()
             };
@@ -112,7 +113,7 @@ impl SizeCounter {
     }
 
     /// Returns the sizes of the partitions here, too.
-    async fn count_items(&self) -> Result<(Sizes, BTreeMap<u64, Size>), Refusal> {
+    async fn count_items(&self) -> Result<(Sizes, BTreeMap<PartitionId, Size>), Refusal> {
         let mut by_partition = BTreeMap::new();
         let mut sizes = Sizes::default();
         let mut pace = Pace::default();
@@ -123,13 +124,13 @@ impl SizeCounter {
             for (owner, partition) in table.all_partitions().filter(|(_, row)| self.is_here(row)) {
                 let size =
                     self.reshape.count_and_measure(&table, owner, partition, &mut pace).await?;
-                sizes.add(owner.0, size);
+                sizes.add(owner, size);
                 by_partition.insert(partition.partition_id, size);
                 for index in table.local_indexes.iter().filter(|_| owner == table.storage_id()) {
                     let entries = self
                         .reshape
                         .count_range(partition.stored_range(index.storage_id), &mut pace);
-                    sizes.add(index.storage_id.0, entries.await?.0);
+                    sizes.add(index.storage_id, entries.await?.0);
                 }
             }
             counted.insert(Arc::from(table.row.name.as_str()), table);
@@ -141,12 +142,12 @@ impl SizeCounter {
 
     /// Partitions that have split differ in size, so some of them say little about the others. This takes the counts of their
     /// leaders instead, where all are known.
-    async fn sum_up_reshaped(&self, sizes: &mut Sizes, own: &BTreeMap<u64, Size>) {
+    async fn sum_up_reshaped(&self, sizes: &mut Sizes, own: &BTreeMap<PartitionId, Size>) {
         let state = self.cluster.catalog.current();
         let split = state.tables.values().filter(|table| table.row.extras.layout.split_millis > 0);
         let all: Vec<_> = split.flat_map(|table| table.all_partitions()).collect();
         let others = all.iter().filter(|(_, row)| !own.contains_key(&row.partition_id));
-        let groups: BTreeSet<u32> = others.map(|(_, row)| row.group_id).collect();
+        let groups: BTreeSet<GroupId> = others.map(|(_, row)| row.group_id).collect();
         let measures = self.reshape.measure_groups(groups.into_iter()).await;
         let measures: BTreeMap<_, _> = measures.into_values().flatten().collect();
         let size_of = |row: &PartitionRow| {
@@ -158,14 +159,14 @@ impl SizeCounter {
         for of_one in all.chunk_by(|(one, _), (other, _)| one == other) {
             let parts: Option<Vec<Size>> = of_one.iter().map(|(_, row)| size_of(row)).collect();
             if let Some(((owner, _), parts)) = of_one.first().zip(parts) {
-                sizes.set(owner.0, Size::default());
-                parts.into_iter().for_each(|part| sizes.add(owner.0, part));
+                sizes.set(*owner, Size::default());
+                parts.into_iter().for_each(|part| sizes.add(*owner, part));
             }
         }
     }
 
     fn is_here(&self, partition: &PartitionRow) -> bool {
-        self.cluster.groups.get(GroupId(partition.group_id)).is_some()
+        self.cluster.groups.get(partition.group_id).is_some()
     }
 
     /// Asks for the sizes of tables and indexes that have no partition here. Each is asked of one voter after the other
@@ -178,7 +179,7 @@ impl SizeCounter {
             let mut by_node: BTreeMap<NodeId, Vec<Elsewhere>> = BTreeMap::new();
             for mut part in std::mem::take(&mut missing) {
                 match part.voters.pop() {
-                    Some(node) => by_node.entry(NodeId(node)).or_default().push(part),
+                    Some(node) => by_node.entry(node).or_default().push(part),
                     None => sizes.set(part.storage_id, before.of(part.storage_id)),
                 }
             }
@@ -204,9 +205,9 @@ impl SizeCounter {
 /// A table or index that has no partition on this node.
 #[derive(Debug, PartialEq)]
 struct Elsewhere {
-    storage_id: u64,
+    storage_id: StorageId,
     /// Nodes that hold its first partition and have not been asked.
-    voters: Vec<u64>,
+    voters: Vec<NodeId>,
 }
 
 fn elsewhere(state: &CatalogState, is_here: impl Fn(&PartitionRow) -> bool) -> Vec<Elsewhere> {
@@ -228,17 +229,21 @@ mod tests {
 
     #[test]
     fn only_what_has_no_partition_here_is_asked_of_others() {
-        let groups = [(1, vec![1, 2, 3]), (2, vec![4, 5, 6])]
-            .map(|(group_id, voters)| (group_id, GroupRow { group_id, voters }));
+        let groups = [(1, [1, 2, 3]), (2, [4, 5, 6])].map(|(group_id, voters)| {
+            (
+                GroupId(group_id),
+                GroupRow { group_id: GroupId(group_id), voters: voters.map(NodeId).into() },
+            )
+        });
         let state = CatalogState {
             tables: Arc::new([(Arc::from("orders"), Arc::new(orders(2)))].into()),
             groups: Arc::new(groups.into()),
             ..Default::default()
         };
         let asked = |here: &[u32]| -> Vec<(u64, Vec<u64>)> {
-            elsewhere(&state, |partition| here.contains(&partition.group_id))
+            elsewhere(&state, |partition| here.contains(&partition.group_id.0))
                 .into_iter()
-                .map(|part| (part.storage_id, part.voters))
+                .map(|part| (part.storage_id.0, part.voters.iter().map(|node| node.0).collect()))
                 .collect()
         };
         assert!(asked(&[1, 2]).is_empty());

@@ -94,13 +94,13 @@ impl Status {
                 .catalog
                 .current()
                 .nodes
-                .get(&self.cluster.identity.node_id)
+                .get(&self.cluster.node_id())
                 .is_some_and(|row| row.extras.is_leaving),
             scrub: self.scrubber.state().map(|scrub| scrub.status()),
             rollback: self.rollbacks.rollback().map(|(rollback, _)| rollback),
             lacks_chosen_state: self.rollbacks.lacks_chosen_state(),
             replicas: replicas_of(
-                self.cluster.identity.node_id,
+                self.cluster.node_id(),
                 &self.cluster.voters_of_groups(),
                 &BTreeMap::new(),
             ),
@@ -117,22 +117,16 @@ impl Status {
         let led = led.filter(|replica| replica.leads() && replica.is_led());
         let led: Vec<_> = led.map(|replica| replica.status()).collect();
         let ids = |status: &crate::replication::GroupStatus| {
-            status.voters.iter().map(|voter| voter.node.0).collect()
+            status.voters.iter().map(|voter| voter.node).collect()
         };
         let stalled = self.surveyed.stalled();
         let own = stalled.iter().filter(|(_, node)| *node == self.cluster.node_id());
         NodeReport {
-            stalled: own.map(|(group, _)| group.0).collect(),
+            stalled: own.map(|(group, _)| *group).collect(),
             node: self.node_status(),
-            voters: led.iter().map(|status| (status.id.0, ids(status))).collect(),
+            voters: led.iter().map(|status| (status.id, ids(status))).collect(),
             led: led.iter().map(|status| self.group_status(status, &stalled)).collect(),
-            holds: self
-                .cluster
-                .replication
-                .held_groups()
-                .into_iter()
-                .map(|group| group.0)
-                .collect(),
+            holds: self.cluster.replication.held_groups(),
             clock_millis: Some(self.cluster.clock.wall_millis()),
             vitals: Some(self.health.vitals()),
             backup_store: self.archive.store_state.report(),

@@ -23,6 +23,8 @@ use crate::cluster::catalog::table::key_schema;
 use crate::cluster::core::Cluster;
 use crate::cluster::core::room::Room;
 use crate::cluster::options::Upkeep;
+use crate::replication::PartitionId;
+use crate::table::keys::StorageId;
 use crate::types::Hlc;
 
 /// A stream of a table, which may have been deleted not long ago.
@@ -32,7 +34,7 @@ pub struct StreamSource {
     /// Of the table.
     pub key_schema: KeySchema,
     /// Of the table. Distinguishes it from another table of the same name.
-    pub storage_id: u64,
+    pub storage_id: StorageId,
     /// Of the table.
     pub partitions: Vec<PartitionRow>,
     /// Partitions that have ended and may have records of this stream.
@@ -49,13 +51,13 @@ impl StreamSource {
 
     /// The partition whose last shard is the parent of the first one of `partition_id`.
     #[must_use]
-    pub fn predecessor_of(&self, partition_id: u64) -> Option<&FormerRow> {
+    pub fn predecessor_of(&self, partition_id: PartitionId) -> Option<&FormerRow> {
         self.former.iter().find(|former| former.successors.contains(&partition_id))
     }
 
     /// Whether the stream was disabled before the partition began. Within a minute, which covers the difference between the clocks
     /// of two nodes, the partition rather shows an empty shard.
-    fn ended_before(&self, partition_id: u64) -> bool {
+    fn ended_before(&self, partition_id: PartitionId) -> bool {
         let began = self.predecessor_of(partition_id).map(|former| Hlc(former.ended).millis());
         began.zip(self.row.disabled_millis).is_some_and(|(began, ended)| ended + 60_000 < began)
     }

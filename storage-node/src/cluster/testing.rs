@@ -34,7 +34,7 @@ use crate::cluster::core::change::{Change, catalog_write};
 use crate::engine::testing::Written;
 use crate::formats::FormatLevel;
 use crate::identity::volume::{Founding, FoundingNode};
-use crate::replication::{GroupId, RequestId, seed_randomness_of_this_thread};
+use crate::replication::{GroupId, NodeId, seed_randomness_of_this_thread};
 use crate::table::{ReturnValues, WriteAction, WriteOperation};
 
 /// The groups with data. Each node is preferred as the leader of one.
@@ -223,13 +223,13 @@ impl TestNodes {
     }
 
     /// Gives a group other voters, by the catalog.
-    pub(in crate::cluster) async fn assign(&self, group: GroupId, voters: &[u64]) {
+    pub(in crate::cluster) async fn assign(&self, group: GroupId, voters: &[NodeId]) {
         self.eventually("led", || self.leader_of(GroupId::META).is_some()).await;
         let meta = self.leader_of(GroupId::META).unwrap();
-        let row = GroupRow { group_id: group.0, voters: voters.to_vec() };
-        let (request, deadline) = (RequestId(meta.cluster.request_id()), Instant::now() + SOON);
+        let row = GroupRow { group_id: group, voters: voters.to_vec() };
+        let (request, deadline) = (meta.cluster.request_id(), Instant::now() + SOON);
         let changed = meta.cluster.change_catalog(request, deadline, |_, _| {
-            let writes = vec![catalog_write(group_key(group.0), &row)];
+            let writes = vec![catalog_write(group_key(group), &row)];
             Ok(Change { writes, ..Change::default() })
         });
         changed.await.unwrap();
@@ -266,7 +266,7 @@ impl TestNodes {
         let archive = span_millis.map(|span_millis| ArchiveReaderRow { span_millis });
         self.eventually("led", || self.leader_of(GroupId::META).is_some()).await;
         let meta = self.leader_of(GroupId::META).unwrap();
-        let (request, deadline) = (RequestId(meta.cluster.request_id()), Instant::now() + SOON);
+        let (request, deadline) = (meta.cluster.request_id(), Instant::now() + SOON);
         let changed = meta.cluster.change_catalog(request, deadline, |state, counters| {
             let mut row = state.tables[name].row.clone();
             row.set_archive(archive, counters.version + 1);

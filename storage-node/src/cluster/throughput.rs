@@ -19,7 +19,7 @@ use crate::cluster::catalog::rows::{IndexBillingRow, TableRow, WarmRow};
 use crate::cluster::core::Cluster;
 use crate::cluster::core::room::Room;
 use crate::cluster::options::PartitionLimits;
-use crate::replication::GroupId;
+use crate::replication::{GroupId, PartitionId};
 use crate::table::IndexUnits;
 use crate::throttle::{Consumer, Limits, Throttle, Throttling};
 
@@ -67,20 +67,20 @@ impl Throughput {
         &self,
         table: &Table,
         usage: Usage,
-        partition: u64,
+        partition: PartitionId,
     ) -> Result<(), ApiError> {
         let consumer = table.consumer();
         self.throttle
-            .admit(&consumer, usage, partition, self.throttle_now())
+            .admit(&consumer, usage, partition.0, self.throttle_now())
             .inspect_err(|error| self.cluster.metrics.throttled(table, "", usage, error))
     }
 
     /// Charges the table for a request.
-    pub(super) fn charge(&self, table: &Table, usage: Usage, partition: u64, units: f64) {
+    pub(super) fn charge(&self, table: &Table, usage: Usage, partition: PartitionId, units: f64) {
         self.cluster.metrics.consumed(table, usage, units);
         let consumer = table.consumer();
         let now = self.throttle_now();
-        self.throttle.charge(&consumer, usage, partition, units, now);
+        self.throttle.charge(&consumer, usage, partition.0, units, now);
     }
 
     /// Whether a global index has capacity for another request on one of its partitions.
@@ -92,13 +92,13 @@ impl Throughput {
         table: &Table,
         index_name: &str,
         usage: Usage,
-        partition: u64,
+        partition: PartitionId,
     ) -> Result<(), ApiError> {
         match table.index_consumer(index_name) {
             None => Ok(()),
             Some(consumer) => {
                 let now = self.throttle_now();
-                self.throttle.admit(&consumer, usage, partition, now).inspect_err(|error| {
+                self.throttle.admit(&consumer, usage, partition.0, now).inspect_err(|error| {
                     self.cluster.metrics.throttled(table, index_name, usage, error)
                 })
             }
@@ -111,13 +111,13 @@ impl Throughput {
         table: &Table,
         index_name: &str,
         usage: Usage,
-        partition: u64,
+        partition: PartitionId,
         units: f64,
     ) {
         if let Some(consumer) = table.index_consumer(index_name) {
             self.cluster.metrics.consumed_of_index(table, index_name, usage, units);
             let now = self.throttle_now();
-            self.throttle.charge(&consumer, usage, partition, units, now);
+            self.throttle.charge(&consumer, usage, partition.0, units, now);
         }
     }
 
@@ -128,7 +128,7 @@ impl Throughput {
     pub(super) fn admit_index_writes(
         &self,
         table: &Table,
-        partition: u64,
+        partition: PartitionId,
         index_units: &[IndexUnits],
     ) -> Result<(), ApiError> {
         index_units
@@ -141,7 +141,7 @@ impl Throughput {
     pub(super) fn charge_write(
         &self,
         table: &Table,
-        partition: u64,
+        partition: PartitionId,
         table_units: f64,
         index_units: &[IndexUnits],
     ) {
@@ -172,29 +172,29 @@ impl Throughput {
 impl Table {
     fn consumer(&self) -> Consumer<'_> {
         Consumer {
-            storage_id: self.row.storage_id,
+            storage_id: self.row.storage_id.0,
             table_arn: &self.arn,
             index_name: None,
             limits: table_limits(&self.row),
-            group: self.keeper_group(),
+            group: self.keeper_group().0,
         }
     }
 
     fn index_consumer(&self, index_name: &str) -> Option<Consumer<'_>> {
         let index = self.row.global_indexes.iter().find(|index| index.name == index_name)?;
         Some(Consumer {
-            storage_id: index.storage_id,
+            storage_id: index.storage_id.0,
             table_arn: &self.arn,
             index_name: Some(&index.name),
             limits: index_limits(&index.billing, self.row.billing.on_demand),
-            group: self.keeper_group(),
+            group: self.keeper_group().0,
         })
     }
 
     /// The group whose leader keeps the accounts of the table and its indexes. All nodes choose the same one.
-    fn keeper_group(&self) -> u32 {
+    fn keeper_group(&self) -> GroupId {
         let first = self.row.partitions.first();
-        first.map_or(GroupId::META.0, |partition| partition.group_id)
+        first.map_or(GroupId::META, |partition| partition.group_id)
     }
 }
 

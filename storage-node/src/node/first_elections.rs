@@ -40,8 +40,8 @@ pub(super) fn begin(
             }
             let catalog = database.cluster.catalog().current();
             let is_first = |group: &&GroupHandle| {
-                let row = catalog.groups.get(&group.id().0);
-                group.led_last() || row.is_some_and(|row| row.voters.first() == Some(&me.0))
+                let row = catalog.groups.get(&group.id());
+                group.led_last() || row.is_some_and(|row| row.voters.first() == Some(&me))
             };
             for group in groups.iter().filter(is_first) {
                 if group.leader().is_some() {

@@ -80,7 +80,7 @@ impl Follower {
         loop {
             sleep(ASK_AGAIN_AFTER).await;
             let state = self.database.cluster.catalog().current();
-            let own = state.nodes.get(&self.database.cluster.identity().node_id);
+            let own = state.nodes.get(&NodeId(self.database.cluster.identity().node_id));
             let is_leaving = own.is_none_or(|row| row.extras.is_leaving);
             if is_sure && !is_leaving && self.database.status.obstacle().is_none() {
                 continue;
@@ -133,7 +133,7 @@ impl Follower {
         }
         let identity = self.database.cluster.identity();
         for node in state.nodes.values() {
-            let id = NodeId(node.node_id);
+            let id = node.node_id;
             let listed = || self.peers.iter().find(|peer| peer.name == node.name);
             let address = node.extras.address.clone();
             match address.or_else(|| listed().map(|peer| peer.address.clone())) {
@@ -164,7 +164,7 @@ fn seats(state: &CatalogState) -> Seats {
     for node in state.nodes.values() {
         let row = state.replacements.get(&node.name).filter(|row| row.node_id == node.node_id);
         let seat = Seat {
-            node_id: node.node_id,
+            node_id: node.node_id.0,
             incarnation: node.incarnation,
             token: row.map(|row| row.token),
         };
@@ -185,7 +185,7 @@ mod tests {
     #[test]
     fn a_node_that_has_left_keeps_its_seat_free_for_the_next() {
         let node = NodeRow {
-            node_id: 5,
+            node_id: NodeId(5),
             name: "a".to_owned(),
             incarnation: 2,
             rack: String::new(),
@@ -195,12 +195,12 @@ mod tests {
             name: name.to_owned(),
             node_id,
             token: 7,
-            replaced: replaced.to_vec(),
+            replaced: replaced.iter().copied().map(NodeId).collect(),
             is_finished: true,
         };
-        let rows = [row("a", 5, &[1]), row("b", 6, &[2, 6])];
+        let rows = [row("a", NodeId(5), &[1]), row("b", NodeId(6), &[2, 6])];
         let state = CatalogState {
-            nodes: Arc::new([(5, node)].into()),
+            nodes: Arc::new([(NodeId(5), node)].into()),
             replacements: Arc::new(rows.map(|row| (row.name.clone(), row)).into()),
             ..CatalogState::default()
         };

@@ -118,6 +118,32 @@ fn the_core_is_small_and_each_room_has_its_methods_in_its_folder() {
 }
 
 #[test]
+fn rows_and_messages_have_no_bare_ids() {
+    let ids = "group group_id coordinator node_id voters partition_id storage_id table_id request_id epoch";
+    let source = super::root().join("storage-node/src/cluster");
+    let mut fields = 0;
+    for file in super::files(".rs") {
+        if !["message", "catalog/rows"]
+            .iter()
+            .any(|folder| file.with_extension("").starts_with(source.join(folder)))
+        {
+            continue;
+        }
+        for line in fs::read_to_string(&file).unwrap().lines() {
+            let Some((name, kind)) = line.trim().trim_start_matches("pub ").split_once(": ") else {
+                continue;
+            };
+            if ids.split(' ').any(|id| id == name) {
+                fields += 1;
+                let is_bare = ["u32", "u64", "u128"].iter().any(|number| kind.contains(number));
+                assert!(!is_bare, "{}: {line}", file.display());
+            }
+        }
+    }
+    assert!(fields > 40, "only {fields} ids: the sources are not read");
+}
+
+#[test]
 fn replication_has_no_circle() {
     let source = super::root().join("storage-node/replication/src");
     let rank = |path: &str| REPLICATION.split_whitespace().position(|module| is_in(path, module));

@@ -15,10 +15,10 @@ impl Archive {
     /// A timestamp above that of every write that these groups have acknowledged.
     pub(in crate::cluster) async fn stamp_after_writes(
         &self,
-        groups: &[u32],
+        groups: &[GroupId],
     ) -> Result<Hlc, Refusal> {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let question = |group: &u32| ClockMessage { group: *group, deadline_millis: 0 };
+        let question = |group: &GroupId| ClockMessage { group: *group, deadline_millis: 0 };
         let questions: Vec<ClockMessage> = groups.iter().map(question).collect();
         let asked: Vec<_> = questions.iter().map(|one| self.cluster.route(one, deadline)).collect();
         Ok(Hlc(try_join_all(asked).await?.into_iter().max().unwrap_or_default()))
@@ -26,10 +26,10 @@ impl Archive {
 
     pub(in crate::cluster) async fn clock_as_leader(
         &self,
-        group: u32,
+        group: GroupId,
         deadline: Instant,
     ) -> Result<u64, Refusal> {
-        let leader = self.cluster.local_group(GroupId(group))?.lead()?;
+        let leader = self.cluster.local_group(group)?.lead()?;
         let stamp = leader.local.replica.next_hlc().0;
         leader.confirm(Unconfirmed::new(stamp), deadline).await
     }

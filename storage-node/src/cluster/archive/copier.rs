@@ -22,7 +22,6 @@ use crate::cluster::group::leader::Leader;
 use crate::cluster::message::archive::{CopiedFile, CopyAnswer, CopyPeriod};
 use crate::disk::Disk;
 use crate::engine::{EngineError, Keyspace};
-use crate::replication::GroupId;
 use crate::table::change_log::ChangePosition;
 use crate::table::codec::CodecError;
 use crate::types::Hlc;
@@ -208,7 +207,7 @@ impl<'a> Copier<'a> {
             (made, items, priority) = self.next_file(items, priority).await?;
             if let Some(file) = made.file {
                 let number = self.files.len() as u64 + 1;
-                let name = names::items_file(self.partition.partition_id, number);
+                let name = names::items_file(self.partition.partition_id.0, number);
                 let file = file.named(format!("{attempt}/{name}"));
                 let path = format!("{}/{}", self.folder, file.entry.path);
                 self.paths.push(path.clone());
@@ -248,7 +247,7 @@ impl<'a> Copier<'a> {
     }
 
     fn leader(&self) -> Result<Leader, Stop> {
-        let local = self.archive.cluster.local_group(GroupId(self.partition.group_id));
+        let local = self.archive.cluster.local_group(self.partition.group_id);
         let leader = local.and_then(|local| local.lead_in(self.copying.term));
         leader.map_err(|_| Stop::Abandoned)
     }
@@ -273,7 +272,10 @@ impl<'a> Copier<'a> {
                 Ok(closed) => {
                     let log_index = *leader.local.replica.applied().borrow();
                     let epoch = self.partition.epoch;
-                    return Ok((ChangePosition { epoch, log_index, number: u16::MAX }, closed));
+                    return Ok((
+                        ChangePosition { epoch: epoch.0, log_index, number: u16::MAX },
+                        closed,
+                    ));
                 }
                 Err(refusal) => tracing::debug!(?refusal, "cannot start a copy; will retry"),
             }
@@ -288,7 +290,7 @@ impl<'a> Copier<'a> {
         mut priority: Priority,
     ) -> Result<(FileOfItems, Items, Priority), Stop> {
         let (archive, term) = (Arc::clone(self.archive), self.copying.term);
-        let (table, group) = (Arc::clone(self.table), GroupId(self.partition.group_id));
+        let (table, group) = (Arc::clone(self.table), self.partition.group_id);
         let stopped = CancellationToken::new();
         let _guard = stopped.clone().drop_guard();
         let made = self.archive.cluster.tasks.spawn_blocking("copy items", move || {

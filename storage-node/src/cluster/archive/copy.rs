@@ -23,7 +23,6 @@ use super::copies::Entered;
 use crate::backup_files::FileEntry;
 use crate::cluster::message::archive::{CopiedFile, CopyAnswer, CopyMessage, CopyPeriod};
 use crate::cluster::message::{Refusal, Route};
-use crate::replication::GroupId;
 use crate::types::Hlc;
 
 /// How long an answer waits for the end of the copy. Small tables are copied meanwhile.
@@ -99,7 +98,7 @@ impl Archive {
     ) -> Result<CopyAnswer, Refusal> {
         let (table, partition) =
             self.cluster.resolve_route_of_any(&message.table, message.route, deadline).await?;
-        let leader = self.cluster.local_group(GroupId(partition.group_id))?.lead()?;
+        let leader = self.cluster.local_group(partition.group_id)?.lead()?;
         leader.check(&partition)?;
         let key = (partition.partition_id, message.job);
         let copying = match self.copies.enter(key, leader.term()) {

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::uploads::Waiting;
+use crate::replication::PartitionId;
 
 /// After a drop, so much of the limit is used at most. Otherwise the next minute would bring the next drop.
 const KEPT_SHARE: (u64, u64) = (3, 4);
@@ -24,7 +25,11 @@ pub(super) fn limit_bytes(setting: u64, disk_size_bytes: u64, disk_is_short: boo
 
 /// The partitions of one group that have to drop their records when `all_bytes` wait on the node. Each group gives up its part of
 /// the surplus, largest partitions first.
-pub(super) fn dropped(group: &BTreeMap<u64, Waiting>, all_bytes: u64, limit: u64) -> Vec<u64> {
+pub(super) fn dropped(
+    group: &BTreeMap<PartitionId, Waiting>,
+    all_bytes: u64,
+    limit: u64,
+) -> Vec<PartitionId> {
     if all_bytes <= limit {
         return Vec::new();
     }
@@ -33,7 +38,7 @@ pub(super) fn dropped(group: &BTreeMap<u64, Waiting>, all_bytes: u64, limit: u64
     let kept =
         u128::from(own) * u128::from(limit / denominator * numerator) / u128::from(all_bytes);
     let mut left = own;
-    let mut largest: Vec<(u64, u64)> =
+    let mut largest: Vec<(u64, PartitionId)> =
         group.iter().map(|(partition, waiting)| (waiting.bytes, *partition)).collect();
     largest.sort_unstable_by(|one, other| other.cmp(one));
     let mut dropped = Vec::new();
@@ -53,8 +58,13 @@ mod tests {
 
     fn check(group: &[u64], all: u64, limit: u64, expected: &[u64]) {
         let group = group.iter().zip(1..);
-        let group = group.map(|(bytes, id)| (id, Waiting { records: 1, bytes: *bytes })).collect();
-        assert_eq!(dropped(&group, all, limit), expected);
+        let group = group
+            .map(|(bytes, id)| (PartitionId(id), Waiting { records: 1, bytes: *bytes }))
+            .collect();
+        assert_eq!(
+            dropped(&group, all, limit),
+            Vec::from_iter(expected.iter().copied().map(PartitionId))
+        );
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::FormerStateRow;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::archive::{GroupProgress, ProgressMessage};
-use crate::replication::GroupId;
+use crate::replication::{GroupId, PartitionId};
 use crate::types::Hlc;
 
 /// An answer gets so much time to travel.
@@ -66,7 +66,7 @@ impl Archive {
             self.cluster.catch_up(deadline.max(Instant::now() + CATCH_UP_WITHIN)).await?;
             let newest = self.cluster.catalog.table(&table.row.name);
             let newest = newest.filter(|newest| newest.row.storage_id == table.row.storage_id);
-            let ids = |table: &Table| -> BTreeSet<u64> {
+            let ids = |table: &Table| -> BTreeSet<PartitionId> {
                 let partitions = table.row.archived_partitions(FormerStateRow::Closed);
                 partitions.map(|partition| partition.partition_id).collect()
             };
@@ -84,9 +84,10 @@ impl Archive {
         deadline: Instant,
     ) -> Result<TableArchived, Refusal> {
         let partitions: Vec<_> = table.row.archived_partitions(FormerStateRow::Closed).collect();
-        let groups: BTreeSet<u32> = partitions.iter().map(|partition| partition.group_id).collect();
+        let groups: BTreeSet<GroupId> =
+            partitions.iter().map(|partition| partition.group_id).collect();
         let asked = groups.into_iter();
-        let asked = asked.map(|group| self.archive_progress(GroupId(group), through, deadline));
+        let asked = asked.map(|group| self.archive_progress(group, through, deadline));
         let span = table.row.extras.archive.map(|archive| archive.span_millis);
         let mut archived = TableArchived { through: Hlc(u64::MAX), has_gap: false };
         for progress in try_join_all(asked).await? {
@@ -113,7 +114,7 @@ impl Archive {
         through: Hlc,
         deadline: Instant,
     ) -> Result<GroupProgress, Refusal> {
-        let message = ProgressMessage { group: group.0, through: through.0, deadline_millis: 0 };
+        let message = ProgressMessage { group, through: through.0, deadline_millis: 0 };
         let mut known = None;
         loop {
             match (self.cluster.route(&message, deadline).await, known.take()) {
@@ -135,7 +136,7 @@ impl Archive {
         message: ProgressMessage,
         deadline: Instant,
     ) -> Result<GroupProgress, Refusal> {
-        let local = self.cluster.local_group(GroupId(message.group))?;
+        let local = self.cluster.local_group(message.group)?;
         let term = local.lead()?.term();
         if !self.has_store() {
             let name = &self.cluster.identity.name;

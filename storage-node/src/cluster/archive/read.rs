@@ -11,12 +11,12 @@ use crate::backup_files::{ChangeFileWriter, FinishedFile};
 use crate::cluster::catalog::rows::{ArchiveReaderRow, PartitionRow, Row};
 use crate::cluster::group::state::{archived_key, partitions_of, retired_of};
 use crate::engine::{Direction, Engine, EngineError, Keyspace};
-use crate::replication::GroupId;
+use crate::replication::{Epoch, GroupId, PartitionId};
 use crate::table::change_log::{
     ChangePosition, change_partition, change_prefix, key_at, position_of, reader_key,
 };
 use crate::table::change_record::ChangeRecord;
-use crate::table::keys::after_prefix;
+use crate::table::keys::{StorageId, after_prefix};
 
 /// Bytes of a file of changes before compression, and its records. So it takes a few MiB of memory, and the command that removes
 /// its records stays small.
@@ -28,7 +28,7 @@ const FILE_RECORDS_MAX: usize = 16_384;
 pub(super) struct PendingPartition {
     pub(super) partition: PartitionRow,
     /// Of the table.
-    pub(super) storage_id: u64,
+    pub(super) storage_id: StorageId,
     /// `None` if the table is not archived any more. What is left is removed.
     pub(super) reader: Option<ArchiveReaderRow>,
     /// `None` before the first record was removed.
@@ -101,7 +101,7 @@ pub(super) struct Survey {
 pub(super) fn survey(
     engine: &dyn Engine,
     group: GroupId,
-    left: &BTreeSet<u64>,
+    left: &BTreeSet<PartitionId>,
     upto: u64,
 ) -> Result<Survey, EngineError> {
     let state = engine.snapshot();
@@ -116,9 +116,9 @@ pub(super) fn survey(
         if is_closed || (reader.is_none() && !left.contains(&partition_id)) {
             continue;
         }
-        let position = state.get(Keyspace::Changes, &reader_key(partition_id, READER))?;
+        let position = state.get(Keyspace::Changes, &reader_key(partition_id.0, READER))?;
         let place = PendingPartition {
-            partition: row.partition(group.0, partition_id),
+            partition: row.partition(group, partition_id),
             storage_id: row.storage_id,
             reader,
             row: decoded(position)?,
@@ -140,18 +140,18 @@ fn decoded<R: Row>(bytes: Option<Bytes>) -> Result<Option<R>, EngineError> {
 pub(super) fn left_in_group(
     engine: &dyn Engine,
     group: GroupId,
-) -> Result<BTreeSet<u64>, EngineError> {
+) -> Result<BTreeSet<PartitionId>, EngineError> {
     let mut left = partitions_with_records(engine)?;
     if !left.is_empty() {
         let own = partitions_of(&*engine.snapshot(), group)?;
-        let own: BTreeSet<u64> = own.into_iter().map(|(partition, _)| partition).collect();
+        let own: BTreeSet<PartitionId> = own.into_iter().map(|(partition, _)| partition).collect();
         left.retain(|partition| own.contains(partition));
     }
     Ok(left)
 }
 
 /// The partitions of this node that have records for the archive. It looks once for each.
-fn partitions_with_records(engine: &dyn Engine) -> Result<BTreeSet<u64>, EngineError> {
+fn partitions_with_records(engine: &dyn Engine) -> Result<BTreeSet<PartitionId>, EngineError> {
     let mut found = BTreeSet::new();
     let mut next = Some(0_u64);
     while let Some(from) = next {
@@ -162,7 +162,7 @@ fn partitions_with_records(engine: &dyn Engine) -> Result<BTreeSet<u64>, EngineE
         let Some(partition) = first.and_then(|(key, _)| change_partition(&key)) else {
             break;
         };
-        found.insert(partition);
+        found.insert(PartitionId(partition));
         next = partition.checked_add(1);
     }
     Ok(found)
@@ -180,9 +180,9 @@ pub(super) struct Batch {
 /// group.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Part {
-    pub(super) partition_id: u64,
+    pub(super) partition_id: PartitionId,
     /// Of the partition.
-    pub(super) epoch: u64,
+    pub(super) epoch: Epoch,
     pub(super) after: ChangePosition,
     pub(super) upto: u64,
 }
@@ -199,7 +199,7 @@ impl Part {
         engine: &dyn Engine,
         mut take: impl FnMut(ChangePosition, &Bytes) -> Result<bool, EngineError>,
     ) -> Result<(), EngineError> {
-        let prefix = change_prefix(self.partition_id);
+        let prefix = change_prefix(self.partition_id.0);
         let end = after_prefix(prefix.clone());
         // Behind what was removed, so that the scan does not pass over the tombstones.
         let lower = key_at(prefix, self.after);
@@ -208,7 +208,7 @@ impl Part {
             let (key, value) = entry?;
             let position = position_of(&key).ok_or_else(|| damaged("its key"))?;
             // An earlier epoch may have had another group, with other indexes.
-            let is_later = position.epoch >= self.epoch && position.log_index > self.upto;
+            let is_later = position.epoch >= self.epoch.0 && position.log_index > self.upto;
             if is_later || !take(position, &value)? {
                 break;
             }
@@ -285,7 +285,7 @@ mod tests {
         ChangePosition { epoch: 1, log_index, number: 0 }
     }
 
-    fn engine_with(partitions: &[u64], records: u64) -> CountingEngine {
+    fn engine_with(partitions: &[PartitionId], records: u64) -> CountingEngine {
         let engine = CountingEngine::default();
         let keys = attributes_to_bytes(&Default::default());
         let mut batch = WriteBatch::new();
@@ -299,7 +299,7 @@ mod tests {
                     keys: keys.clone(),
                     new_image: None,
                 };
-                let key = key_at(change_prefix(*partition), at(log_index));
+                let key = key_at(change_prefix(partition.0), at(log_index));
                 batch.put(Keyspace::Changes, key, record.encode());
             }
         }
@@ -309,17 +309,18 @@ mod tests {
 
     #[test]
     fn partitions_with_records_are_found_without_reading_all_of_them() {
-        let engine = engine_with(&[3, 4, u64::MAX], 100);
+        let engine = engine_with(&[PartitionId(3), PartitionId(4), PartitionId(u64::MAX)], 100);
         let found = partitions_with_records(&engine).unwrap();
-        assert_eq!(found, BTreeSet::from([3, 4, u64::MAX]));
+        assert_eq!(found, BTreeSet::from([3, 4, u64::MAX].map(PartitionId)));
         assert_eq!(partitions_with_records(&engine_with(&[], 0)).unwrap(), BTreeSet::new());
     }
 
     #[test]
     fn records_are_counted_once() {
-        let engine = engine_with(&[3], 100);
+        let engine = engine_with(&[PartitionId(3)], 100);
         let mut count = Count::behind(at(10), None);
-        let part = Part { partition_id: 3, epoch: 1, after: count.to, upto: u64::MAX };
+        let part =
+            Part { partition_id: PartitionId(3), epoch: Epoch(1), after: count.to, upto: u64::MAX };
         let (more, last) = part.count(&engine, u64::MAX).unwrap();
         count.add(last, more);
         assert_eq!((count.waiting.records, count.to), (90, at(100)));
@@ -334,8 +335,8 @@ mod tests {
 
     #[test]
     fn a_part_ends_where_the_stamp_was_closed() {
-        let engine = engine_with(&[3, 4], 100);
-        let part = Part { partition_id: 3, epoch: 1, after: at(10), upto: 90 };
+        let engine = engine_with(&[PartitionId(3), PartitionId(4)], 100);
+        let part = Part { partition_id: PartitionId(3), epoch: Epoch(1), after: at(10), upto: 90 };
         let (file, batch) = part.to_file(&engine, "t").unwrap().unwrap();
         let ends = (batch.positions.first().copied(), batch.positions.last().copied());
         assert_eq!(ends, (Some(at(11)), Some(at(90))));
@@ -348,7 +349,7 @@ mod tests {
         assert_eq!(part.to_batch(&engine, 7).unwrap().positions.len(), 7);
         assert!(Part { after: at(90), ..part }.to_file(&engine, "t").unwrap().is_none());
         // Records of an earlier epoch are from another group's log.
-        let moved = Part { epoch: 2, upto: 5, ..part };
+        let moved = Part { epoch: Epoch(2), upto: 5, ..part };
         assert_eq!(moved.count(&engine, 1_000).unwrap().0.records, 90);
     }
 }

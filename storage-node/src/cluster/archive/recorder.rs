@@ -22,7 +22,7 @@ use crate::cluster::group::leader::{Leader, Unconfirmed};
 use crate::cluster::message::Refusal;
 use crate::cluster::message::store::StoreRequest;
 use crate::formats::FormatLevel;
-use crate::replication::GroupId;
+use crate::replication::{GroupId, PartitionId};
 use crate::types::Hlc;
 
 /// How often a node that does not lead checks whether it does, and a leader whether it can work again.
@@ -51,8 +51,8 @@ struct Recorder<'a> {
     /// A round that is not finished, with the timestamp that it is about to close.
     round: Option<(Closing, Work<'a>)>,
     /// Partitions that may have records although nothing archives them any more.
-    left: BTreeSet<u64>,
-    counts: BTreeMap<u64, Count>,
+    left: BTreeSet<PartitionId>,
+    counts: BTreeMap<PartitionId, Count>,
     /// Until when all changes are in the store.
     through: Hlc,
     /// See [`Reached::idle_through`].
@@ -279,7 +279,10 @@ impl<'a> Recorder<'a> {
         let mut archived = state.tables.values().filter(|table| table.row.extras.archive.is_some());
         let group = self.id().0;
         archived.any(|table| {
-            table.row.archived_partitions(FormerStateRow::Closed).any(|part| part.group_id == group)
+            table
+                .row
+                .archived_partitions(FormerStateRow::Closed)
+                .any(|part| part.group_id == GroupId(group))
         })
     }
 

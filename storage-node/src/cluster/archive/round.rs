@@ -26,8 +26,9 @@ use crate::cluster::group::state::archived_key;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::archive::{Gap, GroupProgress};
 use crate::engine::{Engine, EngineError, Keyspace};
-use crate::replication::EngineWrite;
+use crate::replication::{EngineWrite, PartitionId};
 use crate::table::change_log::{ChangePosition, change_prefix, key_at, reader_key};
+use crate::table::keys::StorageId;
 use crate::types::Hlc;
 
 /// Partitions of a group that are worked off at the same time.
@@ -50,7 +51,7 @@ pub(super) struct Work<'a> {
     pub(super) permit: Option<Result<Permit, StoreError>>,
     jobs: Vec<Job>,
     /// By storage id.
-    tables: BTreeMap<u64, Arc<Table>>,
+    tables: BTreeMap<StorageId, Arc<Table>>,
     /// Removals that wait for the next command. Held while that is logged, so that commands do not overtake each other.
     removals: Mutex<Removals>,
     /// The store did not answer. The other partitions then need not try.
@@ -62,7 +63,7 @@ pub(super) struct Work<'a> {
 /// What a command will remove.
 #[derive(Default)]
 struct Removals {
-    by_partition: BTreeMap<u64, Vec<EngineWrite>>,
+    by_partition: BTreeMap<PartitionId, Vec<EngineWrite>>,
     count: usize,
 }
 
@@ -94,8 +95,8 @@ impl<'a> Work<'a> {
     pub(super) async fn begin(
         archive: &'a Archive,
         leader: Leader,
-        left: &BTreeSet<u64>,
-        counts: &BTreeMap<u64, Count>,
+        left: &BTreeSet<PartitionId>,
+        counts: &BTreeMap<PartitionId, Count>,
     ) -> Result<Self, Refusal> {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         // Removals whose outcome is open would change what is read here.
@@ -135,7 +136,8 @@ impl<'a> Work<'a> {
 
     /// Looks up the tables of all archived partitions. Returns whether this node's catalog has them.
     fn finds_tables(&mut self) -> bool {
-        let wanted: BTreeSet<u64> = self.archived_places().map(|place| place.storage_id).collect();
+        let wanted: BTreeSet<StorageId> =
+            self.archived_places().map(|place| place.storage_id).collect();
         let state = self.archive.cluster.catalog.current();
         let tables = state.tables.values().filter(|table| wanted.contains(&table.row.storage_id));
         self.tables = tables.map(|table| (table.row.storage_id, Arc::clone(table))).collect();
@@ -251,9 +253,9 @@ impl<'a> Work<'a> {
             gap_after: None,
         });
         let through = batch.positions.last().copied().unwrap_or(row.position);
-        let table_id = uuid::Uuid::from_u128(table.row.table_id).to_string();
+        let table_id = uuid::Uuid::from_u128(table.row.table_id.0).to_string();
         let span = names::span(&table_id, reader.span_millis);
-        let folder = names::changes(&span, job.place.partition.partition_id);
+        let folder = names::changes(&span, job.place.partition.partition_id.0);
         let named = ChangeFile::new(&folder, row.position, through, file.entry);
         if let Err(problem) = self.archive.put_in(store, &named.entry.path, file.body).await {
             return Ok(Step::Away(problem));
@@ -271,7 +273,7 @@ impl<'a> Work<'a> {
         if batch.positions.is_empty() {
             if job.place.reader.is_none() && job.place.row.take().is_some() {
                 let id = job.place.partition.partition_id;
-                let key = reader_key(id, READER);
+                let key = reader_key(id.0, READER);
                 let forget = EngineWrite { keyspace: Keyspace::Changes, key, value: None };
                 self.removals.lock().await.add(id, [forget]);
             }
@@ -291,7 +293,7 @@ impl<'a> Work<'a> {
     async fn remove(&self, job: &mut Job, batch: &Batch, row: PositionRow) -> Result<(), Refusal> {
         self.was_busy.store(true, Ordering::Relaxed);
         let id = job.place.partition.partition_id;
-        let prefix = change_prefix(id);
+        let prefix = change_prefix(id.0);
         for positions in batch.positions.chunks(REMOVED_AT_ONCE) {
             let write = |key, value| EngineWrite { keyspace: Keyspace::Changes, key, value };
             let removed = positions
@@ -299,7 +301,7 @@ impl<'a> Work<'a> {
                 .map(|position| write(key_at(prefix.clone(), *position).into(), None));
             let position = positions.last().copied().unwrap_or(row.position);
             let row = PositionRow { position, ..row };
-            let reached = write(reader_key(id, READER), Some(row.encode()));
+            let reached = write(reader_key(id.0, READER), Some(row.encode()));
             job.place.row = Some(row);
             let mut removals = self.removals.lock().await;
             removals.add(id, removed.chain([reached]));
@@ -341,7 +343,7 @@ impl<'a> Work<'a> {
 
     /// Makes the partitions `dropped` give up their spans: from now on their records are removed and not stored. The others are left
     /// alone.
-    pub(super) fn begin_gaps(&mut self, dropped: &[u64]) {
+    pub(super) fn begin_gaps(&mut self, dropped: &[PartitionId]) {
         let after = self.archived.through;
         for job in &mut self.jobs {
             let place = &mut job.place;
@@ -359,7 +361,7 @@ impl<'a> Work<'a> {
             let table = self.tables.get(&place.storage_id).map(|table| table.row.name.as_str());
             tracing::warn!(
                 table,
-                partition = place.partition.partition_id,
+                partition = place.partition.partition_id.0,
                 after = %Hlc(after),
                 "too many changes wait for the backup store: they are dropped, and the recovery window restarts when it is back"
             );
@@ -389,7 +391,7 @@ impl<'a> Work<'a> {
     }
 
     /// Counts what waits in each partition, also what has come since this work began.
-    pub(super) async fn count(&mut self) -> Result<BTreeMap<u64, Waiting>, Refusal> {
+    pub(super) async fn count(&mut self) -> Result<BTreeMap<PartitionId, Waiting>, Refusal> {
         for job in &mut self.jobs {
             loop {
                 let started = Instant::now();
@@ -407,12 +409,12 @@ impl<'a> Work<'a> {
         Ok(self.jobs.iter().map(waiting).collect())
     }
 
-    pub(super) fn counts(&self) -> BTreeMap<u64, Count> {
+    pub(super) fn counts(&self) -> BTreeMap<PartitionId, Count> {
         self.jobs.iter().map(|job| (job.place.partition.partition_id, job.count)).collect()
     }
 
     /// The partitions that are archived. The next round looks at them even if they are not archived then.
-    pub(super) fn archived_partitions(&self) -> BTreeSet<u64> {
+    pub(super) fn archived_partitions(&self) -> BTreeSet<PartitionId> {
         self.archived_places().map(|place| place.partition.partition_id).collect()
     }
 
@@ -435,14 +437,14 @@ impl<'a> Work<'a> {
         let marks = self.archived_places().filter_map(|place| {
             let partition = place.partition.partition_id;
             place.reader.filter(|reader| !self.is_of_earlier_history(*reader))?;
-            Some(PartitionMark { partition, through: place.in_span()?.position })
+            Some(PartitionMark { partition: partition.0, through: place.in_span()?.position })
         });
         GroupManifest { closed: self.through(), partitions: marks.collect() }
     }
 }
 
 impl Removals {
-    fn add(&mut self, partition_id: u64, writes: impl IntoIterator<Item = EngineWrite>) {
+    fn add(&mut self, partition_id: PartitionId, writes: impl IntoIterator<Item = EngineWrite>) {
         let of_partition = self.by_partition.entry(partition_id).or_default();
         let before = of_partition.len();
         of_partition.extend(writes);

@@ -19,14 +19,14 @@ use super::retry::{JobError, RetryLater};
 use crate::backup_files::manifest::{TableManifest, write};
 use crate::backup_files::names;
 use crate::cluster::catalog::rows::{
-    ArchiveReaderRow, ArchiveRow, CountersRow, FormerStateRow, Row as _, SpanRow,
+    ArchiveReaderRow, ArchiveRow, CountersRow, FormerStateRow, Row as _, SpanRow, TableId,
     UnaskedRecoveryRow, archive_key, table_key,
 };
 use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::core::change::Change;
 use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::message::archive::{Gap, GroupProgress};
-use crate::replication::{GroupId, RequestId};
+use crate::replication::GroupId;
 use crate::types::Hlc;
 
 /// How often the leader looks for archives that have lost changes.
@@ -35,7 +35,7 @@ const GAPS_EVERY: Duration = Duration::from_secs(15);
 const DEFAULTS_AT_ONCE: usize = 100;
 
 /// The last timestamp of spans, by their table and beginning.
-pub(super) type SpanEnds = BTreeMap<(u128, u64), u64>;
+pub(super) type SpanEnds = BTreeMap<(TableId, u64), u64>;
 
 impl Backups {
     /// Changes the catalog, as the leader of the meta group.
@@ -47,14 +47,14 @@ impl Backups {
         let plan = |state: &CatalogState, counters: &mut CountersRow| -> Result<Change, ApiError> {
             Ok(plan(state, counters))
         };
-        self.cluster.change_catalog(RequestId(self.cluster.request_id()), deadline, plan).await?;
+        self.cluster.change_catalog(self.cluster.request_id(), deadline, plan).await?;
         Ok(())
     }
 
     /// Changes the row of an archive, if there is one.
     pub(super) async fn change_archive(
         &self,
-        table_id: u128,
+        table_id: TableId,
         change: impl FnOnce(&mut ArchiveRow) + Send,
     ) -> Result<(), JobError> {
         self.change_for_backups(|state, _| {
@@ -70,7 +70,7 @@ impl Backups {
     }
 
     /// Begins an archive or a new span of it, or ends it.
-    pub(super) async fn switch_archive(&self, table_id: u128) -> Result<Done, RetryLater> {
+    pub(super) async fn switch_archive(&self, table_id: TableId) -> Result<Done, RetryLater> {
         let now = self.cluster.now_millis();
         let switched = self.change_for_backups(|state, counters| {
             switched(state, table_id, now, counters.version + 1).unwrap_or_default()
@@ -83,7 +83,7 @@ impl Backups {
     ///
     /// The write may happen without being noted. If the settings then changed back, the old hash would vouch for a file with other
     /// groups, and a partition could move to a group for which no restore waits.
-    async fn invalidate_settings(&self, table_id: u128) -> Result<(), JobError> {
+    async fn invalidate_settings(&self, table_id: TableId) -> Result<(), JobError> {
         let state = self.cluster.catalog.current();
         let Some(table) = state.table_by_id(table_id) else { return Ok(()) };
         let hash = settings_hash(table, &state);
@@ -98,7 +98,7 @@ impl Backups {
     }
 
     /// Writes the table's settings beside its archive, for a time when there is no catalog.
-    pub(super) async fn write_settings_file(&self, table_id: u128) -> Result<Done, RetryLater> {
+    pub(super) async fn write_settings_file(&self, table_id: TableId) -> Result<Done, RetryLater> {
         self.invalidate_settings(table_id).await?;
         let state = self.cluster.catalog.current();
         let found = (state.table_by_id(table_id), state.archives.get(&table_id));
@@ -121,7 +121,7 @@ impl Backups {
                 table: table.record(state.recovery_of(table).map(|(days, _)| days)),
                 // Of the last millisecond, something may be missing.
                 ended_millis: span.ended.map(|ended| Hlc(ended).millis().saturating_sub(1)),
-                groups: groups.iter().copied().collect(),
+                groups: groups.iter().map(|group| group.0).collect(),
                 partitions,
             };
             let path = names::within(&folder, "table.json");
@@ -151,9 +151,7 @@ impl Backups {
         for group in state.archived_groups() {
             let deadline = Instant::now() + REQUEST_TIMEOUT;
             // A group without a leader loses nothing, because nobody writes there.
-            if let Ok(progress) =
-                self.archive.archive_progress(GroupId(group), Hlc::ZERO, deadline).await
-            {
+            if let Ok(progress) = self.archive.archive_progress(group, Hlc::ZERO, deadline).await {
                 gaps.extend(progress.gaps);
             }
         }
@@ -188,15 +186,14 @@ impl Backups {
             is_chosen(table, span).then_some((table, span))
         });
         let spans: Vec<_> = spans.collect();
-        let groups: BTreeSet<u32> =
+        let groups: BTreeSet<GroupId> =
             spans.iter().flat_map(|(table, _)| table.groups_for_store()).collect();
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         // Only the published progress of the groups counts, not their idle time since then.
-        let asked = groups
-            .iter()
-            .map(|group| self.archive.archive_progress(GroupId(*group), Hlc(1), deadline));
+        let asked =
+            groups.iter().map(|group| self.archive.archive_progress(*group, Hlc(1), deadline));
         let answers = try_join_all(Vec::from_iter(asked)).await?;
-        let progress: BTreeMap<u32, GroupProgress> = groups.into_iter().zip(answers).collect();
+        let progress: BTreeMap<GroupId, GroupProgress> = groups.into_iter().zip(answers).collect();
         let ends = spans.into_iter().map(|(table, span)| {
             let own = table.groups_for_store();
             let own = own.iter().filter_map(|group| progress.get(group));
@@ -237,18 +234,26 @@ impl Backups {
 
 impl CatalogState {
     /// The groups that have partitions of archived tables.
-    pub(super) fn archived_groups(&self) -> BTreeSet<u32> {
+    pub(super) fn archived_groups(&self) -> BTreeSet<GroupId> {
         let archived = self.tables.values().filter(|table| table.row.extras.archive.is_some());
         archived.flat_map(|table| table.groups_for_store()).collect()
     }
 
-    pub(in crate::cluster) fn table_by_id(&self, table_id: u128) -> Option<&std::sync::Arc<Table>> {
+    pub(in crate::cluster) fn table_by_id(
+        &self,
+        table_id: TableId,
+    ) -> Option<&std::sync::Arc<Table>> {
         self.tables.values().find(|table| table.row.table_id == table_id)
     }
 }
 
 /// The change that makes a table's archive what it should be. `version` is that of the catalog after it.
-fn switched(state: &CatalogState, table_id: u128, now_millis: u64, version: u64) -> Option<Change> {
+fn switched(
+    state: &CatalogState,
+    table_id: TableId,
+    now_millis: u64,
+    version: u64,
+) -> Option<Change> {
     let table = state.table_by_id(table_id)?;
     let is_needed = state.needs_archive(table);
     let held = state.archives.get(&table_id).map(|row| &**row);

@@ -32,7 +32,6 @@ use crate::cluster::catalog::rows::{
 };
 use crate::cluster::core::change::Change;
 use crate::cluster::faults::{self, Fault};
-use crate::replication::GroupId;
 use crate::types::Hlc;
 
 const SUBJECTS_AT_ONCE: usize = 8;
@@ -135,8 +134,7 @@ impl Backups {
             (Hlc(self.cluster.now_millis() << 16), Instant::now() + PUBLISH_WITHIN);
         let groups = state.archived_groups().into_iter();
         // A group that does not answer leaves its old file, and the check goes as far as that reaches.
-        join_all(groups.map(|group| self.archive.archive_progress(GroupId(group), now, deadline)))
-            .await;
+        join_all(groups.map(|group| self.archive.archive_progress(group, now, deadline))).await;
         Ok(())
     }
 

@@ -18,7 +18,8 @@ use super::Backups;
 use super::driver::Done;
 use super::retry::{Failure, JobError, RetryBudget, RetryLater};
 use crate::cluster::catalog::rows::{
-    ComparisonRow, ContentsRow, CountersRow, JobRow, JobStateRow, PartitionRow, Row as _, job_key,
+    ComparisonRow, ContentsRow, CountersRow, JobRow, JobStateRow, PartitionRow, Row as _, TableId,
+    job_key,
 };
 use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::core::change::Change;
@@ -26,7 +27,6 @@ use crate::cluster::core::routing::{REQUEST_TIMEOUT, RouteError};
 use crate::cluster::message::Refusal;
 use crate::cluster::message::count::{CompareMessage, CountAnswer, CountMessage};
 use crate::engine::{Direction, Engine, Keyspace};
-use crate::replication::{GroupId, RequestId};
 use crate::table::StoredItem;
 use crate::table::keys::KeyRange;
 
@@ -67,14 +67,14 @@ impl Backups {
         let plan = |state: &CatalogState, _: &mut CountersRow| -> Result<Change, ApiError> {
             Ok(compared(state, message.job, ComparisonRow::Unasked, ComparisonRow::Running))
         };
-        self.cluster.change_catalog(RequestId(self.cluster.request_id()), deadline, plan).await?;
+        self.cluster.change_catalog(self.cluster.request_id(), deadline, plan).await?;
         Ok(())
     }
 
     /// Counts what a restored table has.
     pub(super) async fn compare_restored(&self, id: u128) -> Result<Done, RetryLater> {
         let state = self.cluster.catalog.current();
-        let found = state.table_by_id(id).zip(state.jobs.get(&id));
+        let found = state.table_by_id(TableId(id)).zip(state.jobs.get(&id));
         let found = found.filter(|(table, _)| !table.row.is_handing_over());
         let Some((table, job)) = found else { return Ok(Done::default()) };
         let partitions = table.row.partitions.iter();
@@ -137,7 +137,7 @@ impl Backups {
     ) -> Result<CountAnswer, Refusal> {
         let (table, partition) =
             self.cluster.resolve_route(&message.table, message.route, deadline).await?;
-        let local = self.cluster.local_group(GroupId(partition.group_id))?;
+        let local = self.cluster.local_group(partition.group_id)?;
         local.replica.read_index(deadline).await?;
         let leader = local.lead()?;
         leader.check(&partition)?;
@@ -159,7 +159,7 @@ impl CatalogState {
     /// The job that has filled a table, or could not.
     fn restore_of(&self, table_name: &str) -> Option<&JobRow> {
         if let Some(table) = self.tables.get(table_name) {
-            return self.jobs.get(&table.row.table_id).map(|job| &**job);
+            return self.jobs.get(&table.row.table_id.0).map(|job| &**job);
         }
         let has_failed = |job: &&JobRow| {
             let is_it = job.restore().is_some_and(|restore| restore.table_name == table_name);

@@ -15,6 +15,7 @@ use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::PartitionRow;
 use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::message::archive::CopyPeriod;
+use crate::replication::PartitionId;
 use crate::types::Hlc;
 
 /// Partitions that are asked for side by side. Each node makes two copies at a time, whoever asks.
@@ -35,16 +36,16 @@ pub(super) struct TableCopy {
 /// When the leaders of a table's partitions held the items that they copy, by partition. Each holds them once, or all of them are of no
 /// use.
 #[derive(Debug, Default)]
-pub(super) struct Held(watch::Sender<BTreeMap<u64, CopyPeriod>>);
+pub(super) struct Held(watch::Sender<BTreeMap<PartitionId, CopyPeriod>>);
 
 impl Held {
     /// Starts from the partitions whose copy periods are already known.
-    pub(super) fn known(periods: impl Iterator<Item = (u64, CopyPeriod)>) -> Self {
+    pub(super) fn known(periods: impl Iterator<Item = (PartitionId, CopyPeriod)>) -> Self {
         Self(watch::Sender::new(periods.collect()))
     }
 
     /// Notes when a partition was held. Returns `false` if it was also held at another time.
-    fn note(&self, partition: u64, period: CopyPeriod) -> bool {
+    fn note(&self, partition: PartitionId, period: CopyPeriod) -> bool {
         let mut is_same = true;
         self.0.send_if_modified(|known| {
             let is_new = !known.contains_key(&partition);
@@ -55,7 +56,7 @@ impl Held {
     }
 
     /// Waits until so many partitions are held.
-    pub(super) async fn all(&self, count: usize) -> BTreeMap<u64, CopyPeriod> {
+    pub(super) async fn all(&self, count: usize) -> BTreeMap<PartitionId, CopyPeriod> {
         let mut known = self.0.subscribe();
         // `self` has the sender.
         let all = known.wait_for(|known| known.len() >= count).await;
@@ -97,7 +98,7 @@ impl Backups {
             whole.items += copy.items;
             whole.bytes += copy.bytes;
             whole.partitions.push(PartitionFiles {
-                partition,
+                partition: partition.0,
                 from: copy.period.from,
                 began: Hlc(copy.period.began),
                 ended: Hlc(copy.period.ended),
@@ -115,7 +116,7 @@ impl Backups {
         partition: &PartitionRow,
         mut copy: CopyPartition,
         all_held: Option<&Held>,
-    ) -> Result<(u64, PartitionCopy), Option<Failure>> {
+    ) -> Result<(PartitionId, PartitionCopy), Option<Failure>> {
         let id = partition.partition_id;
         let is_held = |period| all_held.is_none_or(|held| held.note(id, period));
         let mut retry_budget = RetryBudget::new();

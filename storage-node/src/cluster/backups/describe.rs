@@ -9,7 +9,7 @@ use stator_model::table::{TableFacts, TableSettings, TableStatus};
 
 use crate::backup_files::manifest::TableRecord;
 use crate::cluster::catalog::rows::{
-    BackupMakerRow, BackupRow, BackupStateRow, ClusterRow, UnaskedRecoveryRow,
+    BackupMakerRow, BackupRow, BackupStateRow, ClusterRow, TableId, UnaskedRecoveryRow,
 };
 use crate::cluster::catalog::table::table_arn;
 use crate::cluster::catalog::{CatalogState, Table};
@@ -157,6 +157,10 @@ pub(in crate::cluster) fn no_backup(state: &CatalogState, arn: &str) -> ApiError
 }
 
 /// A table's id in the API.
-pub(in crate::cluster) fn table_uuid(table_id: u128) -> String {
-    uuid::Uuid::from_u128(table_id).to_string()
+pub(in crate::cluster) fn table_uuid(table_id: TableId) -> String {
+    uuid_text(table_id.0)
+}
+
+pub(super) fn uuid_text(id: u128) -> String {
+    uuid::Uuid::from_u128(id).to_string()
 }

@@ -10,7 +10,7 @@ use super::restore_cluster::TablesManifest;
 use super::transfers::due::due_transfers;
 use crate::cluster::catalog::rows::{
     ArchiveRow, BackupIdRow, BackupStateRow, CopyRow, JobStateRow, RecordingRow, SourceRow,
-    SpanRow, StoreFaultRow, SubjectRow, TableStatusRow, UnaskedRecoveryRow,
+    SpanRow, StoreFaultRow, SubjectRow, TableId, TableStatusRow, UnaskedRecoveryRow,
 };
 use crate::cluster::catalog::store::Files;
 use crate::cluster::catalog::{CatalogState, Table};
@@ -26,15 +26,15 @@ const FAILED_JOB_MILLIS: u64 = 7 * DAY_MILLIS;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Work {
     /// Begin a table's archive, a new span of it, or end it.
-    SwitchArchive(u128),
+    SwitchArchive(TableId),
     /// Write the table's settings into the store.
-    TellSettings(u128),
+    TellSettings(TableId),
     /// Make a copy for recovery.
-    CopyTable(u128),
+    CopyTable(TableId),
     /// Mark all spans of a table as removed.
-    ForgetArchive(u128),
+    ForgetArchive(TableId),
     /// Delete the files of a span, by its table and beginning.
-    RemoveSpan(u128, u64),
+    RemoveSpan(TableId, u64),
     MakeBackup(BackupIdRow),
     RemoveBackup(BackupIdRow),
     /// Copy a complete backup into the second store. The newest comes first.
@@ -116,9 +116,9 @@ impl Work {
 #[derive(Debug, Default)]
 pub(super) struct Memory {
     /// Bytes of the changes since the newest copy, by table.
-    pub(super) grown: BTreeMap<u128, u64>,
+    pub(super) grown: BTreeMap<TableId, u64>,
     /// Hashes of tables' settings. They are made anew when a table has changed.
-    settings: BTreeMap<u128, (Arc<Table>, u64)>,
+    settings: BTreeMap<TableId, (Arc<Table>, u64)>,
     /// The names of tables that are in the store.
     pub(super) listed: Option<TablesManifest>,
     /// The version of the catalog that last had the same names.
@@ -184,7 +184,7 @@ pub(super) fn due(
         works.insert(Work::CheckStore);
     }
     works.extend(terms.second_store.map(|_| Work::TendSecondStore));
-    let recorded: BTreeSet<u128> = state.recorded_for_backups().collect();
+    let recorded: BTreeSet<TableId> = state.recorded_for_backups().collect();
     for table in state.tables.values() {
         let is_needed = state.needs_archive_if(table, recorded.contains(&table.row.table_id));
         works.extend(of_table(table, state, now_millis, (is_needed, may_begin), memory));
@@ -192,7 +192,7 @@ pub(super) fn due(
             works.insert(Work::ApplyDefault);
         }
     }
-    let ids: BTreeSet<u128> = state.tables.values().map(|table| table.row.table_id).collect();
+    let ids: BTreeSet<TableId> = state.tables.values().map(|table| table.row.table_id).collect();
     memory.settings.retain(|id, _| ids.contains(id));
     for (id, archive) in state.archives.iter() {
         let (removed, kept): (Vec<_>, Vec<_>) =
@@ -277,7 +277,12 @@ fn of_table(
 const ENDED_JOB_MILLIS: u64 = FAILED_JOB_MILLIS;
 
 /// `tables` are the ids of all tables. A restore has that of the table which it fills.
-fn of_job(id: u128, state: &JobStateRow, tables: &BTreeSet<u128>, now_millis: u64) -> Option<Work> {
+fn of_job(
+    id: u128,
+    state: &JobStateRow,
+    tables: &BTreeSet<TableId>,
+    now_millis: u64,
+) -> Option<Work> {
     let is_over = |since_millis: u64| since_millis + ENDED_JOB_MILLIS < now_millis;
     match state {
         JobStateRow::Running => Some(Work::RunJob(id)),
@@ -285,7 +290,7 @@ fn of_job(id: u128, state: &JobStateRow, tables: &BTreeSet<u128>, now_millis: u6
             is_over(*since_millis).then_some(Work::ForgetJob(id))
         }
         JobStateRow::Done { since_millis, .. }
-            if is_over(*since_millis) || !tables.contains(&id) =>
+            if is_over(*since_millis) || !tables.contains(&TableId(id)) =>
         {
             Some(Work::ForgetJob(id))
         }
@@ -322,17 +327,17 @@ impl CatalogState {
     }
 
     /// Whether a backup of the table is being made. The table must not go before.
-    pub(in crate::cluster) fn is_backed_up(&self, table_id: u128) -> bool {
+    pub(in crate::cluster) fn is_backed_up(&self, table_id: TableId) -> bool {
         let mut backups = self.backups.values();
         backups.any(|row| row.table_id == table_id && row.state == BackupStateRow::Creating)
     }
 
     /// Whether a backup that is being made needs the changes of the table.
-    pub(super) fn is_recorded_for_backup(&self, table_id: u128) -> bool {
+    pub(super) fn is_recorded_for_backup(&self, table_id: TableId) -> bool {
         self.recorded_for_backups().any(|id| id == table_id)
     }
 
-    fn recorded_for_backups(&self) -> impl Iterator<Item = u128> {
+    fn recorded_for_backups(&self) -> impl Iterator<Item = TableId> {
         let recording = self.backups.values().filter(|row| {
             row.state == BackupStateRow::Creating && row.recording != RecordingRow::Over
         });
@@ -340,7 +345,7 @@ impl CatalogState {
     }
 
     /// The moments at which running jobs read a table.
-    pub(super) fn cuts_of(&self, table_id: u128) -> impl Iterator<Item = Hlc> {
+    pub(super) fn cuts_of(&self, table_id: TableId) -> impl Iterator<Item = Hlc> {
         let restores = self.running_jobs().filter_map(move |job| match job.restore()?.source {
             SourceRow::Table { table_id: id, cut } if id == table_id => Some(Hlc(cut)),
             _ => None,
@@ -378,7 +383,7 @@ pub(super) fn copies_since(span: &SpanRow, since_millis: u64) -> impl Iterator<I
     span.copies.iter().filter(move |copy| Hlc(copy.ended).millis() >= since_millis)
 }
 
-fn has_broken_newest_copy(state: &CatalogState, table_id: u128, span: &SpanRow) -> bool {
+fn has_broken_newest_copy(state: &CatalogState, table_id: TableId, span: &SpanRow) -> bool {
     let files = state.files_of(SubjectRow::Span { table_id, began_millis: span.began_millis });
     files != Files::Unverified && span.copies.last().is_some_and(|copy| files.breaks(copy))
 }

@@ -167,7 +167,7 @@ fn mark_of(groups: &[GroupManifest], partition: u64) -> Option<PartitionMark> {
 
 impl Table {
     /// The groups that `table.json` names. A restore can end where all of them have got to.
-    pub(super) fn groups_for_store(&self) -> BTreeSet<u32> {
+    pub(super) fn groups_for_store(&self) -> BTreeSet<GroupId> {
         let partitions = self.row.archived_partitions(FormerStateRow::Archived);
         partitions.map(|partition| partition.group_id).collect()
     }
@@ -178,7 +178,7 @@ impl CatalogState {
     pub(in crate::cluster) fn is_being_copied(&self, table: &Table) -> bool {
         let id = table.row.table_id;
         let span = self.archives.get(&id).and_then(|archive| archive.open_span());
-        let is_compared = self.jobs.get(&id).is_some_and(|job| {
+        let is_compared = self.jobs.get(&id.0).is_some_and(|job| {
             matches!(job.state, JobStateRow::Done { comparison, .. } if comparison.is_running())
         });
         self.is_backed_up(id)
@@ -206,8 +206,9 @@ impl Backups {
         let span = names::span(&table_uuid(table.row.table_id), archive.span_millis);
         for partition in reshape.sources.iter().map(|source| source.partition_id) {
             for successor in reshape.successors.iter().map(|successor| successor.partition_id) {
-                let path = names::lineage_successor(&span, partition, successor);
-                let body = write(&SuccessorManifest { partition, successor });
+                let path = names::lineage_successor(&span, partition.0, successor.0);
+                let body =
+                    write(&SuccessorManifest { partition: partition.0, successor: successor.0 });
                 self.archive
                     .put_in_span(archive.span_millis, &path, body)
                     .await
@@ -226,22 +227,19 @@ impl Backups {
             return Ok(());
         };
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let old = self
-            .archive
-            .archive_progress(GroupId(reshape.source_group()), Hlc::ZERO, deadline)
-            .await?;
+        let old =
+            self.archive.archive_progress(reshape.source_group(), Hlc::ZERO, deadline).await?;
         let wanted = Hlc(old.through.max(1));
-        let new = self.archive.archive_progress(GroupId(copy.group_id), wanted, deadline).await?;
+        let new = self.archive.archive_progress(copy.group_id, wanted, deadline).await?;
         if new.through >= wanted.0 { Ok(()) } else { Err(Refusal::NotExecuted) }
     }
 
     /// Has groups replace their files in the store, which are missing or older than the groups say. Returns the obstacle for the caller.
-    pub(super) async fn publish_again(&self, groups: &[u32]) -> JobError {
+    pub(super) async fn publish_again(&self, groups: &[GroupId]) -> JobError {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         if let Ok(stamp) = self.archive.stamp_after_writes(groups).await {
-            let asked = groups
-                .iter()
-                .map(|group| self.archive.archive_progress(GroupId(*group), stamp, deadline));
+            let asked =
+                groups.iter().map(|group| self.archive.archive_progress(*group, stamp, deadline));
             futures::future::join_all(Vec::from_iter(asked)).await;
         }
         JobError::Transient("the backup store lacks the newest file of a group".to_owned())
@@ -257,8 +255,7 @@ impl Backups {
         let Some(span_millis) = span.filter(|_| span == former.span_millis) else { return Ok(()) };
         let (id, group) = (former.partition.partition_id, former.partition.group_id);
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let progress =
-            self.archive.archive_progress(GroupId(group), Hlc(former.ended), deadline).await?;
+        let progress = self.archive.archive_progress(group, Hlc(former.ended), deadline).await?;
         // A gap ends the span.
         if progress.through < former.ended || progress.gaps.iter().any(|gap| gap.partition_id == id)
         {
@@ -269,10 +266,10 @@ impl Backups {
             if groups.iter().any(|group| group.closed < Hlc(former.ended)) {
                 return Err(self.publish_again(&[group]).await);
             }
-            if let Some(mark) = mark_of(&groups, id) {
+            if let Some(mark) = mark_of(&groups, id.0) {
                 let span = names::span(&table_uuid(table.row.table_id), span_millis);
                 self.archive
-                    .put_in_span(span_millis, &names::lineage_end(&span, id), write(&mark))
+                    .put_in_span(span_millis, &names::lineage_end(&span, id.0), write(&mark))
                     .await?;
             }
             Ok::<(), JobError>(())

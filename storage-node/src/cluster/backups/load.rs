@@ -28,7 +28,7 @@ use crate::cluster::group::leader::{Entry, Unconfirmed};
 use crate::cluster::group::partition::{DecidedChange, LedPartition};
 use crate::cluster::message::Refusal;
 use crate::cluster::message::load::{LoadAnswer, LoadMessage, LoadedItem};
-use crate::replication::{Cause, GroupId};
+use crate::replication::{Cause, PartitionId};
 use crate::table::StoredItem;
 use crate::table::codec::{attributes_to_bytes, decode_attributes};
 use crate::table::keys::{hash_prefix, item_key};
@@ -72,7 +72,7 @@ pub(in crate::cluster) struct Batches {
     table: Arc<Table>,
     size_bytes_max: usize,
     items_max: usize,
-    by_partition: BTreeMap<u64, Batch>,
+    by_partition: BTreeMap<PartitionId, Batch>,
     /// All rows that were added.
     contents: ContentsRow,
 }
@@ -157,7 +157,7 @@ impl Backups {
                 biased;
                 Some(loaded) = loading.next() => {
                     let (partition, count) = loaded?;
-                    busy.remove(&partition);
+                    busy.remove(&PartitionId(partition));
                     items += count;
                 }
                 batch = batches.recv(), if may_take => match batch {
@@ -195,7 +195,7 @@ impl Backups {
         while !self.ask_to_load(&message, &mut retry_budget).await?.taken {
             sleep(PAUSE).await;
         }
-        Ok((id, count))
+        Ok((id.0, count))
     }
 
     /// Waits until the global indexes of a table have everything that was loaded.
@@ -252,7 +252,7 @@ impl Backups {
         deadline: Instant,
     ) -> Result<LoadAnswer, Refusal> {
         let (table, partition) = self.loaded_partition(message, deadline).await?;
-        let local = self.cluster.local_group(GroupId(partition.group_id))?;
+        let local = self.cluster.local_group(partition.group_id)?;
         let id = partition.partition_id;
         let first = hash_prefix(table.storage_id(), partition.first_hash);
         let latch = local.latch(&first, deadline).await?;

@@ -15,14 +15,14 @@ use super::retry::{JobError, RetryLater, retry};
 use crate::backup_files::check::{self, Depth};
 use crate::backup_files::manifest::{CopyManifest, load, write};
 use crate::backup_files::names;
-use crate::cluster::catalog::rows::CopyRow;
+use crate::cluster::catalog::rows::{CopyRow, TableId};
 
 /// Pause after a copy whose files did not arrive in the store.
 const COPY_AGAIN_AFTER: Duration = Duration::from_secs(60);
 
 impl Backups {
     /// Makes a copy of a table, for restores to later moments.
-    pub(super) async fn copy_for_recovery(&self, table_id: u128) -> Result<Done, RetryLater> {
+    pub(super) async fn copy_for_recovery(&self, table_id: TableId) -> Result<Done, RetryLater> {
         let now = self.cluster.now_millis();
         self.change_archive(table_id, |row| {
             if let Some(span) = row.open_span_mut() {

@@ -21,7 +21,7 @@ use crate::backup_files::retention::{is_in_copy, oldest};
 use crate::backup_files::{BackupStore, names};
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{
-    ArchiveRow, BackupIdRow, BackupStateRow, CopyRow, Row as _, SpanRow, SubjectRow,
+    ArchiveRow, BackupIdRow, BackupStateRow, CopyRow, Row as _, SpanRow, SubjectRow, TableId,
     UnaskedRecoveryRow, archive_key, backup_key, files_key,
 };
 use crate::cluster::catalog::store::Files;
@@ -59,7 +59,7 @@ impl Backups {
     }
 
     /// Marks all spans of an archive that nobody needs as removed.
-    pub(super) async fn forget_archive(&self, table_id: u128) -> Result<Done, RetryLater> {
+    pub(super) async fn forget_archive(&self, table_id: TableId) -> Result<Done, RetryLater> {
         let now = self.cluster.now_millis();
         self.change_for_backups(|state, _| {
             let held = state.archives.get(&table_id).filter(|row| !needs_archive_files(state, row));
@@ -78,7 +78,7 @@ impl Backups {
     /// Removes a span that the catalog marks as removed.
     pub(super) async fn remove_span(
         &self,
-        table_id: u128,
+        table_id: TableId,
         began_millis: u64,
     ) -> Result<Done, RetryLater> {
         let (state, subject) =
@@ -130,7 +130,7 @@ impl Backups {
     /// Removes what lies before the recovery window of a table.
     pub(super) async fn expire_span(
         &self,
-        table_id: u128,
+        table_id: TableId,
         began_millis: u64,
     ) -> Result<(), JobError> {
         let (state, now) = (self.cluster.catalog.current(), self.cluster.now_millis());
@@ -171,7 +171,7 @@ impl Backups {
 
     async fn change_span(
         &self,
-        table_id: u128,
+        table_id: TableId,
         began_millis: u64,
         change: impl FnOnce(&mut SpanRow) + Send,
     ) -> Result<(), JobError> {
@@ -197,7 +197,7 @@ fn encode_if_needed(state: &CatalogState, row: &ArchiveRow) -> Option<bytes::Byt
 }
 
 /// The oldest moment to which somebody may restore a table. `None` while nothing may expire.
-fn oldest_needed(state: &CatalogState, table_id: u128, now_millis: u64) -> Option<Hlc> {
+fn oldest_needed(state: &CatalogState, table_id: TableId, now_millis: u64) -> Option<Hlc> {
     // A backup that is being made may need older changes than recovery does.
     let table = state.table_by_id(table_id).filter(|_| !state.is_recorded_for_backup(table_id))?;
     let (days, since_millis) = state.recovery_of(table)?;

@@ -23,7 +23,7 @@ use crate::cluster::archive::store_state::STORE_LACKS_FILES;
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{
     BackupIdRow, BackupStateRow, JobRow, LaterSettingsRow, RestoreRow, SourceRow, SpanRow,
-    StoreFaultRow, SubjectRow,
+    StoreFaultRow, SubjectRow, TableId,
 };
 use crate::cluster::catalog::store::Files;
 use crate::cluster::message::ControlOperation;
@@ -211,7 +211,7 @@ impl Backups {
     /// A table of this cluster at `cut`, with the files for every timestamp from `since` on.
     pub(super) async fn source_of_table(
         &self,
-        table_id: u128,
+        table_id: TableId,
         since: Hlc,
         cut: Hlc,
     ) -> Result<Source, JobError> {
@@ -282,7 +282,7 @@ impl Backups {
 }
 
 /// The newest span of a table that has all changes between two timestamps, by the catalog.
-fn span_with(state: &CatalogState, table_id: u128, since: Hlc, cut: Hlc) -> Option<&SpanRow> {
+fn span_with(state: &CatalogState, table_id: TableId, since: Hlc, cut: Hlc) -> Option<&SpanRow> {
     state.archives.get(&table_id)?.spans.iter().rev().find(|span| {
         let subject = SubjectRow::Span { table_id, began_millis: span.began_millis };
         span.copies.first().is_some_and(|copy| Hlc(copy.ended) <= since)

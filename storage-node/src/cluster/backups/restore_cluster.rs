@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use self::verify::restorable_parts;
 use super::Backups;
 use super::check::damage;
-use super::describe::table_uuid;
+use super::describe::{table_uuid, uuid_text};
 use super::driver::Done;
 use super::request::into_api_error;
 use super::retry::{JobError, RetryLater};
@@ -347,7 +347,7 @@ impl Backups {
     }
 
     async fn cluster_at(&self, location: &str) -> Result<BackupStore, JobError> {
-        let own_id = table_uuid(self.cluster.identity.founding.cluster_id);
+        let own_id = uuid_text(self.cluster.identity.founding.cluster_id);
         find_cluster(self.store_at(location)?, &own_id).await
     }
 }
@@ -355,7 +355,7 @@ impl Backups {
 /// Whether the table of this name is, or is being, restored from `source`.
 fn is_restored_from(state: &CatalogState, name: &str, source: &SourceRow) -> bool {
     let table = state.tables.get(name).filter(|table| table.row.status != TableStatusRow::Deleting);
-    let job = table.and_then(|table| state.jobs.get(&table.row.table_id));
+    let job = table.and_then(|table| state.jobs.get(&table.row.table_id.0));
     job.and_then(|job| job.restore()).is_some_and(|restore| restore.source == *source)
 }
 

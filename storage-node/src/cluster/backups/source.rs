@@ -17,6 +17,7 @@ use crate::backup_files::read::FileError;
 use crate::backup_files::retention::{ArchivedCopy, copy_for};
 use crate::backup_files::writers::exists;
 use crate::backup_files::{BackupStore, FileEntry, StoreError, names};
+use crate::replication::GroupId;
 use crate::types::Hlc;
 
 /// A table at a moment, in files.
@@ -152,11 +153,11 @@ fn relative(mut files: Vec<FileEntry>, folder: &str) -> Vec<FileEntry> {
 /// How far groups are, by their files in the store.
 pub(super) async fn groups(
     cluster: &BackupStore,
-    ids: &[u32],
+    ids: &[GroupId],
 ) -> Result<Vec<GroupManifest>, FileError> {
     let mut found = Vec::new();
     for id in ids {
-        match load(cluster, &names::group(*id)).await {
+        match load(cluster, &names::group(id.0)).await {
             Ok(manifest) => found.push(manifest),
             // The group has never archived anything.
             Err(FileError::Store(StoreError::Missing { .. })) => {
@@ -189,7 +190,9 @@ impl GroupFiles {
         for id in &span.groups {
             let key = (cluster.to_string(), *id);
             if !known.contains_key(&key) {
-                known.extend(groups(cluster, &[*id]).await?.pop().map(|file| (key.clone(), file)));
+                known.extend(
+                    groups(cluster, &[GroupId(*id)]).await?.pop().map(|file| (key.clone(), file)),
+                );
             }
             files.extend(known.get(&key).cloned());
         }
@@ -200,7 +203,7 @@ impl GroupFiles {
 /// The timestamp that each group has closed, as first read. The file of a group names all its partitions, so a search through many tables
 /// reads it only once.
 #[derive(Debug, Default)]
-pub(super) struct ClosedStamps(Mutex<BTreeMap<u32, Hlc>>);
+pub(super) struct ClosedStamps(Mutex<BTreeMap<GroupId, Hlc>>);
 
 /// All spans of a table in the folder of a cluster, oldest first. Skips spans and copies with a damaged manifest, and returns
 /// that damage too.
@@ -248,8 +251,8 @@ async fn reach(
         if let Some(millis) = manifest.ended_millis {
             return Ok(Some((manifest, last_of(millis))));
         }
-        let (ids, unknown): (Vec<u32>, Vec<u32>) =
-            manifest.groups.iter().partition(|id| known.contains_key(id));
+        let (ids, unknown): (Vec<GroupId>, Vec<GroupId>) =
+            manifest.groups.iter().copied().map(GroupId).partition(|id| known.contains_key(id));
         if unknown.is_empty() {
             let through = ids.iter().filter_map(|id| known.get(id)).min().copied();
             return Ok(Some((manifest, through.unwrap_or_default())));

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use crate::backup_files::check::Depth;
-use crate::cluster::catalog::rows::SubjectRow;
+use crate::cluster::catalog::rows::{SubjectRow, TableId};
 
 /// How far the checks of this leader are, in milliseconds since 1970.
 #[derive(Debug, Clone, Copy, Default)]
@@ -72,7 +72,7 @@ pub(in crate::cluster) struct StoreWork {
     /// The current warnings, for the status.
     pub(in crate::cluster) warnings: Mutex<Vec<String>>,
     /// Bytes of the changes since the newest copy, by table, until the driver takes them.
-    pub(in crate::cluster) grown: Mutex<BTreeMap<u128, u64>>,
+    pub(in crate::cluster) grown: Mutex<BTreeMap<TableId, u64>>,
 }
 
 impl Default for StoreWork {

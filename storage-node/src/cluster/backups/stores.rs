@@ -11,7 +11,7 @@ use stator_model::admin::BackupStoreStatus;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Backups;
-use super::describe::table_uuid;
+use super::describe::uuid_text;
 use super::driver::Done;
 use crate::backup_files::claim::claim;
 use crate::backup_files::manifest::{ClusterManifest, load};
@@ -26,7 +26,7 @@ use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::message::report::{Sight, StoreReport};
 use crate::cluster::message::store::StoreRequest;
 use crate::formats::FormatLevel;
-use crate::replication::{GroupId, NodeId};
+use crate::replication::GroupId;
 
 /// How often the leader compares what the nodes see.
 const COMPARE_EVERY: Duration = Duration::from_secs(30);
@@ -178,17 +178,17 @@ impl Backups {
     pub(super) fn own_manifest(&self) -> ClusterManifest {
         let founding = &self.cluster.identity.founding;
         ClusterManifest {
-            cluster_id: table_uuid(founding.cluster_id),
+            cluster_id: uuid_text(founding.cluster_id),
             region: founding.region.clone(),
             account_id: founding.account_id.clone(),
-            token: table_uuid(self.cluster.random.next_u128()),
+            token: uuid_text(self.cluster.random.next_u128()),
         }
     }
 
     /// What the nodes that answer know of the store, by their names.
     async fn store_reports(&self) -> Vec<(String, StoreReport)> {
         let reports = self.cluster.nodes().into_iter().map(|node| async move {
-            Some((node.name, self.cluster.report_of(NodeId(node.node_id)).await?.backup_store))
+            Some((node.name, self.cluster.report_of(node.node_id).await?.backup_store))
         });
         join_all(Vec::from_iter(reports)).await.into_iter().flatten().collect()
     }

@@ -260,6 +260,7 @@ pub(super) fn cut_at(seconds: f64) -> Hlc {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::catalog::rows::TableId;
     use crate::cluster::catalog::rows::{CopyRow, DefectRow};
 
     const DAYS: u32 = 35;
@@ -280,7 +281,7 @@ mod tests {
     }
 
     fn check_files(spans: &[SpanRow], files: Files<'_>, since: u64, expected: &[(u64, u64)]) {
-        let archive = ArchiveRow { spans: spans.to_vec(), ..ArchiveRow::new(1, "t") };
+        let archive = ArchiveRow { spans: spans.to_vec(), ..ArchiveRow::new(TableId(1), "t") };
         let windows = known_windows(&archive, |_| files, (DAYS, since), NOW);
         let through = Hlc((NOW - 10) << 16);
         let found: Vec<_> =

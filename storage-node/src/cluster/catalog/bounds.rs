@@ -17,7 +17,7 @@ impl PartitionRow {
     /// Its keys in the table or index `storage`, as they lie in the engine.
     #[must_use]
     pub fn stored_range(&self, storage: StorageId) -> KeyRange {
-        self.range(storage.in_epoch(self.epoch))
+        self.range(storage.in_epoch(self.epoch.0))
     }
 
     /// Its keys under the prefix `storage`, whatever its epoch.
@@ -115,7 +115,7 @@ impl ReshapeRow {
     pub(in crate::cluster) fn checked_plan(self) -> Option<Self> {
         if interval_of(&self.sources).is_none() {
             tracing::error!(
-                storage_id = self.storage_id,
+                storage_id = self.storage_id.0,
                 "refused to reshape partitions whose key ranges are malformed or not adjacent"
             );
             return None;
@@ -149,10 +149,20 @@ mod tests {
 
     use super::*;
     use crate::cluster::catalog::rows::{HeritageRow, StepRow};
+    use crate::replication::Epoch;
+    use crate::replication::GroupId;
+    use crate::replication::PartitionId;
 
     fn whole() -> PartitionRow {
         let (first_hash, last_hash, cuts) = (0, u64::MAX, Cuts::default());
-        PartitionRow { partition_id: 1, first_hash, last_hash, group_id: 1, epoch: 1, cuts }
+        PartitionRow {
+            partition_id: PartitionId(1),
+            first_hash,
+            last_hash,
+            group_id: GroupId(1),
+            epoch: Epoch(1),
+            cuts,
+        }
     }
 
     fn part(first_hash: u64, last_hash: u64) -> PartitionRow {
@@ -161,7 +171,7 @@ mod tests {
 
     fn reshape(sources: Vec<PartitionRow>, successors: Vec<PartitionRow>) -> ReshapeRow {
         let (step, heritage) = (StepRow::Preparing, HeritageRow::default());
-        ReshapeRow { storage_id: 1, sources, successors, step, heritage }
+        ReshapeRow { storage_id: StorageId(1), sources, successors, step, heritage }
     }
 
     /// Few hashes and short keys, so that positions often meet.

@@ -25,7 +25,7 @@ impl TableRow {
 
     #[must_use]
     pub fn hidden(&self) -> Self {
-        Self { name: format!("{}{HIDDEN}{}", self.own_name(), self.storage_id), ..self.clone() }
+        Self { name: format!("{}{HIDDEN}{}", self.own_name(), self.storage_id.0), ..self.clone() }
     }
 }
 

@@ -64,6 +64,8 @@ pub use self::transfers::{
     TransferStateRow, TransferWorkRow, WrittenBytesRow, transfer_key,
 };
 use crate::formats::FormatLevel;
+use crate::replication::{Epoch, GroupId, NodeId, PartitionId};
+use crate::table::keys::StorageId;
 
 const CLUSTER: u8 = 0x01;
 const COUNTERS: u8 = 0x02;
@@ -83,6 +85,11 @@ pub enum RowError {
     #[error("{kind} row is corrupt")]
     Corrupt { kind: &'static str },
 }
+
+/// The UUID of a table. A new table with the same name has another one.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct TableId(pub u128);
 
 /// A kind of row.
 pub trait Row: Serialize + DeserializeOwned {
@@ -269,10 +276,10 @@ pub struct CountersRow {
     pub version: u64,
     pub last_change: LastChange,
     /// For a table or an index.
-    pub next_storage_id: u64,
-    pub next_partition_id: u64,
+    pub next_storage_id: StorageId,
+    pub next_partition_id: PartitionId,
     /// A node that replaces another one gets a new id.
-    pub next_node_id: u64,
+    pub next_node_id: NodeId,
 }
 
 impl Default for CountersRow {
@@ -280,9 +287,9 @@ impl Default for CountersRow {
         Self {
             version: 0,
             last_change: LastChange::All,
-            next_storage_id: 1,
-            next_partition_id: 1,
-            next_node_id: 1,
+            next_storage_id: StorageId(1),
+            next_partition_id: PartitionId(1),
+            next_node_id: NodeId(1),
         }
     }
 }
@@ -290,7 +297,7 @@ impl Default for CountersRow {
 /// A storage node. Its id belongs to one name and incarnation for ever.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRow {
-    pub node_id: u64,
+    pub node_id: NodeId,
     /// The name in `--peers`. In Kubernetes that of the pod.
     pub name: String,
     /// 1 for a founder. The node that replaces one with a lost volume has the next number.
@@ -305,9 +312,9 @@ pub struct NodeRow {
 /// Replicas of a data group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupRow {
-    pub group_id: u32,
+    pub group_id: GroupId,
     /// Node ids. The first is the preferred leader.
-    pub voters: Vec<u64>,
+    pub voters: Vec<NodeId>,
 }
 
 /// Type of a key attribute.
@@ -361,14 +368,14 @@ pub struct BillingRow {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionRow {
     /// Never reused.
-    pub partition_id: u64,
+    pub partition_id: PartitionId,
     /// First hash, inclusive.
     pub first_hash: u64,
     /// Last hash, inclusive.
     pub last_hash: u64,
-    pub group_id: u32,
+    pub group_id: GroupId,
     /// 1, or greater for a partition that was copied and for its parts. It is in the prefix of its keys.
-    pub epoch: u64,
+    pub epoch: Epoch,
     /// Since format level 2. They are stored apart (`extras.rs`), and messages do not have them.
     #[serde(skip)]
     pub cuts: Cuts,
@@ -378,9 +385,9 @@ pub struct PartitionRow {
 pub struct TableRow {
     pub name: String,
     /// `TableId`, a UUID. A new table with the same name gets another one.
-    pub table_id: u128,
+    pub table_id: TableId,
     /// Prefix of its keys on disk.
-    pub storage_id: u64,
+    pub storage_id: StorageId,
     pub status: TableStatusRow,
     /// `CreationDateTime`, milliseconds since 1970.
     pub created_millis: u64,
@@ -443,10 +450,10 @@ pub struct DroppedRow {
     /// For logs.
     pub name: String,
     /// Prefix of its keys on disk.
-    pub storage_id: u64,
+    pub storage_id: StorageId,
     pub partitions: Vec<PartitionRow>,
     /// Prefixes of the keys of its local indexes.
-    pub local_indexes: Vec<u64>,
+    pub local_indexes: Vec<StorageId>,
     /// `None` if it never had a stream.
     pub partition_key: Option<KeyRow>,
     pub sort_key: Option<KeyRow>,
@@ -472,15 +479,15 @@ impl DroppedRow {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionStateRow {
     /// Prefix of the keys.
-    pub storage_id: u64,
+    pub storage_id: StorageId,
     /// First hash, inclusive.
     pub first_hash: u64,
     /// Last hash, inclusive.
     pub last_hash: u64,
     /// Part of the prefix of its keys. A copy of the items gets a greater one; a split in place keeps it.
-    pub epoch: u64,
+    pub epoch: Epoch,
     /// Prefixes of the keys of the table's local indexes, whose entries lie in the same hash range.
-    pub local_indexes: Vec<u64>,
+    pub local_indexes: Vec<StorageId>,
     /// The readers of every later change.
     pub readers: ReadersRow,
 }
@@ -488,7 +495,7 @@ pub struct PartitionStateRow {
 impl PartitionStateRow {
     /// The partition as the catalog has it, but without its cuts.
     #[must_use]
-    pub fn partition(&self, group_id: u32, partition_id: u64) -> PartitionRow {
+    pub fn partition(&self, group_id: GroupId, partition_id: PartitionId) -> PartitionRow {
         let Self { first_hash, last_hash, epoch, .. } = *self;
         PartitionRow { partition_id, first_hash, last_hash, group_id, epoch, cuts: Cuts::default() }
     }
@@ -510,13 +517,13 @@ pub const TABLE_PREFIX: &[u8] = &[TABLE];
 pub const DROPPED_PREFIX: &[u8] = &[DROPPED];
 
 /// Key of a [`NodeRow`].
-pub fn node_key(node_id: u64) -> Bytes {
-    prefixed(NODE, &node_id.to_be_bytes())
+pub fn node_key(node_id: NodeId) -> Bytes {
+    prefixed(NODE, &node_id.0.to_be_bytes())
 }
 
 /// Key of a [`GroupRow`].
-pub fn group_key(group_id: u32) -> Bytes {
-    prefixed(GROUP, &group_id.to_be_bytes())
+pub fn group_key(group_id: GroupId) -> Bytes {
+    prefixed(GROUP, &group_id.0.to_be_bytes())
 }
 
 /// Key of a [`TableRow`].
@@ -525,8 +532,8 @@ pub fn table_key(name: &str) -> Bytes {
 }
 
 /// Key of a [`DroppedRow`].
-pub fn dropped_key(storage_id: u64) -> Bytes {
-    prefixed(DROPPED, &storage_id.to_be_bytes())
+pub fn dropped_key(storage_id: StorageId) -> Bytes {
+    prefixed(DROPPED, &storage_id.0.to_be_bytes())
 }
 
 fn prefixed(kind: u8, rest: &[u8]) -> Bytes {
@@ -554,7 +561,10 @@ mod tests {
 
     #[test]
     fn a_row_of_a_newer_version_is_refused_by_name() {
-        let mut bytes = GroupRow { group_id: 1, voters: vec![1, 2, 3] }.encode().to_vec();
+        let mut bytes =
+            GroupRow { group_id: GroupId(1), voters: vec![NodeId(1), NodeId(2), NodeId(3)] }
+                .encode()
+                .to_vec();
         assert!(GroupRow::decode(&bytes).is_ok());
         bytes[0] = GroupRow::VERSION + 1;
         let refused = GroupRow::decode(&bytes).unwrap_err().to_string();

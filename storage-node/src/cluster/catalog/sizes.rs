@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::CatalogState;
 use super::rows::PartitionRow;
+use crate::table::keys::StorageId;
 
 /// The items of a table, or the entries of an index.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -29,27 +30,27 @@ impl Size {
 
 /// Sizes by storage id, as last counted.
 #[derive(Clone, Debug, Default)]
-pub struct Sizes(BTreeMap<u64, Size>);
+pub struct Sizes(BTreeMap<StorageId, Size>);
 
 impl Sizes {
     #[cfg(test)]
     pub const EMPTY: Self = Self(BTreeMap::new());
 
     /// Zero for a table that is younger than the last count.
-    pub fn of(&self, storage_id: u64) -> Size {
+    pub fn of(&self, storage_id: StorageId) -> Size {
         self.0.get(&storage_id).copied().unwrap_or_default()
     }
 
-    pub(in crate::cluster) fn set(&mut self, storage_id: u64, size: Size) {
+    pub(in crate::cluster) fn set(&mut self, storage_id: StorageId, size: Size) {
         self.0.insert(storage_id, size);
     }
 
-    pub(in crate::cluster) fn all(&self) -> impl Iterator<Item = (u64, Size)> {
+    pub(in crate::cluster) fn all(&self) -> impl Iterator<Item = (StorageId, Size)> {
         self.0.iter().map(|(storage_id, size)| (*storage_id, *size))
     }
 
     /// Counts more items.
-    pub(in crate::cluster) fn add(&mut self, storage_id: u64, more: Size) {
+    pub(in crate::cluster) fn add(&mut self, storage_id: StorageId, more: Size) {
         let size = self.0.entry(storage_id).or_default();
         size.items += more.items;
         size.bytes += more.bytes;
@@ -72,7 +73,7 @@ impl Sizes {
 
 impl CatalogState {
     /// Storage id and partitions of each table and index. Entries of a local index lie in the partitions of its table.
-    pub(in crate::cluster) fn parts(&self) -> impl Iterator<Item = (u64, &[PartitionRow])> {
+    pub(in crate::cluster) fn parts(&self) -> impl Iterator<Item = (StorageId, &[PartitionRow])> {
         self.tables.values().flat_map(|table| {
             let row = &table.row;
             let local =

@@ -3,7 +3,7 @@
 use super::CatalogState;
 use super::rows::{
     BackupCopyRow, BackupRow, BackupStateRow, CopyRow, DefectRow, HistoryRow, SpanRow,
-    StoreFaultRow, StoreRow, SubjectRow,
+    StoreFaultRow, StoreRow, SubjectRow, TableId,
 };
 
 impl StoreRow {
@@ -73,7 +73,7 @@ impl CatalogState {
 
     /// A span that is not being removed.
     #[must_use]
-    pub fn span(&self, table_id: u128, began_millis: u64) -> Option<&SpanRow> {
+    pub fn span(&self, table_id: TableId, began_millis: u64) -> Option<&SpanRow> {
         let mut spans = self.archives.get(&table_id)?.spans.iter();
         spans.find(|span| span.began_millis == began_millis && span.removed_millis.is_none())
     }

@@ -71,7 +71,7 @@ impl Table {
             global: self
                 .global_indexes
                 .iter()
-                .filter(|index| owed.indexes.contains(&index.storage_id.0))
+                .filter(|index| owed.indexes.contains(&index.storage_id))
                 .collect(),
             stream: owed.stream.map(|stream| StreamView {
                 enabled_millis: stream.enabled_millis,
@@ -135,7 +135,7 @@ impl Table {
 
     /// The row of a global index.
     pub fn global_index_row(&self, storage_id: StorageId) -> Option<&GlobalIndexRow> {
-        self.row.global_indexes.iter().find(|index| index.storage_id == storage_id.0)
+        self.row.global_indexes.iter().find(|index| index.storage_id == storage_id)
     }
 
     /// The partitions with the items of the table, or with the entries of `index`. The entries of a local index lie in the
@@ -154,7 +154,7 @@ impl Table {
         let partitions = if route.storage_id == self.row.storage_id {
             &self.row.partitions
         } else {
-            &self.global_index_row(StorageId(route.storage_id))?.partitions
+            &self.global_index_row(route.storage_id)?.partitions
         };
         partitions.iter().find(|partition| {
             partition.partition_id == route.partition_id
@@ -165,7 +165,7 @@ impl Table {
 
     /// Prefix of the table's keys.
     pub fn storage_id(&self) -> StorageId {
-        StorageId(self.row.storage_id)
+        self.row.storage_id
     }
 
     /// The partitions of the table and of its global indexes, each with the storage id of its owner.
@@ -174,12 +174,12 @@ impl Table {
     ) -> impl Iterator<Item = (StorageId, &PartitionRow)> {
         let indexes = self.row.global_indexes.iter().map(|row| (row.storage_id, &row.partitions));
         let owners = std::iter::once((self.row.storage_id, &self.row.partitions)).chain(indexes);
-        owners.flat_map(|(id, rows)| rows.iter().map(move |row| (StorageId(id), row)))
+        owners.flat_map(|(id, rows)| rows.iter().map(move |row| (id, row)))
     }
 
     /// The key of an item as it lies in `partition`.
     pub fn stored_key(&self, partition: &PartitionRow, key: &PrimaryKey) -> Vec<u8> {
-        item_key(self.storage_id().in_epoch(partition.epoch), key)
+        item_key(self.storage_id().in_epoch(partition.epoch.0), key)
     }
 
     /// The partition that holds the item with this key.
@@ -204,7 +204,7 @@ impl Table {
 /// Where a partition of a table or global index is, for a message.
 pub fn route_to(storage_id: StorageId, partition: &PartitionRow) -> Route {
     Route {
-        storage_id: storage_id.0,
+        storage_id,
         partition_id: partition.partition_id,
         group_id: partition.group_id,
         epoch: partition.epoch,
@@ -235,7 +235,7 @@ pub fn even_ranges(count: u32) -> Vec<(u64, u64)> {
 fn local_index(row: &LocalIndexRow, table_key: &KeySchema) -> IndexDefinition {
     IndexDefinition {
         name: row.name.clone(),
-        storage_id: StorageId(row.storage_id),
+        storage_id: row.storage_id,
         is_local: true,
         hash_keys: vec![table_key.partition_key.clone()],
         range_keys: vec![key_attribute(&row.sort_key)],
@@ -247,7 +247,7 @@ fn local_index(row: &LocalIndexRow, table_key: &KeySchema) -> IndexDefinition {
 fn global_index(row: &GlobalIndexRow, table_key: &KeySchema) -> IndexDefinition {
     IndexDefinition {
         name: row.name.clone(),
-        storage_id: StorageId(row.storage_id),
+        storage_id: row.storage_id,
         is_local: false,
         hash_keys: row.hash_keys.iter().map(key_attribute).collect(),
         range_keys: row.range_keys.iter().map(key_attribute).collect(),

@@ -16,6 +16,7 @@ use crate::cluster::core::change::Change;
 use crate::cluster::message::ControlOperation;
 use crate::cluster::tables::plan::Planner;
 use crate::cluster::tables::unsupported::UnsupportedSettings;
+use crate::replication::GroupId;
 
 const NOW: u64 = 1_700_000_000_000;
 const CREATE: &str = r#"{"TableName":"orders","BillingMode":"PAY_PER_REQUEST",
@@ -75,7 +76,7 @@ impl Catalog {
         let planner = Planner {
             now_millis: NOW,
             table_id: 42,
-            groups: &[1, 2, 3],
+            groups: &[GroupId(1), GroupId(2), GroupId(3)],
             unsupported_settings: self.unsupported_settings,
             is_alone: true,
             sizes: &Sizes::EMPTY,

@@ -21,7 +21,7 @@ use crate::cluster::group::leader::{Entry, LogTarget, Unconfirmed};
 use crate::cluster::message::{ControlMessage, ControlOperation, Refusal};
 use crate::engine::Keyspace;
 use crate::formats::FormatLevel;
-use crate::replication::{EngineWrite, GroupId, RequestId};
+use crate::replication::{EngineWrite, GroupId, NodeId, RequestId};
 
 /// A planned change of the catalog.
 #[derive(Debug)]
@@ -85,14 +85,13 @@ impl Cluster {
         plan: impl FnOnce(&CatalogState, &Table, &mut CountersRow) -> Option<TableRow> + Send,
     ) -> Result<bool, Refusal> {
         let (mut is_changed, deadline) = (false, Instant::now() + REQUEST_TIMEOUT);
-        let changed =
-            self.change_catalog(RequestId(self.request_id()), deadline, |state, counters| {
-                let newest = state.tables.get(table.name.as_str());
-                let newest = newest.filter(|newest| newest.row.storage_id == table.storage_id);
-                let row = newest.and_then(|newest| plan(state, newest, counters));
-                is_changed = row.is_some();
-                Ok(row.map_or_else(Change::default, |row| change_of(&row, Vec::new())))
-            });
+        let changed = self.change_catalog(self.request_id(), deadline, |state, counters| {
+            let newest = state.tables.get(table.name.as_str());
+            let newest = newest.filter(|newest| newest.row.storage_id == table.storage_id);
+            let row = newest.and_then(|newest| plan(state, newest, counters));
+            is_changed = row.is_some();
+            Ok(row.map_or_else(Change::default, |row| change_of(&row, Vec::new())))
+        });
         changed.await?;
         Ok(is_changed)
     }
@@ -145,7 +144,7 @@ impl Cluster {
         let level = self.volume_level();
         let now = self.now_millis();
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        self.change_catalog(RequestId(self.request_id()), deadline, move |state, counters| {
+        self.change_catalog(self.request_id(), deadline, move |state, counters| {
             if state.cluster.is_some() {
                 return Ok(Change::default());
             }
@@ -160,18 +159,21 @@ impl Cluster {
             )];
             for node in &founding.nodes {
                 let row = NodeRow {
-                    node_id: node.node_id,
+                    node_id: NodeId(node.node_id),
                     name: node.name.clone(),
                     incarnation: 1,
                     rack: node.rack.clone(),
                     extras: NodeExtras::default(),
                 };
-                writes.push(catalog_write(node_key(node.node_id), &row));
-                counters.next_node_id = counters.next_node_id.max(node.node_id + 1);
+                writes.push(catalog_write(node_key(NodeId(node.node_id)), &row));
+                counters.next_node_id = counters.next_node_id.max(NodeId(node.node_id + 1));
             }
             for (group_id, voters) in (0_u32..).zip(&founding.groups) {
-                let row = GroupRow { group_id, voters: voters.clone() };
-                writes.push(catalog_write(group_key(group_id), &row));
+                let row = GroupRow {
+                    group_id: GroupId(group_id),
+                    voters: voters.iter().copied().map(NodeId).collect(),
+                };
+                writes.push(catalog_write(group_key(GroupId(group_id)), &row));
             }
             if level > FormatLevel::FIRST {
                 let row = FormatsRow { level, demanded: level };

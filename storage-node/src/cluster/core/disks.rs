@@ -15,12 +15,12 @@ use super::Cluster;
 use crate::cluster::catalog::rows::PartitionRow;
 use crate::cluster::catalog::{CatalogState, Table};
 use crate::disk::{Disk, shortage_text};
-use crate::replication::NodeId;
+use crate::replication::{GroupId, NodeId};
 
 pub(in crate::cluster) struct Disks {
     pub(in crate::cluster) own: Disk,
     /// The disks of other nodes that are low on space.
-    short: Mutex<Arc<BTreeMap<u64, DiskStatus>>>,
+    short: Mutex<Arc<BTreeMap<NodeId, DiskStatus>>>,
 }
 
 impl Disks {
@@ -28,7 +28,7 @@ impl Disks {
         Self { own, short: Mutex::default() }
     }
 
-    pub(in crate::cluster) fn set_short(&self, short: BTreeMap<u64, DiskStatus>) {
+    pub(in crate::cluster) fn set_short(&self, short: BTreeMap<NodeId, DiskStatus>) {
         *self.short.lock() = Arc::new(short);
     }
 }
@@ -55,20 +55,20 @@ impl Cluster {
     pub(in crate::cluster) fn check_disk_space_in(
         &self,
         state: &CatalogState,
-        groups: impl IntoIterator<Item = u32>,
+        groups: impl IntoIterator<Item = GroupId>,
     ) -> Result<(), ApiError> {
         let others = Arc::clone(&self.disks.short.lock());
         let mine = self.disks.own.status();
         for group in groups {
             let group = state.groups.get(&group);
             for voter in group.iter().flat_map(|group| &group.voters) {
-                let short = if *voter == self.node_id().0 {
+                let short = if *voter == self.node_id() {
                     Some(&mine).filter(|mine| mine.is_short)
                 } else {
                     others.get(voter)
                 };
                 if let Some(disk) = short {
-                    return Err(disk_space_error(&self.name_of(NodeId(*voter)), disk));
+                    return Err(disk_space_error(&self.name_of(*voter), disk));
                 }
             }
         }

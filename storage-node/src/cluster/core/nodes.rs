@@ -15,7 +15,7 @@ impl Cluster {
     /// The other nodes of the cluster.
     pub(in crate::cluster) fn other_nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
         let others = self.nodes().into_iter().filter(|node| is_other(node, &self.identity));
-        others.map(|node| NodeId(node.node_id))
+        others.map(|node| node.node_id)
     }
 
     /// Whether the cluster has no other node now.
@@ -47,31 +47,33 @@ impl Cluster {
         if node == self.node_id() {
             return self.identity.name.clone();
         }
-        let name = name_of(&self.catalog.current(), &self.identity.founding, node.0);
+        let name = name_of(&self.catalog.current(), &self.identity.founding, node);
         name.unwrap_or_else(|| format!("node {node}"))
     }
 
     /// The id of a node by its name.
     pub fn node_named(&self, name: &str) -> Option<NodeId> {
         let nodes = self.nodes();
-        nodes.iter().find(|node| node.name == name).map(|node| NodeId(node.node_id))
+        nodes.iter().find(|node| node.name == name).map(|node| node.node_id)
     }
 
     /// The voters of each group, in the order of the groups.
-    pub(in crate::cluster) fn voters_of_groups(&self) -> Vec<(GroupId, Vec<u64>)> {
+    pub(in crate::cluster) fn voters_of_groups(&self) -> Vec<(GroupId, Vec<NodeId>)> {
         let state = self.catalog.current();
         if state.groups.is_empty() {
             let founding = (0_u32..).zip(&self.identity.founding.groups);
-            return founding.map(|(id, voters)| (GroupId(id), voters.clone())).collect();
+            return founding
+                .map(|(id, voters)| (GroupId(id), voters.iter().copied().map(NodeId).collect()))
+                .collect();
         }
-        state.groups.values().map(|row| (GroupId(row.group_id), row.voters.clone())).collect()
+        state.groups.values().map(|row| (row.group_id, row.voters.clone())).collect()
     }
 }
 
 fn nodes(state: &CatalogState, founding: &Founding) -> Vec<NodeRow> {
     if state.nodes.is_empty() {
         let founders = founding.nodes.iter().map(|founder| NodeRow {
-            node_id: founder.node_id,
+            node_id: NodeId(founder.node_id),
             name: founder.name.clone(),
             incarnation: 1,
             rack: founder.rack.clone(),
@@ -87,10 +89,10 @@ fn nodes(state: &CatalogState, founding: &Founding) -> Vec<NodeRow> {
 /// Whether `node` is another one. The founding plan has the predecessor of a node that has replaced another one, and a node that is
 /// alone may get another name.
 fn is_other(node: &NodeRow, me: &VolumeIdentity) -> bool {
-    node.name != me.name && node.node_id != me.node_id
+    node.name != me.name && node.node_id != NodeId(me.node_id)
 }
 
-fn name_of(state: &CatalogState, founding: &Founding, node: u64) -> Option<String> {
+fn name_of(state: &CatalogState, founding: &Founding, node: NodeId) -> Option<String> {
     if let Some(row) = state.nodes.get(&node) {
         return Some(row.name.clone());
     }
@@ -98,7 +100,7 @@ fn name_of(state: &CatalogState, founding: &Founding, node: u64) -> Option<Strin
     if let Some(row) = replacements.find(|row| row.replaced.contains(&node)) {
         return Some(row.name.clone());
     }
-    let founder = founding.nodes.iter().find(|founder| founder.node_id == node)?;
+    let founder = founding.nodes.iter().find(|founder| founder.node_id == node.0)?;
     Some(founder.name.clone())
 }
 
@@ -125,28 +127,28 @@ mod tests {
             groups: Vec::new(),
         };
         let ids = |state: &CatalogState| -> Vec<u64> {
-            nodes(state, &founding).iter().map(|node| node.node_id).collect()
+            nodes(state, &founding).iter().map(|node| node.node_id.0).collect()
         };
         let mut state = CatalogState::default();
         assert_eq!(ids(&state), [1, 2], "those of the founding plan");
         let row = |id: u64, name: &str| NodeRow {
-            node_id: id,
+            node_id: NodeId(id),
             name: name.to_owned(),
             incarnation: 1,
             rack: "r".to_owned(),
             extras: NodeExtras::default(),
         };
-        state.nodes = Arc::new([(2, row(2, "b")), (4, row(4, "a"))].into());
+        state.nodes = Arc::new([(NodeId(2), row(2, "b")), (NodeId(4), row(4, "a"))].into());
         let replacement = ReplacementRow {
             name: "a".to_owned(),
-            node_id: 4,
+            node_id: NodeId(4),
             token: 0,
-            replaced: vec![1, 3],
+            replaced: vec![NodeId(1), NodeId(3)],
             is_finished: true,
         };
         state.replacements = Arc::new([("a".to_owned(), replacement)].into());
         assert_eq!(ids(&state), [4, 2], "by name");
-        let names = [1, 2, 3, 4, 5].map(|id| name_of(&state, &founding, id));
+        let names = [1, 2, 3, 4, 5].map(|id| name_of(&state, &founding, NodeId(id)));
         let names: Vec<_> = names.iter().map(|name| name.as_deref()).collect();
         assert_eq!(names, [Some("a"), Some("b"), Some("a"), Some("a"), None]);
     }

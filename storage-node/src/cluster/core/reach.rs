@@ -37,13 +37,9 @@ impl Reach {
     }
 
     /// The nodes that have answered no call for `limit` or longer.
-    pub(in crate::cluster) fn silent_for(&self, limit: Duration) -> BTreeSet<u64> {
+    pub(in crate::cluster) fn silent_for(&self, limit: Duration) -> BTreeSet<NodeId> {
         let silent = self.silent.lock();
-        silent
-            .iter()
-            .filter(|(_, since)| since.elapsed() >= limit)
-            .map(|(node, _)| node.0)
-            .collect()
+        silent.iter().filter(|(_, since)| since.elapsed() >= limit).map(|(node, _)| *node).collect()
     }
 
     /// Notes who leads `group`. `None` if the last known leader does not lead any more.
@@ -60,7 +56,7 @@ impl Reach {
     pub(in crate::cluster) fn whom(
         &self,
         group: GroupId,
-        voters: &[u64],
+        voters: &[NodeId],
         any_replica: bool,
         tried: usize,
     ) -> Option<NodeId> {
@@ -79,8 +75,8 @@ impl Reach {
 }
 
 /// The next voter among those that answer, or among all if none does.
-fn next_of(voters: &[u64], silent: &BTreeSet<NodeId>, turn: usize) -> Option<NodeId> {
-    let all = || voters.iter().copied().map(NodeId);
+fn next_of(voters: &[NodeId], silent: &BTreeSet<NodeId>, turn: usize) -> Option<NodeId> {
+    let all = || voters.iter().copied();
     let heard: Vec<NodeId> = all().filter(|voter| !silent.contains(voter)).collect();
     let of: Vec<NodeId> = if heard.is_empty() { all().collect() } else { heard };
     of.get(turn % of.len().max(1)).copied()
@@ -91,7 +87,7 @@ mod tests {
     use super::*;
 
     const GROUP: GroupId = GroupId(3);
-    const VOTERS: &[u64] = &[4, 5, 6];
+    const VOTERS: &[NodeId] = &[NodeId(4), NodeId(5), NodeId(6)];
 
     #[test]
     fn a_known_leader_is_asked_first_until_it_falls_silent() {

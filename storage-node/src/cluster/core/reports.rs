@@ -34,11 +34,11 @@ impl Cluster {
     pub async fn cluster_status(&self) -> ClusterStatus {
         let founding = &self.identity.founding;
         let known = self.nodes();
-        let reports = known.iter().map(|node| self.report_or_standing(NodeId(node.node_id)));
+        let reports = known.iter().map(|node| self.report_or_standing(node.node_id));
         let reports = futures::future::join_all(reports).await;
         let wanted = self.voters_of_groups();
-        let mut groups: BTreeMap<u32, GroupStatus> =
-            wanted.iter().map(|(id, voters)| (id.0, self.leaderless(id.0, voters))).collect();
+        let mut groups: BTreeMap<GroupId, GroupStatus> =
+            wanted.iter().map(|(id, voters)| (*id, self.leaderless(*id, voters))).collect();
         let state = self.catalog.current();
         let mut voters = BTreeMap::new();
         let mut nodes = Vec::new();
@@ -52,15 +52,15 @@ impl Cluster {
                     }
                     stalled.extend(report.stalled.iter().map(|group| (*group, node.name.as_str())));
                     nodes.push(report.node);
-                    let led = report.led.into_iter().map(|group| (group.group_id, group));
-                    groups.extend(led.filter(|(id, _)| !state.has_ended(GroupId(*id))));
+                    let led = report.led.into_iter().map(|group| (GroupId(group.group_id), group));
+                    groups.extend(led.filter(|(id, _)| !state.has_ended(*id)));
                     voters.extend(report.voters);
                 }
                 Err(standing) => {
                     silent.push(node.name.as_str());
                     let status = NodeStatus {
                         name: node.name.clone(),
-                        node_id: node.node_id,
+                        node_id: node.node_id.0,
                         incarnation: node.incarnation,
                         rack: node.rack.clone(),
                         ..NodeStatus::default()
@@ -80,18 +80,18 @@ impl Cluster {
             for voter in &mut group.voters {
                 let name = voter.name.as_str();
                 voter.caught_up &=
-                    !silent.contains(&name) && !stalled.contains(&(group.group_id, name));
+                    !silent.contains(&name) && !stalled.contains(&(GroupId(group.group_id), name));
             }
             group.under_replicated |= group.voters.len() < replicas_min;
             group.under_replicated |= group.voters.iter().any(|voter| !voter.caught_up);
         }
         // While the members of a group change, it may lack a replica that it should have.
         for (id, wanted) in &wanted {
-            let is_other = |voters: &BTreeSet<u64>| {
-                *voters != wanted.iter().copied().collect::<BTreeSet<u64>>()
+            let is_other = |voters: &BTreeSet<NodeId>| {
+                *voters != wanted.iter().copied().collect::<BTreeSet<NodeId>>()
             };
-            if let Some(group) = groups.get_mut(&id.0) {
-                group.under_replicated |= voters.get(&id.0).is_some_and(is_other);
+            if let Some(group) = groups.get_mut(id) {
+                group.under_replicated |= voters.get(id).is_some_and(is_other);
             }
         }
         let under_replicated = groups.values().filter(|group| group.under_replicated).count();
@@ -114,14 +114,14 @@ impl Cluster {
     }
 
     /// The status of a group that no node reports to lead.
-    fn leaderless(&self, group_id: u32, voters: &[u64]) -> GroupStatus {
-        let voter = |node: &u64| VoterStatus {
-            name: self.name_of(NodeId(*node)),
+    fn leaderless(&self, group_id: GroupId, voters: &[NodeId]) -> GroupStatus {
+        let voter = |node: &NodeId| VoterStatus {
+            name: self.name_of(*node),
             caught_up: false,
             lag_entries: 0,
         };
         let voters = voters.iter().map(voter).collect();
-        GroupStatus { group_id, leader: None, voters, under_replicated: true }
+        GroupStatus { group_id: group_id.0, leader: None, voters, under_replicated: true }
     }
 
     /// The report of a node. One that is no member now has at least a [`Standing`], if it runs.
@@ -156,11 +156,11 @@ impl Cluster {
 
 /// In how many groups a node votes: as far as their leaders have `reported` that, and else as the catalog wants it.
 pub(in crate::cluster) fn replicas_of(
-    node: u64,
-    wanted: &[(GroupId, Vec<u64>)],
-    reported: &BTreeMap<u32, BTreeSet<u64>>,
+    node: NodeId,
+    wanted: &[(GroupId, Vec<NodeId>)],
+    reported: &BTreeMap<GroupId, BTreeSet<NodeId>>,
 ) -> u32 {
-    let votes = |(group, wanted): &&(GroupId, Vec<u64>)| match reported.get(&group.0) {
+    let votes = |(group, wanted): &&(GroupId, Vec<NodeId>)| match reported.get(group) {
         Some(voters) => voters.contains(&node),
         None => wanted.contains(&node),
     };
@@ -209,10 +209,17 @@ mod tests {
 
     #[test]
     fn a_node_has_a_replica_until_the_leader_of_the_group_says_otherwise() {
-        let wanted =
-            [(GroupId(1), vec![1, 2, 3]), (GroupId(2), vec![1, 2, 3]), (GroupId(3), vec![4])];
-        let reported = [(1, [1, 2, 4].into()), (2, [1, 2, 3, 4].into())].into();
-        let replicas = |node| replicas_of(node, &wanted, &reported);
+        let wanted = [
+            (GroupId(1), vec![NodeId(1), NodeId(2), NodeId(3)]),
+            (GroupId(2), vec![NodeId(1), NodeId(2), NodeId(3)]),
+            (GroupId(3), vec![NodeId(4)]),
+        ];
+        let reported = [
+            (GroupId(1), [NodeId(1), NodeId(2), NodeId(4)].into()),
+            (GroupId(2), [NodeId(1), NodeId(2), NodeId(3), NodeId(4)].into()),
+        ]
+        .into();
+        let replicas = |node| replicas_of(NodeId(node), &wanted, &reported);
         assert_eq!([1, 2, 3, 4, 5].map(replicas), [2, 2, 1, 3, 0]);
     }
 }

@@ -142,7 +142,7 @@ impl Cluster {
             };
             tried += 1;
             if let Refusal::NotLeader { hint } = &refusal {
-                self.reach.note_leader(routed.group(), hint.map(NodeId));
+                self.reach.note_leader(routed.group(), *hint);
             }
             match refusal {
                 Refusal::Api { status, body } => {
@@ -154,7 +154,6 @@ impl Cluster {
                     hint = target.and_then(|failed| self.voter_after(routed.group(), failed));
                 }
                 Refusal::NotLeader { hint: Some(leader) } => {
-                    let leader = NodeId(leader);
                     // Follow a hint at once, but not in circles. Others name a dead leader until they elect a new one, so
                     // ask a node that did not answer only every other time.
                     let is_silent = self.reach.is_silent(leader) && !tried.is_multiple_of(2);
@@ -181,9 +180,9 @@ impl Cluster {
     /// The voter to ask when `failed` cannot read its own replica: the next one in turn that is not known to be silent.
     fn voter_after(&self, group: GroupId, failed: NodeId) -> Option<NodeId> {
         let catalog = self.catalog.current();
-        let voters = &catalog.groups.get(&group.0)?.voters;
-        let next = voters.iter().position(|voter| *voter == failed.0).map_or(0, |at| at + 1);
-        let mut in_turn = voters.iter().cycle().skip(next).take(voters.len()).copied().map(NodeId);
+        let voters = &catalog.groups.get(&group)?.voters;
+        let next = voters.iter().position(|voter| *voter == failed).map_or(0, |at| at + 1);
+        let mut in_turn = voters.iter().cycle().skip(next).take(voters.len()).copied();
         in_turn.find(|voter| *voter != failed && !self.reach.is_silent(*voter))
     }
 
@@ -203,14 +202,19 @@ impl Cluster {
         }
         let group = routed.group();
         let catalog = self.catalog.current();
-        let voters = match catalog.groups.get(&group.0) {
+        let founders: Vec<NodeId>;
+        let voters = match catalog.groups.get(&group) {
             Some(row) => &row.voters,
             // The meta group is asked before this node has the catalog.
-            None => self.identity.founding.groups.get(group.0 as usize)?,
+            None => {
+                let ids = self.identity.founding.groups.get(group.0 as usize)?;
+                founders = ids.iter().copied().map(NodeId).collect();
+                &founders
+            }
         };
         // A voter learns of the next leader as soon as any other node, unless the others have taken its vote without its knowledge.
         let is_voter = local.is_some_and(|local| local.replica.is_voter());
-        if is_voter && !routed.any_replica() && voters.contains(&self.node_id().0) {
+        if is_voter && !routed.any_replica() && voters.contains(&self.node_id()) {
             return None;
         }
         self.reach.whom(group, voters, routed.any_replica(), tried)

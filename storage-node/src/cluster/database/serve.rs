@@ -8,7 +8,6 @@ use super::Database;
 use crate::cluster::core::routing::deadline_in;
 use crate::cluster::message::archive::{ArchiveAnswer, ArchiveRequest};
 use crate::cluster::message::{DataAnswer, DataRequest, Refusal, decode, encode};
-use crate::replication::{GroupId, NodeId};
 use crate::rpc::RpcError;
 
 impl Database {
@@ -25,7 +24,7 @@ impl Database {
 
     pub(super) async fn dispatch(&self, request: DataRequest) -> Result<DataAnswer, Refusal> {
         let Self { cluster, items, tables, indexes, streams, backups, health, .. } = self;
-        let Self { membership, formats, scrubber, .. } = self;
+        let Self { transactions, membership, formats, scrubber, .. } = self;
         let done = |()| DataAnswer::Done;
         match request {
             DataRequest::Write(ask) => items.write_for_router(ask).await.map(DataAnswer::Written),
@@ -45,7 +44,7 @@ impl Database {
                 Ok(DataAnswer::Drained { moved_leaders: health.drain_leaders().await })
             }
             DataRequest::YieldLeader { group, to } => {
-                health.yield_leader(GroupId(group), NodeId(to)).await;
+                health.yield_leader(group, to).await;
                 Ok(DataAnswer::Done)
             }
             DataRequest::Retire { partitions } => {
@@ -59,11 +58,9 @@ impl Database {
                 let deadline = deadline_in(ask.deadline_millis);
                 tables.set_readers_as_leader(&ask, deadline).await.map(done)
             }
-            DataRequest::Transaction(ask) => {
-                Box::pin(self.transactions.transaction_for_router(ask))
-                    .await
-                    .map(DataAnswer::Transaction)
-            }
+            DataRequest::Transaction(ask) => Box::pin(transactions.transaction_for_router(ask))
+                .await
+                .map(DataAnswer::Transaction),
             DataRequest::Stream(ask) => {
                 streams.stream_for_router(ask).await.map(DataAnswer::Stream)
             }

@@ -8,6 +8,7 @@ use stator_model::error::{ApiError, Throttled, ThroughputLimit, Usage};
 
 use crate::cluster::catalog::Table;
 use crate::engine::{Direction, Engine, EngineError, Keyspace};
+use crate::replication::PartitionId;
 use crate::table::change_log::{ChangePosition, key_at, outbox_prefix, position_of};
 use crate::table::keys::after_prefix;
 
@@ -18,14 +19,14 @@ pub(in crate::cluster) const WAITING_MAX: u64 = 50_000;
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Backlog {
     /// Number of records by partition.
-    waiting: Mutex<BTreeMap<u64, u64>>,
+    waiting: Mutex<BTreeMap<PartitionId, u64>>,
     /// Position of the last record that was removed, by partition. A scan begins behind it, so that it does not pass over
     /// the tombstones of all removed records.
-    removed: Mutex<BTreeMap<u64, ChangePosition>>,
+    removed: Mutex<BTreeMap<PartitionId, ChangePosition>>,
 }
 
 impl Backlog {
-    pub(in crate::cluster) fn waiting(&self, partition: u64) -> u64 {
+    pub(in crate::cluster) fn waiting(&self, partition: PartitionId) -> u64 {
         self.waiting.lock().get(&partition).copied().unwrap_or(0)
     }
 
@@ -33,7 +34,11 @@ impl Backlog {
     ///
     /// # Errors
     /// The throttling error of the table's first index.
-    pub(in crate::cluster) fn check(&self, table: &Table, partition: u64) -> Result<(), ApiError> {
+    pub(in crate::cluster) fn check(
+        &self,
+        table: &Table,
+        partition: PartitionId,
+    ) -> Result<(), ApiError> {
         if self.waiting(partition) <= WAITING_MAX {
             return Ok(());
         }
@@ -49,11 +54,11 @@ impl Backlog {
         Err(ApiError::from(throttled))
     }
 
-    pub(in crate::cluster) fn add(&self, partition: u64, records: u64) {
+    pub(in crate::cluster) fn add(&self, partition: PartitionId, records: u64) {
         *self.waiting.lock().entry(partition).or_default() += records;
     }
 
-    pub(in crate::cluster) fn remove(&self, partition: u64, records: u64) {
+    pub(in crate::cluster) fn remove(&self, partition: PartitionId, records: u64) {
         let mut waiting = self.waiting.lock();
         if let Some(count) = waiting.get_mut(&partition) {
             *count = count.saturating_sub(records);
@@ -64,25 +69,25 @@ impl Backlog {
     }
 
     /// Replaces all counts, when a leadership begins and when it ends.
-    pub(in crate::cluster) fn set(&self, waiting: BTreeMap<u64, u64>) {
+    pub(in crate::cluster) fn set(&self, waiting: BTreeMap<PartitionId, u64>) {
         *self.waiting.lock() = waiting;
         self.removed.lock().clear();
     }
 
-    pub(in crate::cluster) fn removed_through(&self, partition: u64, last: ChangePosition) {
+    pub(in crate::cluster) fn removed_through(&self, partition: PartitionId, last: ChangePosition) {
         let mut removed = self.removed.lock();
         let through = removed.entry(partition).or_insert(last);
         *through = last.max(*through);
     }
 
     /// Forgets a partition that the group no longer holds.
-    pub(in crate::cluster) fn forget(&self, partition: u64) {
+    pub(in crate::cluster) fn forget(&self, partition: PartitionId) {
         self.removed.lock().remove(&partition);
     }
 
     /// A bound at or before the oldest record of a partition.
-    pub(in crate::cluster) fn beginning(&self, partition: u64) -> Bound<Vec<u8>> {
-        let prefix = outbox_prefix(partition);
+    pub(in crate::cluster) fn beginning(&self, partition: PartitionId) -> Bound<Vec<u8>> {
+        let prefix = outbox_prefix(partition.0);
         match self.removed.lock().get(&partition) {
             Some(removed) => Bound::Excluded(key_at(prefix, *removed)),
             None => Bound::Included(prefix),
@@ -96,10 +101,10 @@ impl Backlog {
     pub(in crate::cluster) fn oldest(
         &self,
         engine: &dyn Engine,
-        partition: u64,
+        partition: PartitionId,
     ) -> Result<Option<ChangePosition>, EngineError> {
         let beginning = self.beginning(partition);
-        let end = after_prefix(outbox_prefix(partition));
+        let end = after_prefix(outbox_prefix(partition.0));
         let mut waiting = engine.scan(
             Keyspace::Changes,
             beginning.as_ref().map(Vec::as_slice),
@@ -120,11 +125,11 @@ mod tests {
     #[test]
     fn records_that_wait_are_counted_by_partition() {
         let backlog = Backlog::default();
-        backlog.add(1, 3);
-        backlog.remove(1, 1);
-        assert_eq!((backlog.waiting(1), backlog.waiting(2)), (2, 0));
-        backlog.remove(1, u64::MAX);
-        assert_eq!(backlog.waiting(1), 0);
+        backlog.add(PartitionId(1), 3);
+        backlog.remove(PartitionId(1), 1);
+        assert_eq!((backlog.waiting(PartitionId(1)), backlog.waiting(PartitionId(2))), (2, 0));
+        backlog.remove(PartitionId(1), u64::MAX);
+        assert_eq!(backlog.waiting(PartitionId(1)), 0);
     }
 
     /// Regression: every change made the pump scan the outbox from its beginning, over the tombstones of all earlier ones.
@@ -140,11 +145,11 @@ mod tests {
         let mut removal = WriteBatch::new();
         (1..=90).for_each(|index| removal.delete(Keyspace::Changes, key(index)));
         engine.write(removal).unwrap();
-        let oldest = || backlog.oldest(&engine, 1).unwrap();
+        let oldest = || backlog.oldest(&engine, PartitionId(1)).unwrap();
         assert_eq!((oldest(), engine.take_passed()), (Some(at(91)), 90));
-        backlog.removed_through(1, at(90));
+        backlog.removed_through(PartitionId(1), at(90));
         // The removal of an earlier batch, answered late.
-        backlog.removed_through(1, at(50));
+        backlog.removed_through(PartitionId(1), at(50));
         assert_eq!((oldest(), engine.take_passed()), (Some(at(91)), 0));
         // The next leader, which may be this node, starts without that knowledge.
         backlog.set(BTreeMap::new());

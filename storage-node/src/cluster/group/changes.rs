@@ -9,7 +9,7 @@ use super::state::is_deletion_mark;
 use crate::cluster::catalog::rows::ReadersRow;
 use crate::cluster::message::Refusal;
 use crate::engine::Keyspace;
-use crate::replication::{Append, EngineWrite};
+use crate::replication::{Append, EngineWrite, Epoch, PartitionId};
 use crate::types::Hlc;
 
 /// Everything that one log entry writes.
@@ -29,7 +29,7 @@ pub(in crate::cluster) struct Changes {
 /// A partition in which an entry writes items or index entries.
 #[derive(Debug)]
 pub(super) struct WrittenPartition {
-    partition_id: u64,
+    partition_id: PartitionId,
     /// The greatest timestamp that these items get. Zero if all came encoded, with their timestamps.
     newest: Hlc,
 }
@@ -37,8 +37,8 @@ pub(super) struct WrittenPartition {
 /// A partition that its first write makes known to its group.
 #[derive(Debug)]
 pub(super) struct Opened {
-    pub(super) partition_id: u64,
-    pub(super) epoch: u64,
+    pub(super) partition_id: PartitionId,
+    pub(super) epoch: Epoch,
     pub(super) readers: Arc<ReadersRow>,
     /// The row that makes it known.
     pub(super) row: EngineWrite,
@@ -77,7 +77,7 @@ impl Changes {
         }
     }
 
-    pub(super) fn note_written(&mut self, partition_id: u64, newest: Hlc) {
+    pub(super) fn note_written(&mut self, partition_id: PartitionId, newest: Hlc) {
         match self.written.iter_mut().find(|held| held.partition_id == partition_id) {
             Some(held) => held.newest = held.newest.max(newest),
             None => self.written.push(WrittenPartition { partition_id, newest }),
@@ -88,7 +88,7 @@ impl Changes {
     /// [`Refusal::NotExecuted`] if a written partition has ended since the leader checked it. A deposed leader can see that.
     pub(super) fn check_not_ended(
         &self,
-        known: impl Fn(u64) -> Result<Known, Refusal>,
+        known: impl Fn(PartitionId) -> Result<Known, Refusal>,
     ) -> Result<(), Refusal> {
         // No item escapes the check below. Only `Checked` and `LedPartition` add items, and they always note their partition.
         if self.written.is_empty() {
@@ -158,17 +158,18 @@ mod tests {
         let opening = |partition_id| Changes {
             opened: vec![Opened {
                 partition_id,
-                epoch: 1,
+                epoch: Epoch(1),
                 readers: Arc::default(),
                 row: row(Keyspace::System),
             }],
             ..Changes::default()
         };
-        let mut changes = opening(1);
-        changes.extend(opening(2));
-        changes.extend(opening(1));
-        let opened: Vec<u64> = changes.opened.iter().map(|opened| opened.partition_id).collect();
-        assert_eq!(opened, [1, 2]);
+        let mut changes = opening(PartitionId(1));
+        changes.extend(opening(PartitionId(2)));
+        changes.extend(opening(PartitionId(1)));
+        let opened: Vec<PartitionId> =
+            changes.opened.iter().map(|opened| opened.partition_id).collect();
+        assert_eq!(opened, [PartitionId(1), PartitionId(2)]);
     }
 
     /// One item for each pair of partition id and timestamp.
@@ -176,7 +177,7 @@ mod tests {
         let mut all = Changes::default();
         for (partition_id, hlc) in pairs {
             let mut one = Changes { writes: vec![row(Keyspace::Items)], ..Changes::default() };
-            one.note_written(*partition_id, Hlc(*hlc));
+            one.note_written(PartitionId(*partition_id), Hlc(*hlc));
             all.extend(one);
         }
         all
@@ -186,7 +187,7 @@ mod tests {
     fn an_entry_is_refused_if_any_of_its_partitions_has_ended() {
         let check = |ended: u64| {
             let known = |id: u64| if id == ended { Known::Ended(Hlc(3)) } else { Known::New };
-            items(&[(1, 5), (2, 5)]).check_not_ended(|id| Ok(known(id)))
+            items(&[(1, 5), (2, 5)]).check_not_ended(|id| Ok(known(id.0)))
         };
         assert_eq!(check(1), Err(Refusal::NotExecuted));
         assert_eq!(check(2), Err(Refusal::NotExecuted));

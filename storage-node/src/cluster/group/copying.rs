@@ -11,7 +11,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
 use crate::engine::{Direction, Engine, EngineError, Keyspace};
-use crate::replication::EngineWrite;
+use crate::replication::{EngineWrite, PartitionId};
 use crate::table::keys::{KeyRange, borrowed};
 
 /// Keys and bytes of one parcel. Its entry is applied within milliseconds, so the writes of clients need not wait for it.
@@ -61,7 +61,7 @@ pub(in crate::cluster) struct Copying {
 #[derive(Debug)]
 pub(in crate::cluster) struct Copier {
     /// See `ReshapeRow::id`.
-    pub(in crate::cluster) reshape: u64,
+    pub(in crate::cluster) reshape: PartitionId,
     pub(in crate::cluster) term: u64,
     pub(in crate::cluster) id: u64,
     /// How many were sent.
@@ -71,7 +71,7 @@ pub(in crate::cluster) struct Copier {
 
 impl Copier {
     /// A copier of an earlier term has missed what other leaders wrote.
-    pub(in crate::cluster) fn is_for(&self, reshape: u64, term: u64) -> bool {
+    pub(in crate::cluster) fn is_for(&self, reshape: PartitionId, term: u64) -> bool {
         (self.reshape, self.term) == (reshape, term)
     }
 }

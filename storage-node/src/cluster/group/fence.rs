@@ -7,16 +7,17 @@ use parking_lot::RwLock;
 use super::leader::Leader;
 use crate::cluster::catalog::rows::PartitionRow;
 use crate::cluster::message::Refusal;
+use crate::replication::PartitionId;
 
 /// The partitions of a led group in which no write may begin. Transactions that have locks there are still carried out.
 #[derive(Debug, Default)]
-pub(super) struct Fenced(RwLock<BTreeSet<u64>>);
+pub(super) struct Fenced(RwLock<BTreeSet<PartitionId>>);
 
 /// Keeps writes out of some partitions. Hand it to the log with the entry that changes their stages: when it is dropped, the leader
 /// reads the stages anew, and only then do writes come in.
 pub(in crate::cluster) struct Fence {
     leader: Leader,
-    partitions: Vec<u64>,
+    partitions: Vec<PartitionId>,
 }
 
 impl Leader {
@@ -25,14 +26,15 @@ impl Leader {
         &self,
         partitions: impl IntoIterator<Item = &'a PartitionRow>,
     ) -> Fence {
-        let partitions: Vec<u64> = partitions.into_iter().map(|row| row.partition_id).collect();
+        let partitions: Vec<PartitionId> =
+            partitions.into_iter().map(|row| row.partition_id).collect();
         self.local.fenced.0.write().extend(&partitions);
         Fence { leader: self.clone(), partitions }
     }
 
     /// # Errors
     /// [`Refusal::NotExecuted`] while the partition is fenced.
-    pub(super) fn check_fence(&self, partition_id: u64) -> Result<(), Refusal> {
+    pub(super) fn check_fence(&self, partition_id: PartitionId) -> Result<(), Refusal> {
         let is_fenced = self.local.fenced.0.read().contains(&partition_id);
         if is_fenced { Err(Refusal::NotExecuted) } else { Ok(()) }
     }

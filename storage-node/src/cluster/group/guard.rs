@@ -13,7 +13,7 @@ use super::stage::{Stage, stage_of, stages_of};
 use super::state::{partition_state_in, partitions_of, retired_of};
 use crate::cluster::catalog::rows::{PartitionStateRow, ReadersRow};
 use crate::engine::{Engine, EngineError};
-use crate::replication::GroupId;
+use crate::replication::{Epoch, GroupId, PartitionId};
 use crate::types::Hlc;
 
 #[derive(Debug, Default)]
@@ -25,7 +25,7 @@ pub(in crate::cluster) struct GroupGuard {
 struct Held {
     /// The term in which the rest was read. No leader's term is 0.
     term: u64,
-    partitions: BTreeMap<u64, Known>,
+    partitions: BTreeMap<PartitionId, Known>,
     /// A stage could not be read. Until the next term the leader serves no partition, because it may have ended.
     is_damaged: bool,
 }
@@ -38,7 +38,7 @@ pub(in crate::cluster) enum Known {
     /// It holds the partition.
     Open {
         /// Of the partition. It grows when the items are copied to a successor.
-        epoch: u64,
+        epoch: Epoch,
         /// Who reads the partition's changes.
         readers: Arc<ReadersRow>,
     },
@@ -69,7 +69,7 @@ impl GroupGuard {
         engine: &dyn Engine,
         group: GroupId,
         term: u64,
-        partition: u64,
+        partition: PartitionId,
     ) -> Result<Known, EngineError> {
         let mut held = self.held.lock();
         held.load(engine, group, term)?;
@@ -80,8 +80,8 @@ impl GroupGuard {
     pub(in crate::cluster) fn opened(
         &self,
         term: u64,
-        partition: u64,
-        epoch: u64,
+        partition: PartitionId,
+        epoch: Epoch,
         readers: &Arc<ReadersRow>,
     ) {
         let mut held = self.held.lock();
@@ -97,8 +97,8 @@ impl GroupGuard {
     pub(in crate::cluster) fn set_readers(
         &self,
         term: u64,
-        partition: u64,
-        epoch: u64,
+        partition: PartitionId,
+        epoch: Epoch,
         readers: &Arc<ReadersRow>,
     ) {
         let mut held = self.held.lock();
@@ -122,7 +122,7 @@ impl GroupGuard {
         engine: &dyn Engine,
         group: GroupId,
         term: u64,
-        ids: &[u64],
+        ids: &[PartitionId],
     ) {
         let mut held = self.held.lock();
         if held.term == term
@@ -139,7 +139,7 @@ impl GroupGuard {
         engine: &dyn Engine,
         group: GroupId,
         term: u64,
-        partitions: impl Iterator<Item = u64>,
+        partitions: impl Iterator<Item = PartitionId>,
     ) -> Result<(), EngineError> {
         let mut held = self.held.lock();
         held.load(engine, group, term)?;
@@ -155,7 +155,7 @@ impl Held {
         &mut self,
         engine: &dyn Engine,
         group: GroupId,
-        ids: &[u64],
+        ids: &[PartitionId],
     ) -> Result<(), EngineError> {
         let state = engine.snapshot();
         for id in ids {

@@ -23,7 +23,7 @@ use crate::cluster::catalog::rows::PartitionRow;
 use crate::cluster::message::{Refusal, Route};
 use crate::engine::Engine;
 use crate::replication::{
-    Cause, ChangeKind, Images, Leadership, LogCommand, PartitionId, RequestId,
+    Cause, ChangeKind, Epoch, Images, Leadership, LogCommand, PartitionId, RequestId,
 };
 use crate::types::Hlc;
 
@@ -56,13 +56,14 @@ impl<T> Unconfirmed<T> {
 /// The partition that a log entry belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::cluster) struct LogTarget {
-    partition_id: u64,
-    epoch: u64,
+    partition_id: PartitionId,
+    epoch: Epoch,
 }
 
 impl LogTarget {
     /// No partition: the entry is about the group itself, or about the catalog.
-    pub(in crate::cluster) const GROUP: Self = Self { partition_id: 0, epoch: 0 };
+    pub(in crate::cluster) const GROUP: Self =
+        Self { partition_id: PartitionId(0), epoch: Epoch(0) };
 }
 
 impl From<&PartitionRow> for LogTarget {
@@ -251,8 +252,8 @@ impl Leader {
         changes.assert_timestamps_rise(previous_hlc, hlc);
         LogCommand {
             request_id: request_id.unwrap_or_else(|| RequestId(local.random.next_u128())),
-            partition: PartitionId(place.partition_id),
-            epoch: place.epoch,
+            partition: place.partition_id,
+            epoch: place.epoch.0,
             evaluation_term: self.leadership.term,
             hlc,
             previous_hlc,

@@ -21,7 +21,7 @@ use super::transaction_rows::{LockRow, decode, lock_key, locks_of};
 use crate::cluster::message::Refusal;
 use crate::cluster::message::transactions::Attempt;
 use crate::engine::{Engine, EngineError, Keyspace};
-use crate::replication::GroupId;
+use crate::replication::{GroupId, PartitionId};
 use crate::types::Hlc;
 
 #[derive(Debug, Default)]
@@ -41,10 +41,10 @@ struct Held {
 /// The transaction that has locked an item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::cluster) struct Holder {
-    pub(in crate::cluster) partition_id: u64,
+    pub(in crate::cluster) partition_id: PartitionId,
     pub(in crate::cluster) attempt: Attempt,
     /// The group that knows the outcome.
-    pub(in crate::cluster) coordinator: u32,
+    pub(in crate::cluster) coordinator: GroupId,
     /// The stamp that it was locked with.
     pub(in crate::cluster) hlc: u64,
     /// When this node saw the item being locked. `None` for a lock that is older than its leadership. A wrong wall clock
@@ -53,7 +53,7 @@ pub(in crate::cluster) struct Holder {
 }
 
 impl Holder {
-    fn of(partition_id: u64, row: &LockRow, since: Option<Instant>) -> Self {
+    fn of(partition_id: PartitionId, row: &LockRow, since: Option<Instant>) -> Self {
         Self {
             partition_id,
             attempt: row.attempt,
@@ -114,7 +114,7 @@ impl Leader {
 
 impl GroupLocks {
     /// Reads the lock of an item from the engine. The caller holds the item's latch.
-    fn follow(&self, engine: &dyn Engine, partition_id: u64, key: &Bytes) {
+    fn follow(&self, engine: &dyn Engine, partition_id: PartitionId, key: &Bytes) {
         let row = engine
             .get(Keyspace::System, &lock_key(partition_id, key))
             .and_then(|value| value.map(|value| decode::<LockRow>(&value)).transpose());
@@ -165,7 +165,7 @@ pub(in crate::cluster) struct LockGuard {
     locks: Arc<GroupLocks>,
     engine: Arc<dyn Engine>,
     /// Partition and key of each item.
-    items: Vec<(u64, Bytes)>,
+    items: Vec<(PartitionId, Bytes)>,
     /// Freed last.
     latches: Vec<Latch>,
 }
@@ -174,7 +174,7 @@ impl LocalGroup {
     /// Guards a change of the locks of `items` (partition and key), whose latches the caller holds.
     pub(in crate::cluster) fn lock_guard(
         &self,
-        items: impl Iterator<Item = (u64, Bytes)>,
+        items: impl Iterator<Item = (PartitionId, Bytes)>,
         latches: Vec<Latch>,
     ) -> Arc<LockGuard> {
         Arc::new(LockGuard {
@@ -207,6 +207,8 @@ mod tests {
     use crate::cluster::group::transaction_rows::{LockedChange, lock_write};
     use crate::cluster::message::Route;
     use crate::engine::{MemoryEngine, WriteBatch};
+    use crate::replication::Epoch;
+    use crate::table::keys::StorageId;
 
     fn attempt(record: u128, term: u64, number: u64) -> Attempt {
         Attempt { record, term, number }
@@ -243,15 +245,20 @@ mod tests {
         };
         let row = LockRow {
             attempt: attempt(1, 1, 1),
-            coordinator: 2,
+            coordinator: GroupId(2),
             hlc: 3,
             table: "T".to_owned(),
-            route: Route { storage_id: 1, partition_id: 9, group_id: 1, epoch: 1 },
+            route: Route {
+                storage_id: StorageId(1),
+                partition_id: PartitionId(9),
+                group_id: GroupId(1),
+                epoch: Epoch(1),
+            },
             change: LockedChange::Nothing,
         };
         for (row, expected) in [(Some(&row), Some(row.attempt)), (None, None)] {
-            let guard = guard(vec![(9, key.clone())]);
-            let write = lock_write(9, &key, row);
+            let guard = guard(vec![(PartitionId(9), key.clone())]);
+            let write = lock_write(PartitionId(9), &key, row);
             let mut batch = WriteBatch::new();
             match write.value {
                 Some(value) => batch.put(write.keyspace, write.key, value),

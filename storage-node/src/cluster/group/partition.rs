@@ -15,10 +15,10 @@ use crate::cluster::catalog::rows::{PartitionRow, ReadersRow};
 use crate::cluster::catalog::{Catalog, Table};
 use crate::cluster::message::Refusal;
 use crate::engine::Keyspace;
-use crate::replication::{Cause, EngineWrite, GroupId};
+use crate::replication::{Cause, EngineWrite, PartitionId};
 use crate::table::StoredItem;
 use crate::table::changes::{self, IndexUnits, ItemChange, Readers, owed};
-use crate::table::keys::in_epoch;
+use crate::table::keys::{StorageId, in_epoch};
 use crate::types::Hlc;
 
 /// A partition that its group holds in the epoch that the request names, or that the group has never written.
@@ -63,7 +63,7 @@ pub(in crate::cluster) struct ItemWrites {
 
 impl Leader {
     /// What the group knows of a partition.
-    pub(in crate::cluster) fn known(&self, partition_id: u64) -> Result<Known, Refusal> {
+    pub(in crate::cluster) fn known(&self, partition_id: PartitionId) -> Result<Known, Refusal> {
         let group = self.local.replica.id();
         Ok(self.local.guard.known(self.engine(), group, self.term(), partition_id)?)
     }
@@ -83,7 +83,7 @@ impl Leader {
     /// # Errors
     /// [`Refusal::StaleRoute`] if the partition is closed or has another epoch.
     pub(in crate::cluster) fn check(&self, partition: &PartitionRow) -> Result<Checked, Refusal> {
-        if GroupId(partition.group_id) != self.local.replica.id() {
+        if partition.group_id != self.local.replica.id() {
             return Err(Refusal::StaleRoute);
         }
         match self.known(partition.partition_id)? {
@@ -142,7 +142,7 @@ impl Checked {
     pub(in crate::cluster) fn copied(&self, entries: &[(Bytes, Option<Bytes>)]) -> Changes {
         let write = |(key, value): &(Bytes, Option<Bytes>)| EngineWrite {
             keyspace: Keyspace::Items,
-            key: in_epoch(key.clone(), self.partition.epoch),
+            key: in_epoch(key.clone(), self.partition.epoch.0),
             value: value.clone(),
         };
         self.changes(entries.iter().map(write).collect())
@@ -151,11 +151,12 @@ impl Checked {
     /// Writes entries of a global index whose keys begin with `storage_id`. Nothing reads the changes of an index.
     pub(in crate::cluster) fn index_entries(
         &self,
-        storage_id: u64,
+        storage_id: StorageId,
         entries: Vec<EngineWrite>,
     ) -> Changes {
         let epoch = self.partition.epoch;
-        let placed = |write: EngineWrite| EngineWrite { key: in_epoch(write.key, epoch), ..write };
+        let placed =
+            |write: EngineWrite| EngineWrite { key: in_epoch(write.key, epoch.0), ..write };
         let mut changes = self.changes(entries.into_iter().map(placed).collect());
         if self.known == Known::New {
             let readers: Arc<ReadersRow> = Arc::default();
@@ -196,7 +197,7 @@ impl LedPartition {
     ) -> Result<(), Refusal> {
         let Some(old) = old.filter(|old| old.hlc >= hlc) else { return Ok(()) };
         tracing::warn!(
-            partition = self.partition.partition_id,
+            partition = self.partition.partition_id.0,
             stored = %old.hlc,
             proposed = %hlc,
             "refused a write that is not newer than the stored item"
@@ -232,8 +233,8 @@ impl LedPartition {
             let old = old.map(StoredItem::item).transpose()?;
             let stored = stored.map(StoredItem::open).transpose()?;
             let change = ItemChange {
-                partition_id: self.partition.partition_id,
-                epoch: self.partition.epoch,
+                partition_id: self.partition.partition_id.0,
+                epoch: self.partition.epoch.0,
                 schema: &self.table.key_schema,
                 old: old.as_ref(),
                 new: change.new,

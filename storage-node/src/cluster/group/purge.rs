@@ -25,7 +25,7 @@ use super::transaction_rows::lock_prefix;
 use crate::cluster::catalog::rows::PartitionRow;
 use crate::cluster::message::Refusal;
 use crate::engine::{Direction, Engine, EngineError, Keyspace};
-use crate::replication::{EngineWrite, OwnedRange};
+use crate::replication::{EngineWrite, OwnedRange, PartitionId};
 use crate::table::keys::after_prefix;
 
 /// Keys removed by one log entry, and their bytes. Such an entry is applied within milliseconds, so writes of other tables in
@@ -36,7 +36,7 @@ const BATCH_SIZE_BYTES_MAX: usize = 256 << 10;
 /// The removals under way in a led group, by partition.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Purges {
-    places: Mutex<BTreeMap<u64, Purge>>,
+    places: Mutex<BTreeMap<PartitionId, Purge>>,
 }
 
 #[derive(Debug, Clone)]
@@ -57,7 +57,7 @@ struct PurgeCursor {
 }
 
 impl Purges {
-    fn place(&self, partition: u64, term: u64, keep_streams: bool) -> PurgeCursor {
+    fn place(&self, partition: PartitionId, term: u64, keep_streams: bool) -> PurgeCursor {
         let places = self.places.lock();
         let purge = places
             .get(&partition)
@@ -65,11 +65,11 @@ impl Purges {
         purge.map(|purge| purge.place.clone()).unwrap_or_default()
     }
 
-    fn reached(&self, partition: u64, purge: Purge) {
+    fn reached(&self, partition: PartitionId, purge: Purge) {
         self.places.lock().insert(partition, purge);
     }
 
-    fn ended(&self, partition: u64) {
+    fn ended(&self, partition: PartitionId) {
         self.places.lock().remove(&partition);
     }
 }
@@ -153,7 +153,7 @@ fn next_batch(
 }
 
 /// The ranges of all rows that a partition has beside its items.
-fn owned_ranges(id: u64, keep_streams: bool) -> Vec<OwnedRange> {
+fn owned_ranges(id: PartitionId, keep_streams: bool) -> Vec<OwnedRange> {
     let streams = stream_prefixes(id).into_iter().filter(|_| !keep_streams);
     let changes = waiting_prefixes(id).into_iter().chain(streams);
     let prefixes = [

@@ -52,7 +52,7 @@ impl From<CatalogError> for Refusal {
 impl From<ProposeError> for Refusal {
     fn from(error: ProposeError) -> Self {
         match error {
-            ProposeError::NotLeader { hint } => Self::NotLeader { hint: hint.map(|node| node.0) },
+            ProposeError::NotLeader { hint } => Self::NotLeader { hint },
             ProposeError::NotExecuted => Self::NotExecuted,
             ProposeError::StorageFailed => Self::StorageFailed,
             _ => Self::Unknown,
@@ -64,7 +64,7 @@ impl From<ProposeError> for Refusal {
 impl From<ReadError> for Refusal {
     fn from(error: ReadError) -> Self {
         match error {
-            ReadError::NotLeader { hint } => Self::NotLeader { hint: hint.map(|node| node.0) },
+            ReadError::NotLeader { hint } => Self::NotLeader { hint },
             ReadError::StorageFailed => Self::StorageFailed,
             _ => Self::NotExecuted,
         }

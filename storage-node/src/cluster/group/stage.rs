@@ -8,7 +8,7 @@ use super::state::{STAGE, partition_key, rows_of};
 use crate::cluster::catalog::rows::{Cuts, PartitionRow, Row};
 use crate::cluster::message::Refusal;
 use crate::engine::{EngineError, EngineSnapshot, Keyspace};
-use crate::replication::{EngineWrite, GroupId};
+use crate::replication::{EngineWrite, Epoch, GroupId, PartitionId};
 use crate::table::keys::FIRST_EPOCH;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,7 +40,7 @@ impl Row for StageRow {
 }
 
 pub(in crate::cluster) fn stage_write(partition: &PartitionRow, stage: Stage) -> EngineWrite {
-    let key = partition_key(STAGE, GroupId(partition.group_id), partition.partition_id);
+    let key = partition_key(STAGE, partition.group_id, partition.partition_id);
     let row = StageRow { stage, cuts: partition.cuts.clone() };
     EngineWrite { keyspace: Keyspace::System, key, value: Some(row.encode()) }
 }
@@ -48,7 +48,7 @@ pub(in crate::cluster) fn stage_write(partition: &PartitionRow, stage: Stage) ->
 pub(in crate::cluster) fn stage_of(
     state: &dyn EngineSnapshot,
     group: GroupId,
-    partition_id: u64,
+    partition_id: PartitionId,
 ) -> Result<Option<Stage>, EngineError> {
     let value = state.get(Keyspace::System, &partition_key(STAGE, group, partition_id))?;
     Ok(value.map(|value| decode(&value)).transpose()?.map(|row| row.stage))
@@ -58,7 +58,7 @@ pub(in crate::cluster) fn stage_of(
 pub(in crate::cluster) fn stages_of(
     state: &dyn EngineSnapshot,
     group: GroupId,
-) -> Result<std::collections::BTreeMap<u64, StageRow>, EngineError> {
+) -> Result<std::collections::BTreeMap<PartitionId, StageRow>, EngineError> {
     let rows = rows_of(state, STAGE, group)?;
     rows.into_iter().map(|(id, value)| Ok((id, decode(&value)?))).collect()
 }
@@ -70,13 +70,13 @@ pub(in crate::cluster) fn stages_of(
 pub(in crate::cluster) fn check_whole(
     state: &dyn EngineSnapshot,
     group: GroupId,
-    partition_id: u64,
-    epoch: u64,
+    partition_id: PartitionId,
+    epoch: Epoch,
 ) -> Result<(), Refusal> {
     match stage_of(state, group, partition_id)? {
         Some(Stage::Serving) => Ok(()),
         // Keys of the first epoch have always been in this group.
-        None if epoch == FIRST_EPOCH => Ok(()),
+        None if epoch == Epoch(FIRST_EPOCH) => Ok(()),
         Some(Stage::Ended { .. }) => Err(Refusal::StaleRoute),
         Some(Stage::Filling { .. }) | None => Err(Refusal::NotExecuted),
     }
@@ -101,10 +101,10 @@ mod tests {
         let check = |stage: Option<Stage>, epoch| {
             let (engine, cuts) = (MemoryEngine::new(), Cuts::default());
             let partition = PartitionRow {
-                partition_id: 7,
+                partition_id: PartitionId(7),
                 first_hash: 0,
                 last_hash: 9,
-                group_id: 2,
+                group_id: GroupId(2),
                 epoch,
                 cuts,
             };
@@ -113,13 +113,13 @@ mod tests {
                 batch.put(write.keyspace, write.key, write.value.unwrap());
             }
             engine.write(batch).unwrap();
-            check_whole(&*engine.snapshot(), GroupId(2), 7, epoch)
+            check_whole(&*engine.snapshot(), GroupId(2), PartitionId(7), epoch)
         };
-        assert_eq!(check(None, 1), Ok(()));
-        assert_eq!(check(Some(Stage::Serving), 2), Ok(()));
-        assert_eq!(check(None, 2), Err(Refusal::NotExecuted));
+        assert_eq!(check(None, Epoch(1)), Ok(()));
+        assert_eq!(check(Some(Stage::Serving), Epoch(2)), Ok(()));
+        assert_eq!(check(None, Epoch(2)), Err(Refusal::NotExecuted));
         let filling = Stage::Filling { copier: 1, number: 1 };
-        assert_eq!(check(Some(filling), 2), Err(Refusal::NotExecuted));
-        assert_eq!(check(Some(Stage::Ended { hlc: 5 }), 1), Err(Refusal::StaleRoute));
+        assert_eq!(check(Some(filling), Epoch(2)), Err(Refusal::NotExecuted));
+        assert_eq!(check(Some(Stage::Ended { hlc: 5 }), Epoch(1)), Err(Refusal::StaleRoute));
     }
 }

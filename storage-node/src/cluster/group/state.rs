@@ -33,7 +33,7 @@ use super::stage::{Stage, stages_of};
 use super::transaction_rows::{due_prefix, lock_prefix, record_prefix};
 use crate::cluster::catalog::rows::{PartitionRow, PartitionStateRow, ReadersRow, Row as _};
 use crate::engine::{Direction, Engine, EngineError, EngineSnapshot, Keyspace};
-use crate::replication::{EngineWrite, GroupData, GroupId, OwnedRange};
+use crate::replication::{EngineWrite, GroupData, GroupId, OwnedRange, PartitionId};
 use crate::table::change_log::{
     ChangePosition, change_prefix, mark_prefix as shard_mark_prefix, outbox_prefix, position_in,
     reader_prefix, stream_prefix, trimmed_key,
@@ -52,7 +52,7 @@ pub(super) const STAGE: u8 = 0x8b;
 const MARK_VERSION: u8 = 1;
 
 /// The write that raises the deletion mark of `item_key` to `hlc`.
-pub fn deletion_mark(partition_id: u64, item_key: &[u8], hlc: Hlc) -> EngineWrite {
+pub fn deletion_mark(partition_id: PartitionId, item_key: &[u8], hlc: Hlc) -> EngineWrite {
     let latch = u16::try_from(latch_of(item_key)).unwrap_or(u16::MAX);
     let mut key = mark_prefix(partition_id);
     key.extend_from_slice(&latch.to_be_bytes());
@@ -67,7 +67,7 @@ pub fn deletion_mark(partition_id: u64, item_key: &[u8], hlc: Hlc) -> EngineWrit
 /// The engine's.
 pub fn deletion_mark_of(
     state: &dyn EngineSnapshot,
-    partition_id: u64,
+    partition_id: PartitionId,
     item_key: &[u8],
 ) -> Result<Hlc, EngineError> {
     let key = deletion_mark(partition_id, item_key, Hlc::ZERO).key;
@@ -84,8 +84,8 @@ pub fn is_deletion_mark(write: &EngineWrite) -> bool {
 /// The row that makes `partition` known to its group, or gives it other readers.
 pub fn partition_opened(
     partition: &PartitionRow,
-    storage_id: u64,
-    local_indexes: Vec<u64>,
+    storage_id: StorageId,
+    local_indexes: Vec<StorageId>,
     readers: &ReadersRow,
 ) -> EngineWrite {
     let row = PartitionStateRow {
@@ -96,51 +96,55 @@ pub fn partition_opened(
         local_indexes,
         readers: readers.clone(),
     };
-    let key = partition_key(PARTITION_STATE, GroupId(partition.group_id), partition.partition_id);
+    let key = partition_key(PARTITION_STATE, partition.group_id, partition.partition_id);
     EngineWrite { keyspace: Keyspace::System, key, value: Some(row.encode()) }
 }
 
 /// Removes the row of a purged partition. Its retirement stays.
 pub fn partition_forgotten(partition: &PartitionRow) -> EngineWrite {
-    let key = partition_key(PARTITION_STATE, GroupId(partition.group_id), partition.partition_id);
+    let key = partition_key(PARTITION_STATE, partition.group_id, partition.partition_id);
     EngineWrite { keyspace: Keyspace::System, key, value: None }
 }
 
 /// The row that closes `partition` for ever.
 pub fn partition_retired(partition: &PartitionRow) -> EngineWrite {
-    let key = partition_key(RETIRED, GroupId(partition.group_id), partition.partition_id);
+    let key = partition_key(RETIRED, partition.group_id, partition.partition_id);
     let value = Some(Bytes::from_static(&[MARK_VERSION]));
     EngineWrite { keyspace: Keyspace::System, key, value }
 }
 
-pub(super) fn partition_key(kind: u8, group: GroupId, partition_id: u64) -> Bytes {
+pub(super) fn partition_key(kind: u8, group: GroupId, partition_id: PartitionId) -> Bytes {
     let mut key = group_prefix(kind, group);
-    key.extend_from_slice(&partition_id.to_be_bytes());
+    key.extend_from_slice(&partition_id.0.to_be_bytes());
     Bytes::from(key)
 }
 
 /// Prefix of a partition's deletion marks.
-pub fn mark_prefix(partition_id: u64) -> Vec<u8> {
+pub fn mark_prefix(partition_id: PartitionId) -> Vec<u8> {
     let mut key = vec![DELETION_MARK];
-    key.extend_from_slice(&partition_id.to_be_bytes());
+    key.extend_from_slice(&partition_id.0.to_be_bytes());
     key
 }
 
 /// Prefix of the delivery marks of a partition of a global index.
-pub fn delivery_mark_prefix(partition_id: u64) -> Vec<u8> {
+pub fn delivery_mark_prefix(partition_id: PartitionId) -> Vec<u8> {
     let mut key = vec![DELIVERY_MARK];
-    key.extend_from_slice(&partition_id.to_be_bytes());
+    key.extend_from_slice(&partition_id.0.to_be_bytes());
     key
 }
 
 /// Key of the mark up to which `partition_id` of an index has taken the changes of `source`.
-pub fn delivery_mark_key(partition_id: u64, source: u64) -> Bytes {
+pub fn delivery_mark_key(partition_id: PartitionId, source: PartitionId) -> Bytes {
     let mut key = delivery_mark_prefix(partition_id);
-    key.extend_from_slice(&source.to_be_bytes());
+    key.extend_from_slice(&source.0.to_be_bytes());
     Bytes::from(key)
 }
 
-pub fn delivery_mark(partition_id: u64, source: u64, position: ChangePosition) -> EngineWrite {
+pub fn delivery_mark(
+    partition_id: PartitionId,
+    source: PartitionId,
+    position: ChangePosition,
+) -> EngineWrite {
     let mut value = vec![MARK_VERSION];
     value.extend_from_slice(&position.epoch.to_be_bytes());
     value.extend_from_slice(&position.log_index.to_be_bytes());
@@ -170,8 +174,8 @@ pub fn read_delivery_mark(
 /// The engine's, or a mark that cannot be read.
 pub fn delivery_marks_of(
     engine: &dyn Engine,
-    partition_id: u64,
-) -> Result<Vec<(u64, ChangePosition)>, EngineError> {
+    partition_id: PartitionId,
+) -> Result<Vec<(PartitionId, ChangePosition)>, EngineError> {
     let marks = rows_under(&*engine.snapshot(), &delivery_mark_prefix(partition_id))?;
     marks.into_iter().map(|(source, value)| Ok((source, decode_delivery_mark(&value)?))).collect()
 }
@@ -182,16 +186,16 @@ fn decode_delivery_mark(value: &[u8]) -> Result<ChangePosition, EngineError> {
 }
 
 /// Prefix of a partition's backfill rows.
-pub fn backfill_prefix(partition_id: u64) -> Vec<u8> {
+pub fn backfill_prefix(partition_id: PartitionId) -> Vec<u8> {
     let mut key = vec![BACKFILL];
-    key.extend_from_slice(&partition_id.to_be_bytes());
+    key.extend_from_slice(&partition_id.0.to_be_bytes());
     key
 }
 
 /// Key of a partition's backfill row for one index.
-pub fn backfill_key(partition_id: u64, index: u64) -> Bytes {
+pub fn backfill_key(partition_id: PartitionId, index: StorageId) -> Bytes {
     let mut key = backfill_prefix(partition_id);
-    key.extend_from_slice(&index.to_be_bytes());
+    key.extend_from_slice(&index.0.to_be_bytes());
     Bytes::from(key)
 }
 
@@ -214,13 +218,13 @@ pub fn partition_state(
     state: &dyn EngineSnapshot,
     partition: &PartitionRow,
 ) -> Result<Option<PartitionStateRow>, EngineError> {
-    partition_state_in(state, GroupId(partition.group_id), partition.partition_id)
+    partition_state_in(state, partition.group_id, partition.partition_id)
 }
 
 pub(super) fn partition_state_in(
     state: &dyn EngineSnapshot,
     group: GroupId,
-    partition_id: u64,
+    partition_id: PartitionId,
 ) -> Result<Option<PartitionStateRow>, EngineError> {
     let key = partition_key(PARTITION_STATE, group, partition_id);
     state
@@ -232,14 +236,14 @@ pub(super) fn partition_state_in(
 
 /// Prefixes of a partition's stream records, shard marks and trimmed position, in the changes keyspace.
 #[must_use]
-pub fn stream_prefixes(partition_id: u64) -> [Vec<u8>; 3] {
-    [stream_prefix(partition_id), shard_mark_prefix(partition_id), trimmed_key(partition_id)]
+pub fn stream_prefixes(partition_id: PartitionId) -> [Vec<u8>; 3] {
+    [stream_prefix(partition_id.0), shard_mark_prefix(partition_id.0), trimmed_key(partition_id.0)]
 }
 
 /// Prefixes of what waits for readers of a partition's changes, in the changes keyspace, except for streams.
 #[must_use]
-pub fn waiting_prefixes(partition_id: u64) -> [Vec<u8>; 3] {
-    [outbox_prefix(partition_id), change_prefix(partition_id), reader_prefix(partition_id)]
+pub fn waiting_prefixes(partition_id: PartitionId) -> [Vec<u8>; 3] {
+    [outbox_prefix(partition_id.0), change_prefix(partition_id.0), reader_prefix(partition_id.0)]
 }
 
 /// All partitions that `group` knows, retired ones included, with their ids.
@@ -249,7 +253,7 @@ pub fn waiting_prefixes(partition_id: u64) -> [Vec<u8>; 3] {
 pub fn partitions_of(
     state: &dyn EngineSnapshot,
     group: GroupId,
-) -> Result<Vec<(u64, PartitionStateRow)>, EngineError> {
+) -> Result<Vec<(PartitionId, PartitionStateRow)>, EngineError> {
     rows_of(state, PARTITION_STATE, group)?
         .into_iter()
         .map(|(id, value)| match PartitionStateRow::decode(&value) {
@@ -266,7 +270,7 @@ pub fn partitions_of(
 pub fn open_partition(
     engine: &dyn Engine,
     group: GroupId,
-    partition_id: u64,
+    partition_id: PartitionId,
 ) -> Result<Option<PartitionRow>, EngineError> {
     let key = |kind| partition_key(kind, group, partition_id);
     if engine.get(Keyspace::System, &key(RETIRED))?.is_some() {
@@ -277,14 +281,17 @@ pub fn open_partition(
     };
     let row =
         PartitionStateRow::decode(&row).map_err(|problem| EngineError::Io(Box::new(problem)))?;
-    Ok(Some(row.partition(group.0, partition_id)))
+    Ok(Some(row.partition(group, partition_id)))
 }
 
 /// Ids of the partitions that `group` has retired.
 ///
 /// # Errors
 /// The engine's.
-pub fn retired_of(state: &dyn EngineSnapshot, group: GroupId) -> Result<Vec<u64>, EngineError> {
+pub fn retired_of(
+    state: &dyn EngineSnapshot,
+    group: GroupId,
+) -> Result<Vec<PartitionId>, EngineError> {
     Ok(rows_of(state, RETIRED, group)?.into_iter().map(|(id, _)| id).collect())
 }
 
@@ -297,7 +304,7 @@ pub fn item_ranges(
     state: &dyn EngineSnapshot,
     group: GroupId,
 ) -> Result<Vec<(StorageId, KeyRange)>, EngineError> {
-    let retired: BTreeSet<u64> = retired_of(state, group)?.into_iter().collect();
+    let retired: BTreeSet<PartitionId> = retired_of(state, group)?.into_iter().collect();
     let mut stages = stages_of(state, group)?;
     let mut ranges = Vec::new();
     for (id, row) in partitions_of(state, group)? {
@@ -307,9 +314,9 @@ pub fn item_ranges(
             continue;
         }
         let cuts = stage.map(|row| row.cuts).unwrap_or_default();
-        let partition = PartitionRow { cuts, ..row.partition(group.0, id) };
+        let partition = PartitionRow { cuts, ..row.partition(group, id) };
         for storage_id in std::iter::once(row.storage_id).chain(row.local_indexes) {
-            let prefix = StorageId(storage_id).in_epoch(row.epoch);
+            let prefix = storage_id.in_epoch(row.epoch.0);
             ranges.push((prefix, partition.range(prefix)));
         }
     }
@@ -320,12 +327,15 @@ pub(super) fn rows_of(
     state: &dyn EngineSnapshot,
     kind: u8,
     group: GroupId,
-) -> Result<Vec<(u64, Bytes)>, EngineError> {
+) -> Result<Vec<(PartitionId, Bytes)>, EngineError> {
     rows_under(state, &group_prefix(kind, group))
 }
 
 /// Rows whose keys are a prefix and an id.
-fn rows_under(state: &dyn EngineSnapshot, prefix: &[u8]) -> Result<Vec<(u64, Bytes)>, EngineError> {
+fn rows_under(
+    state: &dyn EngineSnapshot,
+    prefix: &[u8],
+) -> Result<Vec<(PartitionId, Bytes)>, EngineError> {
     let end = after_prefix(prefix.to_vec());
     let rows = state.scan(
         Keyspace::System,
@@ -336,7 +346,7 @@ fn rows_under(state: &dyn EngineSnapshot, prefix: &[u8]) -> Result<Vec<(u64, Byt
     rows.map(|entry| {
         let (key, value): (Bytes, Bytes) = entry?;
         let id = key.get(prefix.len()..).unwrap_or_default();
-        Ok((id.iter().fold(0, |acc, &b| acc << 8 | u64::from(b)), value))
+        Ok((PartitionId(id.iter().fold(0, |acc, &b| acc << 8 | u64::from(b))), value))
     })
     .collect()
 }
@@ -399,8 +409,8 @@ mod tests {
             let bytes = [write.key, write.value.unwrap_or_default()].concat();
             crate::frozen::hold_bytes(1, "mark", name, &bytes);
         };
-        hold("deletion", deletion_mark(3, b"key", Hlc(7)));
+        hold("deletion", deletion_mark(PartitionId(3), b"key", Hlc(7)));
         let position = ChangePosition { epoch: 1, log_index: 2, number: 3 };
-        hold("delivery", delivery_mark(3, 4, position));
+        hold("delivery", delivery_mark(PartitionId(3), PartitionId(4), position));
     }
 }

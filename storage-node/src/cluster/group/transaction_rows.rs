@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::message::Route;
 use crate::cluster::message::transactions::{Attempt, Charge};
 use crate::engine::{Direction, EngineError, EngineSnapshot, Keyspace};
-use crate::replication::{EngineWrite, GroupId};
+use crate::replication::{EngineWrite, GroupId, PartitionId, RequestId};
 use crate::table::keys::after_prefix;
 use crate::types::Hlc;
 
@@ -32,7 +32,7 @@ const ROW_VERSION: u8 = 1;
 pub struct LockRow {
     pub attempt: Attempt,
     /// The group that decides.
-    pub coordinator: u32,
+    pub coordinator: GroupId,
     /// Stamp of the lock.
     pub hlc: u64,
     /// The table's name, for the catalog.
@@ -59,13 +59,13 @@ pub struct RecordRow {
     /// The attempt that succeeded.
     pub attempt: Attempt,
     /// The router's request. Its repetitions get the first answer, and other requests with the same token that of a replay.
-    pub request_id: u128,
+    pub request_id: RequestId,
     /// Hash of the parameters.
     pub fingerprint: u128,
     /// Stamp of all changes.
     pub hlc: u64,
     /// The groups that held locks.
-    pub participants: Vec<u32>,
+    pub participants: Vec<GroupId>,
     /// For each action.
     pub charges: Vec<Charge>,
     /// Until when repeated requests find it, milliseconds since 1970.
@@ -73,21 +73,25 @@ pub struct RecordRow {
 }
 
 /// Prefix of a partition's locks.
-pub fn lock_prefix(partition_id: u64) -> Vec<u8> {
+pub fn lock_prefix(partition_id: PartitionId) -> Vec<u8> {
     let mut key = vec![LOCK];
-    key.extend_from_slice(&partition_id.to_be_bytes());
+    key.extend_from_slice(&partition_id.0.to_be_bytes());
     key
 }
 
 /// Key of the lock of an item.
-pub fn lock_key(partition_id: u64, item_key: &[u8]) -> Bytes {
+pub fn lock_key(partition_id: PartitionId, item_key: &[u8]) -> Bytes {
     let mut key = lock_prefix(partition_id);
     key.extend_from_slice(item_key);
     Bytes::from(key)
 }
 
 /// Locks an item, or frees it without a row.
-pub fn lock_write(partition_id: u64, item_key: &[u8], row: Option<&LockRow>) -> EngineWrite {
+pub fn lock_write(
+    partition_id: PartitionId,
+    item_key: &[u8],
+    row: Option<&LockRow>,
+) -> EngineWrite {
     system(lock_key(partition_id, item_key), row.map(encode))
 }
 
@@ -175,7 +179,7 @@ pub fn due_records(
 /// The engine's, or a row that cannot be read.
 pub fn locks_of(
     state: &dyn EngineSnapshot,
-    partition_id: u64,
+    partition_id: PartitionId,
 ) -> Result<Vec<(Bytes, LockRow)>, EngineError> {
     let prefix = lock_prefix(partition_id);
     let end = after_prefix(prefix.clone());
@@ -242,6 +246,8 @@ pub fn commit_hlc(prepared: impl Iterator<Item = u64>, coordinator: Hlc) -> Hlc 
 mod tests {
     use super::*;
     use crate::engine::{Engine as _, MemoryEngine, WriteBatch};
+    use crate::replication::Epoch;
+    use crate::table::keys::StorageId;
 
     fn attempt(record: u128) -> Attempt {
         Attempt { record, term: 3, number: 9 }
@@ -263,17 +269,28 @@ mod tests {
         let engine = MemoryEngine::new();
         let row = LockRow {
             attempt: attempt(1),
-            coordinator: 2,
+            coordinator: GroupId(2),
             hlc: 7,
             table: "T".to_owned(),
-            route: Route { storage_id: 1, partition_id: 5, group_id: 1, epoch: 1 },
+            route: Route {
+                storage_id: StorageId(1),
+                partition_id: PartitionId(5),
+                group_id: GroupId(1),
+                epoch: Epoch(1),
+            },
             change: LockedChange::Remove,
         };
-        write(&engine, [lock_write(5, b"b", Some(&row)), lock_write(6, b"c", Some(&row))]);
-        let held = locks_of(&*engine.snapshot(), 5).unwrap();
+        write(
+            &engine,
+            [
+                lock_write(PartitionId(5), b"b", Some(&row)),
+                lock_write(PartitionId(6), b"c", Some(&row)),
+            ],
+        );
+        let held = locks_of(&*engine.snapshot(), PartitionId(5)).unwrap();
         assert_eq!(held, [(Bytes::from_static(b"b"), row)]);
-        write(&engine, [lock_write(5, b"b", None)]);
-        assert_eq!(locks_of(&*engine.snapshot(), 5).unwrap(), []);
+        write(&engine, [lock_write(PartitionId(5), b"b", None)]);
+        assert_eq!(locks_of(&*engine.snapshot(), PartitionId(5)).unwrap(), []);
     }
 
     #[test]
@@ -281,10 +298,10 @@ mod tests {
         let engine = MemoryEngine::new();
         let row = |record, expires_millis| RecordRow {
             attempt: attempt(record),
-            request_id: 1,
+            request_id: RequestId(1),
             fingerprint: 2,
             hlc: 3,
-            participants: vec![1],
+            participants: vec![GroupId(1)],
             charges: vec![Charge::default()],
             expires_millis,
         };

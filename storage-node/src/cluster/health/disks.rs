@@ -28,7 +28,7 @@ impl Health {
             let others: Vec<NodeId> = self.cluster.other_nodes().collect();
             let asked = others.iter().map(|node| async {
                 let disk = self.cluster.report_of(*node).await?.node.disk?;
-                disk.is_short.then_some((node.0, disk))
+                disk.is_short.then_some((*node, disk))
             });
             self.cluster.disks.set_short(join_all(asked).await.into_iter().flatten().collect());
             tokio::select! {

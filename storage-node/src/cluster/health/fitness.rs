@@ -59,7 +59,7 @@ impl Health {
     async fn observe_round(&self, began: Instant) -> Round {
         let asked = self.fellow_voters();
         let answers = asked.iter().map(|node| async move {
-            Some((*node, self.cluster.report_within(NodeId(*node), ROUND).await?.vitals))
+            Some((*node, self.cluster.report_within(*node, ROUND).await?.vitals))
         });
         let answers = join_all(answers).await.into_iter().flatten().collect();
         let sync = self.cluster.replication.sync_times().take_mean();
@@ -89,8 +89,8 @@ impl Health {
     }
 
     /// The other voters of this node's groups. Their number does not grow with the cluster.
-    fn fellow_voters(&self) -> BTreeSet<u64> {
-        let me = self.cluster.node_id().0;
+    fn fellow_voters(&self) -> BTreeSet<NodeId> {
+        let me = self.cluster.node_id();
         let groups = self.cluster.voters_of_groups().into_iter().map(|(_, voters)| voters);
         groups.filter(|voters| voters.contains(&me)).flatten().filter(|node| *node != me).collect()
     }
@@ -102,7 +102,7 @@ impl Health {
 
     /// Whether another node has just answered that it is fit to lead.
     pub(in crate::cluster) fn is_fit(&self, node: NodeId) -> bool {
-        self.fitness.lock().is_fit(node.0)
+        self.fitness.lock().is_fit(node)
     }
 
     pub(in crate::cluster) fn vitals(&self) -> Vitals {

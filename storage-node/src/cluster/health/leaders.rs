@@ -55,11 +55,10 @@ impl Health {
             }
             let state = self.cluster.catalog.current();
             for (id, local) in &*self.cluster.groups.all() {
-                let preferred = state.groups.get(&id.0).and_then(|row| row.voters.first());
+                let preferred = state.groups.get(id).and_then(|row| row.voters.first());
                 let leader = local.replica.leader();
                 let elsewhere = leader.filter(|leader| {
-                    *leader != self.cluster.node_id()
-                        && preferred == Some(&self.cluster.node_id().0)
+                    *leader != self.cluster.node_id() && preferred == Some(&self.cluster.node_id())
                 });
                 let may_lead = !self.is_draining()
                     && self.cluster.clocks.may_lead()
@@ -73,7 +72,7 @@ impl Health {
                     continue;
                 }
                 led_elsewhere_since.remove(id);
-                let ask = DataRequest::YieldLeader { group: id.0, to: self.cluster.node_id().0 };
+                let ask = DataRequest::YieldLeader { group: *id, to: self.cluster.node_id() };
                 let deadline = Instant::now() + HANDOVER_TIMEOUT;
                 if let Err(refusal) = self.cluster.call(leader, &ask, deadline).await {
                     tracing::debug!(?refusal, group = id.0, "leadership not handed over");

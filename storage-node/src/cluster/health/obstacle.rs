@@ -66,9 +66,9 @@ impl Health {
             has_failed: local.replica.has_failed(),
         });
         let is_here = |group: GroupId| {
-            let row = state.groups.get(&group.0);
+            let row = state.groups.get(&group);
             !state.has_ended(group)
-                && row.is_none_or(|row| row.voters.contains(&self.cluster.node_id().0))
+                && row.is_none_or(|row| row.voters.contains(&self.cluster.node_id()))
         };
         let groups: Vec<Standing> =
             groups.filter(|group| counts(group, is_here(group.group))).collect();

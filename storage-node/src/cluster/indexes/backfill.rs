@@ -23,7 +23,7 @@ use crate::cluster::group::leader::{Entry, Leader, Unconfirmed};
 use crate::cluster::group::state::backfill_key;
 use crate::cluster::message::{BackfillMessage, BackfillProgress, Refusal};
 use crate::engine::{Direction, Keyspace};
-use crate::replication::{EngineWrite, GroupId};
+use crate::replication::{EngineWrite, Epoch};
 use crate::table::keys::StorageId;
 use crate::table::{IndexDefinition, changes};
 
@@ -45,7 +45,7 @@ enum BackfillRow {
     /// The records of all items are in the outbox, at or before this position.
     Carried {
         /// The partition's epoch.
-        epoch: u64,
+        epoch: Epoch,
         /// Log index of the partition's group.
         log_index: u64,
     },
@@ -82,8 +82,8 @@ impl Indexes {
             self.cluster.resolve_route(&message.table, message.route, deadline).await?;
         let table = self.table_with_index(table, message.index, deadline).await?;
         let mut indexes = table.global_indexes.iter();
-        let index = indexes.find(|index| index.storage_id.0 == message.index);
-        let local = self.cluster.local_group(GroupId(partition.group_id))?;
+        let index = indexes.find(|index| index.storage_id == message.index);
+        let local = self.cluster.local_group(partition.group_id)?;
         let leader = local.lead()?;
         leader.check(&partition)?;
         let step = Step {
@@ -109,7 +109,11 @@ impl Indexes {
 
     /// The part of a table's hashes that lies in `partition` and that the backfill of `index` has passed. Hashes spread items
     /// evenly, so the parts of all partitions add up to the progress of the index.
-    pub(in crate::cluster) fn backfilled_part(&self, partition: &PartitionRow, index: u64) -> f64 {
+    pub(in crate::cluster) fn backfilled_part(
+        &self,
+        partition: &PartitionRow,
+        index: StorageId,
+    ) -> f64 {
         let stored =
             self.cluster.engine.get(Keyspace::System, &backfill_key(partition.partition_id, index));
         let row = stored.ok().flatten().and_then(|bytes| BackfillRow::decode(&bytes).ok());
@@ -120,10 +124,10 @@ impl Indexes {
     async fn table_with_index(
         &self,
         table: Arc<Table>,
-        index: u64,
+        index: StorageId,
         deadline: Instant,
     ) -> Result<Arc<Table>, Refusal> {
-        if table.global_index_row(StorageId(index)).is_some() {
+        if table.global_index_row(index).is_some() {
             return Ok(table);
         }
         self.cluster.catch_up(deadline).await?;
@@ -146,7 +150,7 @@ struct Step<'a> {
 
 impl Step<'_> {
     fn key(&self) -> Bytes {
-        backfill_key(self.partition.partition_id, self.index.storage_id.0)
+        backfill_key(self.partition.partition_id, self.index.storage_id)
     }
 
     fn row(&self) -> Result<Option<BackfillRow>, Refusal> {
@@ -155,10 +159,10 @@ impl Step<'_> {
     }
 
     /// Whether every record at or before a position was delivered.
-    fn is_delivered(&self, epoch: u64, log_index: u64) -> Result<bool, Refusal> {
+    fn is_delivered(&self, epoch: Epoch, log_index: u64) -> Result<bool, Refusal> {
         let backlog = &self.leader.local.backlog;
         let oldest = backlog.oldest(&*self.indexes.cluster.engine, self.partition.partition_id)?;
-        Ok(oldest.is_none_or(|oldest| (oldest.epoch, oldest.log_index) > (epoch, log_index)))
+        Ok(oldest.is_none_or(|oldest| (oldest.epoch, oldest.log_index) > (epoch.0, log_index)))
     }
 
     /// Appends records of the next items to the outbox.
@@ -185,7 +189,7 @@ impl Step<'_> {
             let Some(stored) = self.indexes.items.stored(key)? else { continue };
             let item = stored.item()?;
             let (id, epoch) = (self.partition.partition_id, self.partition.epoch);
-            appends.extend(changes::backfill(id, epoch, self.index, &item, stored.hlc));
+            appends.extend(changes::backfill(id.0, epoch.0, self.index, &item, stored.hlc));
         }
         let next = match keys.last() {
             Some(last) => BackfillRow::Running { after: last.clone() },
@@ -259,6 +263,8 @@ impl Step<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::replication::GroupId;
+    use crate::replication::PartitionId;
     use crate::table::keys::hash_prefix;
 
     #[test]
@@ -270,16 +276,16 @@ mod tests {
     fn progress_is_the_part_of_all_hashes_before_the_cursor() {
         let (first_hash, last_hash) = (1 << 63, u64::MAX);
         let half = PartitionRow {
-            partition_id: 1,
+            partition_id: PartitionId(1),
             first_hash,
             last_hash,
-            group_id: 1,
-            epoch: 1,
+            group_id: GroupId(1),
+            epoch: Epoch(1),
             cuts: Default::default(),
         };
         let percent = |row: BackfillRow| (row.part_passed(&half) * 100.0).round();
         let at = |hash| BackfillRow::Running { after: hash_prefix(StorageId(7), hash).into() };
-        let done = BackfillRow::Carried { epoch: 1, log_index: 9 };
+        let done = BackfillRow::Carried { epoch: Epoch(1), log_index: 9 };
         assert_eq!([at(first_hash), at(3 << 62), done].map(percent), [0.0, 25.0, 50.0]);
     }
 }

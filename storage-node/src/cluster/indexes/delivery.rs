@@ -19,16 +19,21 @@ use crate::cluster::group::leader::{Entry, Unconfirmed};
 use crate::cluster::group::state::{delivery_mark, delivery_mark_key, read_delivery_mark};
 use crate::cluster::message::{Parcel, ParcelChange, Refusal};
 use crate::engine::Keyspace;
-use crate::replication::{EngineWrite, GroupId};
+use crate::replication::{EngineWrite, PartitionId};
 use crate::table::change_log::ChangePosition;
 use crate::table::keys::StorageId;
 
 impl Parcel {
     /// An empty parcel from `source` to `partition` of the index.
-    pub(super) fn new(table: &str, index: u64, partition: &PartitionRow, source: u64) -> Self {
+    pub(super) fn new(
+        table: &str,
+        index: StorageId,
+        partition: &PartitionRow,
+        source: PartitionId,
+    ) -> Self {
         Self {
             table: table.to_owned(),
-            route: route_to(StorageId(index), partition),
+            route: route_to(index, partition),
             source,
             deadline_millis: 0,
             changes: Vec::new(),
@@ -79,7 +84,7 @@ impl Indexes {
         let deadline = deadline_in(parcel.deadline_millis);
         let (_, partition) =
             self.cluster.resolve_route(&parcel.table, parcel.route, deadline).await?;
-        let local = self.cluster.local_group(GroupId(partition.group_id))?;
+        let local = self.cluster.local_group(partition.group_id)?;
         let mark_key = delivery_mark_key(partition.partition_id, parcel.source);
         let latch = local.latch(&mark_key, deadline).await?;
         let leader = local.lead()?;
@@ -108,6 +113,8 @@ impl Indexes {
 mod tests {
     use super::*;
     use crate::cluster::message::Route;
+    use crate::replication::Epoch;
+    use crate::replication::GroupId;
 
     fn at(log_index: u64) -> ChangePosition {
         ChangePosition { epoch: 1, log_index, number: 0 }
@@ -117,11 +124,16 @@ mod tests {
     type Given = (u64, Option<&'static str>, Option<(&'static str, &'static str)>);
 
     fn parcel(changes: &[Given]) -> Parcel {
-        let route = Route { storage_id: 9, partition_id: 1, group_id: 1, epoch: 1 };
+        let route = Route {
+            storage_id: StorageId(9),
+            partition_id: PartitionId(1),
+            group_id: GroupId(1),
+            epoch: Epoch(1),
+        };
         Parcel {
             table: "t".to_owned(),
             route,
-            source: 2,
+            source: PartitionId(2),
             deadline_millis: 0,
             changes: changes
                 .iter()

@@ -12,9 +12,7 @@ use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{IndexStatusRow, PartitionRow};
 use crate::cluster::group::LocalGroup;
 use crate::cluster::message::Parcel;
-use crate::replication::GroupId;
 use crate::table::StoredItem;
-use crate::table::keys::StorageId;
 
 impl Indexes {
     /// Waits until the global indexes of `table` have every change that this node acknowledged before the call, but not longer
@@ -28,7 +26,7 @@ impl Indexes {
         }
         let until = Instant::now() + self.index_wait;
         for partition in table.partitions(None) {
-            let Some(local) = self.cluster.groups.get(GroupId(partition.group_id)) else {
+            let Some(local) = self.cluster.groups.get(partition.group_id) else {
                 continue;
             };
             let mut applied = local.replica.applied();
@@ -45,7 +43,7 @@ impl Indexes {
     /// Notes in the metrics how long the entries of a delivered parcel took. Each has the stamp of its write; a removal has none.
     pub(super) fn time_delivery(&self, parcel: &Parcel) {
         let table = self.cluster.catalog.table(&parcel.table).filter(|table| table.is_active());
-        let storage_id = StorageId(parcel.route.storage_id);
+        let storage_id = parcel.route.storage_id;
         let index = table.as_ref().and_then(|table| table.global_index_row(storage_id));
         // While an index or a restored table is filled, the entries are as old as their items.
         let serves = |status| matches!(status, IndexStatusRow::Active | IndexStatusRow::Updating);

@@ -19,7 +19,7 @@ use crate::cluster::core::change::{Change, catalog_write};
 use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::message::{BackfillMessage, Refusal};
 use crate::cluster::tables::removal::dropped_index;
-use crate::replication::{EngineWrite, RequestId};
+use crate::replication::EngineWrite;
 
 /// How often the leader looks for unfinished work if nothing in the catalog changes.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -142,7 +142,7 @@ impl Indexes {
     ) -> Result<Bytes, Refusal> {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         self.cluster
-            .change_catalog(RequestId(self.cluster.request_id()), deadline, |state, _| {
+            .change_catalog(self.cluster.request_id(), deadline, |state, _| {
                 let Some((mut row, at)) = find(state, table, index) else {
                     return Ok(Change::default());
                 };

@@ -28,11 +28,11 @@ use crate::cluster::group::leader::Leader;
 use crate::cluster::group::state::{open_partition, partitions_of};
 use crate::cluster::message::{Parcel, Refusal};
 use crate::engine::{Direction, Engine, EngineError, Keyspace};
-use crate::replication::{EngineWrite, GroupId};
+use crate::replication::{EngineWrite, GroupId, PartitionId};
 use crate::table::change_log::{
     ChangePosition, OutboxRecord, key_at, outbox_partition, outbox_prefix, position_of,
 };
-use crate::table::keys::{after_prefix, position_of_key};
+use crate::table::keys::{StorageId, after_prefix, position_of_key};
 
 #[cfg(test)]
 mod backlog_tests;
@@ -59,19 +59,19 @@ struct Batch {
 #[derive(Default)]
 struct Due {
     /// With the earliest time to do so.
-    partitions: BTreeMap<u64, Instant>,
+    partitions: BTreeMap<PartitionId, Instant>,
     /// Partitions that the pump is working on.
-    running: BTreeSet<u64>,
+    running: BTreeSet<PartitionId>,
 }
 
 impl Due {
-    fn add(&mut self, partition: u64, when: Instant) {
+    fn add(&mut self, partition: PartitionId, when: Instant) {
         let due = self.partitions.entry(partition).or_insert(when);
         *due = when.min(*due);
     }
 
     /// The next partition to work on.
-    fn next(&mut self, now: Instant) -> Option<u64> {
+    fn next(&mut self, now: Instant) -> Option<PartitionId> {
         let (partition, _) = self
             .partitions
             .iter()
@@ -165,15 +165,15 @@ impl Indexes {
                 Some((partition, ended)) = running.next() => {
                     due.running.remove(&partition);
                     if let Err(refusal) = ended {
-                        tracing::debug!(partition, ?refusal, "changes wait for their index");
+                        tracing::debug!(partition = partition.0, ?refusal, "changes wait for their index");
                         due.add(partition, Instant::now() + RETRY_AFTER);
                     }
                 }
                 () = local.replica.appended() => {
                     for (prefix, records) in local.replica.take_appended() {
                         if let Some(partition) = outbox_partition(&prefix) {
-                            local.backlog.add(partition, records);
-                            due.add(partition, Instant::now());
+                            local.backlog.add(PartitionId(partition), records);
+                            due.add(PartitionId(partition), Instant::now());
                         }
                     }
                 }
@@ -185,7 +185,7 @@ impl Indexes {
 
     /// Delivers and removes the records of one partition in batches, until none is left. One batch is removed while the next
     /// is delivered.
-    async fn empty_outbox(&self, leader: &Leader, partition: u64) -> Result<(), Refusal> {
+    async fn empty_outbox(&self, leader: &Leader, partition: PartitionId) -> Result<(), Refusal> {
         let local = &*leader.local;
         // Ask the applied state and not the guard, which learns of a partition's first write later than this pump.
         let Some(row) = open_partition(&*self.cluster.engine, local.replica.id(), partition)?
@@ -221,10 +221,10 @@ impl Indexes {
     fn read_outbox(
         &self,
         local: &LocalGroup,
-        partition: u64,
+        partition: PartitionId,
         after: Option<ChangePosition>,
     ) -> Result<Batch, EngineError> {
-        let prefix = outbox_prefix(partition);
+        let prefix = outbox_prefix(partition.0);
         let end = after_prefix(prefix.clone());
         let lower = match after {
             Some(position) => Bound::Excluded(key_at(prefix, position)),
@@ -265,7 +265,7 @@ impl Indexes {
             .iter()
             .map(|(position, _)| EngineWrite {
                 keyspace: Keyspace::Changes,
-                key: Bytes::from(key_at(outbox_prefix(row.partition_id), *position)),
+                key: Bytes::from(key_at(outbox_prefix(row.partition_id.0), *position)),
                 value: None,
             })
             .collect();
@@ -283,7 +283,7 @@ impl Indexes {
     /// Sends records to the partitions of their indexes, which have them when this returns.
     async fn deliver(
         &self,
-        partition: u64,
+        partition: PartitionId,
         records: &[(ChangePosition, OutboxRecord)],
     ) -> Result<(), Refusal> {
         if records.is_empty() {
@@ -300,20 +300,21 @@ impl Indexes {
     /// One parcel for each index partition that the records concern. Records of an index that is gone are left out.
     async fn parcels(
         &self,
-        source: u64,
+        source: PartitionId,
         records: &[(ChangePosition, OutboxRecord)],
         deadline: Instant,
     ) -> Result<Vec<Parcel>, Refusal> {
-        let mut by_index: BTreeMap<u64, Vec<&(ChangePosition, OutboxRecord)>> = BTreeMap::new();
+        let mut by_index: BTreeMap<StorageId, Vec<&(ChangePosition, OutboxRecord)>> =
+            BTreeMap::new();
         for record in records {
-            by_index.entry(record.1.index).or_default().push(record);
+            by_index.entry(StorageId(record.1.index)).or_default().push(record);
         }
         let mut parcels = Vec::new();
         for (index, records) in by_index {
             let Some((table, row)) = self.index_anywhere(index, deadline).await? else {
                 continue;
             };
-            let mut of_index: BTreeMap<u64, Parcel> = BTreeMap::new();
+            let mut of_index: BTreeMap<PartitionId, Parcel> = BTreeMap::new();
             for (position, record) in records {
                 for (partition, change) in record_by_partition(&row.partitions, record)? {
                     of_index
@@ -330,7 +331,7 @@ impl Indexes {
     /// An index by its storage id, with its table. `None` if the newest catalog does not have it or is deleting it.
     async fn index_anywhere(
         &self,
-        index: u64,
+        index: StorageId,
         deadline: Instant,
     ) -> Result<Option<(String, GlobalIndexRow)>, Refusal> {
         if let Some(found) = self.cluster.catalog.global_index(index) {
@@ -345,7 +346,7 @@ impl Indexes {
 fn waiting_outboxes(
     engine: &dyn Engine,
     group: GroupId,
-) -> Result<BTreeMap<u64, u64>, EngineError> {
+) -> Result<BTreeMap<PartitionId, u64>, EngineError> {
     let state = engine.snapshot();
     let mut waiting = BTreeMap::new();
     for (partition, row) in partitions_of(&*state, group)? {
@@ -353,7 +354,7 @@ fn waiting_outboxes(
             // A partition of an index. Nothing reads its changes.
             continue;
         }
-        let prefix = outbox_prefix(partition);
+        let prefix = outbox_prefix(partition.0);
         let end = after_prefix(prefix.clone());
         let count = state
             .scan(
@@ -397,22 +398,23 @@ fn record_by_partition<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::replication::Epoch;
 
     #[test]
     fn a_partition_is_looked_at_by_one_at_a_time_and_again_when_told_meanwhile() {
         let now = Instant::now();
         let later = now + RETRY_AFTER;
         let mut due = Due::default();
-        due.add(1, now);
-        due.add(2, later);
-        assert_eq!(due.next(now), Some(1));
+        due.add(PartitionId(1), now);
+        due.add(PartitionId(2), later);
+        assert_eq!(due.next(now), Some(PartitionId(1)));
         assert_eq!(due.next(now), None);
-        due.add(1, now);
+        due.add(PartitionId(1), now);
         assert_eq!(due.next(now), None);
         assert_eq!(due.next_at(), Some(later));
-        due.running.remove(&1);
-        assert_eq!(due.next(now), Some(1));
-        assert_eq!(due.next(later), Some(2));
+        due.running.remove(&PartitionId(1));
+        assert_eq!(due.next(now), Some(PartitionId(1)));
+        assert_eq!(due.next(later), Some(PartitionId(2)));
         assert_eq!(due.next(later), None);
     }
 
@@ -423,10 +425,11 @@ mod tests {
             partition_id,
             first_hash,
             last_hash,
-            group_id: 1,
-            epoch: 1,
+            group_id: GroupId(1),
+            epoch: Epoch(1),
         };
-        let partitions = [partition(1, 0, 99), partition(2, 100, u64::MAX)];
+        let partitions =
+            [partition(PartitionId(1), 0, 99), partition(PartitionId(2), 100, u64::MAX)];
         let key = |hash: u64| Bytes::from([9_u64.to_be_bytes(), hash.to_be_bytes()].concat());
         let record = |remove: Option<u64>, put: Option<u64>| OutboxRecord {
             index: 9,
@@ -438,7 +441,7 @@ mod tests {
                 .unwrap()
                 .into_iter()
                 .map(|(partition, (remove, put))| {
-                    (partition.partition_id, remove.is_some(), put.is_some())
+                    (partition.partition_id.0, remove.is_some(), put.is_some())
                 })
                 .collect()
         };

@@ -30,6 +30,7 @@ use crate::cluster::catalog::Table;
 use crate::cluster::catalog::bounds::holders_of;
 use crate::cluster::catalog::rows::PartitionRow;
 use crate::cluster::core::routing::{REQUEST_TIMEOUT, RouteError};
+use crate::replication::PartitionId;
 use crate::table::keys::{KeyRange, beyond, common, hash_range};
 
 /// A page that is late ends only after so many partitions, which is more than a small table has. Many programs read a small table
@@ -287,7 +288,7 @@ impl Items {
     }
 
     /// Whether there is capacity for a page. A global index has its own, and everything else draws on the table's.
-    fn admit_page(&self, source: PageSource<'_>, partition: u64) -> Result<(), ApiError> {
+    fn admit_page(&self, source: PageSource<'_>, partition: PartitionId) -> Result<(), ApiError> {
         match source.global_index() {
             Some(index) => {
                 self.throughput.admit_index(source.table, &index.name, Usage::Read, partition)
@@ -297,7 +298,13 @@ impl Items {
     }
 
     /// Charges a page, with the items that were fetched for it.
-    fn charge_page(&self, source: PageSource<'_>, partition: u64, units: f64, fetched_units: f64) {
+    fn charge_page(
+        &self,
+        source: PageSource<'_>,
+        partition: PartitionId,
+        units: f64,
+        fetched_units: f64,
+    ) {
         let table = source.table;
         match source.global_index() {
             Some(index) => {

@@ -20,7 +20,7 @@ use crate::cluster::group::LocalGroup;
 use crate::cluster::group::stage::check_whole;
 use crate::cluster::message::{DataAnswer, DataRequest, ReadMessage, Refusal};
 use crate::engine::Keyspace;
-use crate::replication::GroupId;
+use crate::replication::{Epoch, GroupId, PartitionId};
 use crate::table::StoredItem;
 use crate::table::keys::epoch_of;
 
@@ -32,7 +32,7 @@ struct RoutedRead<'a> {
     group: GroupId,
     consistent: bool,
     /// Partition and engine key of each item.
-    keys: Vec<(u64, Bytes)>,
+    keys: Vec<(PartitionId, Bytes)>,
 }
 
 impl Items {
@@ -57,7 +57,7 @@ impl Items {
     fn charge_read(
         &self,
         table: &Table,
-        partition: u64,
+        partition: PartitionId,
         item: Option<&StoredItem>,
         consistent: bool,
     ) {
@@ -77,7 +77,7 @@ impl Items {
         loop {
             let partition = table.partition_for(key)?;
             let engine_key = table.stored_key(partition, key);
-            if !consistent && let Some(local) = self.readable(GroupId(partition.group_id)) {
+            if !consistent && let Some(local) = self.readable(partition.group_id) {
                 match self.read_key(&local, partition.partition_id, &engine_key) {
                     // A snapshot may have begun to replace the group's data meanwhile.
                     Ok(bytes) if local.replica.is_readable() => return open(bytes),
@@ -89,7 +89,7 @@ impl Items {
             }
             let routed = RoutedRead {
                 items: self,
-                group: GroupId(partition.group_id),
+                group: partition.group_id,
                 consistent,
                 keys: vec![(partition.partition_id, engine_key.into())],
             };
@@ -105,7 +105,7 @@ impl Items {
     fn read_key(
         &self,
         local: &LocalGroup,
-        partition: u64,
+        partition: PartitionId,
         key: &[u8],
     ) -> Result<Option<Bytes>, Refusal> {
         self.throughput.traffic.read(partition, key);
@@ -114,7 +114,7 @@ impl Items {
         }
         // The partition may be on its way to this replica, or from it.
         let state = self.cluster.engine.snapshot();
-        check_whole(&*state, local.replica.id(), partition, epoch_of(key))?;
+        check_whole(&*state, local.replica.id(), partition, Epoch(epoch_of(key)))?;
         Ok(state.get(Keyspace::Items, key)?)
     }
 
@@ -173,7 +173,7 @@ impl Items {
         let mut groups: Vec<(RoutedRead<'_>, Vec<usize>)> = Vec::new();
         for (at, key) in keys.iter().enumerate() {
             let partition = table.partition_for(key)?;
-            let group = GroupId(partition.group_id);
+            let group = partition.group_id;
             let key = (partition.partition_id, table.stored_key(partition, key).into());
             match groups.iter_mut().find(|(read, _)| read.group == group) {
                 Some((read, places)) => {
@@ -205,7 +205,7 @@ impl Items {
         &self,
         group: GroupId,
         consistent: bool,
-        keys: &[(u64, Bytes)],
+        keys: &[(PartitionId, Bytes)],
         deadline: Instant,
     ) -> Result<Vec<Option<Bytes>>, Refusal> {
         let local = self.cluster.local_group(group)?;
@@ -234,7 +234,7 @@ impl Items {
         message: ReadMessage,
     ) -> Result<Vec<Option<Bytes>>, Refusal> {
         let deadline = deadline_in(message.deadline_millis);
-        let group = GroupId(message.group_id);
+        let group = message.group_id;
         self.read_here(group, message.consistent, &message.keys, deadline).await
     }
 }
@@ -256,7 +256,7 @@ impl Routed for RoutedRead<'_> {
 
     fn request(&self, deadline_millis: u32) -> DataRequest {
         DataRequest::Read(ReadMessage {
-            group_id: self.group.0,
+            group_id: self.group,
             consistent: self.consistent,
             deadline_millis,
             keys: self.keys.clone(),

@@ -87,7 +87,7 @@ impl Items {
         write: &ItemWrite,
         deadline: Instant,
     ) -> Result<WriteOutcome, ApiError> {
-        let request_id = RequestId(self.cluster.request_id());
+        let request_id = self.cluster.request_id();
         let mut table = Arc::clone(&write.table);
         loop {
             let partition = table.partition_for(&write.key)?.clone();
@@ -125,7 +125,7 @@ impl Items {
             table: &table,
             partition: &partition,
             key: Bytes::from(table.stored_key(&partition, &key)),
-            request_id: RequestId(message.request_id),
+            request_id: message.request_id,
             operation: &operation,
         };
         self.write_as_leader(write, deadline).await
@@ -138,9 +138,9 @@ impl Items {
         message: &WriteMessage,
         deadline: Instant,
     ) -> Result<WriteOutcome, Refusal> {
-        let local = self.cluster.local_group(GroupId(message.route.group_id))?;
+        let local = self.cluster.local_group(message.route.group_id)?;
         local.replica.read_index(deadline).await?;
-        local.lead()?.repeated(RequestId(message.request_id))?.ok_or(Refusal::StaleRoute)
+        local.lead()?.repeated(message.request_id)?.ok_or(Refusal::StaleRoute)
     }
 
     async fn write_as_leader(
@@ -149,7 +149,7 @@ impl Items {
         deadline: Instant,
     ) -> Result<WriteOutcome, Refusal> {
         let LedWrite { table, partition, key, request_id, operation } = write;
-        let local = self.cluster.local_group(GroupId(partition.group_id))?;
+        let local = self.cluster.local_group(partition.group_id)?;
         let latch = local.latch(&key, deadline).await?;
         let leader = local.lead()?;
         if let Some(first) = leader.repeated(request_id)? {
@@ -218,7 +218,7 @@ impl Routed for RoutedWrite<'_> {
     type Output = WriteOutcome;
 
     fn group(&self) -> GroupId {
-        GroupId(self.partition.group_id)
+        self.partition.group_id
     }
 
     async fn local(&self, _: &Cluster, deadline: Instant) -> Result<WriteOutcome, Refusal> {
@@ -234,11 +234,7 @@ impl Routed for RoutedWrite<'_> {
 
     fn request(&self, deadline_millis: u32) -> DataRequest {
         let message = to_message(self.write, &self.table, &self.partition);
-        DataRequest::Write(WriteMessage {
-            request_id: self.request_id.0,
-            deadline_millis,
-            ..message
-        })
+        DataRequest::Write(WriteMessage { request_id: self.request_id, deadline_millis, ..message })
     }
 
     fn output(&self, answer: DataAnswer) -> Option<WriteOutcome> {

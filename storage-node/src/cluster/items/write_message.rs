@@ -10,6 +10,7 @@ use super::write::ItemWrite;
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::PartitionRow;
 use crate::cluster::message::{WriteMessage, WriteMessageAction};
+use crate::replication::RequestId;
 use crate::table::codec::{attributes_to_bytes, decode_attributes};
 use crate::table::{WriteAction, WriteOperation};
 
@@ -31,7 +32,7 @@ pub(in crate::cluster) fn to_message(
         },
     };
     WriteMessage {
-        request_id: 0,
+        request_id: RequestId(0),
         table: table.row.name.clone(),
         route: table.route(partition),
         deadline_millis: 0,

@@ -31,7 +31,7 @@ impl Membership {
         let done =
             if let Some(group) = state.surplus_group(self.cluster.identity.founding.groups.len()) {
                 self.begin_ending(&state, group).await
-            } else if let Some(group) = present.find(|group| state.is_vacated(GroupId(**group))) {
+            } else if let Some(group) = present.find(|group| state.is_vacated(**group)) {
                 self.end_group(&state, *group).await
             } else {
                 Ok(())
@@ -41,17 +41,17 @@ impl Membership {
         }
     }
 
-    async fn begin_ending(&self, state: &CatalogState, group_id: u32) -> Result<(), Refusal> {
+    async fn begin_ending(&self, state: &CatalogState, group_id: GroupId) -> Result<(), Refusal> {
         let rows = vec![(ending_key(group_id), Some(EndingRow { group_id }.encode()))];
         if self.change_placement(state, Change::of_rows(rows, Vec::new())).await? {
-            tracing::info!(group = group_id, "the cluster has too many groups, and empties one");
+            tracing::info!(group = group_id.0, "the cluster has too many groups, and empties one");
         }
         Ok(())
     }
 
-    async fn end_group(&self, state: &CatalogState, group: u32) -> Result<(), Refusal> {
+    async fn end_group(&self, state: &CatalogState, group: GroupId) -> Result<(), Refusal> {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let needs_it_no_more = async |asked: u32| {
+        let needs_it_no_more = async |asked: GroupId| {
             let ask = ReshapeAsk::AwaitsCoordinator(group);
             match self.reshape.ask_group(asked, ask, deadline).await? {
                 ReshapeAnswer::Done => Ok(()),
@@ -60,11 +60,11 @@ impl Membership {
         };
         // In this order: a transaction that still runs may take further locks.
         needs_it_no_more(group).await?;
-        let others = state.groups.keys().filter(|id| ![GroupId::META.0, group].contains(id));
+        let others = state.groups.keys().filter(|id| ![GroupId::META, group].contains(id));
         try_join_all(others.map(|other| needs_it_no_more(*other))).await?;
         let rows = vec![(group_key(group), None)];
         if self.change_placement(state, Change::of_rows(rows, Vec::new())).await? {
-            tracing::info!(group, "a group has ended");
+            tracing::info!(group = group.0, "a group has ended");
         }
         Ok(())
     }

@@ -24,7 +24,6 @@ use crate::cluster::catalog::rows::{
 use crate::cluster::core::change::Change;
 use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::message::Refusal;
-use crate::replication::{GroupId, NodeId};
 
 /// Each founder waits so long for the one before it, so that they seldom compete in the first election.
 const STAGGER: Duration = Duration::from_secs(2);
@@ -48,9 +47,9 @@ impl Membership {
         ];
         if self.change_placement(state, Change::of_rows(rows, Vec::new())).await? {
             let names: Vec<String> =
-                group.voters.iter().map(|id| self.cluster.name_of(NodeId(*id))).collect();
+                group.voters.iter().map(|id| self.cluster.name_of(*id)).collect();
             tracing::info!(
-                group = group_id,
+                group = group_id.0,
                 voters = names.join(", "),
                 "the cluster gets another group"
             );
@@ -70,13 +69,13 @@ impl Membership {
             self.change_placement(state, Change::of_rows(rows, Vec::new())).await?;
         } else if forming.founders.iter().any(|founder| !seen.nodes.contains_key(founder))
             // Earlier builds gave partitions to a group that was forming.
-            && !state.has_data_in(GroupId(group_id))
+            && !state.has_data_in(group_id)
         {
             rows.push((group_key(group_id), None));
             rows.push((ending_key(group_id), Some(EndingRow { group_id }.encode())));
             if self.change_placement(state, Change::of_rows(rows, Vec::new())).await? {
                 tracing::info!(
-                    group = group_id,
+                    group = group_id.0,
                     "abandoning a new group: a founding node is unreachable"
                 );
             }
@@ -90,7 +89,7 @@ impl Membership {
         let beginning = async {
             loop {
                 let forming = self.cluster.catalog.current().forming.clone();
-                let me = self.cluster.node_id().0;
+                let me = self.cluster.node_id();
                 let place = forming
                     .as_ref()
                     .and_then(|row| (0..).zip(&row.founders).find(|(_, id)| **id == me));
@@ -99,7 +98,7 @@ impl Membership {
                         sleep(STAGGER * place + STAGGER / 8).await;
                         if let Err(refusal) = self.begin_new_group(row).await {
                             tracing::debug!(
-                                group = row.group_id,
+                                group = row.group_id.0,
                                 ?refusal,
                                 "cannot start a new group; will retry"
                             );
@@ -119,9 +118,8 @@ impl Membership {
         if self.cluster.catalog.current().forming.as_ref() != Some(row) {
             return Ok(());
         }
-        let voters = row.founders.iter().copied().map(NodeId);
-        let begun =
-            self.cluster.replication.initialize_new_group(GroupId(row.group_id), voters).await;
+        let voters = row.founders.iter().copied();
+        let begun = self.cluster.replication.initialize_new_group(row.group_id, voters).await;
         begun.map_err(|_| Refusal::NotExecuted)
     }
 }

@@ -30,7 +30,7 @@ use crate::cluster::core::routing::calls::Members;
 use crate::cluster::core::routing::{REQUEST_TIMEOUT, deadline_in};
 use crate::cluster::faults::{self, Fault};
 use crate::cluster::message::Refusal;
-use crate::replication::{GroupConfig, GroupHandle, GroupId};
+use crate::replication::{GroupConfig, GroupHandle, GroupId, NodeId};
 
 /// Pause before a move is retried that was not possible yet.
 const NOT_YET: Duration = Duration::from_secs(1);
@@ -66,7 +66,7 @@ impl Membership {
             });
             let unbegun = unbegun.map(|group| (*group, Move::Begin));
             for (group, next) in
-                moves(&state, self.cluster.node_id().0, &open, &held).into_iter().chain(unbegun)
+                moves(&state, self.cluster.node_id(), &open, &held).into_iter().chain(unbegun)
             {
                 // Each by itself: removing the data of a large group takes long.
                 if under_way.insert(group) {
@@ -159,7 +159,7 @@ impl Membership {
 
     /// Whether neither the catalog nor the group counts on this node's replica.
     async fn is_left_out(&self, group: GroupId) -> Result<bool, Refusal> {
-        let (deadline, me) = (Instant::now() + REQUEST_TIMEOUT, self.cluster.node_id().0);
+        let (deadline, me) = (Instant::now() + REQUEST_TIMEOUT, self.cluster.node_id());
         let is_wanted = || is_wanted(&self.cluster.catalog.current(), me, group);
         if self.cluster.catalog.current().has_ended(group) {
             return Ok(true);
@@ -179,10 +179,10 @@ impl Membership {
     /// Answers another node's router.
     pub(in crate::cluster) async fn members_for_router(
         &self,
-        group: u32,
+        group: GroupId,
         deadline_millis: u32,
-    ) -> Result<Vec<u64>, Refusal> {
-        self.members_as_leader(GroupId(group), deadline_in(deadline_millis)).await
+    ) -> Result<Vec<NodeId>, Refusal> {
+        self.members_as_leader(group, deadline_in(deadline_millis)).await
     }
 
     /// Names the members of a group, as its leader.
@@ -193,29 +193,29 @@ impl Membership {
         &self,
         group: GroupId,
         deadline: Instant,
-    ) -> Result<Vec<u64>, Refusal> {
+    ) -> Result<Vec<NodeId>, Refusal> {
         let local = self.cluster.local_group(group)?;
         local.replica.read_index(deadline).await?;
         let members = timeout_at(deadline, local.replica.settled_members()).await;
         let members = members.ok().flatten().ok_or(Refusal::NotExecuted)?;
         local.lead()?;
-        Ok(members.into_iter().map(|node| node.0).collect())
+        Ok(members.into_iter().collect())
     }
 }
 
 /// Whether the node `me` is to have a replica of `group`. Every node follows the meta group.
-fn is_wanted(state: &CatalogState, me: u64, group: GroupId) -> bool {
-    group == GroupId::META || state.groups.get(&group.0).is_some_and(|row| row.voters.contains(&me))
+fn is_wanted(state: &CatalogState, me: NodeId, group: GroupId) -> bool {
+    group == GroupId::META || state.groups.get(&group).is_some_and(|row| row.voters.contains(&me))
 }
 
 /// What the node `me` has to do. It takes part in the groups `open`, and has at least remains of the groups `held`.
 fn moves(
     state: &CatalogState,
-    me: u64,
+    me: NodeId,
     open: &BTreeSet<GroupId>,
     held: &BTreeSet<GroupId>,
 ) -> BTreeMap<GroupId, Move> {
-    let groups = state.groups.keys().chain(state.ending.iter()).map(|id| GroupId(*id));
+    let groups = state.groups.keys().chain(state.ending.iter()).copied();
     let next = |group: GroupId| match is_wanted(state, me, group) {
         true => (!open.contains(&group)).then_some(Move::Open),
         false => held.contains(&group).then_some(Move::Close),

@@ -48,8 +48,8 @@ pub(in crate::cluster) fn plan(
         rack,
         extras: NodeExtras { address: Some(address), is_leaving: false },
     };
-    counters.next_node_id += 1;
-    let seat = Seat { node_id: node.node_id, incarnation: node.incarnation, token: Some(token) };
+    counters.next_node_id.0 += 1;
+    let seat = Seat { node_id: node.node_id.0, incarnation: node.incarnation, token: Some(token) };
     let node_id = node.node_id;
     let row = ReplacementRow { name, node_id, token, replaced, is_finished: true };
     writes.push(catalog_write(node_key(node_id), &node));
@@ -77,7 +77,7 @@ pub(in crate::cluster) fn seat_of(
         let row = state.replacements.get(name).filter(|row| row.node_id == node.node_id);
         if row.is_some_and(|row| row.token == *token) {
             let (node_id, incarnation) = (node.node_id, node.incarnation);
-            return Ok(Some(Seat { node_id, incarnation, token: Some(*token) }));
+            return Ok(Some(Seat { node_id: node_id.0, incarnation, token: Some(*token) }));
         }
         if node.extras.is_leaving {
             return Err(ApiError::validation(format!(
@@ -143,10 +143,12 @@ pub(super) mod tests {
 
     use super::*;
     use crate::cluster::catalog::rows::{FormatsRow, GroupRow, Row as _};
+    use crate::replication::GroupId;
+    use crate::replication::NodeId;
 
     pub(in crate::cluster) fn node(id: u64, name: &str) -> NodeRow {
         NodeRow {
-            node_id: id,
+            node_id: NodeId(id),
             name: name.to_owned(),
             incarnation: 1,
             rack: "r".to_owned(),
@@ -162,7 +164,16 @@ pub(super) mod tests {
             cluster: Some(Arc::new(cluster())),
             formats: FormatsRow { level, demanded: level },
             nodes: Arc::new(nodes.into_iter().map(|node| (node.node_id, node)).collect()),
-            groups: Arc::new([(1, GroupRow { group_id: 1, voters: vec![1, 2, 3] })].into()),
+            groups: Arc::new(
+                [(
+                    GroupId(1),
+                    GroupRow {
+                        group_id: GroupId(1),
+                        voters: vec![NodeId(1), NodeId(2), NodeId(3)],
+                    },
+                )]
+                .into(),
+            ),
             ..CatalogState::default()
         }
     }
@@ -184,8 +195,8 @@ pub(super) mod tests {
                     let id = u64::from_be_bytes(key[1..].try_into().unwrap());
                     let nodes = Arc::make_mut(&mut state.nodes);
                     match value {
-                        Some(row) => nodes.insert(id, NodeRow::decode(&row).unwrap()),
-                        None => nodes.remove(&id),
+                        Some(row) => nodes.insert(NodeId(id), NodeRow::decode(&row).unwrap()),
+                        None => nodes.remove(&NodeId(id)),
                     };
                 }
                 0x10 => {
@@ -216,7 +227,7 @@ pub(super) mod tests {
 
     impl Fixture {
         fn new() -> Self {
-            let counters = CountersRow { next_node_id: 4, ..CountersRow::default() };
+            let counters = CountersRow { next_node_id: NodeId(4), ..CountersRow::default() };
             Self { state: three_founders(), counters }
         }
 
@@ -242,9 +253,9 @@ pub(super) mod tests {
         assert_eq!(fixture.join(&applicant("d", 1)), Ok((4, 1)));
         assert_eq!(fixture.join(&applicant("d", 1)), Ok((4, 1)));
         assert_eq!(fixture.join(&applicant("e", 2)), Ok((5, 1)));
-        let row = &fixture.state.nodes[&4];
+        let row = &fixture.state.nodes[&NodeId(4)];
         assert_eq!(row.extras.address.as_deref(), Some("d:7000"));
-        assert_eq!(fixture.counters.next_node_id, 6);
+        assert_eq!(fixture.counters.next_node_id, NodeId(6));
     }
 
     #[test]
@@ -261,10 +272,11 @@ pub(super) mod tests {
         let mut fixture = Fixture::new();
         fixture.join(&applicant("d", 1)).unwrap();
         assert_eq!(fixture.join(&applicant("d", 2)), Ok((5, 2)));
-        assert!(!fixture.state.nodes.contains_key(&4));
-        assert_eq!(fixture.state.replacements["d"].replaced, [4]);
-        let voters = vec![1, 2, 5];
-        fixture.state.groups = Arc::new([(1, GroupRow { group_id: 1, voters })].into());
+        assert!(!fixture.state.nodes.contains_key(&NodeId(4)));
+        assert_eq!(fixture.state.replacements["d"].replaced, [NodeId(4)]);
+        let voters = vec![NodeId(1), NodeId(2), NodeId(5)];
+        fixture.state.groups =
+            Arc::new([(GroupId(1), GroupRow { group_id: GroupId(1), voters })].into());
         fixture.refuses(&applicant("d", 3), "replace-node d");
     }
 

@@ -80,7 +80,7 @@ impl Membership {
     /// The reason why it cannot be, or a 500 if no leader was reached.
     pub async fn update_own_row(&self, address: &OwnAddress) -> Result<bool, ApiError> {
         let state = self.cluster.catalog.current();
-        let Some(held) = state.nodes.get(&self.cluster.identity.node_id) else { return Ok(false) };
+        let Some(held) = state.nodes.get(&self.cluster.node_id()) else { return Ok(false) };
         // Another node may lead that cannot read the order.
         if state.nodes.len() > 1 && state.formats.level < FormatLevel::MEMBERS {
             return Ok(false);
@@ -104,7 +104,7 @@ impl Membership {
     /// The name of this node in the catalog, and whether the cluster has other nodes. `None` before it was founded.
     pub fn own_place(&self) -> Option<(String, bool)> {
         let state = self.cluster.catalog.current();
-        let held = state.nodes.get(&self.cluster.identity.node_id)?;
+        let held = state.nodes.get(&self.cluster.node_id())?;
         Some((held.name.clone(), state.nodes.len() > 1))
     }
 }

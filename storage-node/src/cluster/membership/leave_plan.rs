@@ -15,7 +15,7 @@ use crate::cluster::core::change::{Change, catalog_write};
 use crate::engine::Keyspace;
 use crate::formats::message::decode;
 use crate::formats::{FormatLevel, needs_level};
-use crate::replication::EngineWrite;
+use crate::replication::{EngineWrite, NodeId};
 
 /// With fewer nodes no group can have three voters, and so survive the loss of one.
 const NODES_MIN: usize = 3;
@@ -40,7 +40,7 @@ pub(in crate::cluster) fn plan(body: &[u8], state: &CatalogState) -> Result<Chan
     let Some(node) = state.nodes.values().find(|node| node.name == name) else {
         return Err(unknown(&name));
     };
-    let response = RemoveNodeResponse { node_id: node.node_id, is_leaving };
+    let response = RemoveNodeResponse { node_id: node.node_id.0, is_leaving };
     let answer = serde_json::to_vec(&response).unwrap_or_default().into();
     if node.extras.is_leaving == is_leaving {
         return Ok(Change { answer, ..Change::default() });
@@ -84,7 +84,7 @@ fn may_leave(state: &CatalogState, node: &NodeRow) -> Result<(), ApiError> {
 
 /// The change when the leaving node `node_id` has no replica any more and no group wants it. Its id stays known, so that its old volume
 /// stays out for ever. Nothing changes if it was decided otherwise meanwhile.
-pub(in crate::cluster) fn gone(state: &CatalogState, node_id: u64) -> Change {
+pub(in crate::cluster) fn gone(state: &CatalogState, node_id: NodeId) -> Change {
     let is_wanted = state.groups.values().any(|group| group.voters.contains(&node_id));
     let leaving = state.nodes.get(&node_id).filter(|node| node.extras.is_leaving && !is_wanted);
     let Some(node) = leaving else { return Change::default() };
@@ -113,11 +113,13 @@ mod tests {
     use super::*;
     use crate::cluster::catalog::rows::{FormatsRow, GroupRow};
     use crate::formats::message::encode;
+    use crate::replication::GroupId;
 
     /// Three founders, and the nodes `d` and `e`, which vote nowhere.
     fn five_nodes() -> CatalogState {
         let mut state = three_founders();
-        Arc::make_mut(&mut state.nodes).extend([(4, node(4, "d")), (5, node(5, "e"))]);
+        Arc::make_mut(&mut state.nodes)
+            .extend([(NodeId(4), node(4, "d")), (NodeId(5), node(5, "e"))]);
         state
     }
 
@@ -127,7 +129,7 @@ mod tests {
         let answer: RemoveNodeResponse = serde_json::from_slice(&change.answer).unwrap();
         assert_eq!(answer.is_leaving, is_leaving);
         take(state, change);
-        assert_eq!(state.nodes[&answer.node_id].extras.is_leaving, is_leaving);
+        assert_eq!(state.nodes[&NodeId(answer.node_id)].extras.is_leaving, is_leaving);
         Ok(answer.node_id)
     }
 
@@ -157,7 +159,7 @@ mod tests {
         set(&mut state, "a", true).unwrap();
         set(&mut state, "e", true).unwrap();
         refuses(&mut state, "d", "only 2 nodes would stay");
-        state.nodes = Arc::new([(1, node(1, "a")), (4, node(4, "d"))].into());
+        state.nodes = Arc::new([(NodeId(1), node(1, "a")), (NodeId(4), node(4, "d"))].into());
         set(&mut state, "a", true).unwrap();
         refuses(&mut state, "d", "the only node that would stay");
     }
@@ -167,9 +169,9 @@ mod tests {
         let mut state = five_nodes();
         let row = ReplacementRow {
             name: "d".to_owned(),
-            node_id: 4,
+            node_id: NodeId(4),
             token: 1,
-            replaced: vec![9],
+            replaced: vec![NodeId(9)],
             is_finished: false,
         };
         state.replacements = Arc::new([("d".to_owned(), row)].into());
@@ -181,15 +183,27 @@ mod tests {
     #[test]
     fn a_node_is_gone_only_when_it_leaves_and_no_group_wants_it() {
         let mut state = five_nodes();
-        assert!(gone(&state, 4).writes.is_empty(), "it is not to leave");
+        assert!(gone(&state, NodeId(4)).writes.is_empty(), "it is not to leave");
         set(&mut state, "d", true).unwrap();
-        state.groups = Arc::new([(1, GroupRow { group_id: 1, voters: vec![1, 2, 4] })].into());
-        assert!(gone(&state, 4).writes.is_empty(), "a group wants it");
-        state.groups = Arc::new([(1, GroupRow { group_id: 1, voters: vec![1, 2, 3] })].into());
-        let change = gone(&state, 4);
+        state.groups = Arc::new(
+            [(
+                GroupId(1),
+                GroupRow { group_id: GroupId(1), voters: vec![NodeId(1), NodeId(2), NodeId(4)] },
+            )]
+            .into(),
+        );
+        assert!(gone(&state, NodeId(4)).writes.is_empty(), "a group wants it");
+        state.groups = Arc::new(
+            [(
+                GroupId(1),
+                GroupRow { group_id: GroupId(1), voters: vec![NodeId(1), NodeId(2), NodeId(3)] },
+            )]
+            .into(),
+        );
+        let change = gone(&state, NodeId(4));
         take(&mut state, change);
-        assert!(!state.nodes.contains_key(&4));
-        assert_eq!(state.replacements["d"].replaced, [4]);
-        assert!(gone(&state, 4).writes.is_empty());
+        assert!(!state.nodes.contains_key(&NodeId(4)));
+        assert_eq!(state.replacements["d"].replaced, [NodeId(4)]);
+        assert!(gone(&state, NodeId(4)).writes.is_empty());
     }
 }

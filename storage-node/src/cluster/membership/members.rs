@@ -12,7 +12,7 @@ use super::Membership;
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::group::replica::Replica;
-use crate::replication::{GroupId, GroupMembers, NodeId};
+use crate::replication::{GroupId, GroupMembers};
 
 /// How often a leader compares the members if nothing in the catalog changes.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -59,10 +59,10 @@ impl Membership {
 /// The members of a group by the catalog. Every node follows the meta group, with a vote or without. `None` before the cluster was
 /// founded.
 fn wanted(state: &CatalogState, group: GroupId) -> Option<GroupMembers> {
-    let row = state.groups.get(&group.0)?;
-    let voters = row.voters.iter().copied().map(NodeId).collect();
+    let row = state.groups.get(&group)?;
+    let voters = row.voters.iter().copied().collect();
     let nodes = state.nodes.keys().filter(|node| !row.voters.contains(node));
-    let learners = nodes.filter(|_| group == GroupId::META).copied().map(NodeId).collect();
+    let learners = nodes.filter(|_| group == GroupId::META).copied().collect();
     Some(GroupMembers { voters, learners })
 }
 
@@ -72,6 +72,7 @@ mod tests {
 
     use super::*;
     use crate::cluster::catalog::rows::{GroupRow, NodeExtras, NodeRow};
+    use crate::replication::NodeId;
 
     #[test]
     fn every_node_follows_the_catalog_and_only_voters_hold_data() {
@@ -82,10 +83,10 @@ mod tests {
             rack: String::new(),
             extras: NodeExtras::default(),
         };
-        let group = |group_id| GroupRow { group_id, voters: vec![1, 2, 5] };
+        let group = |group_id| GroupRow { group_id, voters: vec![NodeId(1), NodeId(2), NodeId(5)] };
         let state = CatalogState {
-            nodes: Arc::new([1, 2, 4, 5].map(|id| (id, node(id))).into()),
-            groups: Arc::new([0, 1].map(|id| (id, group(id))).into()),
+            nodes: Arc::new([1, 2, 4, 5].map(|id| (NodeId(id), node(NodeId(id)))).into()),
+            groups: Arc::new([0, 1].map(|id| (GroupId(id), group(GroupId(id)))).into()),
             ..CatalogState::default()
         };
         let voters = [1, 2, 5].map(NodeId).into();

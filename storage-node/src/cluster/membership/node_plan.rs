@@ -9,11 +9,12 @@ use crate::cluster::catalog::rows::{LastChange, NodeExtras, NodeRow, node_key};
 use crate::cluster::core::change::{Change, catalog_write};
 use crate::formats::FormatLevel;
 use crate::formats::message::decode;
+use crate::replication::NodeId;
 
 /// What a node says of itself: the body of `ControlOperation::UpdateNode`. Nodes send it since format level 2.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::cluster) struct NodeOrder {
-    pub(in crate::cluster) node_id: u64,
+    pub(in crate::cluster) node_id: NodeId,
     /// Only a node that is alone can get another name.
     pub(in crate::cluster) name: String,
     pub(in crate::cluster) rack: String,
@@ -72,7 +73,7 @@ mod tests {
 
     fn order(name: &str, address: Option<&str>) -> NodeOrder {
         let (rack, address) = ("zone-1".to_owned(), address.map(str::to_owned));
-        NodeOrder { node_id: 1, name: name.to_owned(), rack, address }
+        NodeOrder { node_id: NodeId(1), name: name.to_owned(), rack, address }
     }
 
     /// Carries an order out.
@@ -92,7 +93,7 @@ mod tests {
     fn a_node_can_move_and_keeps_its_name() {
         let mut state = three_founders();
         change(&mut state, &order("a", Some("new:7000"))).unwrap();
-        let row = &state.nodes[&1];
+        let row = &state.nodes[&NodeId(1)];
         assert_eq!(
             (row.rack.as_str(), row.extras.address.as_deref()),
             ("zone-1", Some("new:7000"))
@@ -108,15 +109,15 @@ mod tests {
     fn a_node_that_is_alone_can_get_another_name_at_every_level() {
         let mut state = three_founders();
         state.formats = FormatsRow::default();
-        state.nodes = Arc::new([(1, node(1, "dev"))].into());
+        state.nodes = Arc::new([(NodeId(1), node(1, "dev"))].into());
         change(&mut state, &order("x", Some("x:7000"))).unwrap();
-        let row = &state.nodes[&1];
+        let row = &state.nodes[&NodeId(1)];
         assert_eq!((row.name.as_str(), &row.extras), ("x", &NodeExtras::default()));
         let before = ReplacementRow {
             name: "y".to_owned(),
-            node_id: 2,
+            node_id: NodeId(2),
             token: 0,
-            replaced: vec![2],
+            replaced: vec![NodeId(2)],
             is_finished: true,
         };
         state.replacements = Arc::new([("y".to_owned(), before)].into());

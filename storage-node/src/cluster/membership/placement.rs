@@ -20,7 +20,7 @@ use crate::cluster::core::change::Change;
 use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::message::Refusal;
 use crate::formats::FormatLevel;
-use crate::replication::{NodeId, RequestId};
+use crate::replication::NodeId;
 
 impl Membership {
     /// Gives one group other voters, or ends the removal of a node, if it is time for that. The caller leads the meta group.
@@ -59,7 +59,7 @@ impl Membership {
 
     pub(super) async fn observe(&self, state: &CatalogState) -> Observed {
         let reports =
-            state.nodes.keys().map(|id| async { (*id, self.cluster.report_of(NodeId(*id)).await) });
+            state.nodes.keys().map(|id| async { (*id, self.cluster.report_of(*id).await) });
         let mut seen = Observed::default();
         for (id, report) in join_all(reports).await {
             let Some(report) = report else { continue };
@@ -82,18 +82,22 @@ impl Membership {
     }
 
     async fn assign(&self, before: &CatalogState, next: Assignment) -> Result<(), Refusal> {
-        let names: Vec<String> =
-            next.voters.iter().map(|id| self.cluster.name_of(NodeId(*id))).collect();
+        let names: Vec<String> = next.voters.iter().map(|id| self.cluster.name_of(*id)).collect();
         let (group, reason) = (next.group_id, next.reason);
         if self.change_placement(before, next.change()).await? {
-            tracing::info!(group, voters = names.join(", "), reason, "a group gets other voters");
+            tracing::info!(
+                group = group.0,
+                voters = names.join(", "),
+                reason,
+                "a group gets other voters"
+            );
         }
         Ok(())
     }
 
-    async fn forget(&self, before: &CatalogState, id: u64, name: &str) -> Result<(), Refusal> {
+    async fn forget(&self, before: &CatalogState, id: NodeId, name: &str) -> Result<(), Refusal> {
         if self.change_placement(before, gone(before, id)).await? {
-            tracing::info!(name, node_id = id, "a node has left the cluster");
+            tracing::info!(name, node_id = id.0, "a node has left the cluster");
         }
         Ok(())
     }
@@ -107,16 +111,12 @@ impl Membership {
     ) -> Result<bool, Refusal> {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         let mut is_made = false;
-        let made = self.cluster.change_catalog(
-            RequestId(self.cluster.request_id()),
-            deadline,
-            |state, _| {
-                // The very same maps: reports may be older than a change there and back.
-                is_made = Arc::ptr_eq(&state.groups, &before.groups)
-                    && Arc::ptr_eq(&state.nodes, &before.nodes);
-                Ok(if is_made { change } else { Change::default() })
-            },
-        );
+        let made = self.cluster.change_catalog(self.cluster.request_id(), deadline, |state, _| {
+            // The very same maps: reports may be older than a change there and back.
+            is_made = Arc::ptr_eq(&state.groups, &before.groups)
+                && Arc::ptr_eq(&state.nodes, &before.nodes);
+            Ok(if is_made { change } else { Change::default() })
+        });
         made.await?;
         Ok(is_made)
     }

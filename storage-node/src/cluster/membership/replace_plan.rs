@@ -14,6 +14,7 @@ use crate::cluster::catalog::rows::{
 use crate::cluster::core::change::Change;
 use crate::formats::message::decode;
 use crate::formats::{FormatLevel, needs_level};
+use crate::replication::NodeId;
 
 /// What the leader of the meta group needs to know: the body of `ControlOperation::ReplaceNode`. Nodes send it since format level
 /// 2.
@@ -55,7 +56,7 @@ pub(in crate::cluster) fn plan(
     }
     let new =
         NodeRow { node_id: counters.next_node_id, incarnation: old.incarnation + 1, ..old.clone() };
-    counters.next_node_id += 1;
+    counters.next_node_id.0 += 1;
     let mut replaced = before.map(|before| before.replaced.clone()).unwrap_or_default();
     replaced.push(old.node_id);
     let row = ReplacementRow {
@@ -72,7 +73,7 @@ pub(in crate::cluster) fn plan(
     ];
     let places = state.groups.values().filter(|group| group.voters.contains(&old.node_id));
     rows.extend(places.map(|group| {
-        let take_over = |id: &u64| if *id == old.node_id { new.node_id } else { *id };
+        let take_over = |id: &NodeId| if *id == old.node_id { new.node_id } else { *id };
         let voters = group.voters.iter().map(take_over).collect();
         let row = GroupRow { voters, ..group.clone() };
         (group_key(group.group_id), Some(row.encode()))
@@ -81,7 +82,7 @@ pub(in crate::cluster) fn plan(
 }
 
 /// The change when the node `node_id` votes in all groups of its predecessor.
-pub(in crate::cluster) fn finished_replacement(state: &CatalogState, node_id: u64) -> Change {
+pub(in crate::cluster) fn finished_replacement(state: &CatalogState, node_id: NodeId) -> Change {
     let mut held = state.replacements.values();
     let Some(row) = held.find(|row| row.node_id == node_id && !row.is_finished) else {
         return Change::default();
@@ -91,7 +92,7 @@ pub(in crate::cluster) fn finished_replacement(state: &CatalogState, node_id: u6
 }
 
 fn answer(node: &NodeRow) -> Vec<u8> {
-    let response = ReplaceNodeResponse { node_id: node.node_id, incarnation: node.incarnation };
+    let response = ReplaceNodeResponse { node_id: node.node_id.0, incarnation: node.incarnation };
     serde_json::to_vec(&response).unwrap_or_default()
 }
 
@@ -104,6 +105,7 @@ mod tests {
     use crate::cluster::catalog::rows::{FormatsRow, NodeExtras};
     use crate::engine::Keyspace;
     use crate::formats::message::encode;
+    use crate::replication::GroupId;
 
     /// The rows of three nodes, of which two vote in group 1 and all in group 2.
     struct Catalog {
@@ -114,21 +116,31 @@ mod tests {
     impl Catalog {
         fn new() -> Self {
             let node = |id: u64| NodeRow {
-                node_id: id,
+                node_id: NodeId(id),
                 name: format!("node-{id}"),
                 incarnation: 1,
                 rack: format!("rack-{id}"),
                 extras: NodeExtras::default(),
             };
-            let group = |group_id, voters: &[u64]| GroupRow { group_id, voters: voters.to_vec() };
+            let group =
+                |group_id, voters: &[NodeId]| GroupRow { group_id, voters: voters.to_vec() };
             let level = FormatLevel::REPLACEMENTS;
             let state = CatalogState {
                 formats: FormatsRow { level, demanded: level },
-                nodes: Arc::new((1..=3).map(|id| (id, node(id))).collect()),
-                groups: Arc::new([(1, group(1, &[1, 2])), (2, group(2, &[3, 1, 2]))].into()),
+                nodes: Arc::new((1..=3).map(|id| (NodeId(id), node(id))).collect()),
+                groups: Arc::new(
+                    [
+                        (GroupId(1), group(GroupId(1), &[NodeId(1), NodeId(2)])),
+                        (GroupId(2), group(GroupId(2), &[NodeId(3), NodeId(1), NodeId(2)])),
+                    ]
+                    .into(),
+                ),
                 ..CatalogState::default()
             };
-            Self { state, counters: CountersRow { next_node_id: 4, ..CountersRow::default() } }
+            Self {
+                state,
+                counters: CountersRow { next_node_id: NodeId(4), ..CountersRow::default() },
+            }
         }
 
         /// Replaces a node and takes the change over. Returns the new node.
@@ -150,7 +162,7 @@ mod tests {
                 match (write.key[0], write.value) {
                     (0x03, None) => {
                         let id = u64::from_be_bytes(write.key[1..].try_into().unwrap());
-                        assert!(nodes.remove(&id).is_some());
+                        assert!(nodes.remove(&NodeId(id)).is_some());
                     }
                     (0x03, Some(row)) => {
                         let row = NodeRow::decode(&row).unwrap();
@@ -175,8 +187,10 @@ mod tests {
             };
         }
 
-        fn voters(&self) -> [&[u64]; 2] {
-            [&self.state.groups[&1].voters, &self.state.groups[&2].voters]
+        fn voters(&self) -> [Vec<u64>; 2] {
+            [1, 2].map(|group| {
+                self.state.groups[&GroupId(group)].voters.iter().map(|node| node.0).collect()
+            })
         }
     }
 
@@ -192,12 +206,15 @@ mod tests {
         let new = catalog.replace("node-3", 7).unwrap();
         assert_eq!(new, ReplaceNodeResponse { node_id: 4, incarnation: 2 });
         assert_eq!(catalog.voters(), [&[1, 2][..], &[4, 1, 2]]);
-        assert_eq!(catalog.state.nodes.keys().copied().collect::<Vec<_>>(), [1, 2, 4]);
-        let row = &catalog.state.nodes[&4];
+        assert_eq!(
+            catalog.state.nodes.keys().copied().collect::<Vec<_>>(),
+            [NodeId(1), NodeId(2), NodeId(4)]
+        );
+        let row = &catalog.state.nodes[&NodeId(4)];
         assert_eq!((row.name.as_str(), row.rack.as_str()), ("node-3", "rack-3"));
         // The same process again.
         assert_eq!(catalog.replace("node-3", 7).unwrap(), new);
-        assert_eq!(catalog.counters.next_node_id, 5);
+        assert_eq!(catalog.counters.next_node_id, NodeId(5));
     }
 
     #[test]
@@ -207,7 +224,7 @@ mod tests {
         let again = catalog.replace("node-3", 8).unwrap();
         assert_eq!(again, ReplaceNodeResponse { node_id: 5, incarnation: 3 });
         assert_eq!(catalog.voters(), [&[1, 2][..], &[5, 1, 2]]);
-        assert_eq!(catalog.state.replacements["node-3"].replaced, [3, 4]);
+        assert_eq!(catalog.state.replacements["node-3"].replaced, [NodeId(3), NodeId(4)]);
     }
 
     #[test]
@@ -217,9 +234,9 @@ mod tests {
         let refused = catalog.replace("node-1", 8).unwrap_err();
         assert!(refused.contains("node-3 is still being replaced"), "{refused}");
         // That another node of the name was finished says nothing.
-        let unknown = finished_replacement(&catalog.state, 3);
+        let unknown = finished_replacement(&catalog.state, NodeId(3));
         assert!(unknown.writes.is_empty());
-        let finished = finished_replacement(&catalog.state, 4);
+        let finished = finished_replacement(&catalog.state, NodeId(4));
         catalog.take(finished);
         assert_eq!(catalog.replace("node-1", 8).unwrap().node_id, 5);
     }

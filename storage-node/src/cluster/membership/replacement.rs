@@ -22,7 +22,7 @@ use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::message::{ControlOperation, encode};
 use crate::formats::{FormatLevel, needs_level};
 use crate::identity::bootstrap::{Standing, standing_of};
-use crate::replication::{NodeId, RequestId};
+use crate::replication::{GroupId, NodeId};
 
 /// How long the node may take to tell its token.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -78,21 +78,25 @@ impl Membership {
         let state = self.cluster.catalog.current();
         let Some((node_id, name)) = unfinished(&state) else { return };
         let nodes = self.cluster.nodes();
-        let reports = nodes.iter().map(|node| self.cluster.report_of(NodeId(node.node_id)));
+        let reports = nodes.iter().map(|node| self.cluster.report_of(node.node_id));
         let reports = join_all(reports).await.into_iter().flatten();
-        let voters: BTreeMap<u32, BTreeSet<u64>> =
+        let voters: BTreeMap<GroupId, BTreeSet<NodeId>> =
             reports.flat_map(|report| report.voters).collect();
         if !votes_everywhere(&state, node_id, &voters) {
             return;
         }
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let request_id = RequestId(self.cluster.request_id());
+        let request_id = self.cluster.request_id();
         let noted = self.cluster.change_catalog(request_id, deadline, move |state, _| {
             Ok(finished_replacement(state, node_id))
         });
         match noted.await {
             Ok(_) => {
-                tracing::info!(name, node_id, "the new node has all replicas of its predecessor")
+                tracing::info!(
+                    name,
+                    node_id = node_id.0,
+                    "the new node has all replicas of its predecessor"
+                )
             }
             Err(refusal) => {
                 tracing::debug!(?refusal, "cannot record the end of a replacement; will retry")
@@ -102,7 +106,7 @@ impl Membership {
 }
 
 /// The node that has not got all replicas of its predecessor yet, and its name.
-pub(in crate::cluster) fn unfinished(state: &CatalogState) -> Option<(u64, String)> {
+pub(in crate::cluster) fn unfinished(state: &CatalogState) -> Option<(NodeId, String)> {
     let row = state.replacements.values().find(|row| !row.is_finished)?;
     Some((row.node_id, row.name.clone()))
 }
@@ -111,12 +115,12 @@ pub(in crate::cluster) fn unfinished(state: &CatalogState) -> Option<(u64, Strin
 /// leader reports them.
 fn votes_everywhere(
     state: &CatalogState,
-    node_id: u64,
-    voters: &BTreeMap<u32, BTreeSet<u64>>,
+    node_id: NodeId,
+    voters: &BTreeMap<GroupId, BTreeSet<NodeId>>,
 ) -> bool {
     let mut groups = state.groups.values().filter(|row| row.voters.contains(&node_id));
     groups.all(|row| {
-        let wanted: BTreeSet<u64> = row.voters.iter().copied().collect();
+        let wanted: BTreeSet<NodeId> = row.voters.iter().copied().collect();
         voters.get(&row.group_id) == Some(&wanted)
     })
 }
@@ -237,12 +241,16 @@ mod tests {
 
     #[test]
     fn a_replacement_is_finished_when_the_new_node_votes_in_every_group_of_its_predecessor() {
-        let row = |group_id, voters: &[u64]| GroupRow { group_id, voters: voters.to_vec() };
-        let groups = [(1, row(1, &[4, 1, 2])), (2, row(2, &[1, 2, 4])), (3, row(3, &[1, 2, 5]))];
+        let row = |id, voters: [u64; 3]| {
+            (GroupId(id), GroupRow { group_id: GroupId(id), voters: voters.map(NodeId).into() })
+        };
+        let groups = [row(1, [4, 1, 2]), row(2, [1, 2, 4]), row(3, [1, 2, 5])];
         let state = CatalogState { groups: Arc::new(groups.into()), ..CatalogState::default() };
         let check = |voters: &[(u32, &[u64])], expected| {
-            let voters = voters.iter().map(|(id, set)| (*id, set.iter().copied().collect()));
-            assert_eq!(votes_everywhere(&state, 4, &voters.collect()), expected);
+            let voters = voters
+                .iter()
+                .map(|(id, set)| (GroupId(*id), set.iter().copied().map(NodeId).collect()));
+            assert_eq!(votes_everywhere(&state, NodeId(4), &voters.collect()), expected);
         };
         check(&[(1, &[1, 2, 4]), (2, &[1, 2, 4])], true);
         check(&[(1, &[1, 2, 4]), (2, &[1, 2, 3, 4])], false);

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Route, SetReadersMessage};
 use crate::cluster::catalog::rows::ArchiveReaderRow;
+use crate::replication::{GroupId, PartitionId};
 use crate::table::change_log::ChangePosition;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -33,7 +34,7 @@ pub enum ArchiveAnswer {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClockMessage {
-    pub group: u32,
+    pub group: GroupId,
     /// Time left for the request.
     pub deadline_millis: u32,
 }
@@ -41,7 +42,7 @@ pub struct ClockMessage {
 /// Asks until when the changes of a group are in the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProgressMessage {
-    pub group: u32,
+    pub group: GroupId,
     /// Answer when the changes up to this stamp are there, or when the time is over.
     pub through: u64,
     /// Time left for the request.
@@ -60,7 +61,7 @@ pub struct GroupProgress {
 /// A span of a partition's changes that ended early, because too many changes waited for the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gap {
-    pub partition_id: u64,
+    pub partition_id: PartitionId,
     pub span_millis: u64,
     /// The changes at or before this stamp are in the store. Of later ones, some or all are missing.
     pub after: u64,

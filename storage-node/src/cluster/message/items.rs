@@ -7,13 +7,15 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::Route;
+use crate::replication::{GroupId, PartitionId, RequestId};
+use crate::table::keys::StorageId;
 use crate::table::{IndexUnits, ReturnValues};
 
 /// A write of one item.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct WriteMessage {
     /// The same for every repetition of the request.
-    pub request_id: u128,
+    pub request_id: RequestId,
     /// The table's name, by which the leader finds it in its catalog.
     pub table: String,
     /// Where the item lies, as far as the router knows.
@@ -64,13 +66,13 @@ pub struct WriteOutcome {
 /// Reads of items of one group.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ReadMessage {
-    pub group_id: u32,
+    pub group_id: GroupId,
     /// Strongly consistent.
     pub consistent: bool,
     /// Time left for the request.
     pub deadline_millis: u32,
     /// Partition and engine key of each item.
-    pub keys: Vec<(u64, Bytes)>,
+    pub keys: Vec<(PartitionId, Bytes)>,
 }
 
 /// A page of a Query or Scan inside one partition.
@@ -107,7 +109,7 @@ pub struct PageMessage {
     /// `ExpressionAttributeValues` as an item.
     pub values: Option<Bytes>,
     /// Storage id of a local index. The range is one of that index, and the answer holds the items of its entries.
-    pub fetch_for_index: Option<u64>,
+    pub fetch_for_index: Option<StorageId>,
     /// Those items are for the filter only, and the answer holds the entries. Routers of the first release ask for that
     /// if a filter names attributes that the index lacks.
     pub fetch_to_filter: bool,

@@ -5,7 +5,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Route;
 use crate::cluster::catalog::rows::{PartitionRow, ReadersRow};
+use crate::replication::PartitionId;
 use crate::table::change_log::ChangePosition;
+use crate::table::keys::StorageId;
 
 /// New readers for partitions of one table in one group.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -27,7 +29,7 @@ pub struct Parcel {
     /// The partition of the index.
     pub route: Route,
     /// The partition of the table.
-    pub source: u64,
+    pub source: PartitionId,
     /// Time left for the request.
     pub deadline_millis: u32,
     /// In the order of the source's change log.
@@ -53,7 +55,7 @@ pub struct BackfillMessage {
     /// The partition of the table.
     pub route: Route,
     /// Storage id of the index.
-    pub index: u64,
+    pub index: StorageId,
     /// Time left for the request.
     pub deadline_millis: u32,
 }

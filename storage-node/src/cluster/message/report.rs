@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use stator_model::admin::{BackupStoreStatus, GroupStatus, NodeStatus};
 
+use crate::replication::{GroupId, NodeId};
+
 /// What a node reports to another about itself and the groups that it leads, as JSON.
 ///
 /// Readers ignore members that they do not know and have defaults for those that are missing, so a member may be added at
@@ -15,11 +17,11 @@ pub(in crate::cluster) struct NodeReport {
     pub(in crate::cluster) node: NodeStatus,
     pub(in crate::cluster) led: Vec<GroupStatus>,
     /// The ids of all nodes that vote in the groups that it leads, by group. Since format level 2.
-    pub(in crate::cluster) voters: BTreeMap<u32, BTreeSet<u64>>,
+    pub(in crate::cluster) voters: BTreeMap<GroupId, BTreeSet<NodeId>>,
     /// The groups of which it has a replica, or remains of one. Since format level 2.
-    pub(in crate::cluster) holds: BTreeSet<u32>,
+    pub(in crate::cluster) holds: BTreeSet<GroupId>,
     /// The groups whose committed entries it does not apply. Older versions do not report them.
-    pub(in crate::cluster) stalled: BTreeSet<u32>,
+    pub(in crate::cluster) stalled: BTreeSet<GroupId>,
     /// The node's clock in milliseconds since 1970. Older versions do not report it.
     pub(in crate::cluster) clock_millis: Option<u64>,
     /// Older versions do not report them.
@@ -35,7 +37,7 @@ pub(in crate::cluster) struct NodeReport {
 #[serde(default)]
 pub(in crate::cluster) struct Vitals {
     /// For each node that it asks: how many answers in a row it has missed.
-    pub(in crate::cluster) missed: BTreeMap<u64, u32>,
+    pub(in crate::cluster) missed: BTreeMap<NodeId, u32>,
     /// The mean time of a sync of its log, in the last round that had one.
     pub(in crate::cluster) sync_millis: Option<u64>,
     /// Rounds since it started, or was paused.

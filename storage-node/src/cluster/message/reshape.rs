@@ -3,12 +3,13 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::replication::{GroupId, PartitionId};
 use crate::table::change_log::ChangePosition;
 
 /// A request to the leader of a group.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ReshapeMessage {
-    pub group: u32,
+    pub group: GroupId,
     pub ask: ReshapeAsk,
     /// Time left for the request.
     pub deadline_millis: u32,
@@ -29,7 +30,7 @@ pub enum ReshapeAsk {
     /// To the same: serve. The sources have ended at this stamp.
     Open(ReshapeName, u64),
     /// To any data group: tell whether a transaction that this other group coordinates runs there, or has a lock there.
-    AwaitsCoordinator(u32),
+    AwaitsCoordinator(GroupId),
 }
 
 /// Where the catalog has a reshape.
@@ -37,7 +38,7 @@ pub enum ReshapeAsk {
 pub struct ReshapeName {
     pub table: String,
     /// See `ReshapeRow::id`.
-    pub id: u64,
+    pub id: PartitionId,
 }
 
 /// A part of a copy.
@@ -50,13 +51,13 @@ pub struct ItemParcel {
     /// Keys as the sources have them, with stored items. `None` for a key that was removed.
     pub entries: Vec<(Bytes, Option<Bytes>)>,
     /// The delivery marks of a partition of a global index, by partition of the table. Only in the last parcel.
-    pub marks: Vec<(u64, ChangePosition)>,
+    pub marks: Vec<(PartitionId, ChangePosition)>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReshapeAnswer {
     /// To `Measure`. Partitions of which the leader knows nothing are left out.
-    Measured(Vec<(u64, Measure)>),
+    Measured(Vec<(PartitionId, Measure)>),
     /// To `Prepare`: the scan has got further.
     Copying,
     /// To `Prepare`: a hand-over would be short now.

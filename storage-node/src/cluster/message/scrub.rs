@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::replication::{PieceStart, Sight};
+use crate::replication::{GroupId, PieceStart, Sight};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ScrubRequest {
@@ -13,7 +13,7 @@ pub enum ScrubRequest {
     },
     /// Digest a piece of your replica.
     Digest {
-        group: u32,
+        group: GroupId,
         log_index: u64,
         start: PieceStart,
         /// How long to wait for the entry at this index.

@@ -3,14 +3,15 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::replication::{GroupId, PartitionId};
 use crate::table::change_log::ChangePosition;
 
 /// A question about a stream in partitions of one group.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct StreamMessage {
-    pub group_id: u32,
+    pub group_id: GroupId,
     /// One partition, or several if the question is for shards.
-    pub partitions: Vec<u64>,
+    pub partitions: Vec<PartitionId>,
     /// The stream's identity within its table.
     pub enabled_millis: u64,
     /// The asker knows that the stream is closed in every partition.
@@ -60,7 +61,7 @@ pub enum StreamPlace {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum StreamAnswer {
     /// Shards by partition, oldest first.
-    Shards(Vec<(u64, Vec<ShardOutcome>)>),
+    Shards(Vec<(PartitionId, Vec<ShardOutcome>)>),
     /// The position to read from.
     Place(ChangePosition),
     Page(StreamPage),

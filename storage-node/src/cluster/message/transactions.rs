@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use stator_model::error::{CancellationCode, CancellationReason};
 
 use super::WriteMessage;
+use crate::replication::{GroupId, PartitionId, RequestId};
 use crate::table::IndexUnits;
 use crate::table::codec::{attributes_to_bytes, decode_attributes};
 
@@ -33,7 +34,7 @@ pub enum TransactionRequest {
     Read(ReadVersionsMessage),
     /// Tell the stamp of a group's oldest lock.
     OldestLock {
-        group: u32,
+        group: GroupId,
         /// Time left for the request.
         deadline_millis: u32,
     },
@@ -59,13 +60,13 @@ pub enum TransactionAnswer {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct RunMessage {
     /// The same for every repetition by the router.
-    pub request_id: u128,
+    pub request_id: RequestId,
     /// Identifies the coordinator's record. Derived from the client's token, else the request id.
     pub record: u128,
     /// Hash of the parameters, to recognise a token that is used with others.
     pub fingerprint: u128,
     /// The group that coordinates.
-    pub coordinator: u32,
+    pub coordinator: GroupId,
     /// In the client's order.
     pub actions: Vec<ActionMessage>,
     /// Time left for the request.
@@ -84,10 +85,10 @@ pub struct ActionMessage {
 /// The actions of a transaction on items of one group.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct PrepareMessage {
-    pub group: u32,
+    pub group: GroupId,
     pub attempt: Attempt,
     /// The group that coordinates.
-    pub coordinator: u32,
+    pub coordinator: GroupId,
     pub actions: Vec<ActionMessage>,
     /// Time left for the request.
     pub deadline_millis: u32,
@@ -172,7 +173,7 @@ pub enum Outcome {
 /// The decision about an attempt, for one group.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct FinishMessage {
-    pub group: u32,
+    pub group: GroupId,
     pub attempt: Attempt,
     /// Never pending.
     pub outcome: Outcome,
@@ -184,7 +185,7 @@ pub struct FinishMessage {
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct OutcomeMessage {
     /// The group that coordinates.
-    pub coordinator: u32,
+    pub coordinator: GroupId,
     pub attempt: Attempt,
     /// Time left for the request.
     pub deadline_millis: u32,
@@ -193,9 +194,9 @@ pub struct OutcomeMessage {
 /// Reads of one group.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ReadVersionsMessage {
-    pub group: u32,
+    pub group: GroupId,
     /// Partition and engine key of each item.
-    pub keys: Vec<(u64, Bytes)>,
+    pub keys: Vec<(PartitionId, Bytes)>,
     /// Return the items, too, and not only their versions.
     pub with_items: bool,
     /// Time left for the request.

@@ -23,6 +23,8 @@ use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::message::reshape::Measure;
 use crate::cluster::options::PartitionLimits;
 use crate::cluster::tables::plan::PARTITIONS_DEFAULT;
+use crate::replication::{GroupId, PartitionId};
+use crate::table::keys::StorageId;
 
 /// Of a table, and of each global index. They all stand in the table's row, which every reshape writes three times or more.
 const PARTITIONS_MAX: usize = 1_024;
@@ -44,11 +46,11 @@ const MERGE_AFTER_WINDOWS: u32 = 288;
 pub(in crate::cluster) struct Seen<'a> {
     pub(in crate::cluster) limits: PartitionLimits,
     /// By partition.
-    pub(in crate::cluster) measures: &'a BTreeMap<u64, Measure>,
+    pub(in crate::cluster) measures: &'a BTreeMap<PartitionId, Measure>,
     /// The groups that may get partitions, that answer, and whose disks have space.
-    pub(in crate::cluster) open_groups: &'a BTreeSet<u32>,
+    pub(in crate::cluster) open_groups: &'a BTreeSet<GroupId>,
     /// Partitions whose last reshape has failed not long ago.
-    pub(in crate::cluster) shunned: &'a BTreeSet<u64>,
+    pub(in crate::cluster) shunned: &'a BTreeSet<PartitionId>,
     pub(in crate::cluster) now_millis: u64,
     pub(in crate::cluster) stream_horizon_millis: u64,
 }
@@ -57,7 +59,7 @@ pub(in crate::cluster) struct Seen<'a> {
 #[derive(Clone, Copy)]
 struct Part<'a> {
     table: &'a Arc<Table>,
-    storage_id: u64,
+    storage_id: StorageId,
     partitions: &'a [PartitionRow],
     /// How many it should have at least. Zero unless `WarmThroughput` asks for more than the default.
     warm: usize,
@@ -168,7 +170,7 @@ impl Seen<'_> {
         let (part, row) = all.find(|(_, row)| {
             state.ending.contains(&row.group_id) && !self.shunned.contains(&row.partition_id)
         })?;
-        let mut counts = BTreeMap::<u32, usize>::new();
+        let mut counts = BTreeMap::<GroupId, usize>::new();
         for (_, held) in state.tables.values().flat_map(|table| table.all_partitions()) {
             *counts.entry(held.group_id).or_default() += 1;
         }
@@ -200,8 +202,8 @@ impl Seen<'_> {
     }
 
     /// Of the groups that are not ending.
-    fn group_weights(&self, state: &CatalogState) -> BTreeMap<u32, u64> {
-        let mut weights: BTreeMap<u32, u64> =
+    fn group_weights(&self, state: &CatalogState) -> BTreeMap<GroupId, u64> {
+        let mut weights: BTreeMap<GroupId, u64> =
             state.staying_groups().map(|group| (group, 0)).collect();
         for part in state.tables.values().flat_map(parts) {
             for row in part.partitions {

@@ -152,7 +152,7 @@ impl Reshaper {
         }
         let (table, kind) = (&table.name, reshape.row.kind());
         self.metrics.reshaped(kind, "ok");
-        tracing::info!(table, kind, successor = id, "a change of partitions is complete");
+        tracing::info!(table, kind, successor = id.0, "a change of partitions is complete");
         Ok(Stepped::Ended(End::Finished))
     }
 
@@ -163,7 +163,7 @@ impl Reshaper {
         }
         let (table, kind) = (&table.name, reshape.row.kind());
         self.metrics.reshaped(kind, "given_up");
-        tracing::info!(table, kind, successor = id, why = ?end, "aborting a reshape");
+        tracing::info!(table, kind, successor = id.0, why = ?end, "aborting a reshape");
         Ok(Stepped::Ended(end))
     }
 

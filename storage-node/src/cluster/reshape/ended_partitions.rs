@@ -15,7 +15,12 @@ impl Reshaper {
             for former in &table.row.extras.layout.former {
                 if let Err(refusal) = self.tend_former(table, former).await {
                     let (table, partition) = (&table.row.name, former.partition.partition_id);
-                    tracing::debug!(table, partition, ?refusal, "a former partition stays for now");
+                    tracing::debug!(
+                        table,
+                        partition = partition.0,
+                        ?refusal,
+                        "a former partition stays for now"
+                    );
                     // The others of the table would mostly wait for the same.
                     break;
                 }

@@ -16,7 +16,7 @@ use crate::cluster::message::reshape::Measure;
 use crate::cluster::throughput::traffic::Counted;
 use crate::cluster::throughput::traffic::samples::Samples;
 use crate::engine::{Direction, Keyspace};
-use crate::replication::GroupId;
+use crate::replication::PartitionId;
 use crate::table::StoredItem;
 use crate::table::keys::{KeyRange, StorageId, borrowed};
 
@@ -51,12 +51,12 @@ impl Table {
 }
 
 impl Reshaper {
-    pub(super) fn measures(&self, leader: &Leader) -> Vec<(u64, Measure)> {
+    pub(super) fn measures(&self, leader: &Leader) -> Vec<(PartitionId, Measure)> {
         let group = leader.local.replica.id();
         let knows_heat = self.throughput.traffic.knows_heat(group, leader.term());
         let mut measures = Vec::new();
         for table in self.cluster.catalog.current().tables.values() {
-            for (owner, row) in table.all_partitions().filter(|(_, row)| row.group_id == group.0) {
+            for (owner, row) in table.all_partitions().filter(|(_, row)| row.group_id == group) {
                 let measure = self
                     .throughput
                     .traffic
@@ -87,7 +87,7 @@ impl Reshaper {
     fn forget_what_is_over(&self) {
         let state = self.cluster.catalog.current();
         let all = state.tables.values().flat_map(|table| table.all_partitions());
-        let living: BTreeSet<u64> = all.map(|(_, row)| row.partition_id).collect();
+        let living: BTreeSet<PartitionId> = all.map(|(_, row)| row.partition_id).collect();
         self.throughput.traffic.retain(|partition| living.contains(&partition));
         for local in self.cluster.groups.all().values() {
             let Ok(mut turn) = local.reshaping.try_lock() else { continue };
@@ -105,7 +105,7 @@ impl Reshaper {
         for table in self.cluster.catalog.current().tables.values() {
             let is_reshaped = table.row.extras.layout != LayoutRow::default();
             for (owner, row) in table.all_partitions() {
-                let local = self.cluster.groups.get(GroupId(row.group_id));
+                let local = self.cluster.groups.get(row.group_id);
                 if local.is_some_and(|local| local.replica.leads())
                     && self.throughput.traffic.needs_count(row.partition_id, is_reshaped)
                 {

@@ -8,13 +8,14 @@ use crate::cluster::catalog::rows::{
     CountersRow, Cuts, FormerRow, FormerStateRow, HeritageRow, IndexStatusRow, PartitionRow,
     ReshapeRow, StepRow, TableRow, TableStatusRow,
 };
-use crate::table::keys::{EPOCH_MAX, FIRST_EPOCH};
+use crate::replication::{Epoch, GroupId, PartitionId};
+use crate::table::keys::{EPOCH_MAX, FIRST_EPOCH, StorageId};
 
 /// What is to become of partitions of the table or global index `storage_id`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::cluster) struct Wish {
-    pub(in crate::cluster) storage_id: u64,
-    pub(in crate::cluster) partition_id: u64,
+    pub(in crate::cluster) storage_id: StorageId,
+    pub(in crate::cluster) partition_id: PartitionId,
     pub(in crate::cluster) shape: Shape,
     /// For the log.
     pub(in crate::cluster) reason: &'static str,
@@ -25,7 +26,7 @@ pub(in crate::cluster) enum Shape {
     /// In two at this position, in the same group.
     Split(Bytes),
     /// To this group.
-    Move(u32),
+    Move(GroupId),
     /// With the next partition, which is in the same group.
     Merge,
 }
@@ -57,7 +58,7 @@ pub(in crate::cluster) fn begun(
         return None;
     }
     let mut row = row.clone();
-    let new_epoch = row.extras.layout.epoch.max(FIRST_EPOCH) + 1;
+    let new_epoch = Epoch(row.extras.layout.epoch.0.max(FIRST_EPOCH) + 1);
     let partitions = row.partitions_of_mut(wish.storage_id)?;
     let at = partitions.iter().position(|held| held.partition_id == wish.partition_id)?;
     let source = partitions.get(at)?.clone();
@@ -74,11 +75,11 @@ pub(in crate::cluster) fn begun(
     };
     if successors.iter().any(|successor| successor.epoch == new_epoch) {
         // Also if the copy is given up: nodes remove what it leaves behind, whenever they get to it.
-        row.extras.layout.epoch = Some(new_epoch).filter(|epoch| *epoch <= EPOCH_MAX)?;
+        row.extras.layout.epoch = Some(new_epoch).filter(|epoch| *epoch <= Epoch(EPOCH_MAX))?;
     }
     for successor in &mut successors {
         successor.partition_id = counters.next_partition_id;
-        counters.next_partition_id += 1;
+        counters.next_partition_id.0 += 1;
     }
     let reshape = ReshapeRow {
         storage_id: wish.storage_id,
@@ -91,7 +92,7 @@ pub(in crate::cluster) fn begun(
     Some(row)
 }
 
-pub(in crate::cluster) fn handing_over(row: &TableRow, id: u64) -> Option<TableRow> {
+pub(in crate::cluster) fn handing_over(row: &TableRow, id: PartitionId) -> Option<TableRow> {
     let (mut row, mut reshape) = taken(row, id, &[StepRow::Preparing])?;
     if reshape.storage_id == row.storage_id {
         reshape.heritage = HeritageRow::of(&row);
@@ -100,20 +101,20 @@ pub(in crate::cluster) fn handing_over(row: &TableRow, id: u64) -> Option<TableR
     Some(row).filter(TableRow::is_at_rest)
 }
 
-pub(in crate::cluster) fn withdrawing(row: &TableRow, id: u64) -> Option<TableRow> {
+pub(in crate::cluster) fn withdrawing(row: &TableRow, id: PartitionId) -> Option<TableRow> {
     let (mut row, reshape) = taken(row, id, &[StepRow::HandingOver])?;
     row.extras.layout.reshape = Some(ReshapeRow { step: StepRow::Withdrawing, ..reshape });
     Some(row)
 }
 
 /// For a row whose sources were found to serve, after it began to withdraw.
-pub(in crate::cluster) fn withdrawn(row: &TableRow, id: u64) -> Option<TableRow> {
+pub(in crate::cluster) fn withdrawn(row: &TableRow, id: PartitionId) -> Option<TableRow> {
     let (mut row, reshape) = taken(row, id, &[StepRow::Withdrawing])?;
     row.extras.layout.reshape = Some(ReshapeRow { step: StepRow::Preparing, ..reshape });
     Some(row)
 }
 
-pub(in crate::cluster) fn given_up(row: &TableRow, id: u64) -> Option<TableRow> {
+pub(in crate::cluster) fn given_up(row: &TableRow, id: PartitionId) -> Option<TableRow> {
     let (mut row, reshape) = taken(row, id, &[StepRow::Preparing])?;
     row.extras.layout.former.extend(reshape.copy().map(|copy| FormerRow {
         partition: without_cuts(copy),
@@ -127,7 +128,11 @@ pub(in crate::cluster) fn given_up(row: &TableRow, id: u64) -> Option<TableRow> 
 }
 
 /// For a row whose sources have ended at the timestamp `ended`, and whose successors serve.
-pub(in crate::cluster) fn finished(row: &TableRow, id: u64, ended: u64) -> Option<TableRow> {
+pub(in crate::cluster) fn finished(
+    row: &TableRow,
+    id: PartitionId,
+    ended: u64,
+) -> Option<TableRow> {
     let (mut row, reshape) = taken(row, id, &[StepRow::HandingOver, StepRow::Withdrawing])?;
     let partitions = row.partitions_of_mut(reshape.storage_id)?;
     let at = partitions.iter().position(|held| reshape.sources.first() == Some(held))?;
@@ -149,7 +154,7 @@ pub(in crate::cluster) fn finished(row: &TableRow, id: u64, ended: u64) -> Optio
 }
 
 /// The row without its reshape, and that reshape, if it is at one of `steps`.
-fn taken(row: &TableRow, id: u64, steps: &[StepRow]) -> Option<(TableRow, ReshapeRow)> {
+fn taken(row: &TableRow, id: PartitionId, steps: &[StepRow]) -> Option<(TableRow, ReshapeRow)> {
     let mut row = row.clone();
     let reshape = row.extras.layout.reshape.take()?;
     (reshape.id() == id && steps.contains(&reshape.step)).then_some((row, reshape))
@@ -166,12 +171,15 @@ mod tests {
     use crate::cluster::catalog::rows::Row as _;
     use crate::cluster::catalog::table::example::orders;
 
-    fn begin(row: &TableRow, at: usize, shape: Shape) -> Option<(TableRow, u64)> {
+    fn begin(row: &TableRow, at: usize, shape: Shape) -> Option<(TableRow, PartitionId)> {
         let (storage_id, partition_id) = (row.storage_id, row.partitions[at].partition_id);
         let next_partition_id = 100 + 10 * row.extras.layout.former.len() as u64;
-        let mut counters = CountersRow { next_partition_id, ..CountersRow::default() };
+        let mut counters = CountersRow {
+            next_partition_id: PartitionId(next_partition_id),
+            ..CountersRow::default()
+        };
         let row = begun(row, &Wish { storage_id, partition_id, shape, reason: "" }, &mut counters)?;
-        Some((row, next_partition_id))
+        Some((row, PartitionId(next_partition_id)))
     }
 
     fn reshaped(row: &TableRow, at: usize, shape: Shape) -> TableRow {
@@ -184,7 +192,7 @@ mod tests {
     }
 
     fn places(row: &TableRow) -> Vec<(u32, u64)> {
-        row.partitions.iter().map(|partition| (partition.group_id, partition.epoch)).collect()
+        row.partitions.iter().map(|partition| (partition.group_id.0, partition.epoch.0)).collect()
     }
 
     #[test]
@@ -193,17 +201,17 @@ mod tests {
         let split = reshaped(&orders(1).row, 0, Shape::Split(within_key));
         assert_eq!(places(&split), [(1, 1), (1, 1)]);
         assert_eq!(places(&reshaped(&split, 0, Shape::Merge)), [(1, 1)]);
-        let moved = reshaped(&split, 1, Shape::Move(2));
+        let moved = reshaped(&split, 1, Shape::Move(GroupId(2)));
         assert_eq!(places(&moved), [(1, 1), (2, 2)]);
         assert_eq!(begin(&moved, 0, Shape::Merge), None);
-        let merged = reshaped(&reshaped(&moved, 0, Shape::Move(2)), 0, Shape::Merge);
+        let merged = reshaped(&reshaped(&moved, 0, Shape::Move(GroupId(2))), 0, Shape::Merge);
         assert_eq!(places(&merged), [(2, 4)]);
         assert_eq!(merged.partitions[0].cuts, Cuts::default());
     }
 
     #[test]
     fn a_reshape_is_given_up_only_when_its_sources_are_known_to_serve() {
-        let (row, id) = begin(&orders(1).row, 0, Shape::Move(2)).unwrap();
+        let (row, id) = begin(&orders(1).row, 0, Shape::Move(GroupId(2))).unwrap();
         assert_eq!(finished(&row, id, 1), None);
         let row = handing_over(&row, id).unwrap();
         assert_eq!((given_up(&row, id), withdrawn(&row, id)), (None, None));
@@ -213,12 +221,12 @@ mod tests {
         let row = given_up(&withdrawn(&row, id).unwrap(), id).unwrap();
         assert_eq!(row.partitions, orders(1).row.partitions);
         // The next copy must not meet the items of this one.
-        assert_eq!(places(&reshaped(&row, 0, Shape::Move(2))), [(2, 3)]);
+        assert_eq!(places(&reshaped(&row, 0, Shape::Move(GroupId(2)))), [(2, 3)]);
     }
 
     #[test]
     fn nothing_is_handed_over_while_partitions_learn_of_a_reader() {
-        let (mut row, id) = begin(&orders(1).row, 0, Shape::Move(2)).unwrap();
+        let (mut row, id) = begin(&orders(1).row, 0, Shape::Move(GroupId(2))).unwrap();
         row.readers_settled = false;
         assert_eq!(handing_over(&row, id), None);
     }

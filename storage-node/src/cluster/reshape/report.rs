@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::Reshaper;
 use crate::cluster::catalog::rows::{Cuts, PartitionRow, ReshapeRow, StepRow};
+use crate::replication::{GroupId, PartitionId};
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -22,10 +23,10 @@ pub struct PartitionsReport {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct PartitionReport {
-    id: u64,
+    id: PartitionId,
     #[serde(skip_serializing_if = "Option::is_none")]
     index_name: Option<String>,
-    group: u32,
+    group: GroupId,
     /// In hexadecimal, because many readers of JSON round large numbers.
     first_hash: String,
     last_hash: String,
@@ -43,8 +44,8 @@ struct PartitionReport {
 struct ChangeReport {
     kind: &'static str,
     step: &'static str,
-    from: Vec<u64>,
-    to: Vec<u64>,
+    from: Vec<PartitionId>,
+    to: Vec<PartitionId>,
 }
 
 impl Reshaper {
@@ -59,7 +60,8 @@ impl Reshaper {
     ) -> Result<Option<PartitionsReport>, ApiError> {
         self.cluster.barrier(deadline).await?;
         let Some(table) = self.cluster.catalog.table(table_name) else { return Ok(None) };
-        let groups: BTreeSet<u32> = table.all_partitions().map(|(_, row)| row.group_id).collect();
+        let groups: BTreeSet<GroupId> =
+            table.all_partitions().map(|(_, row)| row.group_id).collect();
         let measures = self.measure_groups(groups.into_iter()).await;
         let measures: BTreeMap<_, _> = measures.into_values().flatten().collect();
         let partitions = table.all_partitions().map(|(owner, row)| {

@@ -20,8 +20,8 @@ use crate::cluster::group::stage::Stage;
 use crate::cluster::group::state::{delivery_mark, delivery_marks_of};
 use crate::cluster::message::Refusal;
 use crate::cluster::message::reshape::{ItemParcel, ReshapeAnswer, ReshapeAsk, ReshapeName};
+use crate::replication::PartitionId;
 use crate::table::change_log::ChangePosition;
-use crate::table::keys::StorageId;
 use crate::types::Hlc;
 
 /// How long one request copies. A router asks again after a second and a half.
@@ -68,7 +68,7 @@ impl Reshaper {
         let mut ranges = Vec::new();
         for storage in [reshape.row.storage_id].into_iter().chain(reshape.local_indexes()) {
             let sources = reshape.row.sources.iter();
-            ranges.extend(sources.map(|source| source.stored_range(StorageId(storage))));
+            ranges.extend(sources.map(|source| source.stored_range(storage)));
         }
         let copying = leader.local.watch.begin(ranges);
         leader.local.settle_writes(deadline).await?;
@@ -121,7 +121,7 @@ impl Reshaper {
         reshape: &Reshape,
         copy: &PartitionRow,
         copier: &mut Copier,
-        marks: Vec<(u64, ChangePosition)>,
+        marks: Vec<(PartitionId, ChangePosition)>,
         deadline: Instant,
     ) -> Result<(), Refusal> {
         let entries = copier.copying.next(&*self.cluster.engine)?;
@@ -187,7 +187,7 @@ impl Reshaper {
         reshape: &Reshape,
         copier: Option<&mut Copier>,
         until: Instant,
-    ) -> Result<Vec<(u64, ChangePosition)>, Refusal> {
+    ) -> Result<Vec<(PartitionId, ChangePosition)>, Refusal> {
         let (local, sources) = (&leader.local, &reshape.row.sources);
         let is_source = |id| sources.iter().any(|source| source.partition_id == id);
         local.settle_writes(until).await?;

@@ -17,7 +17,7 @@ use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::message::Refusal;
 use crate::cluster::message::reshape::{Measure, ReshapeAnswer, ReshapeAsk};
 use crate::formats::FormatLevel;
-use crate::replication::GroupId;
+use crate::replication::{GroupId, PartitionId};
 
 /// Reshapes that run side by side, in as many tables.
 const RESHAPES_AT_ONCE: usize = 8;
@@ -31,13 +31,13 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// What the leader remembers between two looks.
 #[derive(Debug, Default)]
 struct Memory {
-    measures: BTreeMap<u64, Measure>,
+    measures: BTreeMap<PartitionId, Measure>,
     /// The groups that answered at the last look.
-    answering: BTreeSet<u32>,
+    answering: BTreeSet<GroupId>,
     /// Until when, by partition.
-    shunned: BTreeMap<u64, Instant>,
+    shunned: BTreeMap<PartitionId, Instant>,
     /// Partitions whose move was interrupted. Once may be a change of leader. Twice means too much traffic.
-    lost: BTreeSet<u64>,
+    lost: BTreeSet<PartitionId>,
 }
 
 impl Reshaper {
@@ -103,8 +103,8 @@ impl Reshaper {
     /// The reports of the groups that answer in time.
     pub(in crate::cluster) async fn measure_groups(
         &self,
-        groups: impl Iterator<Item = u32>,
-    ) -> BTreeMap<u32, Vec<(u64, Measure)>> {
+        groups: impl Iterator<Item = GroupId>,
+    ) -> BTreeMap<GroupId, Vec<(PartitionId, Measure)>> {
         let asked = groups.map(|group| async move {
             match self.ask_group(group, ReshapeAsk::Measure, Instant::now() + ASK_WITHIN).await {
                 Ok(ReshapeAnswer::Measured(measures)) => Some((group, measures)),
@@ -117,7 +117,7 @@ impl Reshaper {
     async fn look_at_partitions(&self, memory: &Mutex<Memory>) {
         let groups = Vec::from_iter(self.cluster.catalog.current().groups.keys().copied());
         let answers =
-            self.measure_groups(groups.into_iter().filter(|group| *group != GroupId::META.0)).await;
+            self.measure_groups(groups.into_iter().filter(|group| *group != GroupId::META)).await;
         let mut memory = memory.lock();
         memory.answering = answers.keys().copied().collect();
         answers.into_values().flatten().for_each(|(id, measure)| memory.take(id, measure));
@@ -128,7 +128,7 @@ impl Reshaper {
         let state = self.cluster.catalog.current();
         let wishes = {
             let memory = memory.lock();
-            let is_open = |group: &u32| {
+            let is_open = |group: &GroupId| {
                 memory.answering.contains(group)
                     && self.cluster.check_disk_space_in(&state, [*group]).is_ok()
             };
@@ -168,7 +168,7 @@ impl Reshaper {
         let has_begun = self.cluster.change_table(&table.row, plan).await?;
         if has_begun {
             let (table, partition, reason) = (&table.row.name, wish.partition_id, wish.reason);
-            tracing::info!(table, partition, reason, "a change of partitions begins");
+            tracing::info!(table, partition = partition.0, reason, "a change of partitions begins");
         }
         Ok(has_begun)
     }
@@ -176,7 +176,7 @@ impl Reshaper {
 
 impl Memory {
     /// What the leader of a partition does not know yet stays as it was.
-    fn take(&mut self, partition: u64, new: Measure) {
+    fn take(&mut self, partition: PartitionId, new: Measure) {
         let held = self.measures.entry(partition).or_default();
         *held = Measure {
             size_bytes: new.size_bytes.or(held.size_bytes),
@@ -214,7 +214,7 @@ impl Memory {
 
     fn forget(&mut self, state: &CatalogState) {
         let all = state.tables.values().flat_map(|table| table.all_partitions());
-        let living: BTreeSet<u64> = all.map(|(_, row)| row.partition_id).collect();
+        let living: BTreeSet<PartitionId> = all.map(|(_, row)| row.partition_id).collect();
         self.measures.retain(|partition, _| living.contains(partition));
         self.lost.retain(|partition| {
             living.contains(partition) && !self.shunned.contains_key(partition)

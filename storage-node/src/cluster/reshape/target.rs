@@ -76,9 +76,9 @@ impl Reshaper {
         deadline: Instant,
     ) -> Result<(&'a PartitionRow, Option<Stage>, Latch), Refusal> {
         let group = leader.local.replica.id();
-        let copy = reshape.row.copy().filter(|copy| copy.group_id == group.0);
+        let copy = reshape.row.copy().filter(|copy| copy.group_id == group);
         let copy = copy.ok_or(Refusal::StaleRoute)?;
-        let latch = leader.local.latch(&copy.partition_id.to_be_bytes(), deadline).await?;
+        let latch = leader.local.latch(&copy.partition_id.0.to_be_bytes(), deadline).await?;
         Ok((copy, stage_of(&*self.cluster.engine.snapshot(), group, copy.partition_id)?, latch))
     }
 }

@@ -12,7 +12,7 @@ use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::PartitionRow;
 use crate::cluster::testing::TestNodes;
 use crate::engine::{Direction, Keyspace};
-use crate::replication::GroupId;
+use crate::replication::{Epoch, GroupId};
 use crate::table::keys::{StorageId, borrowed, position_of_key};
 
 impl TestNodes {
@@ -20,7 +20,7 @@ impl TestNodes {
     pub(in crate::cluster) async fn reshape_at_random(&self, name: &str) {
         let Some(meta) = self.leader_of(GroupId::META) else { return };
         let table = meta.cluster.catalog.table(name).unwrap();
-        let groups: Vec<u32> = meta.cluster.catalog.current().receiving_groups().collect();
+        let groups: Vec<GroupId> = meta.cluster.catalog.current().receiving_groups().collect();
         let all: Vec<_> = table.all_partitions().collect();
         let pick = |count: usize| usize::try_from(self.random.below(count as u64)).unwrap();
         let (owner, row) = all[pick(all.len())];
@@ -34,7 +34,7 @@ impl TestNodes {
             _ => Shape::Merge,
         };
         let wish =
-            Wish { storage_id: owner.0, partition_id: row.partition_id, shape, reason: "test" };
+            Wish { storage_id: owner, partition_id: row.partition_id, shape, reason: "test" };
         // The node may have been cut off.
         let _begun =
             timeout(Duration::from_millis(300), meta.reshape.begin_reshape(&table, &wish)).await;
@@ -68,7 +68,7 @@ impl TestNodes {
 
     pub(in crate::cluster) fn has_split_and_moved(&self, name: &str) -> bool {
         let row = &self.nodes[0].cluster.catalog.table(name).unwrap().row;
-        row.extras.layout.split_millis > 0 && row.partitions.iter().any(|row| row.epoch > 1)
+        row.extras.layout.split_millis > 0 && row.partitions.iter().any(|row| row.epoch > Epoch(1))
     }
 }
 

@@ -96,7 +96,12 @@ impl Rollbacks {
                 .verdict
                 .is_some_and(|verdict| matches!(verdict.cause, Cause::Diverged { .. })),
             knowledge: record.knowledge,
-            nodes: self.cluster.nodes().into_iter().map(|node| (node.node_id, node.name)).collect(),
+            nodes: self
+                .cluster
+                .nodes()
+                .into_iter()
+                .map(|node| (node.node_id.0, node.name))
+                .collect(),
             groups: self.cluster.voters_of_groups().into_iter().map(|(group, _)| group.0).collect(),
             ..Survey::default()
         };

@@ -49,7 +49,7 @@ impl Comparer {
         &mut self,
         scrubber: &Scrubber,
         group: GroupId,
-        voters: &[u64],
+        voters: &[NodeId],
         start: &PieceStart,
     ) -> Verdict {
         if scrubber.cluster.format_level() < FormatLevel::COMPARISONS {
@@ -94,25 +94,25 @@ impl Comparer {
 async fn meet(
     scrubber: &Scrubber,
     replica: &GroupHandle,
-    voters: &[u64],
+    voters: &[NodeId],
     log_index: u64,
     start: &PieceStart,
 ) -> Option<(Sight, Vec<Sight>)> {
     let deadline = Instant::now() + MEETING_TIMEOUT;
-    let ask = |voter: &u64| {
+    let ask = |voter: &NodeId| {
         let request = ScrubRequest::Digest {
-            group: replica.id().0,
+            group: replica.id(),
             log_index,
             start: start.clone(),
             deadline_millis: millis_until(deadline),
         };
         // A node that hangs must not cost every piece the whole time.
-        let node = NodeId(*voter);
+        let node = *voter;
         let reading =
             if scrubber.cluster.reach.is_silent(node) { Duration::ZERO } else { READ_TIMEOUT };
         scrubber.ask_scrub(node, request, deadline + reading)
     };
-    let me = scrubber.cluster.node_id().0;
+    let me = scrubber.cluster.node_id();
     let others: Vec<_> = voters.iter().filter(|voter| **voter != me).map(ask).collect();
     let own = replica.piece_at(log_index, start.clone(), deadline);
     let (own, others) = tokio::join!(own, join_all(others));

@@ -103,8 +103,9 @@ impl Scrubber {
         let state = self.cluster.catalog.current();
         // The process may have ended after its last request was granted, and before it wrote its new id.
         let row = state.replacements.get(name);
-        let is_begun = row.is_some_and(|row| !row.is_finished && row.replaced.contains(node_id));
-        if !is_begun && state.nodes.get(node_id).is_none_or(|node| node.name != *name) {
+        let is_begun =
+            row.is_some_and(|row| !row.is_finished && row.replaced.contains(&NodeId(*node_id)));
+        if !is_begun && state.nodes.get(&NodeId(*node_id)).is_none_or(|node| node.name != *name) {
             return Admission::Refused(format!(
                 "node {node_id} was replaced or has left, so its volume is not needed any more; wipe it"
             ));
@@ -169,7 +170,7 @@ impl Scrubber {
             return obstacle("the damage was found by a clock that is ahead".to_owned());
         }
         let names =
-            |voters: Vec<u64>| voters.iter().map(|id| self.cluster.name_of(NodeId(*id))).collect();
+            |voters: Vec<NodeId>| voters.iter().map(|id| self.cluster.name_of(*id)).collect();
         let wanted =
             self.cluster.voters_of_groups().into_iter().map(|(id, voters)| (id.0, names(voters)));
         let witnesses = witnesses(status, &wanted.collect(), name).map_err(Wait::Obstacle)?;

@@ -16,7 +16,7 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 impl Status {
     pub async fn metrics_of_nodes(&self) -> Vec<ProcessMetrics> {
         let asked = self.cluster.nodes().into_iter().map(|node| async move {
-            ProcessMetrics::new(node.name, self.metrics_of(NodeId(node.node_id)).await)
+            ProcessMetrics::new(node.name, self.metrics_of(node.node_id).await)
         });
         futures::future::join_all(asked).await
     }

@@ -101,9 +101,8 @@ impl Status {
             survey.index_lags.insert(Arc::clone(name), self.index_lag(table, memory, now));
             let indexes = table.row.global_indexes.iter();
             for index in indexes.filter(|index| index.status == IndexStatusRow::Backfilling) {
-                let is_led = |partition: &&PartitionRow| {
-                    memory.led.contains_key(&GroupId(partition.group_id))
-                };
+                let is_led =
+                    |partition: &&PartitionRow| memory.led.contains_key(&partition.group_id);
                 let led = table.row.partitions.iter().filter(is_led);
                 let parts =
                     led.map(|partition| self.indexes.backfilled_part(partition, index.storage_id));
@@ -119,7 +118,7 @@ impl Status {
     fn look_at_groups(
         &self,
         mut before: Memory,
-        wanted: &BTreeMap<GroupId, Vec<u64>>,
+        wanted: &BTreeMap<GroupId, Vec<NodeId>>,
         now: Instant,
     ) -> Memory {
         let mut memory = Memory::default();
@@ -133,7 +132,7 @@ impl Status {
             if !local.replica.is_led() {
                 // A replica that comes to this node or leaves it may well hear nobody.
                 let is_here =
-                    wanted.get(group).is_some_and(|ids| ids.contains(&self.cluster.node_id().0));
+                    wanted.get(group).is_some_and(|ids| ids.contains(&self.cluster.node_id()));
                 if *group == GroupId::META || (is_here && local.replica.is_voter()) {
                     let since = before.leaderless_since.get(group).copied().unwrap_or(now);
                     memory.leaderless_since.insert(*group, since);
@@ -153,7 +152,7 @@ impl Status {
     fn index_lag(&self, table: &Table, memory: &mut Memory, now: Instant) -> Lag {
         let mut lag = Lag::default();
         for partition in &table.row.partitions {
-            let Some(led) = memory.led.get_mut(&GroupId(partition.group_id)) else { continue };
+            let Some(led) = memory.led.get_mut(&partition.group_id) else { continue };
             let waiting = led.local.backlog.waiting(partition.partition_id);
             if waiting > 0
                 && let Ok(Some(oldest)) =

@@ -9,14 +9,18 @@ use crate::cluster::catalog::rows::{PartitionRow, PartitionStateRow, ReadersRow}
 use crate::cluster::group::state::partition_state;
 use crate::cluster::message::Refusal;
 use crate::engine::Keyspace;
-use crate::replication::Append;
+use crate::replication::{Append, Epoch, PartitionId};
 use crate::table::change_log::{MarkKind, ShardMark, mark_append_prefix};
 
 /// Puts a mark at the end of a partition's change log.
-pub(in crate::cluster) fn mark_append(partition_id: u64, epoch: u64, mark: ShardMark) -> Append {
+pub(in crate::cluster) fn mark_append(
+    partition_id: PartitionId,
+    epoch: Epoch,
+    mark: ShardMark,
+) -> Append {
     Append {
         keyspace: Keyspace::Changes,
-        prefix: mark_append_prefix(partition_id, epoch),
+        prefix: mark_append_prefix(partition_id.0, epoch.0),
         value: mark.encode(),
     }
 }

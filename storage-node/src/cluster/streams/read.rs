@@ -15,7 +15,7 @@ use crate::cluster::core::routing::deadline_in;
 use crate::cluster::message::{
     Refusal, ShardOutcome, StreamAnswer, StreamAsk, StreamMessage, StreamPage, StreamPlace,
 };
-use crate::replication::GroupId;
+use crate::replication::{GroupId, PartitionId};
 use crate::table::change_log::ChangePosition;
 
 impl Streams {
@@ -27,12 +27,12 @@ impl Streams {
         &self,
         source: &StreamSource,
         deadline: Instant,
-    ) -> Result<Vec<(u64, Vec<ShardOutcome>)>, ApiError> {
+    ) -> Result<Vec<(PartitionId, Vec<ShardOutcome>)>, ApiError> {
         let horizon = self.stream_horizon_millis();
         let former = source.former.iter().filter(|former| former.has_records_after(horizon));
         let former = former.map(|former| (&former.partition, true));
         let present = source.partitions.iter().map(|partition| (partition, source.is_closed()));
-        let mut by_group: BTreeMap<(u32, bool), Vec<u64>> = BTreeMap::new();
+        let mut by_group: BTreeMap<(GroupId, bool), Vec<PartitionId>> = BTreeMap::new();
         for (partition, closed) in
             present.chain(former).filter(|(row, _)| !source.ended_before(row.partition_id))
         {
@@ -70,7 +70,7 @@ impl Streams {
     ) -> Result<ChangePosition, ApiError> {
         let (start_millis, partition_id) = shard;
         let ask = StreamAsk::Place { start_millis, place };
-        match self.ask_partition(source, partition_id, ask, deadline).await? {
+        match self.ask_partition(source, PartitionId(partition_id), ask, deadline).await? {
             StreamAnswer::Place(position) => Ok(position),
             _ => Err(unexpected()),
         }
@@ -91,7 +91,7 @@ impl Streams {
     ) -> Result<StreamPage, ApiError> {
         let (start_millis, partition_id) = shard;
         let ask = StreamAsk::Records { start_millis, from, since_millis, limit };
-        match self.ask_partition(source, partition_id, ask, deadline).await? {
+        match self.ask_partition(source, PartitionId(partition_id), ask, deadline).await? {
             StreamAnswer::Page(page) => Ok(page),
             _ => Err(unexpected()),
         }
@@ -100,7 +100,7 @@ impl Streams {
     async fn ask_partition(
         &self,
         source: &StreamSource,
-        partition_id: u64,
+        partition_id: PartitionId,
         ask: StreamAsk,
         deadline: Instant,
     ) -> Result<StreamAnswer, ApiError> {
@@ -126,7 +126,7 @@ impl Streams {
         message: &StreamMessage,
         deadline: Instant,
     ) -> Result<StreamAnswer, Refusal> {
-        let local = self.cluster.local_group(GroupId(message.group_id))?;
+        let local = self.cluster.local_group(message.group_id)?;
         if message.closed {
             local.replica.read_index(deadline).await?;
         }
@@ -168,8 +168,8 @@ impl Streams {
 
 fn message(
     source: &StreamSource,
-    group_id: u32,
-    partitions: Vec<u64>,
+    group_id: GroupId,
+    partitions: Vec<PartitionId>,
     ask: StreamAsk,
 ) -> StreamMessage {
     StreamMessage {

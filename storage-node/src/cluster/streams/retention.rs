@@ -15,7 +15,7 @@ use crate::cluster::group::leader::Leader;
 use crate::cluster::group::state::partitions_of;
 use crate::cluster::message::Refusal;
 use crate::engine::{Direction, Keyspace};
-use crate::replication::{EngineWrite, GroupId};
+use crate::replication::{EngineWrite, GroupId, PartitionId};
 use crate::table::change_log::{
     ChangePosition, MarkKind, ShardMark, StreamRecord, key_at, mark_prefix, stream_prefix,
     trimmed_key,
@@ -53,7 +53,7 @@ impl Streams {
     async fn tend_group(&self, group: GroupId, leader: &Leader) -> Result<(), Refusal> {
         let partitions = partitions_of(&*self.cluster.engine.snapshot(), group)?;
         for (partition_id, row) in partitions {
-            let partition = row.partition(group.0, partition_id);
+            let partition = row.partition(group, partition_id);
             while self.trim(leader, &partition).await? {}
             self.tend_marks(leader, &partition, &row).await?;
             tokio::task::yield_now().await;
@@ -70,10 +70,10 @@ impl Streams {
         let more = old.len() == TRIMMED_AT_ONCE;
         let trimmed = EngineWrite {
             keyspace: Keyspace::Changes,
-            key: trimmed_key(partition.partition_id).into(),
+            key: trimmed_key(partition.partition_id.0).into(),
             value: Some(last.encode()),
         };
-        let prefix = stream_prefix(partition.partition_id);
+        let prefix = stream_prefix(partition.partition_id.0);
         let mut writes = removals(&prefix, &old);
         writes.push(trimmed);
         let changes = Changes::of_rows(writes, Vec::new());
@@ -81,7 +81,7 @@ impl Streams {
         Ok(more)
     }
 
-    fn old_records(&self, partition_id: u64) -> Result<Vec<ChangePosition>, Refusal> {
+    fn old_records(&self, partition_id: PartitionId) -> Result<Vec<ChangePosition>, Refusal> {
         let state = self.cluster.engine.snapshot();
         let log = PartitionLog::new(&*state, partition_id);
         let horizon = self.removal_horizon_millis();
@@ -133,7 +133,7 @@ impl Streams {
         if needless.is_empty() && roll.is_none() {
             return Ok(());
         }
-        let writes = removals(&mark_prefix(partition_id), &needless);
+        let writes = removals(&mark_prefix(partition_id.0), &needless);
         let appends =
             roll.map(|mark| mark_append(partition_id, partition.epoch, mark)).into_iter().collect();
         let changes = Changes::of_rows(writes, appends);

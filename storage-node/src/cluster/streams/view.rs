@@ -7,6 +7,7 @@ use stator_model::error::{ApiError, ErrorCode};
 
 use crate::cluster::message::{Refusal, ShardOutcome, StreamPage, StreamPlace};
 use crate::engine::{Direction, EngineSnapshot, Keyspace};
+use crate::replication::PartitionId;
 use crate::table::change_log::{
     ChangePosition, ShardMark, StreamRecord, key_at, mark_prefix, position_of, stream_prefix,
     trimmed_key,
@@ -25,19 +26,19 @@ const SCANNED_BYTES_MAX: usize = 16 * 1024 * 1024;
 #[derive(Clone, Copy)]
 pub(super) struct PartitionLog<'a> {
     state: &'a dyn EngineSnapshot,
-    partition_id: u64,
+    partition_id: PartitionId,
 }
 
 type Entry = Result<(ChangePosition, Bytes), Refusal>;
 
 impl<'a> PartitionLog<'a> {
-    pub(super) fn new(state: &'a dyn EngineSnapshot, partition_id: u64) -> Self {
+    pub(super) fn new(state: &'a dyn EngineSnapshot, partition_id: PartitionId) -> Self {
         Self { state, partition_id }
     }
 
     /// The marks of all streams, in log order.
     pub(super) fn marks(self) -> Result<Vec<(ChangePosition, ShardMark)>, Refusal> {
-        let lower = mark_prefix(self.partition_id);
+        let lower = mark_prefix(self.partition_id.0);
         let upper = after_prefix(lower.clone());
         self.scan(lower, upper, Direction::Forward)
             .map(|entry| {
@@ -49,7 +50,7 @@ impl<'a> PartitionLog<'a> {
 
     /// Position of the last record that was trimmed.
     pub(super) fn trimmed(self) -> Result<Option<ChangePosition>, Refusal> {
-        let value = self.state.get(Keyspace::Changes, &trimmed_key(self.partition_id))?;
+        let value = self.state.get(Keyspace::Changes, &trimmed_key(self.partition_id.0))?;
         Ok(value.map(|value| ChangePosition::decode(&value)).transpose()?)
     }
 
@@ -66,7 +67,7 @@ impl<'a> PartitionLog<'a> {
             Ok(trimmed) => (trimmed.map_or(from, |last| from.max(last.next())), None),
             Err(refusal) => (from, Some(Err(refusal))),
         };
-        let prefix = stream_prefix(self.partition_id);
+        let prefix = stream_prefix(self.partition_id.0);
         let upper = match end {
             Some(end) => key_at(prefix.clone(), end),
             None => after_prefix(prefix.clone()),
@@ -276,7 +277,7 @@ mod tests {
         trim.put(Keyspace::Changes, trimmed_key(1), at(90).encode());
         engine.write(trim).unwrap();
         let state = engine.snapshot();
-        let log = PartitionLog::new(&*state, 1);
+        let log = PartitionLog::new(&*state, PartitionId(1));
         let records: Vec<u64> = log
             .records(ChangePosition::default(), None, Direction::Forward)
             .map(|entry| entry.unwrap().0.log_index)

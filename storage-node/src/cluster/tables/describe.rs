@@ -117,7 +117,7 @@ impl Table {
                 TableStatusRow::Updating => TableStatus::Updating,
             },
             creation_date_time: seconds(row.created_millis),
-            table_id: uuid::Uuid::from_u128(row.table_id).to_string(),
+            table_id: uuid::Uuid::from_u128(row.table_id.0).to_string(),
             table_arn: self.arn.clone(),
             table_size_bytes: size.bytes,
             item_count: size.items,

@@ -15,6 +15,7 @@ use crate::cluster::catalog::rows::{
     CountersRow, GlobalIndexRow, IndexBillingRow, IndexStatusRow, KeyRow, LocalIndexRow,
     ProjectionRow, TableRow,
 };
+use crate::table::keys::StorageId;
 
 impl Planner<'_> {
     /// Adds the indexes of a new table. Each partition learns of them with its first write.
@@ -126,9 +127,9 @@ pub(super) fn check_one_online(
     Ok(())
 }
 
-fn take_storage_id(counters: &mut CountersRow) -> u64 {
+fn take_storage_id(counters: &mut CountersRow) -> StorageId {
     let id = counters.next_storage_id;
-    counters.next_storage_id += 1;
+    counters.next_storage_id.0 += 1;
     id
 }
 

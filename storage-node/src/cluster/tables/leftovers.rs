@@ -24,7 +24,7 @@ use crate::cluster::catalog::rows::{LayoutRow, PartitionRow};
 use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::group::state::item_ranges;
 use crate::engine::{Direction, Engine, EngineError, EngineSnapshot, Keyspace, WriteBatch};
-use crate::replication::GroupId;
+use crate::replication::{Epoch, GroupId};
 use crate::table::IndexDefinition;
 use crate::table::keys::{
     FIRST_EPOCH, KeyRange, StorageId, beyond, borrowed, common, hash_range, storage_id_of,
@@ -48,7 +48,8 @@ impl Tables {
         let (mut due, mut pause) = (Instant::now(), LOOK_AGAIN_MIN);
         loop {
             let state = self.cluster.catalog.current();
-            let living: BTreeSet<u64> = state.parts().map(|(storage_id, _)| storage_id).collect();
+            let living: BTreeSet<StorageId> =
+                state.parts().map(|(storage_id, _)| storage_id).collect();
             let copies = copies(&state);
             if !known.is_subset(&living) || copies != copied {
                 (due, pause) = (Instant::now(), LOOK_AGAIN_MIN);
@@ -108,13 +109,13 @@ impl Tables {
 
 /// What the catalog wants kept, by storage id.
 #[derive(Debug, Default)]
-struct Living(BTreeMap<u64, Option<Copied>>);
+struct Living(BTreeMap<StorageId, Option<Copied>>);
 
 /// A table or index in whose table something was copied.
 #[derive(Debug)]
 struct Copied {
     /// The greatest epoch that the catalog knows.
-    epoch: u64,
+    epoch: Epoch,
     /// With the successors of a reshape that is under way.
     partitions: Vec<PartitionRow>,
 }
@@ -123,12 +124,13 @@ impl Living {
     fn of(state: &CatalogState) -> Self {
         let mut living =
             BTreeMap::from_iter(state.parts().map(|(storage_id, _)| (storage_id, None)));
-        for table in state.tables.values().filter(|table| table.row.extras.layout.epoch > 0) {
+        for table in state.tables.values().filter(|table| table.row.extras.layout.epoch > Epoch(0))
+        {
             let layout = &table.row.extras.layout;
             let indexes = table.local_indexes.iter().chain(&table.global_indexes).map(Some);
             for index in indexes.chain([None]) {
                 let id = |index: Option<&IndexDefinition>| {
-                    index.map_or(table.row.storage_id, |index| index.storage_id.0)
+                    index.map_or(table.row.storage_id, |index| index.storage_id)
                 };
                 let owner = id(index.filter(|index| !index.is_local));
                 let reshape = layout.reshape.iter().filter(|row| row.storage_id == owner);
@@ -146,12 +148,12 @@ impl Living {
     /// The ranges under `prefix` that nobody needs. `held` are those of this node's replicas.
     fn unneeded(&self, prefix: StorageId, held: &[KeyRange]) -> Vec<KeyRange> {
         let all = hash_range(prefix, 0, u64::MAX);
-        let copied = match self.0.get(&prefix.in_epoch(FIRST_EPOCH).0) {
+        let copied = match self.0.get(&prefix.in_epoch(FIRST_EPOCH)) {
             None if held.is_empty() => return vec![all],
-            Some(Some(copied)) if prefix.epoch() <= copied.epoch => copied,
+            Some(Some(copied)) if prefix.epoch() <= copied.epoch.0 => copied,
             _ => return Vec::new(),
         };
-        let wanted = copied.partitions.iter().filter(|row| row.epoch == prefix.epoch());
+        let wanted = copied.partitions.iter().filter(|row| row.epoch == Epoch(prefix.epoch()));
         let mut unneeded = vec![all];
         for (lower, upper) in wanted.map(|row| row.range(prefix)).chain(held.iter().cloned()) {
             let sides = [(Bound::Unbounded, beyond(lower)), (beyond(upper), Bound::Unbounded)];
@@ -165,14 +167,14 @@ impl Living {
 }
 
 /// Changes whenever a copy begins or ends, and when the catalog forgets a copy that was given up.
-fn copies(state: &CatalogState) -> BTreeSet<(u64, u64, bool, usize)> {
+fn copies(state: &CatalogState) -> BTreeSet<(StorageId, Epoch, bool, usize)> {
     let rows = state.tables.values().map(|table| (table.row.storage_id, &table.row.extras.layout));
-    let of = |(id, layout): (u64, &LayoutRow)| {
+    let of = |(id, layout): (StorageId, &LayoutRow)| {
         let is_copying = layout.reshape.as_ref().is_some_and(|row| row.copy().is_some());
         let given_up = layout.former.iter().filter(|former| former.successors.is_empty());
         (id, layout.epoch, is_copying, given_up.count())
     };
-    rows.filter(|(_, layout)| layout.epoch > 0).map(of).collect()
+    rows.filter(|(_, layout)| layout.epoch > Epoch(0)).map(of).collect()
 }
 
 /// The ranges that have rows, and that neither a replica of this node nor the catalog needs.
@@ -243,21 +245,26 @@ mod tests {
     use crate::cluster::group::state::{partition_forgotten, partition_opened, partition_retired};
     use crate::engine::testing::CountingEngine;
     use crate::replication::EngineWrite;
+    use crate::replication::PartitionId;
 
     const GROUP: GroupId = GroupId(1);
 
-    fn partition(partition_id: u64) -> PartitionRow {
+    fn partition(partition_id: PartitionId) -> PartitionRow {
         PartitionRow {
             partition_id,
             first_hash: 0,
             last_hash: u64::MAX,
-            group_id: GROUP.0,
-            epoch: 1,
+            group_id: GROUP,
+            epoch: Epoch(1),
             cuts: Default::default(),
         }
     }
 
-    fn opened(partition_id: u64, storage_id: u64, local_indexes: Vec<u64>) -> EngineWrite {
+    fn opened(
+        partition_id: PartitionId,
+        storage_id: StorageId,
+        local_indexes: Vec<StorageId>,
+    ) -> EngineWrite {
         let readers = ReadersRow::default();
         partition_opened(&partition(partition_id), storage_id, local_indexes, &readers)
     }
@@ -273,16 +280,16 @@ mod tests {
         engine.write(batch).unwrap();
     }
 
-    fn items(storage_id: u64, count: u64) -> impl Iterator<Item = EngineWrite> {
+    fn items(storage_id: StorageId, count: u64) -> impl Iterator<Item = EngineWrite> {
         (0..count).map(move |number| EngineWrite {
             keyspace: Keyspace::Items,
-            key: [storage_id.to_be_bytes(), number.to_be_bytes()].concat().into(),
+            key: [storage_id.0.to_be_bytes(), number.to_be_bytes()].concat().into(),
             value: Some("item".into()),
         })
     }
 
     fn found(engine: &dyn Engine, living: &[u64]) -> Vec<u64> {
-        let living = Living(living.iter().map(|id| (*id, None)).collect());
+        let living = Living(living.iter().map(|id| (StorageId(*id), None)).collect());
         let found = leftovers(&*engine.snapshot(), &[GROUP], &living).unwrap();
         found.into_iter().map(|(id, _)| id.0).collect()
     }
@@ -296,15 +303,21 @@ mod tests {
             epoch,
             ..partition(id)
         };
-        let (stays, left, copy) =
-            (part(1, 0, 4, 1), part(2, 5, u64::MAX, 1), part(3, 5, u64::MAX, 3));
-        write(&engine, [partition_opened(&left, 7, Vec::new(), &ReadersRow::default())]);
+        let (stays, left, copy) = (
+            part(PartitionId(1), 0, 4, Epoch(1)),
+            part(PartitionId(2), 5, u64::MAX, Epoch(1)),
+            part(PartitionId(3), 5, u64::MAX, Epoch(3)),
+        );
+        write(&engine, [partition_opened(&left, StorageId(7), Vec::new(), &ReadersRow::default())]);
         // The copy of epoch 2 was given up, and this node's catalog has not heard of epoch 4.
         for epoch in 1..=4 {
-            let rows = items(StorageId(7).in_epoch(epoch).0, 10);
+            let rows = items(StorageId(7).in_epoch(epoch), 10);
             write(&engine, rows.skip(if epoch == 1 { 0 } else { 5 }));
         }
-        let living = Living([(7, Some(Copied { epoch: 3, partitions: vec![stays, copy] }))].into());
+        let living = Living(
+            [(StorageId(7), Some(Copied { epoch: Epoch(3), partitions: vec![stays, copy] }))]
+                .into(),
+        );
         let found = || leftovers(&*engine.snapshot(), &[GROUP], &living).unwrap();
         let given_up = StorageId(7).in_epoch(2);
         let given_up = (given_up, hash_range(given_up, 0, u64::MAX));
@@ -317,15 +330,21 @@ mod tests {
     #[test]
     fn rows_without_an_open_partition_are_leftovers() {
         let engine = CountingEngine::default();
-        write(&engine, [opened(1, 3, vec![4]), opened(2, 5, Vec::new())]);
+        write(
+            &engine,
+            [
+                opened(PartitionId(1), StorageId(3), vec![StorageId(4)]),
+                opened(PartitionId(2), StorageId(5), Vec::new()),
+            ],
+        );
         for storage_id in 3..=7 {
-            write(&engine, items(storage_id, 2));
+            write(&engine, items(StorageId(storage_id), 2));
         }
         // The catalog has 6, whatever this node's groups know.
         assert_eq!(found(&engine, &[6]), [7]);
-        write(&engine, [partition_retired(&partition(1))]);
+        write(&engine, [partition_retired(&partition(PartitionId(1)))]);
         assert_eq!(found(&engine, &[6]), [3, 4, 7]);
-        write(&engine, [partition_forgotten(&partition(1))]);
+        write(&engine, [partition_forgotten(&partition(PartitionId(1)))]);
         assert_eq!(found(&engine, &[]), [3, 4, 6, 7]);
     }
 
@@ -334,7 +353,7 @@ mod tests {
         let engine = CountingEngine::default();
         let rows = 3 * BATCH_KEYS as u64 + 7;
         for storage_id in 1..=3 {
-            write(&engine, items(storage_id, rows));
+            write(&engine, items(StorageId(storage_id), rows));
         }
         remove(&engine, hash_range(StorageId(2), 0, u64::MAX), || false).unwrap();
         assert_eq!(engine.take_passed(), 0);

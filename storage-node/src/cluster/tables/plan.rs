@@ -17,12 +17,13 @@ use super::unsupported::UnsupportedSettings;
 use crate::cluster::archive::store_state::BackupsUnavailable;
 use crate::cluster::catalog::rows::{
     BackupRow, BillingRow, ClusterRow, CountersRow, Cuts, IndexStatusRow, PartitionRow, Row as _,
-    SettingsRow, TableExtras, TableRow, TableStatusRow, backup_key, table_key,
+    SettingsRow, TableExtras, TableId, TableRow, TableStatusRow, backup_key, table_key,
 };
 use crate::cluster::catalog::sizes::Sizes;
 use crate::cluster::catalog::table::even_ranges;
 use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::core::change::{Change, change_of};
+use crate::replication::{Epoch, GroupId};
 use crate::table::keys::FIRST_EPOCH;
 
 /// Partitions of a new table. Four spread a table's load over four groups and cost four rows.
@@ -36,7 +37,7 @@ pub(in crate::cluster) struct Planner<'a> {
     /// For a new table.
     pub(in crate::cluster) table_id: u128,
     /// The groups that may get partitions.
-    pub(in crate::cluster) groups: &'a [u32],
+    pub(in crate::cluster) groups: &'a [GroupId],
     pub(in crate::cluster) unsupported_settings: UnsupportedSettings,
     /// Whether the cluster has only one node.
     pub(in crate::cluster) is_alone: bool,
@@ -96,7 +97,7 @@ impl Planner<'_> {
         let (partition_key, sort_key) = key_rows(&settings.key_schema);
         let mut row = TableRow {
             name,
-            table_id: uuid_v4(self.table_id),
+            table_id: TableId(uuid_v4(self.table_id)),
             storage_id: counters.next_storage_id,
             status: TableStatusRow::Active,
             created_millis: self.now_millis,
@@ -141,7 +142,7 @@ impl Planner<'_> {
         take_settings(&mut row, &settings, self.now_millis);
         // The first class of a table is no change.
         row.class_changed_millis = None;
-        counters.next_storage_id += 1;
+        counters.next_storage_id.0 += 1;
         self.make_indexes(&mut row, &settings, counters);
         Ok(row)
     }
@@ -163,14 +164,19 @@ impl Planner<'_> {
             .into_iter()
             .map(|(first_hash, last_hash)| {
                 let partition_id = counters.next_partition_id;
-                counters.next_partition_id += 1;
-                let turn = usize::try_from((partition_id - 1 + counters.next_storage_id) % groups);
+                counters.next_partition_id.0 += 1;
+                let turn =
+                    usize::try_from((partition_id.0 - 1 + counters.next_storage_id.0) % groups);
                 PartitionRow {
                     partition_id,
                     first_hash,
                     last_hash,
-                    group_id: turn.ok().and_then(|at| self.groups.get(at)).copied().unwrap_or(1),
-                    epoch: FIRST_EPOCH,
+                    group_id: turn
+                        .ok()
+                        .and_then(|at| self.groups.get(at))
+                        .copied()
+                        .unwrap_or(GroupId(1)),
+                    epoch: Epoch(FIRST_EPOCH),
                     cuts: Cuts::default(),
                 }
             })

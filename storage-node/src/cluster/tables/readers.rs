@@ -37,7 +37,7 @@ use crate::cluster::group::leader::Unconfirmed;
 use crate::cluster::group::partition::partition_row;
 use crate::cluster::group::state::partition_state;
 use crate::cluster::message::{Refusal, SetReadersMessage};
-use crate::replication::{GroupId, RequestId};
+use crate::replication::GroupId;
 
 impl Tables {
     /// Tells every partition of `table` its readers, then marks them as settled in the catalog.
@@ -46,7 +46,7 @@ impl Tables {
     /// A group did not answer. The caller retries later.
     pub(in crate::cluster) async fn settle_readers(&self, table: &Table) -> Result<(), Refusal> {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let mut by_group: BTreeMap<u32, Vec<PartitionRow>> = BTreeMap::new();
+        let mut by_group: BTreeMap<GroupId, Vec<PartitionRow>> = BTreeMap::new();
         for partition in &table.row.partitions {
             by_group.entry(partition.group_id).or_default().push(partition.clone());
         }
@@ -67,7 +67,7 @@ impl Tables {
         let (name, storage_id) = (table.row.name.clone(), table.row.storage_id);
         let version = table.row.readers_version;
         self.cluster
-            .change_catalog(RequestId(self.cluster.request_id()), deadline, move |state, _| {
+            .change_catalog(self.cluster.request_id(), deadline, move |state, _| {
                 let held = state.tables.get(name.as_str()).filter(|table| {
                     table.row.storage_id == storage_id && table.row.readers_version == version
                 });
@@ -86,7 +86,7 @@ impl Tables {
         let Some(first) = message.partitions.first() else {
             return Ok(());
         };
-        let local = self.cluster.local_group(GroupId(first.group_id))?;
+        let local = self.cluster.local_group(first.group_id)?;
         // One at a time: the message may be repeated, and another one may bring later readers.
         let _alone = timeout_at(deadline, local.telling_readers.lock())
             .await

@@ -21,7 +21,8 @@ use crate::cluster::group::changes::Changes;
 use crate::cluster::group::state::partition_retired;
 use crate::cluster::message::Refusal;
 use crate::engine::Keyspace;
-use crate::replication::{EngineWrite, GroupId, RequestId};
+use crate::replication::{EngineWrite, GroupId};
+use crate::table::keys::StorageId;
 
 /// A pause lasts as long as the batch before it, so that a removal takes at most half of a group's writes.
 const PAUSE_PER_BATCH: u32 = 1;
@@ -37,7 +38,7 @@ impl Tables {
         let freed = name.clone();
         let (now, horizon) = (self.cluster.now_millis(), self.streams.removal_horizon_millis());
         self.cluster
-            .change_catalog(RequestId(self.cluster.request_id()), deadline, move |state, _| {
+            .change_catalog(self.cluster.request_id(), deadline, move |state, _| {
                 let table = state.tables.get(name.as_str()).filter(|table| {
                     table.row.storage_id == storage_id
                         && table.row.status == TableStatusRow::Deleting
@@ -60,7 +61,11 @@ impl Tables {
                 })
             })
             .await?;
-        tracing::info!(table = freed, storage_id, "table deleted, its data is being removed");
+        tracing::info!(
+            table = freed,
+            storage_id = storage_id.0,
+            "table deleted, its data is being removed"
+        );
         Ok(())
     }
 
@@ -68,7 +73,7 @@ impl Tables {
     pub(in crate::cluster) async fn hide_table(&self, row: &TableRow) -> Result<(), Refusal> {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         self.cluster
-            .change_catalog(RequestId(self.cluster.request_id()), deadline, |state, _| {
+            .change_catalog(self.cluster.request_id(), deadline, |state, _| {
                 let table = state.tables.get(row.name.as_str());
                 let Some(table) = table.filter(|table| table.row.storage_id == row.storage_id)
                 else {
@@ -91,7 +96,7 @@ impl Tables {
         partitions: impl Iterator<Item = &PartitionRow>,
         deadline: Instant,
     ) -> Result<(), Refusal> {
-        let mut by_group: BTreeMap<u32, Vec<PartitionRow>> = BTreeMap::new();
+        let mut by_group: BTreeMap<GroupId, Vec<PartitionRow>> = BTreeMap::new();
         for partition in partitions {
             by_group.entry(partition.group_id).or_default().push(partition.clone());
         }
@@ -119,7 +124,7 @@ impl Tables {
         }
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         self.cluster
-            .change_catalog(RequestId(self.cluster.request_id()), deadline, move |state, _| {
+            .change_catalog(self.cluster.request_id(), deadline, move |state, _| {
                 let Some(dropped) = state.dropped.get(&storage_id) else {
                     return Ok(Change::default());
                 };
@@ -139,7 +144,7 @@ impl Tables {
             .await?;
         tracing::info!(
             table = dropped.name,
-            storage_id,
+            storage_id = storage_id.0,
             keep_streams,
             "the data of a deleted table is removed"
         );
@@ -151,8 +156,8 @@ impl Tables {
     pub(in crate::cluster) async fn purge_partition(
         &self,
         partition: &PartitionRow,
-        storage_id: u64,
-        local_indexes: &[u64],
+        storage_id: StorageId,
+        local_indexes: &[StorageId],
         keep_streams: bool,
     ) -> Result<(), Refusal> {
         let (partition, local_indexes) = (partition.clone(), local_indexes.to_vec());
@@ -176,7 +181,7 @@ impl Tables {
         let Some(first) = partitions.first() else {
             return Ok(());
         };
-        let group = GroupId(first.group_id);
+        let group = first.group_id;
         let local = self.cluster.local_group(group)?;
         let leader = local.lead()?;
         let ids = partitions.iter().map(|partition| partition.partition_id);
@@ -200,7 +205,7 @@ impl Tables {
         partition: &PartitionRow,
         keep_streams: bool,
     ) -> Result<bool, Refusal> {
-        let leader = self.cluster.local_group(GroupId(partition.group_id))?.lead()?;
+        let leader = self.cluster.local_group(partition.group_id)?.lead()?;
         leader.purge(partition, keep_streams, &self.cluster.tasks, REQUEST_TIMEOUT).await
     }
 }
@@ -245,6 +250,6 @@ pub(in crate::cluster) fn dropped_index(table: &str, index: &GlobalIndexRow) -> 
     catalog_write(dropped_key(index.storage_id), &row)
 }
 
-fn local_index_ids(row: &TableRow) -> Vec<u64> {
+fn local_index_ids(row: &TableRow) -> Vec<StorageId> {
     row.local_indexes.iter().map(|index| index.storage_id).collect()
 }

@@ -18,7 +18,7 @@ use crate::cluster::Database;
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{EndingRow, Row as _, ending_key};
 use crate::cluster::core::change::Change;
-use crate::replication::{GroupId, NodeId, RequestId};
+use crate::replication::{GroupId, NodeId};
 
 const NODES_MAX: usize = 5;
 const GROUPS_MAX: usize = 6;
@@ -81,9 +81,9 @@ impl<'a> Churn<'a> {
             () = faults => {}
         }
         let Seen { mut counts, violations, catalog, .. } = self.seen.into_inner();
-        let ended = catalog.ending.iter().filter(|group| catalog.has_ended(GroupId(**group)));
+        let ended = catalog.ending.iter().filter(|group| catalog.has_ended(**group));
         counts.insert("groups ended", ended.count() as u64);
-        counts.insert("groups added", u64::from(catalog.next_group_id()) - 4);
+        counts.insert("groups added", u64::from(catalog.next_group_id().0) - 4);
         counts.insert("reads by lease", self.nodes.reads_by_lease());
         (counts, violations)
     }
@@ -94,7 +94,7 @@ impl<'a> Churn<'a> {
         let victim = &running[usize::try_from(self.random(running.len() as u64)).unwrap()];
         let (id, name) = (victim.cluster.node_id(), &victim.cluster.identity.name);
         let deadline = Instant::now() + ORDER_WITHIN;
-        let is_leaving = state.nodes.get(&id.0).is_none_or(|row| row.extras.is_leaving);
+        let is_leaving = state.nodes.get(&id).is_none_or(|row| row.extras.is_leaving);
         let done = match self.random(16) {
             0..3 => self.crash(&[id], "crashes").await,
             3 => {
@@ -186,7 +186,7 @@ impl<'a> Churn<'a> {
     /// No cluster survives the loss of two volumes with the same data.
     fn may_lose_volume(&self, state: &CatalogState) -> bool {
         let is_whole = |node: NodeId| {
-            state.replacements.values().any(|row| row.node_id == node.0 && row.is_finished)
+            state.replacements.values().any(|row| row.node_id == node && row.is_finished)
         };
         self.seen.lock().successor.is_none_or(is_whole)
     }
@@ -204,7 +204,7 @@ impl<'a> Churn<'a> {
         let row = EndingRow { group_id: added? };
         let change =
             Change::of_rows(vec![(ending_key(row.group_id), Some(row.encode()))], Vec::new());
-        let request = RequestId(meta.cluster.request_id());
+        let request = meta.cluster.request_id();
         meta.cluster
             .change_catalog(request, deadline, |_, _| Ok(change))
             .await
@@ -216,7 +216,7 @@ impl<'a> Churn<'a> {
     async fn switch_off_leavers(&self) {
         let state = self.catalog();
         for node in self.nodes.running().iter().map(|node| node.cluster.node_id()) {
-            if state.replacements.values().any(|row| row.replaced.contains(&node.0)) {
+            if state.replacements.values().any(|row| row.replaced.contains(&node)) {
                 self.nodes.crash(&[node]).await;
                 self.seen.lock().left.insert(node);
                 self.count("nodes that left");
@@ -231,11 +231,11 @@ impl<'a> Churn<'a> {
         let leaving = state.nodes.values().find(|row| row.extras.is_leaving);
         let replaced = state.replacements.values().find(|row| !row.is_finished);
         let lacks_voters = state.groups.values().find(|row| {
-            let voters = seen.groups.get(&GroupId(row.group_id)).map(|(_, voters)| voters);
-            voters != Some(&row.voters.iter().copied().map(NodeId).collect())
+            let voters = seen.groups.get(&row.group_id).map(|(_, voters)| voters);
+            voters != Some(&row.voters.iter().copied().collect())
         });
         let is_due =
-            |group: &&u32| state.groups.contains_key(group) && state.is_vacated(GroupId(**group));
+            |group: &&GroupId| state.groups.contains_key(group) && state.is_vacated(**group);
         let vacated = state.ending.iter().find(is_due);
         let running = self.nodes.running();
         let behind =

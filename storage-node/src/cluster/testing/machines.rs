@@ -218,7 +218,7 @@ impl TestNodes {
         loop {
             match self.any_node().await.membership.admit_node(&applicant).await {
                 Admission::Granted { seat, .. } => {
-                    let node = self.give_volume(name, rack, seat.node_id, seat.incarnation);
+                    let node = self.give_volume(name, rack, NodeId(seat.node_id), seat.incarnation);
                     return self.restart(node).await;
                 }
                 other => assert!(Instant::now() < deadline, "{name} cannot join: {other:?}"),
@@ -239,7 +239,8 @@ impl TestNodes {
             {
                 Ok(answer) => {
                     let new: ReplaceNodeResponse = serde_json::from_slice(&answer).unwrap();
-                    let node = self.give_volume(&order.name, &rack, new.node_id, new.incarnation);
+                    let node =
+                        self.give_volume(&order.name, &rack, NodeId(new.node_id), new.incarnation);
                     return self.restart(node).await;
                 }
                 Err(refused) => assert!(Instant::now() < deadline, "not replaced: {refused}"),
@@ -251,7 +252,7 @@ impl TestNodes {
     pub(super) async fn start_founders(&self) -> Vec<Arc<Database>> {
         let mut founders = Vec::new();
         for founder in &self.site.founding.nodes {
-            let node = self.give_volume(&founder.name, &founder.rack, founder.node_id, 1);
+            let node = self.give_volume(&founder.name, &founder.rack, NodeId(founder.node_id), 1);
             founders.push(self.open(node).await);
         }
         for group in [GroupId::META].into_iter().chain(GROUPS) {
@@ -265,13 +266,13 @@ impl TestNodes {
         &self,
         name: &str,
         rack: &str,
-        node_id: u64,
+        node_id: NodeId,
         incarnation: u64,
     ) -> NodeId {
         let Site { founding, level, .. } = &self.site;
         let identity = VolumeIdentity {
             name: name.to_owned(),
-            node_id,
+            node_id: node_id.0,
             incarnation,
             founding: founding.clone(),
             complete: true,
@@ -280,8 +281,8 @@ impl TestNodes {
         let (engine, log) = (Arc::new(RecordingEngine::new(&self.written)), LossyDirectory::new());
         let machine =
             Machine { identity, rack: rack.to_owned(), engine, log, record: Arc::default() };
-        self.site.machines.lock().insert(NodeId(node_id), machine);
-        NodeId(node_id)
+        self.site.machines.lock().insert(node_id, machine);
+        node_id
     }
 
     /// What a process reads before it opens its engine, if the nodes guard against rollbacks.

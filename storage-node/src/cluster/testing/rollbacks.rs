@@ -106,7 +106,7 @@ impl TestNodes {
                     let new = self.give_volume(
                         &renewal.name,
                         &process.membership.rack,
-                        seat.node_id,
+                        NodeId(seat.node_id),
                         seat.incarnation,
                     );
                     return Some(self.restart(new).await);

@@ -41,8 +41,8 @@ impl Throughput {
             let reports = self.throttle.report().into_iter();
             join_all(reports.map(|(group_id, requests)| {
                 self.ask_shares(ThroughputMessage {
-                    group_id,
-                    node_id: self.cluster.node_id().0,
+                    group_id: GroupId(group_id),
+                    node_id: self.cluster.node_id(),
                     requests,
                 })
             }))
@@ -59,7 +59,7 @@ impl Throughput {
                 self.throttle.accept(&message.requests, &shares, asked_at, now);
             }
             Err(problem) => {
-                tracing::debug!(?problem, group = message.group_id, "no share of throughput");
+                tracing::debug!(?problem, group = message.group_id.0, "no share of throughput");
             }
         }
     }
@@ -73,8 +73,8 @@ impl Throughput {
         message: &ThroughputMessage,
     ) -> Result<Vec<Share>, Refusal> {
         // Shares need no confirmation: two keepers at once deal too much for a moment.
-        self.cluster.local_group(GroupId(message.group_id))?.lead()?;
+        self.cluster.local_group(message.group_id)?.lead()?;
         let now = self.throttle_now();
-        Ok(self.throttle.share(message.node_id, &message.requests, now))
+        Ok(self.throttle.share(message.node_id.0, &message.requests, now))
     }
 }

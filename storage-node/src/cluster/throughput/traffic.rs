@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use self::samples::Samples;
 use crate::cluster::message::reshape::Measure;
 use crate::cluster::options::PartitionLimits;
-use crate::replication::GroupId;
+use crate::replication::{GroupId, PartitionId};
 
 /// A write counts as so many reads, as in DynamoDB's limits of a partition.
 const WRITE_WEIGHT: u64 = (PARTITION_READ_UNITS_MAX / PARTITION_WRITE_UNITS_MAX) as u64;
@@ -34,7 +34,7 @@ impl PartitionLimits {
 pub(in crate::cluster) struct Traffic {
     limits: PartitionLimits,
     /// A lock for each of several maps, because every request comes here.
-    partitions: [Mutex<BTreeMap<u64, PartitionTraffic>>; 16],
+    partitions: [Mutex<BTreeMap<PartitionId, PartitionTraffic>>; 16],
     /// The term in which this node leads each group, and when it was first asked in it.
     led: Mutex<BTreeMap<GroupId, (u64, Instant)>>,
 }
@@ -70,29 +70,29 @@ impl Traffic {
     }
 
     /// Notes a read of an item, or of a page that begins at `key`.
-    pub(in crate::cluster) fn read(&self, partition: u64, key: &[u8]) {
+    pub(in crate::cluster) fn read(&self, partition: PartitionId, key: &[u8]) {
         self.with(partition, |load| load.window.add(key, 1));
     }
 
-    pub(in crate::cluster) fn wrote(&self, partition: u64, key: &[u8], size_bytes: usize) {
+    pub(in crate::cluster) fn wrote(&self, partition: PartitionId, key: &[u8], size_bytes: usize) {
         self.with(partition, |load| {
             load.window.add(key, WRITE_WEIGHT);
             load.written_bytes += size_bytes as u64;
         });
     }
 
-    pub(in crate::cluster) fn begins_counting(&self, partition: u64) {
+    pub(in crate::cluster) fn begins_counting(&self, partition: PartitionId) {
         self.with(partition, |load| load.written_bytes = 0);
     }
 
-    pub(in crate::cluster) fn counted(&self, partition: u64, counted: Counted) {
+    pub(in crate::cluster) fn counted(&self, partition: PartitionId, counted: Counted) {
         self.with(partition, |load| load.counted = Some(counted));
     }
 
     /// Whether the last count says too little. `is_new` for a partition that the count at the start of the node may have missed.
     ///
     /// A count reads the whole partition, so it waits for writes in proportion: each written byte causes eight read ones at most.
-    pub(in crate::cluster) fn needs_count(&self, partition: u64, is_new: bool) -> bool {
+    pub(in crate::cluster) fn needs_count(&self, partition: PartitionId, is_new: bool) -> bool {
         let held = self.shard(partition).lock();
         let Some(load) = held.get(&partition) else { return is_new };
         let (written, limit) = (load.written_bytes, self.limits.size_bytes);
@@ -114,7 +114,11 @@ impl Traffic {
     }
 
     /// `None` if nothing is known. See [`Samples::cut`] for `within_key`.
-    pub(in crate::cluster) fn measure(&self, partition: u64, within_key: bool) -> Option<Measure> {
+    pub(in crate::cluster) fn measure(
+        &self,
+        partition: PartitionId,
+        within_key: bool,
+    ) -> Option<Measure> {
         let mut held = self.shard(partition).lock();
         let load = held.get_mut(&partition)?;
         load.turn(&self.limits, Instant::now());
@@ -132,13 +136,13 @@ impl Traffic {
         })
     }
 
-    pub(in crate::cluster) fn retain(&self, is_kept: impl Fn(u64) -> bool) {
+    pub(in crate::cluster) fn retain(&self, is_kept: impl Fn(PartitionId) -> bool) {
         for shard in &self.partitions {
             shard.lock().retain(|partition, _| is_kept(*partition));
         }
     }
 
-    fn with(&self, partition: u64, change: impl FnOnce(&mut PartitionTraffic)) {
+    fn with(&self, partition: PartitionId, change: impl FnOnce(&mut PartitionTraffic)) {
         let now = Instant::now();
         let mut held = self.shard(partition).lock();
         let load = held.entry(partition).or_insert_with(|| PartitionTraffic {
@@ -152,8 +156,8 @@ impl Traffic {
     }
 
     #[expect(clippy::indexing_slicing, reason = "the remainder is below the length")]
-    fn shard(&self, partition: u64) -> &Mutex<BTreeMap<u64, PartitionTraffic>> {
-        &self.partitions[usize::from(partition.to_le_bytes()[0]) % self.partitions.len()]
+    fn shard(&self, partition: PartitionId) -> &Mutex<BTreeMap<PartitionId, PartitionTraffic>> {
+        &self.partitions[usize::from(partition.0.to_le_bytes()[0]) % self.partitions.len()]
     }
 }
 
@@ -193,14 +197,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn heat_is_that_of_the_last_whole_window() {
         let loads = Traffic::new(LIMITS);
-        (0..200).for_each(|number| loads.wrote(7, &key(number), 0));
-        (0..100).for_each(|number| loads.read(7, &key(number)));
-        assert_eq!(loads.measure(7, true).unwrap().heat, None);
+        (0..200).for_each(|number| loads.wrote(PartitionId(7), &key(number), 0));
+        (0..100).for_each(|number| loads.read(PartitionId(7), &key(number)));
+        assert_eq!(loads.measure(PartitionId(7), true).unwrap().heat, None);
         tokio::time::sleep(LIMITS.window).await;
-        let hot = loads.measure(7, true).unwrap();
+        let hot = loads.measure(PartitionId(7), true).unwrap();
         assert_eq!((hot.heat, hot.cut_by_heat.is_some()), (Some(70), true));
         tokio::time::sleep(LIMITS.window).await;
-        let cold = loads.measure(7, true).unwrap();
+        let cold = loads.measure(PartitionId(7), true).unwrap();
         assert_eq!((cold.heat, cold.cut_by_heat), (Some(0), None));
     }
 
@@ -208,9 +212,9 @@ mod tests {
     async fn a_partition_is_counted_again_sooner_when_it_may_be_too_large() {
         let needs_count = |size_bytes, written| {
             let loads = Traffic::new(LIMITS);
-            loads.counted(7, Counted { size_bytes, items: 1, cut: None });
-            loads.wrote(7, &key(0), written);
-            loads.needs_count(7, false)
+            loads.counted(PartitionId(7), Counted { size_bytes, items: 1, cut: None });
+            loads.wrote(PartitionId(7), &key(0), written);
+            loads.needs_count(PartitionId(7), false)
         };
         assert!(!needs_count(0, 99) && needs_count(0, 100));
         assert!(!needs_count(800, 399) && needs_count(800, 400));

@@ -48,7 +48,7 @@ impl Transactions {
         message: Arc<RunMessage>,
         deadline: Instant,
     ) -> Ran {
-        let local = self.cluster.local_group(GroupId(message.coordinator))?;
+        let local = self.cluster.local_group(message.coordinator)?;
         let entered = loop {
             let attempt = Attempt {
                 record: message.record,
@@ -102,7 +102,7 @@ impl Transactions {
 
     async fn drive(&self, message: &RunMessage, registration: &Arc<Registration>) -> Ran {
         let attempt = registration.attempt;
-        let local = self.cluster.local_group(GroupId(message.coordinator))?;
+        let local = self.cluster.local_group(message.coordinator)?;
         let leader = local.lead_in(attempt.term)?;
         if let Some(record) = self.record(local.replica.id(), message.record)? {
             // A record whose time is over is finished, too: none of its locks may be left when it is replaced.
@@ -148,12 +148,12 @@ impl Transactions {
 
     /// A group ends only when it is vacated and runs no transaction, so it must not begin one then (`membership/ending.rs`). One with
     /// an item in the group itself needs no check: it cannot lock that item.
-    async fn check_not_vacated(&self, group: u32) -> Result<(), Refusal> {
-        if (group as usize) < self.cluster.identity.founding.groups.len() {
+    async fn check_not_vacated(&self, group: GroupId) -> Result<(), Refusal> {
+        if (group.0 as usize) < self.cluster.identity.founding.groups.len() {
             return Ok(());
         }
         self.cluster.catch_up(Instant::now() + DECIDE_WITHIN).await?;
-        match self.cluster.catalog.current().is_vacated(GroupId(group)) {
+        match self.cluster.catalog.current().is_vacated(group) {
             true => Err(Refusal::StaleRoute),
             false => Ok(()),
         }
@@ -268,7 +268,7 @@ impl Transactions {
     /// Frees the locks of an attempt. Participants that do not answer now ask for the decision later.
     async fn abort(&self, attempt: Attempt, groups: &ByGroup) {
         let deadline = Instant::now() + ABORT_WITHIN;
-        let groups: Vec<u32> = groups.keys().copied().collect();
+        let groups: Vec<GroupId> = groups.keys().copied().collect();
         if self.finish(&groups, attempt, Outcome::Aborted, deadline).await.is_err() {
             tracing::debug!("some locks of an aborted transaction are freed later");
         }
@@ -286,7 +286,7 @@ impl Transactions {
 
     async fn finish(
         &self,
-        groups: &[u32],
+        groups: &[GroupId],
         attempt: Attempt,
         outcome: Outcome,
         deadline: Instant,
@@ -299,7 +299,7 @@ impl Transactions {
         // Nobody may learn that the transaction happened before it is visible in all groups.
         for (group, finished) in groups.iter().zip(join_all(asked).await) {
             // The partitions of a group that has ended have left it without locks.
-            if finished.is_err() && !self.cluster.catalog.current().has_ended(GroupId(*group)) {
+            if finished.is_err() && !self.cluster.catalog.current().has_ended(*group) {
                 return Err(Refusal::Unknown);
             }
         }
@@ -317,7 +317,7 @@ impl Transactions {
         message: OutcomeMessage,
         deadline: Instant,
     ) -> Result<Outcome, Refusal> {
-        let local = self.cluster.local_group(GroupId(message.coordinator))?;
+        let local = self.cluster.local_group(message.coordinator)?;
         let leader = local.lead()?;
         let attempt = message.attempt;
         // Look at the running attempts first: an attempt writes its record before it ends.

@@ -8,9 +8,10 @@ use super::not_executed;
 use crate::cluster::core::routing::RouteError;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::transactions::{ActionMessage, Charge, Prepared};
+use crate::replication::GroupId;
 
 /// The places of each group's actions in the client's order.
-pub(super) type ByGroup = BTreeMap<u32, Vec<usize>>;
+pub(super) type ByGroup = BTreeMap<GroupId, Vec<usize>>;
 
 pub(super) fn by_group(actions: &[ActionMessage]) -> ByGroup {
     let mut groups = ByGroup::new();
@@ -75,7 +76,7 @@ mod tests {
     use crate::cluster::message::transactions::Reason;
 
     fn groups() -> ByGroup {
-        ByGroup::from([(1, vec![0, 2]), (2, vec![1])])
+        ByGroup::from([(GroupId(1), vec![0, 2]), (GroupId(2), vec![1])])
     }
 
     fn locked(hlc: u64, sizes: &[u32]) -> Result<Prepared, RouteError> {

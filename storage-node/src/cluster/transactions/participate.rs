@@ -23,7 +23,7 @@ use crate::cluster::message::transactions::{
     Attempt, FinishMessage, Outcome, PrepareMessage, Prepared,
 };
 use crate::engine::Keyspace;
-use crate::replication::{GroupId, RequestId};
+use crate::replication::{GroupId, PartitionId, RequestId};
 use crate::types::Hlc;
 
 /// Bytes of changes in one command. The next change begins another command. A message to another node holds 32 MiB, and one
@@ -37,7 +37,7 @@ impl Transactions {
         message: &PrepareMessage,
         deadline: Instant,
     ) -> Result<Prepared, Refusal> {
-        let local = self.cluster.local_group(GroupId(message.group))?;
+        let local = self.cluster.local_group(message.group)?;
         let ready = self.ready_actions(&message.actions, deadline).await?;
         let latches = local.latch_all(ready.iter().map(|action| &*action.key), deadline).await?;
         let leader = local.lead()?;
@@ -81,7 +81,7 @@ impl Transactions {
         message: FinishMessage,
         deadline: Instant,
     ) -> Result<(), Refusal> {
-        let local = self.cluster.local_group(GroupId(message.group))?;
+        let local = self.cluster.local_group(message.group)?;
         let leader = local.lead()?;
         let held = leader.locks(|holder| holder.attempt == message.attempt)?;
         if held.is_empty() {
@@ -177,14 +177,14 @@ impl Transactions {
         }))
     }
 
-    fn lock_row(&self, partition_id: u64, key: &[u8]) -> Result<Option<LockRow>, Refusal> {
+    fn lock_row(&self, partition_id: PartitionId, key: &[u8]) -> Result<Option<LockRow>, Refusal> {
         let value = self.cluster.engine.get(Keyspace::System, &lock_key(partition_id, key))?;
         Ok(value.map(|value| decode(&value)).transpose()?)
     }
 }
 
 /// Partition and key of each item.
-pub(super) fn items_of(decided: &[Decided]) -> impl Iterator<Item = (u64, Bytes)> {
+pub(super) fn items_of(decided: &[Decided]) -> impl Iterator<Item = (PartitionId, Bytes)> {
     decided.iter().map(|one| (one.led.partition().partition_id, one.key.clone()))
 }
 
@@ -214,11 +214,11 @@ fn lock_chunks(decided: &[Decided], message: &PrepareMessage, hlc: Hlc) -> Vec<C
 }
 
 /// The request id of a preparation. It is the same for every repetition of the message.
-fn prepare_id(attempt: Attempt, group: u32) -> RequestId {
+fn prepare_id(attempt: Attempt, group: GroupId) -> RequestId {
     let mut bytes = b"prepare".to_vec();
     bytes.extend_from_slice(&attempt.record.to_be_bytes());
     bytes.extend_from_slice(&attempt.term.to_be_bytes());
     bytes.extend_from_slice(&attempt.number.to_be_bytes());
-    bytes.extend_from_slice(&group.to_be_bytes());
+    bytes.extend_from_slice(&group.0.to_be_bytes());
     RequestId(xxh3_128(&bytes))
 }

@@ -25,8 +25,9 @@ use crate::cluster::items::read::unreadable;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::transactions::{ReadVersionsMessage, Version};
 use crate::engine::{EngineSnapshot, Keyspace};
-use crate::replication::GroupId;
+use crate::replication::{GroupId, PartitionId};
 use crate::table::StoredItem;
+use crate::table::keys::StorageId;
 
 /// The reads of one group, with their places in the client's order.
 struct GroupReads {
@@ -50,7 +51,7 @@ impl Transactions {
                 Ok(items) => return Ok(items),
                 Err(RouteError::Api(error)) => return Err(error),
                 Err(RouteError::Stale) => {
-                    let mut renewed: BTreeMap<u64, Arc<Table>> = BTreeMap::new();
+                    let mut renewed: BTreeMap<StorageId, Arc<Table>> = BTreeMap::new();
                     for (table, _) in &mut keys {
                         *table = self.cluster.renewed_once(&mut renewed, table, deadline).await?;
                     }
@@ -146,7 +147,7 @@ impl Transactions {
         message: &ReadVersionsMessage,
         deadline: Instant,
     ) -> Result<Vec<Version>, Refusal> {
-        let local = self.cluster.local_group(GroupId(message.group))?;
+        let local = self.cluster.local_group(message.group)?;
         local.replica.read_index(deadline).await?;
         let leader = local.lead()?;
         // Before the check, so that it has the items of every partition that has not ended.
@@ -167,7 +168,7 @@ impl Transactions {
 
 fn version(
     state: &dyn EngineSnapshot,
-    partition_id: u64,
+    partition_id: PartitionId,
     key: &Bytes,
     with_item: bool,
 ) -> Result<Version, Refusal> {
@@ -191,7 +192,7 @@ fn differ(before: &Version, after: &Version) -> bool {
 }
 
 fn by_group(keys: &[(Arc<Table>, PrimaryKey)]) -> Result<Vec<GroupReads>, ApiError> {
-    let mut groups: BTreeMap<u32, GroupReads> = BTreeMap::new();
+    let mut groups: BTreeMap<GroupId, GroupReads> = BTreeMap::new();
     for (place, (table, key)) in keys.iter().enumerate() {
         let partition = table.partition_for(key)?;
         let reads = groups.entry(partition.group_id).or_insert_with(|| GroupReads {

@@ -103,7 +103,7 @@ impl Transactions {
         let group = leader.local.replica.id().0;
         let finished = old
             .into_iter()
-            .map(|(attempt, coordinator)| self.finish_one(group, attempt, coordinator));
+            .map(|(attempt, coordinator)| self.finish_one(GroupId(group), attempt, coordinator));
         for result in join_all(finished).await {
             result?;
         }
@@ -112,13 +112,13 @@ impl Transactions {
 
     async fn finish_one(
         &self,
-        group: u32,
+        group: GroupId,
         attempt: Attempt,
-        coordinator: u32,
+        coordinator: GroupId,
     ) -> Result<(), Refusal> {
         let deadline = Instant::now() + ASK_WITHIN;
         let question = OutcomeMessage { coordinator, attempt, deadline_millis: 0 };
-        let outcome = match self.cluster.catalog.current().has_ended(GroupId(coordinator)) {
+        let outcome = match self.cluster.catalog.current().has_ended(coordinator) {
             // It has ended after all groups had carried out its commits.
             true => Outcome::Aborted,
             false => self.cluster.route(&question, deadline).await?,
@@ -126,7 +126,7 @@ impl Transactions {
         if outcome == Outcome::Pending {
             return Ok(());
         }
-        tracing::info!(group, ?outcome, "finishing a transaction that was left open");
+        tracing::info!(group = group.0, ?outcome, "finishing a transaction that was left open");
         let message = FinishMessage { group, attempt, outcome, deadline_millis: 0 };
         Box::pin(self.finish_as_leader(message, deadline)).await
     }
@@ -181,16 +181,16 @@ impl Transactions {
     async fn oldest_locks(
         &self,
         expired: &[(Due, Option<RecordRow>)],
-    ) -> BTreeMap<u32, Option<u64>> {
-        let groups: BTreeSet<u32> = expired
+    ) -> BTreeMap<GroupId, Option<u64>> {
+        let groups: BTreeSet<GroupId> = expired
             .iter()
             .filter_map(|(_, record)| record.as_ref())
             .flat_map(|record| record.participants.iter().copied())
             .collect();
         let deadline = Instant::now() + ASK_WITHIN;
         let state = self.cluster.catalog.current();
-        let (ended, groups): (Vec<u32>, Vec<u32>) =
-            groups.into_iter().partition(|group| state.has_ended(GroupId(*group)));
+        let (ended, groups): (Vec<GroupId>, Vec<GroupId>) =
+            groups.into_iter().partition(|group| state.has_ended(*group));
         let questions: Vec<OldestLock> = groups.into_iter().map(OldestLock).collect();
         let asked = questions.iter().map(|question| self.cluster.route(question, deadline));
         let answers = join_all(asked).await;
@@ -205,10 +205,10 @@ impl Transactions {
     /// Tells the stamp of the oldest lock of a group, as its leader.
     pub(super) async fn oldest_lock_as_leader(
         &self,
-        group: u32,
+        group: GroupId,
         deadline: Instant,
     ) -> Result<Option<u64>, Refusal> {
-        let local = self.cluster.local_group(GroupId(group))?;
+        let local = self.cluster.local_group(group)?;
         let leader = local.lead()?;
         let oldest = leader.oldest_lock()?.map(|hlc| hlc.0);
         leader.confirm(Unconfirmed::new(oldest), deadline).await
@@ -220,8 +220,8 @@ fn is_old(holder: &Holder, now: Instant) -> bool {
 }
 
 /// The attempts with these locks, each with its coordinator. The oldest come first, at most [`FINISHED_AT_ONCE`].
-fn old_attempts(holders: impl Iterator<Item = Holder>) -> Vec<(Attempt, u32)> {
-    let old: BTreeMap<(u64, Attempt), u32> =
+fn old_attempts(holders: impl Iterator<Item = Holder>) -> Vec<(Attempt, GroupId)> {
+    let old: BTreeMap<(u64, Attempt), GroupId> =
         holders.map(|holder| ((holder.hlc, holder.attempt), holder.coordinator)).collect();
     old.into_iter()
         .map(|((_, attempt), coordinator)| (attempt, coordinator))
@@ -230,7 +230,7 @@ fn old_attempts(holders: impl Iterator<Item = Holder>) -> Vec<(Attempt, u32)> {
 }
 
 /// Whether a participant may still have a lock of the record. Its locks are older than the decision.
-fn may_have_locks(record: &RecordRow, oldest: &BTreeMap<u32, Option<u64>>) -> bool {
+fn may_have_locks(record: &RecordRow, oldest: &BTreeMap<GroupId, Option<u64>>) -> bool {
     record.participants.iter().any(|group| {
         oldest.get(group).is_none_or(|oldest| oldest.is_some_and(|oldest| oldest <= record.hlc))
     })
@@ -239,6 +239,8 @@ fn may_have_locks(record: &RecordRow, oldest: &BTreeMap<u32, Option<u64>>) -> bo
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::replication::PartitionId;
+    use crate::replication::RequestId;
 
     fn attempt(record: u128) -> Attempt {
         Attempt { record, term: 1, number: 1 }
@@ -246,9 +248,9 @@ mod tests {
 
     fn holder(record: u128, millis: u64, since: Option<Instant>) -> Holder {
         Holder {
-            partition_id: 1,
+            partition_id: PartitionId(1),
             attempt: attempt(record),
-            coordinator: 2,
+            coordinator: GroupId(2),
             hlc: millis << 16,
             since,
         }
@@ -269,25 +271,28 @@ mod tests {
         let now = start + Duration::from_millis(2_600);
         let old = holders.into_iter().filter(|holder| is_old(holder, now));
         let old = old_attempts(old);
-        assert_eq!(old, [(attempt(2), 2), (attempt(1), 2), (attempt(4), 2)]);
+        assert_eq!(
+            old,
+            [(attempt(2), GroupId(2)), (attempt(1), GroupId(2)), (attempt(4), GroupId(2))]
+        );
     }
 
     #[test]
     fn a_record_stays_while_a_participant_may_have_its_lock() {
         let record = RecordRow {
             attempt: attempt(1),
-            request_id: 1,
+            request_id: RequestId(1),
             fingerprint: 1,
             hlc: 50,
-            participants: vec![1, 2],
+            participants: vec![GroupId(1), GroupId(2)],
             charges: Vec::new(),
             expires_millis: 1,
         };
-        let oldest = |first, second| BTreeMap::from([(1, first), (2, second)]);
+        let oldest = |first, second| BTreeMap::from([(GroupId(1), first), (GroupId(2), second)]);
         assert!(!may_have_locks(&record, &oldest(None, None)));
         assert!(!may_have_locks(&record, &oldest(Some(51), None)));
         assert!(may_have_locks(&record, &oldest(Some(50), None)));
-        let silent = BTreeMap::from([(1, None)]);
+        let silent = BTreeMap::from([(GroupId(1), None)]);
         assert!(may_have_locks(&record, &silent), "one did not answer");
     }
 }

@@ -35,7 +35,7 @@ impl Transactions {
         let mut request_id = self.cluster.request_id();
         let (mut record, fingerprint) = match &request.token {
             Some(token) => (record_of_token(&token.token), token.fingerprint),
-            None => (request_id, 0),
+            None => (request_id.0, 0),
         };
         let mut tables: Vec<Arc<Table>> =
             request.actions.iter().map(|action| Arc::clone(&action.write.table)).collect();
@@ -50,7 +50,7 @@ impl Transactions {
             {
                 // The attempts of one record are ordered by the terms of one group.
                 request_id = self.cluster.request_id();
-                (record, coordinator) = (request_id, None);
+                (record, coordinator) = (request_id.0, None);
             }
             coordinator =
                 coordinator.or_else(|| actions.first().map(|action| action.write.route.group_id));
@@ -58,7 +58,7 @@ impl Transactions {
                 request_id,
                 record,
                 fingerprint,
-                coordinator: coordinator.unwrap_or(GroupId::META.0),
+                coordinator: coordinator.unwrap_or(GroupId::META),
                 actions,
                 deadline_millis: 0,
             });
@@ -79,11 +79,11 @@ impl Transactions {
     /// The group that coordinates transactions with a token. It does not depend on their items, so a repeated request finds
     /// the first one. Each data group hashes the record with its own id, and the greatest hash wins. Only the groups with which the
     /// cluster began take part: a later one would not know the tokens that are in use.
-    fn group_of_token(&self, record: u128) -> Option<u32> {
-        let groups = (0_u32..).take(self.cluster.identity.founding.groups.len());
-        groups.filter(|group| *group != GroupId::META.0).max_by_key(|group| {
+    fn group_of_token(&self, record: u128) -> Option<GroupId> {
+        let groups = (0..).map(GroupId).take(self.cluster.identity.founding.groups.len());
+        groups.filter(|group| *group != GroupId::META).max_by_key(|group| {
             let mut bytes = record.to_be_bytes().to_vec();
-            bytes.extend_from_slice(&group.to_be_bytes());
+            bytes.extend_from_slice(&group.0.to_be_bytes());
             xxh3_64(&bytes)
         })
     }
@@ -120,7 +120,7 @@ impl Routed for RoutedRun<'_> {
     type Output = TransactWritten;
 
     fn group(&self) -> GroupId {
-        GroupId(self.message.coordinator)
+        self.message.coordinator
     }
 
     async fn local(&self, _: &Cluster, deadline: Instant) -> Result<TransactWritten, Refusal> {

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use crate::cluster::message::Refusal;
 use crate::cluster::message::transactions::{Attempt, TransactWritten};
+use crate::replication::{GroupId, RequestId};
 
 /// Transactions that one node runs at the same time. Each holds up to 4 MB of parameters, and more of them would only wait for
 /// the same disk.
@@ -27,9 +28,9 @@ pub(in crate::cluster) struct Running {
 #[derive(Debug)]
 struct Entry {
     /// The group that coordinates it.
-    group: u32,
+    group: GroupId,
     attempt: Attempt,
-    request_id: u128,
+    request_id: RequestId,
     fingerprint: u128,
     result: watch::Receiver<Option<Ran>>,
 }
@@ -59,9 +60,9 @@ impl Running {
     /// Registers an attempt, unless another one of the same term runs for its record.
     pub(in crate::cluster) fn enter(
         self: &Arc<Self>,
-        group: u32,
+        group: GroupId,
         attempt: Attempt,
-        request_id: u128,
+        request_id: RequestId,
         fingerprint: u128,
     ) -> Entered {
         let mut by_record = self.by_record.lock();
@@ -89,7 +90,7 @@ impl Running {
     }
 
     /// Whether any attempt is registered that `group` coordinates.
-    pub(in crate::cluster) fn has_of_group(&self, group: u32) -> bool {
+    pub(in crate::cluster) fn has_of_group(&self, group: GroupId) -> bool {
         self.by_record.lock().values().any(|entry| entry.group == group)
     }
 
@@ -134,17 +135,21 @@ mod tests {
     #[test]
     fn one_attempt_of_a_request_runs_and_repetitions_join_it() {
         let running = Arc::new(Running::default());
-        let Entered::First(first) = running.enter(1, attempt(1, 1), 10, 7) else {
+        let Entered::First(first) = running.enter(GroupId(1), attempt(1, 1), RequestId(10), 7)
+        else {
             panic!("nothing runs yet");
         };
         assert!(running.has(attempt(1, 1)));
-        assert!(matches!(running.enter(1, attempt(1, 2), 10, 7), Entered::Same(_)));
         assert!(matches!(
-            running.enter(1, attempt(1, 2), 11, 7),
+            running.enter(GroupId(1), attempt(1, 2), RequestId(10), 7),
+            Entered::Same(_)
+        ));
+        assert!(matches!(
+            running.enter(GroupId(1), attempt(1, 2), RequestId(11), 7),
             Entered::Other { same_parameters: true }
         ));
         assert!(matches!(
-            running.enter(1, attempt(1, 2), 11, 8),
+            running.enter(GroupId(1), attempt(1, 2), RequestId(11), 8),
             Entered::Other { same_parameters: false }
         ));
         let mut result = first.result();
@@ -160,7 +165,8 @@ mod tests {
     #[test]
     fn an_attempt_that_the_log_has_not_settled_runs_on_behind_its_answer() {
         let running = Arc::new(Running::default());
-        let Entered::First(first) = running.enter(1, attempt(1, 1), 10, 7) else {
+        let Entered::First(first) = running.enter(GroupId(1), attempt(1, 1), RequestId(10), 7)
+        else {
             panic!("nothing runs yet");
         };
         let in_the_log = Arc::clone(&first);
@@ -173,10 +179,10 @@ mod tests {
     #[test]
     fn a_later_term_takes_the_place_of_an_attempt_that_cannot_happen_any_more() {
         let running = Arc::new(Running::default());
-        let Entered::First(old) = running.enter(1, attempt(1, 5), 10, 7) else {
+        let Entered::First(old) = running.enter(GroupId(1), attempt(1, 5), RequestId(10), 7) else {
             panic!("nothing runs yet");
         };
-        let Entered::First(new) = running.enter(1, attempt(2, 1), 10, 7) else {
+        let Entered::First(new) = running.enter(GroupId(1), attempt(2, 1), RequestId(10), 7) else {
             panic!("the term is over");
         };
         drop(old);

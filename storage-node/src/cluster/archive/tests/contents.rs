@@ -12,14 +12,14 @@ use crate::backup_files::{BackupStore, ChangeFile};
 use crate::cluster::catalog::Table;
 use crate::cluster::testing::TestNodes;
 use crate::engine::{Direction, Keyspace};
-use crate::replication::GroupId;
+use crate::replication::PartitionId;
 use crate::table::StoredItem;
 use crate::table::keys::hash_range;
 
 /// A line of a file: an item, or a change.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Line {
-    pub(super) partition: u64,
+    pub(super) partition: PartitionId,
     pub(super) stamp: u64,
     /// The item's `pk`.
     pub(super) key: String,
@@ -44,14 +44,14 @@ impl Files {
         for file in self.store.list("tables").await.unwrap() {
             let Some(named) = ChangeFile::parse(&file) else { continue };
             let folder = file.path.rsplit('/').nth(1).unwrap();
-            let of_file = self.lines(&file.path, folder.parse().unwrap()).await;
+            let of_file = self.lines(&file.path, PartitionId(folder.parse().unwrap())).await;
             assert_eq!(of_file.len() as u64, named.entry.items, "{}", file.path);
             lines.extend(of_file.iter().cloned());
         }
         lines
     }
 
-    pub(super) async fn lines(&self, path: &str, partition: u64) -> Arc<Vec<Line>> {
+    pub(super) async fn lines(&self, path: &str, partition: PartitionId) -> Arc<Vec<Line>> {
         let known = self.read.lock().get(path).cloned();
         if let Some(known) = known {
             return known;
@@ -102,7 +102,7 @@ pub(super) fn merged<'a>(
 pub(super) fn stored(nodes: &TestNodes, table: &Table) -> BTreeMap<String, (u64, String)> {
     let mut items = BTreeMap::new();
     for partition in &table.row.partitions {
-        let leader = nodes.leader_of(GroupId(partition.group_id)).unwrap();
+        let leader = nodes.leader_of(partition.group_id).unwrap();
         let (lower, upper) =
             hash_range(table.storage_id(), partition.first_hash, partition.last_hash);
         let (lower, upper) = (lower.as_ref().map(Vec::as_slice), upper.as_ref().map(Vec::as_slice));

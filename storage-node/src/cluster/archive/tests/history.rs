@@ -149,13 +149,13 @@ impl History {
     fn violations(&self, claims: &[Claim], all: &BTreeSet<Line>) -> Vec<String> {
         let partitions = self.table.row.partitions.iter();
         let groups: BTreeMap<u64, u32> =
-            partitions.map(|partition| (partition.partition_id, partition.group_id)).collect();
+            partitions.map(|partition| (partition.partition_id.0, partition.group_id.0)).collect();
         let mut found = Vec::new();
         for claim in claims {
             let Claim { group, through, changes } = claim;
             let late = all.difference(changes);
             let late =
-                late.filter(|line| groups[&line.partition] == group.0 && line.stamp <= through.0);
+                late.filter(|line| groups[&line.partition.0] == group.0 && line.stamp <= through.0);
             found.extend(late.map(|line| format!("{group} closed {through} before {line:?}")));
             let cut = changes.iter().filter(|line| line.stamp <= through.0);
             found.extend(
@@ -191,7 +191,7 @@ fn half_transactions(claims: &[Claim], groups: &BTreeMap<u64, u32>) -> Vec<Strin
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
         for claim in claims {
             let own = claim.changes.iter().filter(|line| {
-                groups[&line.partition] == claim.group.0
+                groups[&line.partition.0] == claim.group.0
                     && line.stamp <= cut
                     && line.item.as_deref().is_some_and(|item| item.contains("transaction"))
             });

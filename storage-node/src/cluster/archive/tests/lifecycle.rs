@@ -102,18 +102,18 @@ fn an_archive_that_ends_leaves_nothing_behind() {
         nodes.eventually("empty", || waiting(&nodes) == 0).await;
 
         // Each span begins before every place, and the group's file names the last one.
-        let table_id = uuid::Uuid::from_u128(table.row.table_id).to_string();
+        let table_id = uuid::Uuid::from_u128(table.row.table_id.0).to_string();
         for partition in &table.row.partitions {
-            let folder = names::changes(&names::span(&table_id, 5), partition.partition_id);
+            let folder = names::changes(&names::span(&table_id, 5), partition.partition_id.0);
             let files = nodes.store.list(&folder).await.unwrap();
             let files: Vec<ChangeFile> = files.iter().filter_map(ChangeFile::parse).collect();
             let reached = files.iter().fold(ChangePosition::default(), |reached, file| {
                 assert!(file.after <= reached, "{reached:?} to {:?} is missing", file.after);
                 reached.max(file.through)
             });
-            let path = names::group(partition.group_id);
+            let path = names::group(partition.group_id.0);
             let of_group: GroupManifest = load(&nodes.store, &path).await.unwrap();
-            let mark = |mark: &&PartitionMark| mark.partition == partition.partition_id;
+            let mark = |mark: &&PartitionMark| mark.partition == partition.partition_id.0;
             let mark = of_group.partitions.iter().find(mark).unwrap();
             assert_eq!(mark.through, reached);
         }

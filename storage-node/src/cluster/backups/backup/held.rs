@@ -24,6 +24,7 @@ use crate::cluster::backups::copying::{Held, PARTITIONS_HELD_MAX, TableCopy};
 use crate::cluster::backups::retry::{Failure, JobError, retry};
 use crate::cluster::catalog::rows::{BackupRow, RecordingRow};
 use crate::cluster::message::archive::CopyPeriod;
+use crate::replication::PartitionId;
 use crate::types::Hlc;
 
 /// Where a [`Note`] lies in the folder of a backup.
@@ -72,7 +73,7 @@ impl Backups {
         }
         let held = Held::known(noted.iter().flat_map(|noted| &noted.partitions).map(|files| {
             let (from, began, ended) = (files.from, files.began.0, files.ended.0);
-            (files.partition, CopyPeriod { from, began, ended })
+            (PartitionId(files.partition), CopyPeriod { from, began, ended })
         }));
         // What was held in an earlier span is of no use, because that may have lost changes. Live copies have other jobs.
         let job = !job_of(row.id, span_millis);
@@ -120,7 +121,7 @@ impl Backups {
         let partitions = rows.iter().filter_map(|partition| {
             let CopyPeriod { from, began, ended } = *periods.get(&partition.partition_id)?;
             Some(PartitionFiles {
-                partition: partition.partition_id,
+                partition: partition.partition_id.0,
                 from,
                 began: Hlc(began),
                 ended: Hlc(ended),

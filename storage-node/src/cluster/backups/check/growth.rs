@@ -14,7 +14,7 @@ use crate::cluster::backups::lineage::Lineage;
 use crate::cluster::backups::recovery::copy_folder;
 use crate::cluster::backups::retry::JobError;
 use crate::cluster::backups::source::groups;
-use crate::cluster::catalog::rows::SpanRow;
+use crate::cluster::catalog::rows::{SpanRow, TableId};
 use crate::table::change_log::ChangePosition;
 
 const MEASURE_EVERY: Duration = Duration::from_secs(3_600);
@@ -58,7 +58,7 @@ impl Backups {
         for table in state.tables.values() {
             let (id, mut partitions) = (table.row.table_id, table.row.partitions.iter());
             let is_written = partitions.any(|partition| {
-                marks.get(&partition.partition_id) != growth.marks.get(&partition.partition_id)
+                marks.get(&partition.partition_id.0) != growth.marks.get(&partition.partition_id.0)
             });
             let span = state.archives.get(&id).and_then(|archive| archive.open_span());
             if let Some(span) = span.filter(|_| is_written)
@@ -74,7 +74,7 @@ impl Backups {
 
 async fn size_after_newest_copy(
     store: &BackupStore,
-    table_id: u128,
+    table_id: TableId,
     span: &SpanRow,
 ) -> Result<u64, JobError> {
     let Some(copy) = span.copies.last() else { return Ok(0) };

@@ -13,7 +13,7 @@ use crate::cluster::backups::recovery::copy_folder;
 use crate::cluster::backups::retry::JobError;
 use crate::cluster::backups::source::GroupFiles;
 use crate::cluster::catalog::CatalogState;
-use crate::cluster::catalog::rows::{DefectRow, SpanRow};
+use crate::cluster::catalog::rows::{DefectRow, SpanRow, TableId};
 use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::types::Hlc;
 
@@ -26,7 +26,7 @@ impl Backups {
         &self,
         state: &CatalogState,
         store: &BackupStore,
-        (table_id, began_millis): (u128, u64),
+        (table_id, began_millis): (TableId, u64),
         depth: Depth,
         groups: &GroupFiles,
     ) -> Result<Option<DefectRow>, JobError> {
@@ -41,7 +41,9 @@ impl Backups {
         let manifest = match (manifest.map_err(JobError::from), open) {
             (Err(passing @ JobError::Transient(_)), _) => return Err(passing),
             (Ok(manifest), None) => manifest,
-            (Ok(manifest), Some(table)) if manifest.groups.iter().eq(&table.groups_for_store()) => {
+            (Ok(manifest), Some(table))
+                if table.groups_for_store().iter().map(|id| &id.0).eq(&manifest.groups) =>
+            {
                 manifest
             }
             (Err(JobError::Permanent(reason)), None) => {

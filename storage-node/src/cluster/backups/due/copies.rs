@@ -38,6 +38,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
+    use crate::cluster::catalog::rows::TableId;
     use crate::cluster::catalog::rows::{BackupIdRow, BackupMakerRow, BackupRow, RecordingRow};
 
     const NOW: u64 = 2 * AGAIN_MILLIS;
@@ -50,7 +51,7 @@ mod tests {
             made_by: BackupMakerRow::User,
             state: BackupStateRow::Available,
             table_name: String::new(),
-            table_id: 1,
+            table_id: TableId(1),
             table: String::new(),
             size_bytes: 0,
             item_count: 0,

@@ -28,7 +28,7 @@ fn state(change: impl FnOnce(&mut TableRow)) -> CatalogState {
     }
 }
 
-fn id() -> u128 {
+fn id() -> TableId {
     orders(1).row.table_id
 }
 
@@ -192,10 +192,10 @@ fn a_restored_table_is_compared_when_somebody_asks_and_its_job_goes_with_it() {
         check(&CatalogState { jobs, ..state(|_| ()) }, expected);
     };
     let (running, over) = (ComparisonRow::Running, NOW - ENDED_JOB_MILLIS - 1);
-    check_done(id(), NOW, ComparisonRow::Unasked, &[]);
-    check_done(id(), NOW, running, &[Work::CompareTable(id())]);
-    check_done(id(), NOW, ComparisonRow::Done(Default::default()), &[]);
-    check_done(id(), over, running, &[Work::ForgetJob(id())]);
+    check_done(id().0, NOW, ComparisonRow::Unasked, &[]);
+    check_done(id().0, NOW, running, &[Work::CompareTable(id().0)]);
+    check_done(id().0, NOW, ComparisonRow::Done(Default::default()), &[]);
+    check_done(id().0, over, running, &[Work::ForgetJob(id().0)]);
     check_done(3, NOW, running, &[Work::ForgetJob(3)]);
 }
 

@@ -8,7 +8,7 @@ use crate::backup_files::StoreError;
 use crate::backup_files::writers::{self, exists};
 use crate::cluster::archive::store_state::{OTHER_WRITER, STORE_LACKS_FILES};
 use crate::cluster::backups::Backups;
-use crate::cluster::backups::describe::table_uuid;
+use crate::cluster::backups::describe::uuid_text;
 use crate::cluster::backups::retry::JobError;
 use crate::cluster::backups::store_work::Demand;
 use crate::cluster::catalog::rows::{HistoryCauseRow, StoreFaultRow, StoreRow};
@@ -103,7 +103,7 @@ impl Backups {
         };
         let store = self.archive.store()?.with_suffix(&previous.suffix);
         if exists(&store, "cluster.json").await? {
-            let successor = format!("{}{}", table_uuid(row.cluster_id), row.history.suffix);
+            let successor = format!("{}{}", uuid_text(row.cluster_id), row.history.suffix);
             writers::close(&store, &successor).await?;
         }
         Ok(())

@@ -16,7 +16,7 @@ use crate::cluster::core::routing::deadline_in;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::store::{StoreMessage, StoreRequest};
 use crate::formats::{FormatLevel, needs_level};
-use crate::replication::{GroupId, RequestId};
+use crate::replication::GroupId;
 
 impl Backups {
     /// Begins a check of all backups and recovery windows. Returns a time that the status reaches when the check is complete.
@@ -180,9 +180,7 @@ impl Backups {
             };
             Ok(Change::of_rows(last_backups(state, table).map(write).collect(), Vec::new()))
         };
-        self.cluster
-            .change_catalog(RequestId(self.cluster.request_id()), deadline, abandon)
-            .await?;
+        self.cluster.change_catalog(self.cluster.request_id(), deadline, abandon).await?;
         tracing::warn!(table, "the last backup of a deleted table was abandoned");
         Ok(())
     }

@@ -71,7 +71,7 @@ impl Planner<'_> {
         let settings = request.settings.clone();
         let mut row = self.new_table(request, state, cluster, counters)?;
         let job = JobRow {
-            id: row.table_id,
+            id: row.table_id.0,
             began_millis: self.now_millis,
             work: JobWorkRow::Restore(restore),
             state: JobStateRow::Running,

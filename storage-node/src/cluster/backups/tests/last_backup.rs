@@ -16,7 +16,6 @@ use crate::cluster::message::ControlOperation;
 use crate::cluster::options::Upkeep;
 use crate::cluster::testing::{Surroundings, TestNodes, simulate, write};
 use crate::formats::FormatLevel;
-use crate::replication::GroupId;
 use crate::types::Hlc;
 
 #[test]
@@ -36,7 +35,7 @@ fn it_has_the_last_write_of_a_group_whose_stamps_are_ahead() {
         nodes.eventually("copied", has_copy).await;
 
         let put = write(&table, "last", Some(&[]));
-        let group = GroupId(table.partition_for(&put.key).unwrap().group_id);
+        let group = table.partition_for(&put.key).unwrap().group_id;
         // As a restore of another table does, or a node whose clock is ahead.
         let ahead = Hlc((first.cluster.now_millis() + 4_000) << 16);
         first.archive.archived_through(group, ahead, soon).await.unwrap();

@@ -91,7 +91,7 @@ pub(super) fn versions_of(nodes: &TestNodes, table: &Table) -> Versions {
     let first = table.row.partitions.iter().map(|partition| partition.partition_id).min();
     let mut versions = Versions::new();
     for (keyspace, key, value) in nodes.written.lock().iter() {
-        let is_change = change_partition(key) >= first;
+        let is_change = change_partition(key) >= first.map(|id| id.0);
         let (keys, hlc, item) = if *keyspace == Keyspace::Items && is_item(key) {
             let stored = StoredItem::open(value.clone()).unwrap();
             let item = stored.item().unwrap();

@@ -29,7 +29,7 @@ use crate::cluster::backups::driver::Done;
 use crate::cluster::backups::retry::{JobError, RetryLater};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{
-    BackupIdRow, TransferCountsRow, TransferKind, TransferProgressRow, TransferRow,
+    BackupIdRow, TableId, TransferCountsRow, TransferKind, TransferProgressRow, TransferRow,
     TransferStateRow, TransferWorkRow, WrittenBytesRow,
 };
 
@@ -40,7 +40,7 @@ const STEPS_AHEAD: usize = 2;
 struct BulkPut {
     id: BackupIdRow,
     table_name: String,
-    table_id: u128,
+    table_id: TableId,
     rate: Rate,
     /// Where reports go, and their bucket. `None` if nobody wants any.
     output: Option<(Bucket, Report)>,

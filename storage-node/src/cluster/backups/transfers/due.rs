@@ -3,7 +3,9 @@
 use super::export::Period;
 use crate::cluster::backups::due::Work;
 use crate::cluster::catalog::CatalogState;
-use crate::cluster::catalog::rows::{BackupIdRow, TransferKind, TransferRow, TransferStateRow};
+use crate::cluster::catalog::rows::{
+    BackupIdRow, TableId, TransferKind, TransferRow, TransferStateRow,
+};
 use crate::types::Hlc;
 
 const ANY: BackupIdRow = BackupIdRow { millis: 0, random: 0 };
@@ -41,7 +43,7 @@ impl CatalogState {
     /// The moments at which running exports read the archive of a table.
     pub(in crate::cluster::backups) fn exported_moments(
         &self,
-        table_id: u128,
+        table_id: TableId,
     ) -> impl Iterator<Item = Hlc> {
         let is_reading = move |row: &&TransferRow| row.table_id == table_id && !row.has_ended();
         let periods = self.transfers_of(TransferKind::Export).filter(is_reading);
@@ -62,7 +64,7 @@ mod tests {
         TransferRow {
             id: BackupIdRow { millis, random: 1 },
             table_name: "orders".to_owned(),
-            table_id: 1,
+            table_id: TableId(1),
             request: String::new(),
             token: None,
             work,
@@ -103,8 +105,8 @@ mod tests {
             export(2, Some(5.0), None),
             export(3, None, Some(1)),
         ]);
-        let moments: Vec<u64> = state.exported_moments(1).map(Hlc::millis).collect();
+        let moments: Vec<u64> = state.exported_moments(TableId(1)).map(Hlc::millis).collect();
         assert_eq!(moments, [9_000, 4_999]);
-        assert_eq!(state.exported_moments(2).count(), 0);
+        assert_eq!(state.exported_moments(TableId(2)).count(), 0);
     }
 }

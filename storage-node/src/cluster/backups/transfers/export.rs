@@ -40,10 +40,11 @@ use crate::cluster::backups::retry::{Failure, JobError, RetryBudget, RetryLater,
 use crate::cluster::backups::source::{Source, last_of};
 use crate::cluster::backups::window::cut_at;
 use crate::cluster::catalog::rows::{
-    ArchiveRow, BackupIdRow, TransferCountsRow, TransferKind, TransferRow, TransferWorkRow,
+    ArchiveRow, BackupIdRow, TableId, TransferCountsRow, TransferKind, TransferRow, TransferWorkRow,
 };
 use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::tables::describe::seconds;
+use crate::replication::PartitionId;
 use crate::types::Hlc;
 
 /// Partitions that are merged side by side, for each export.
@@ -169,7 +170,7 @@ impl Backups {
             // Readers expect a file also of an empty table.
             let empty = DataFileWriter::new(Vec::new(), export.format).finish();
             let (body, file) = empty.map_err(|error| Failure(error.to_string()))?;
-            files.push(export.put_data(0, 0, Exported { body, file }).await?);
+            files.push(export.put_data(PartitionId(0), 0, Exported { body, file }).await?);
         }
         export.finish(&row, self.cluster.now_millis(), counts, &files).await?;
         Ok(counts)
@@ -234,7 +235,7 @@ impl Backups {
             let mut lines = Vec::new();
             while let Some(file) = to_put.recv().await {
                 let number = lines.len() as u64;
-                let put = export.put_data(files.partition, number, file).await;
+                let put = export.put_data(PartitionId(files.partition), number, file).await;
                 lines.push(put.map_err(Stop::TransferFailure)?);
             }
             Ok::<_, Stop>(lines)
@@ -272,7 +273,7 @@ impl Backups {
     }
 
     /// Waits for [`first_copy`].
-    async fn first_copy_behind(&self, table_id: u128, cut: Hlc) -> Result<Hlc, TransferFailure> {
+    async fn first_copy_behind(&self, table_id: TableId, cut: Hlc) -> Result<Hlc, TransferFailure> {
         let gone =
             || TransferFailure::new("InternalFailure", "point-in-time recovery was switched off");
         let mut versions = self.cluster.catalog.versions();
@@ -331,12 +332,13 @@ impl Export<'_> {
     /// Puts a data file of a partition.
     async fn put_data(
         &self,
-        partition: u64,
+        partition: PartitionId,
         number: u64,
         exported: Exported,
     ) -> Result<ManifestFile, TransferFailure> {
         let Exported { body, file } = exported;
-        let key = self.keys.data_file(data_name(&self.id, Some((partition, number))), self.format);
+        let key =
+            self.keys.data_file(data_name(&self.id, Some((partition.0, number))), self.format);
         self.bucket.put(&key, Bytes::from(body)).await?;
         Ok(ManifestFile::new(file, key))
     }
@@ -468,7 +470,7 @@ mod tests {
         let row = |from: Option<f64>, to: f64| TransferRow {
             id: BackupIdRow { millis: 1, random: 1 },
             table_name: String::new(),
-            table_id: 1,
+            table_id: TableId(1),
             request: String::new(),
             token: None,
             work: TransferWorkRow::Export { from, to },

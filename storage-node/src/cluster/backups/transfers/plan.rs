@@ -13,8 +13,9 @@ use stator_model::table::table_name_of;
 
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{
-    BackupIdRow, ClusterRow, CountersRow, IndexStatusRow, Row as _, TableStatusRow, TransferKind,
-    TransferRow, TransferStateRow, TransferWorkRow, WrittenBytesRow, table_key, transfer_key,
+    BackupIdRow, ClusterRow, CountersRow, IndexStatusRow, Row as _, TableId, TableStatusRow,
+    TransferKind, TransferRow, TransferStateRow, TransferWorkRow, WrittenBytesRow, table_key,
+    transfer_key,
 };
 use crate::cluster::core::change::Change;
 use crate::cluster::tables::plan::{Planner, find};
@@ -186,7 +187,7 @@ impl Planner<'_> {
         self,
         given: Given,
         work: TransferWorkRow,
-        (table_name, table_id): (&str, u128),
+        (table_name, table_id): (&str, TableId),
         state: &CatalogState,
     ) -> TransferRow {
         // The planner's random number is as good for this as for a table.

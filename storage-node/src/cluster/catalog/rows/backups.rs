@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use stator_model::operations::JobId;
 
-use super::{ComparisonRow, ContentsRow, Row, StreamViewRow, prefixed};
+use super::{ComparisonRow, ContentsRow, Row, StreamViewRow, TableId, prefixed};
 
 const BACKUP: u8 = 0x0b;
 const ARCHIVE: u8 = 0x0c;
@@ -51,7 +51,7 @@ pub struct BackupRow {
     pub made_by: BackupMakerRow,
     pub state: BackupStateRow,
     pub table_name: String,
-    pub table_id: u128,
+    pub table_id: TableId,
     /// The table with all its settings: the JSON of a `TableRecord` (`storage-node/backup-files/src/manifest.rs`).
     pub table: String,
     /// Bytes of the table's items: as last counted, and of the copy when it is complete.
@@ -123,7 +123,7 @@ pub enum BackupStateRow {
 /// What the object store has of a table: changes, and copies of all items.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArchiveRow {
-    pub table_id: u128,
+    pub table_id: TableId,
     /// For logs, and for the time after the table.
     pub table_name: String,
     /// Whether the table can be restored to past seconds although it has no setting for that.
@@ -235,7 +235,7 @@ pub enum SourceRow {
     /// A backup of this cluster. It cannot be deleted meanwhile.
     Backup(BackupIdRow),
     /// A table of this cluster, as it was at a stamp.
-    Table { table_id: u128, cut: u64 },
+    Table { table_id: TableId, cut: u64 },
     /// The folder of a backup, or of a span of a table's archive, anywhere.
     Location { url: String, cut: u64 },
 }
@@ -272,7 +272,7 @@ impl Row for JobRow {
 
 impl ArchiveRow {
     #[must_use]
-    pub fn new(table_id: u128, table_name: &str) -> Self {
+    pub fn new(table_id: TableId, table_name: &str) -> Self {
         Self {
             table_id,
             table_name: table_name.to_owned(),
@@ -314,8 +314,8 @@ pub fn backup_key(id: BackupIdRow) -> Bytes {
 }
 
 /// Key of an [`ArchiveRow`].
-pub fn archive_key(table_id: u128) -> Bytes {
-    prefixed(ARCHIVE, &table_id.to_be_bytes())
+pub fn archive_key(table_id: TableId) -> Bytes {
+    prefixed(ARCHIVE, &table_id.0.to_be_bytes())
 }
 
 /// Key of a [`JobRow`].

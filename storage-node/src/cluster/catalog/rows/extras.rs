@@ -12,6 +12,7 @@ use super::{
     BackupRow, Cuts, DroppedRow, IndexStatusRow, LayoutRow, NodeRow, PartitionStateRow,
     RecordingRow, TableRow, TableStatusRow,
 };
+use crate::replication::PartitionId;
 
 /// What the row of a node has since level 2.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,7 +102,8 @@ impl TableRow {
         let mut bytes = (self.extras != TableExtras::default()).then(|| to_bytes(&self.extras))?;
         if self.extras.layout != LayoutRow::default() {
             let cut = self.cut_partitions().filter(|row| row.cuts != Cuts::default());
-            let cuts: BTreeMap<u64, &Cuts> = cut.map(|row| (row.partition_id, &row.cuts)).collect();
+            let cuts: BTreeMap<PartitionId, &Cuts> =
+                cut.map(|row| (row.partition_id, &row.cuts)).collect();
             bytes.extend(to_bytes(&(&self.extras.layout, cuts)));
         }
         Some(bytes)
@@ -111,7 +113,7 @@ impl TableRow {
         let (extras, rest) = postcard::take_from_bytes(bytes).ok()?;
         self.extras = extras;
         if !rest.is_empty() {
-            let (layout, cuts): (_, BTreeMap<u64, Cuts>) = from_bytes(rest)?;
+            let (layout, cuts): (_, BTreeMap<PartitionId, Cuts>) = from_bytes(rest)?;
             self.extras.layout = layout;
             for row in self.cut_partitions_mut() {
                 row.cuts = cuts.get(&row.partition_id).cloned().unwrap_or_default();
@@ -222,7 +224,7 @@ mod tests {
 
     #[test]
     fn the_rows_of_reshapes_are_those_of_level_2() {
-        type Layout = (LayoutRow, BTreeMap<u64, Cuts>);
+        type Layout = (LayoutRow, BTreeMap<PartitionId, Cuts>);
         crate::frozen::hold::<Layout>(2, "table row layout", to_bytes, from_bytes);
         crate::frozen::hold_row::<super::super::FormingRow>(2);
         crate::frozen::hold_row::<super::super::EndingRow>(2);

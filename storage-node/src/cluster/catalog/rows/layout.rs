@@ -8,6 +8,8 @@ use super::{
     ArchiveReaderRow, IndexStatusRow, PartitionRow, ReadersRow, Row, StreamRow, TableRow,
     TableStatusRow,
 };
+use crate::replication::{Epoch, GroupId, NodeId, PartitionId};
+use crate::table::keys::StorageId;
 use crate::types::Hlc;
 
 /// Key of the [`FormingRow`].
@@ -16,8 +18,8 @@ pub const FORMING_KEY: &[u8] = &[0x11];
 pub const ENDING_PREFIX: &[u8] = &[0x12];
 
 /// Key of an [`EndingRow`].
-pub fn ending_key(group_id: u32) -> Bytes {
-    [ENDING_PREFIX, &group_id.to_be_bytes()].concat().into()
+pub fn ending_key(group_id: GroupId) -> Bytes {
+    [ENDING_PREFIX, &group_id.0.to_be_bytes()].concat().into()
 }
 
 /// Bounds of a partition that lie between the items of one partition key.
@@ -35,7 +37,7 @@ pub struct Cuts {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LayoutRow {
     /// The greatest epoch that was given to a copy. Zero before the first one.
-    pub epoch: u64,
+    pub epoch: Epoch,
     /// When a partition was last split, milliseconds since 1970.
     pub split_millis: u64,
     pub reshape: Option<ReshapeRow>,
@@ -46,7 +48,7 @@ pub struct LayoutRow {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReshapeRow {
     /// Of the table or global index.
-    pub storage_id: u64,
+    pub storage_id: StorageId,
     /// One partition, or two neighbours in one group.
     pub sources: Vec<PartitionRow>,
     /// One partition or two, in one group. With another epoch than the sources, there is one, and it gets a copy of their items.
@@ -81,7 +83,7 @@ pub struct HeritageRow {
 pub struct FormerRow {
     pub partition: PartitionRow,
     /// The partitions that took its keys. None if it was a copy that never served.
-    pub successors: Vec<u64>,
+    pub successors: Vec<PartitionId>,
     /// All its changes have earlier stamps, and all those of its successors later ones.
     pub ended: u64,
     /// The span of the archive that gets its last changes.
@@ -104,9 +106,9 @@ pub enum FormerStateRow {
 /// A new replica group that has had no leader yet, as far as the catalog knows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormingRow {
-    pub group_id: u32,
+    pub group_id: GroupId,
     /// Its first voters. Each may begin it.
-    pub founders: Vec<u64>,
+    pub founders: Vec<NodeId>,
 }
 
 impl Row for FormingRow {
@@ -116,7 +118,7 @@ impl Row for FormingRow {
 /// A replica group that gets no more partitions. It has ended once its `GroupRow` is gone. This row stays for ever.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndingRow {
-    pub group_id: u32,
+    pub group_id: GroupId,
 }
 
 impl Row for EndingRow {
@@ -126,13 +128,13 @@ impl Row for EndingRow {
 impl ReshapeRow {
     /// The id of the first successor. No other reshape has it.
     #[must_use]
-    pub fn id(&self) -> u64 {
-        self.successors.first().map_or(0, |successor| successor.partition_id)
+    pub fn id(&self) -> PartitionId {
+        self.successors.first().map_or(PartitionId(0), |successor| successor.partition_id)
     }
 
     #[must_use]
-    pub fn source_group(&self) -> u32 {
-        self.sources.first().map_or(0, |source| source.group_id)
+    pub fn source_group(&self) -> GroupId {
+        self.sources.first().map_or(GroupId(0), |source| source.group_id)
     }
 
     /// The successor, if it gets a copy. Otherwise the items stay where they are.
@@ -200,7 +202,7 @@ impl TableRow {
     }
 
     /// The partitions of the table itself or of one of its global indexes.
-    pub fn partitions_of_mut(&mut self, storage_id: u64) -> Option<&mut Vec<PartitionRow>> {
+    pub fn partitions_of_mut(&mut self, storage_id: StorageId) -> Option<&mut Vec<PartitionRow>> {
         if storage_id == self.storage_id {
             return Some(&mut self.partitions);
         }

@@ -8,14 +8,16 @@ use serde::Deserialize;
 
 use super::{
     BillingRow, DroppedRow, KeyRow, PartitionRow, PartitionStateRow, ReadersRow, SettingsRow,
-    TableExtras, TableRow, TableStatusRow,
+    TableExtras, TableId, TableRow, TableStatusRow,
 };
+use crate::replication::Epoch;
+use crate::table::keys::StorageId;
 
 #[derive(Deserialize)]
 struct TableV1 {
     name: String,
-    table_id: u128,
-    storage_id: u64,
+    table_id: TableId,
+    storage_id: StorageId,
     status: TableStatusRow,
     created_millis: u64,
     partition_key: KeyRow,
@@ -30,16 +32,16 @@ struct TableV1 {
 #[derive(Deserialize)]
 struct DroppedV1 {
     name: String,
-    storage_id: u64,
+    storage_id: StorageId,
     partitions: Vec<PartitionRow>,
 }
 
 #[derive(Deserialize)]
 struct PartitionV1 {
-    storage_id: u64,
+    storage_id: StorageId,
     first_hash: u64,
     last_hash: u64,
-    epoch: u64,
+    epoch: Epoch,
 }
 
 pub(super) fn table(version: u8, body: &[u8]) -> Option<TableRow> {

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{Row, prefixed};
+use crate::replication::NodeId;
 
 // 0x0f is left free.
 const REPLACEMENT: u8 = 0x10;
@@ -18,12 +19,12 @@ pub struct ReplacementRow {
     /// The name in `--peers`.
     pub name: String,
     /// The node that has the name now, or had it last.
-    pub node_id: u64,
+    pub node_id: NodeId,
     /// Only the process that has told this random number may become the node. A process has another number after a restart, so
     /// an id never comes twice to an empty volume.
     pub token: u128,
     /// The nodes that had the name before, oldest first. Their volumes take no part any more. A node that has left is among them.
-    pub replaced: Vec<u64>,
+    pub replaced: Vec<NodeId>,
     /// Whether the node votes in all groups in which its predecessor did.
     pub is_finished: bool,
 }

@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{BackupIdRow, Row, prefixed};
+use super::{BackupIdRow, Row, TableId, prefixed};
 use crate::backup_files::writers::OwnMarkers;
 
 /// Key of the [`StoreRow`].
@@ -76,7 +76,7 @@ pub enum StoreFaultRow {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum SubjectRow {
     Backup(BackupIdRow),
-    Span { table_id: u128, began_millis: u64 },
+    Span { table_id: TableId, began_millis: u64 },
 }
 
 /// A subject without this row is in the history of its time, and was complete when it was last checked.
@@ -119,7 +119,7 @@ pub fn files_key(subject: SubjectRow) -> Bytes {
             [&[0][..], &id.millis.to_be_bytes(), &id.random.to_be_bytes()].concat()
         }
         SubjectRow::Span { table_id, began_millis } => {
-            [&[1][..], &table_id.to_be_bytes(), &began_millis.to_be_bytes()].concat()
+            [&[1][..], &table_id.0.to_be_bytes(), &began_millis.to_be_bytes()].concat()
         }
     };
     prefixed(FILES, &rest)

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use stator_model::table::StreamViewType;
 
 use super::{ArchiveReaderRow, KeyRow, PartitionRow};
+use crate::table::keys::StorageId;
 
 /// `Projection` of an index.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,7 +21,7 @@ pub enum ProjectionRow {
 pub struct LocalIndexRow {
     pub name: String,
     /// Prefix of its keys on disk.
-    pub storage_id: u64,
+    pub storage_id: StorageId,
     /// The partition key is the table's.
     pub sort_key: KeyRow,
     pub projection: ProjectionRow,
@@ -64,7 +65,7 @@ pub struct IndexBillingRow {
 pub struct GlobalIndexRow {
     pub name: String,
     /// Prefix of its keys on disk.
-    pub storage_id: u64,
+    pub storage_id: StorageId,
     /// One to four attributes.
     pub hash_keys: Vec<KeyRow>,
     /// Up to four attributes.
@@ -231,7 +232,7 @@ pub struct ReadersRow {
     pub catalog_version: u64,
     pub stream: Option<StreamReaderRow>,
     /// Global secondary indexes, by storage id.
-    pub indexes: Vec<u64>,
+    pub indexes: Vec<StorageId>,
     /// Since format level 2. It travels and is stored apart from the fields above (`extras.rs`, `message/archive.rs`).
     #[serde(skip)]
     pub archive: Option<ArchiveReaderRow>,

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{BackupIdRow, Row, prefixed};
+use super::{BackupIdRow, Row, TableId, prefixed};
 
 const TRANSFER: u8 = 0x0e;
 
@@ -23,7 +23,7 @@ pub struct TransferRow {
     pub id: BackupIdRow,
     pub table_name: String,
     /// An import makes the table.
-    pub table_id: u128,
+    pub table_id: TableId,
     /// The request as a client sends it: JSON.
     pub request: String,
     /// `ClientToken`.

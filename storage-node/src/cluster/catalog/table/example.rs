@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use super::Table;
 use crate::cluster::catalog::rows::{
     BillingRow, ClusterRow, GlobalIndexRow, IndexBillingRow, IndexStatusRow, KeyRow, KeyTypeRow,
-    PartitionRow, ProjectionRow, SettingsRow, TableExtras, TableRow, TableStatusRow,
+    PartitionRow, ProjectionRow, SettingsRow, TableExtras, TableId, TableRow, TableStatusRow,
 };
+use crate::replication::{Epoch, GroupId, PartitionId};
+use crate::table::keys::StorageId;
 
 /// A table in group 1, with the partition key `pk`. Its global index has the partition key `g` and lies in `index_group`.
 pub(in crate::cluster) fn orders(index_group: u32) -> Table {
@@ -14,28 +16,28 @@ pub(in crate::cluster) fn orders(index_group: u32) -> Table {
     let partitions = |group_id| {
         let (first_hash, last_hash) = (0, u64::MAX);
         vec![PartitionRow {
-            partition_id: 1,
+            partition_id: PartitionId(1),
             first_hash,
             last_hash,
             group_id,
-            epoch: 1,
+            epoch: Epoch(1),
             cuts: Default::default(),
         }]
     };
     let index = GlobalIndexRow {
         name: "by-g".to_owned(),
-        storage_id: 8,
+        storage_id: StorageId(8),
         hash_keys: vec![key("g")],
         range_keys: Vec::new(),
         projection: ProjectionRow::All,
         status: IndexStatusRow::Active,
         billing: IndexBillingRow::default(),
-        partitions: partitions(index_group),
+        partitions: partitions(GroupId(index_group)),
     };
     let row = TableRow {
         name: "orders".to_owned(),
-        table_id: 1,
-        storage_id: 7,
+        table_id: TableId(1),
+        storage_id: StorageId(7),
         status: TableStatusRow::Active,
         created_millis: 0,
         partition_key: key("pk"),
@@ -53,7 +55,7 @@ pub(in crate::cluster) fn orders(index_group: u32) -> Table {
         infrequent_access: None,
         class_changed_millis: None,
         deletion_protection: false,
-        partitions: partitions(1),
+        partitions: partitions(GroupId(1)),
         attribute_definitions: vec![key("pk"), key("g")],
         local_indexes: Vec::new(),
         global_indexes: vec![index],

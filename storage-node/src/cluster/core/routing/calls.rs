@@ -23,11 +23,12 @@ use crate::cluster::message::{
     SetReadersMessage, StreamAnswer, StreamMessage, ThroughputMessage,
 };
 use crate::formats::FormatLevel;
-use crate::replication::GroupId;
+use crate::replication::{GroupId, NodeId};
+use crate::table::keys::StorageId;
 use crate::throttle::Share;
 
 /// Asks for the timestamp of a group's oldest lock.
-pub(in crate::cluster) struct OldestLock(pub(in crate::cluster) u32);
+pub(in crate::cluster) struct OldestLock(pub(in crate::cluster) GroupId);
 
 pub(in crate::cluster) struct Barrier;
 
@@ -36,9 +37,9 @@ pub(in crate::cluster) struct Retire {
 }
 
 pub(in crate::cluster) struct Purge {
-    pub(in crate::cluster) storage_id: u64,
+    pub(in crate::cluster) storage_id: StorageId,
     pub(in crate::cluster) partition: PartitionRow,
-    pub(in crate::cluster) local_indexes: Vec<u64>,
+    pub(in crate::cluster) local_indexes: Vec<StorageId>,
     pub(in crate::cluster) keep_streams: bool,
 }
 
@@ -95,13 +96,13 @@ calls! { |call, deadline_millis|
         send: DataRequest::DemandFormats { level: call.0, deadline_millis },
         take: DataAnswer::Done => (),
     }
-    Members -> Vec<u64> {
+    Members -> Vec<NodeId> {
         to: call.0,
-        send: DataRequest::Members { group: call.0.0, deadline_millis },
+        send: DataRequest::Members { group: call.0, deadline_millis },
         take: DataAnswer::Members(members) => members,
     }
     ThroughputMessage -> Vec<Share> {
-        to: GroupId(call.group_id),
+        to: call.group_id,
         send: DataRequest::Throughput(call.clone()),
         take: DataAnswer::Shares(shares) if shares.len() == call.requests.len() => shares,
     }
@@ -111,7 +112,7 @@ calls! { |call, deadline_millis|
         take: DataAnswer::Done => (),
     }
     Purge -> bool {
-        to: GroupId(call.partition.group_id),
+        to: call.partition.group_id,
         send: DataRequest::Purge {
             storage_id: call.storage_id,
             partition: call.partition.clone(),
@@ -121,57 +122,57 @@ calls! { |call, deadline_millis|
         take: DataAnswer::Purged { more } => more,
     }
     PrepareMessage -> Prepared {
-        to: GroupId(call.group),
+        to: call.group,
         send: DataRequest::Transaction(TransactionRequest::Prepare(Self { deadline_millis, ..call.clone() })),
         take: DataAnswer::Transaction(TransactionAnswer::Prepared(prepared)) => prepared,
     }
     FinishMessage -> () {
-        to: GroupId(call.group),
+        to: call.group,
         send: DataRequest::Transaction(TransactionRequest::Finish(Self { deadline_millis, ..*call })),
         take: DataAnswer::Transaction(TransactionAnswer::Finished) => (),
     }
     OutcomeMessage -> Outcome {
-        to: GroupId(call.coordinator),
+        to: call.coordinator,
         send: DataRequest::Transaction(TransactionRequest::Outcome(Self { deadline_millis, ..*call })),
         take: DataAnswer::Transaction(TransactionAnswer::Outcome(outcome)) => outcome,
     }
     ReadVersionsMessage -> Vec<Version> {
-        to: GroupId(call.group),
+        to: call.group,
         send: DataRequest::Transaction(TransactionRequest::Read(Self { deadline_millis, ..call.clone() })),
         take: DataAnswer::Transaction(TransactionAnswer::Versions(all)) if all.len() == call.keys.len() => all,
     }
     OldestLock -> Option<u64> {
-        to: GroupId(call.0),
+        to: call.0,
         send: DataRequest::Transaction(TransactionRequest::OldestLock { group: call.0, deadline_millis }),
         take: DataAnswer::Transaction(TransactionAnswer::OldestLock(oldest)) => oldest,
     }
     StreamMessage -> StreamAnswer {
-        to: GroupId(call.group_id),
+        to: call.group_id,
         send: DataRequest::Stream(Self { deadline_millis, ..call.clone() }),
         take: DataAnswer::Stream(answer) => answer,
     }
     Parcel -> () {
-        to: GroupId(call.route.group_id),
+        to: call.route.group_id,
         send: DataRequest::Deliver(Self { deadline_millis, ..call.clone() }),
         take: DataAnswer::Done => (),
     }
     BackfillMessage -> BackfillProgress {
-        to: GroupId(call.route.group_id),
+        to: call.route.group_id,
         send: DataRequest::Backfill(Self { deadline_millis, ..call.clone() }),
         take: DataAnswer::Backfilled(progress) => progress,
     }
     ProgressMessage -> GroupProgress {
-        to: GroupId(call.group),
+        to: call.group,
         send: DataRequest::Archive(ArchiveRequest::Progress(Self { deadline_millis, ..*call })),
         take: DataAnswer::Archive(ArchiveAnswer::Progress(progress)) => progress,
     }
     ClockMessage -> u64 {
-        to: GroupId(call.group),
+        to: call.group,
         send: DataRequest::Archive(ArchiveRequest::Clock(Self { deadline_millis, ..*call })),
         take: DataAnswer::Archive(ArchiveAnswer::Clock(timestamp)) => timestamp,
     }
     CopyMessage -> CopyAnswer {
-        to: GroupId(call.route.group_id),
+        to: call.route.group_id,
         send: DataRequest::Archive(ArchiveRequest::Copy(Self { deadline_millis, ..call.clone() })),
         take: DataAnswer::Archive(ArchiveAnswer::Copy(answer)) => answer,
     }
@@ -181,12 +182,12 @@ calls! { |call, deadline_millis|
         take: DataAnswer::Done => (),
     }
     LoadMessage -> LoadAnswer {
-        to: GroupId(call.route.group_id),
+        to: call.route.group_id,
         send: DataRequest::Load(Self { deadline_millis, ..call.clone() }),
         take: DataAnswer::Loaded(answer) => answer,
     }
     CountMessage -> CountAnswer {
-        to: GroupId(call.route.group_id),
+        to: call.route.group_id,
         send: DataRequest::Count(Self { deadline_millis, ..call.clone() }),
         take: DataAnswer::Counted(answer) => answer,
     }
@@ -196,7 +197,7 @@ calls! { |call, deadline_millis|
         take: DataAnswer::Done => (),
     }
     ReshapeMessage -> ReshapeAnswer {
-        to: GroupId(call.group),
+        to: call.group,
         send: DataRequest::Reshape(Self { deadline_millis, ..call.clone() }),
         take: DataAnswer::Reshape(answer) => answer,
     }
@@ -209,7 +210,7 @@ calls! { |call, deadline_millis|
 
 /// The partitions of one message are in the same group.
 fn group_of(partitions: &[PartitionRow]) -> GroupId {
-    GroupId(partitions.first().map_or(0, |partition| partition.group_id))
+    partitions.first().map_or(GroupId::META, |partition| partition.group_id)
 }
 
 /// The request of format level 1 has no field for the archive.

@@ -11,6 +11,7 @@ use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{PartitionRow, TableStatusRow};
 use crate::cluster::core::Cluster;
 use crate::cluster::message::{Refusal, Route};
+use crate::table::keys::StorageId;
 
 impl Cluster {
     /// The table of the same name by the newest catalog. For a router whose request met [`Refusal::StaleRoute`].
@@ -48,7 +49,7 @@ impl Cluster {
     /// [`Cluster::renewed`], once for each table of a request.
     pub(in crate::cluster) async fn renewed_once(
         &self,
-        renewed: &mut BTreeMap<u64, Arc<Table>>,
+        renewed: &mut BTreeMap<StorageId, Arc<Table>>,
         table: &Arc<Table>,
         deadline: Instant,
     ) -> Result<Arc<Table>, ApiError> {

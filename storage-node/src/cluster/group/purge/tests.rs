@@ -30,7 +30,7 @@ fn fill(engine: &dyn Engine, ranges: &[OwnedRange], rows: usize) {
 #[test]
 fn a_batch_does_not_pass_over_what_the_batches_before_it_removed() {
     let engine = CountingEngine::default();
-    let ranges = owned_ranges(7, false);
+    let ranges = owned_ranges(PartitionId(7), false);
     let rows = BATCH_KEYS_MAX * 3 + 5;
     fill(&engine, &ranges, rows);
     let (mut place, mut removed, mut batches) = (Some(PurgeCursor::default()), 0, 0);
@@ -55,12 +55,12 @@ fn a_place_holds_for_its_term_and_its_ranges() {
     let purges = Purges::default();
     let place = PurgeCursor { range: 1, after: Some(vec![1]) };
     let purge = Purge { term: 3, keep_streams: true, place: place.clone() };
-    purges.reached(7, purge);
-    assert_eq!(purges.place(7, 3, true), place);
+    purges.reached(PartitionId(7), purge);
+    assert_eq!(purges.place(PartitionId(7), 3, true), place);
     for (partition, term, keep_streams) in [(8, 3, true), (7, 4, true), (7, 3, false)] {
-        let begun_anew = purges.place(partition, term, keep_streams);
+        let begun_anew = purges.place(PartitionId(partition), term, keep_streams);
         assert_eq!(begun_anew, PurgeCursor::default());
     }
-    purges.ended(7);
-    assert_eq!(purges.place(7, 3, true), PurgeCursor::default());
+    purges.ended(PartitionId(7));
+    assert_eq!(purges.place(PartitionId(7), 3, true), PurgeCursor::default());
 }

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::cluster::message::report::Vitals;
+use crate::replication::NodeId;
 
 /// The time between two rounds, and the time for an answer. Trouble shows within five rounds.
 pub(in crate::cluster) const ROUND: Duration = Duration::from_millis(700);
@@ -60,9 +61,9 @@ impl UnfitReason {
 pub(in crate::cluster) struct Round {
     /// When it began, counted from any fixed moment.
     pub(in crate::cluster) at: Duration,
-    pub(in crate::cluster) asked: BTreeSet<u64>,
+    pub(in crate::cluster) asked: BTreeSet<NodeId>,
     /// Older versions answer without vitals.
-    pub(in crate::cluster) answers: BTreeMap<u64, Option<Vitals>>,
+    pub(in crate::cluster) answers: BTreeMap<NodeId, Option<Vitals>>,
     pub(in crate::cluster) sync: Option<Duration>,
     /// How often the engine has met what may be damage, since the node started.
     pub(in crate::cluster) suspicions: u64,
@@ -70,10 +71,10 @@ pub(in crate::cluster) struct Round {
 
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Judge {
-    me: u64,
+    me: NodeId,
     own: Vitals,
     /// Of the last round.
-    others: BTreeMap<u64, Vitals>,
+    others: BTreeMap<NodeId, Vitals>,
     last_round: Option<Duration>,
     slow_rounds: u32,
     /// Of the last round.
@@ -98,7 +99,7 @@ impl Episode {
 }
 
 impl Judge {
-    pub(in crate::cluster) fn new(me: u64) -> Self {
+    pub(in crate::cluster) fn new(me: NodeId) -> Self {
         Self { me, ..Self::default() }
     }
 
@@ -115,14 +116,14 @@ impl Judge {
         self.episode.filter(|_| self.own.is_unfit).map(|episode| episode.trouble)
     }
 
-    pub(in crate::cluster) fn is_fit(&self, node: u64) -> bool {
+    pub(in crate::cluster) fn is_fit(&self, node: NodeId) -> bool {
         self.others.get(&node).is_some_and(|vitals| !vitals.is_unfit)
     }
 
     pub(in crate::cluster) fn take(&mut self, round: Round) {
         let Round { at, asked, answers, sync, suspicions } = round;
         let was_cut_off = self.is_cut_off();
-        let missed = |node: u64| {
+        let missed = |node: NodeId| {
             let before = self.own.missed.get(&node).copied().unwrap_or(0);
             (node, if answers.contains_key(&node) { 0 } else { before.saturating_add(1) })
         };
@@ -186,15 +187,16 @@ impl Judge {
     }
 
     /// The number of living nodes that `node` cannot call, or that cannot call it.
-    fn cut_links(&self, node: u64) -> usize {
-        let vitals = |of: u64| if of == self.me { Some(&self.own) } else { self.others.get(&of) };
-        let misses = |from: u64, to: u64| {
+    fn cut_links(&self, node: NodeId) -> usize {
+        let vitals =
+            |of: NodeId| if of == self.me { Some(&self.own) } else { self.others.get(&of) };
+        let misses = |from: NodeId, to: NodeId| {
             let missed = vitals(from).and_then(|vitals| vitals.missed.get(&to));
             missed.is_some_and(|missed| *missed >= ROUNDS_IN_A_ROW)
         };
         let heard = self.others.values().chain([&self.own]).flat_map(|vitals| &vitals.missed);
         let living = heard.filter(|(_, missed)| **missed == 0).map(|(node, _)| *node);
-        let living: BTreeSet<u64> = living.chain([self.me]).collect();
+        let living: BTreeSet<NodeId> = living.chain([self.me]).collect();
         living.into_iter().filter(|other| misses(node, *other) || misses(*other, node)).count()
     }
 }

@@ -35,7 +35,7 @@ async fn while_clients_write(nodes: &TestNodes, scenario: impl Future<Output = (
     let (table, is_over) = (nodes.table("orders").await, Cell::new(false));
     let key_in = |group: GroupId| {
         let is_there = |key: &String| {
-            table.partition_for(&write(&table, key, None).key).unwrap().group_id == group.0
+            table.partition_for(&write(&table, key, None).key).unwrap().group_id == group
         };
         (0..1_000).map(|number| format!("key {number}")).find(is_there).unwrap()
     };
@@ -156,8 +156,7 @@ fn other_nodes_answer_what_a_leader_cannot_read() {
         let (put, soon) = (write(&table, "k", Some(&[])), || Instant::now() + FIVE_SECONDS);
         nodes.nodes[0].items.write(&put, soon()).await.unwrap();
         sleep(Duration::from_secs(1)).await;
-        let leader =
-            nodes.leader_of(GroupId(table.partition_for(&put.key).unwrap().group_id)).unwrap();
+        let leader = nodes.leader_of(table.partition_for(&put.key).unwrap().group_id).unwrap();
         nodes.damage(leader.cluster.node_id());
 
         let began = Instant::now();

@@ -117,7 +117,7 @@ async fn single_writes_transactions_and_expiry_wait_for_an_index_that_is_behind(
     let fill = || {
         let table = database.cluster.catalog().table("orders").unwrap();
         let partitions = table.row.partitions.iter();
-        let waiting: BTreeMap<u64, u64> =
+        let waiting: BTreeMap<PartitionId, u64> =
             partitions.map(|partition| (partition.partition_id, WAITING_MAX + 1)).collect();
         for local in database.cluster.groups.all().values() {
             local.backlog.set(waiting.clone());
@@ -129,7 +129,7 @@ async fn single_writes_transactions_and_expiry_wait_for_an_index_that_is_behind(
         sleep(RETRY_AFTER).await;
         let table = database.cluster.catalog().table("orders").unwrap();
         let first = table.row.partitions.first().unwrap();
-        let local = database.cluster.groups.get(GroupId(first.group_id)).unwrap();
+        let local = database.cluster.groups.get(first.group_id).unwrap();
         if local.backlog.waiting(first.partition_id) > WAITING_MAX {
             break;
         }

@@ -87,9 +87,7 @@ async fn metrics_show_how_far_an_index_is_filled_and_how_far_it_is_behind() {
     const DELIVERED: &str = "stator_index_delivery_seconds_count";
     let scene = Scene::new().await;
     let database = scene.node.database().unwrap();
-    let local = |partition: &PartitionRow| {
-        database.cluster.groups.get(GroupId(partition.group_id)).unwrap()
-    };
+    let local = |partition: &PartitionRow| database.cluster.groups.get(partition.group_id).unwrap();
     scene.put("old").await;
 
     // The backfill does not enter a partition whose outbox seems full.
@@ -109,7 +107,7 @@ async fn metrics_show_how_far_an_index_is_filled_and_how_far_it_is_behind() {
     for target in &table.row.global_indexes[0].partitions {
         let mark =
             |source: &PartitionRow| delivery_mark_key(target.partition_id, source.partition_id);
-        marks.entry(target.group_id).or_default().extend(partitions.iter().map(mark));
+        marks.entry(target.group_id.0).or_default().extend(partitions.iter().map(mark));
     }
     let mut latches = Vec::new();
     for (group, keys) in &marks {

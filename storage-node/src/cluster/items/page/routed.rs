@@ -41,7 +41,7 @@ impl Items {
         fetch: Option<Fetch<'_>>,
         deadline: Instant,
     ) -> Result<PageOutcome, Refusal> {
-        let local = self.cluster.local_group(GroupId(partition.group_id))?;
+        let local = self.cluster.local_group(partition.group_id)?;
         if query.consistent {
             local.replica.read_index(deadline).await?;
             local.lead()?.check(partition)?;
@@ -73,7 +73,7 @@ impl Items {
                 index: table
                     .local_indexes
                     .iter()
-                    .find(|local| local.storage_id.0 == index)
+                    .find(|local| local.storage_id == index)
                     .ok_or(Refusal::StaleRoute)?,
                 table: table.storage_id(),
                 to_filter: message.fetch_to_filter,
@@ -94,7 +94,7 @@ impl Routed for RoutedPage<'_> {
     type Output = PageOutcome;
 
     fn group(&self) -> GroupId {
-        GroupId(self.partition.group_id)
+        self.partition.group_id
     }
 
     fn any_replica(&self) -> bool {
@@ -125,7 +125,7 @@ impl Routed for RoutedPage<'_> {
             projection: texts.projection.clone(),
             names: texts.names.clone(),
             values: texts.values.as_ref().map(attributes_to_bytes),
-            fetch_for_index: self.source.fetch().map(|fetch| fetch.index.storage_id.0),
+            fetch_for_index: self.source.fetch().map(|fetch| fetch.index.storage_id),
             fetch_to_filter: false,
         })
     }

@@ -55,7 +55,7 @@ impl<'a> PageSource<'a> {
         let mut part = common(range, &partition.range(self.storage_id()))?;
         for bound in [&mut part.0, &mut part.1] {
             if let Bound::Included(key) | Bound::Excluded(key) = bound {
-                set_epoch(key, partition.epoch);
+                set_epoch(key, partition.epoch.0);
             }
         }
         Some(part)

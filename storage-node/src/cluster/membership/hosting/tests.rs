@@ -15,8 +15,14 @@ const OLD_ITEMS: u32 = 30;
 
 #[test]
 fn only_what_the_catalog_wants_stays_here() {
-    let row = |group_id, voters: &[u64]| (group_id, GroupRow { group_id, voters: voters.to_vec() });
-    let groups = [row(0, &[1, 2, 3]), row(1, &[1, 2, 9]), row(2, &[1, 2, 3]), row(3, &[9])];
+    let row =
+        |group_id, voters: &[NodeId]| (group_id, GroupRow { group_id, voters: voters.to_vec() });
+    let groups = [
+        row(GroupId(0), &[NodeId(1), NodeId(2), NodeId(3)]),
+        row(GroupId(1), &[NodeId(1), NodeId(2), NodeId(9)]),
+        row(GroupId(2), &[NodeId(1), NodeId(2), NodeId(3)]),
+        row(GroupId(3), &[NodeId(9)]),
+    ];
     let cluster = ClusterRow {
         cluster_id: 1,
         region: String::new(),
@@ -32,7 +38,7 @@ fn only_what_the_catalog_wants_stays_here() {
         let open: BTreeSet<GroupId> = open.iter().copied().map(GroupId).collect();
         let held = open.iter().copied().chain(remains.iter().copied().map(GroupId)).collect();
         let expected = expected.iter().map(|(group, next)| (GroupId(*group), *next));
-        assert_eq!(moves(&state, 9, &open, &held), expected.collect());
+        assert_eq!(moves(&state, NodeId(9), &open, &held), expected.collect());
     };
     check(&[0, 1, 3], &[], &[]);
     check(&[0, 1], &[], &[(3, Move::Open)]);
@@ -42,7 +48,7 @@ fn only_what_the_catalog_wants_stays_here() {
     check(&[0, 1], &[3], &[(3, Move::Open)]);
     // Before the catalog has arrived, nothing is known to be unwanted.
     let held = BTreeSet::from([GroupId(1)]);
-    assert!(moves(&CatalogState::default(), 9, &held, &held).is_empty());
+    assert!(moves(&CatalogState::default(), NodeId(9), &held, &held).is_empty());
 }
 
 /// Writes a new item through every node in turn, and reads an old one there, until `until`. Returns how many items there are.
@@ -102,7 +108,7 @@ fn a_group_moves_to_another_node_and_back_while_clients_write() {
         for (voters, from, to) in [([1, 2, 4], 2, 3), ([1, 2, 3], 3, 2)] {
             let is_moved = Cell::new(false);
             let moving = async {
-                nodes.assign(group, &voters).await;
+                nodes.assign(group, &voters.map(NodeId)).await;
                 let asked = &nodes.nodes[0];
                 asked.cluster.barrier(Instant::now() + SOON).await.unwrap();
                 let status = asked.cluster.cluster_status().await;
@@ -137,7 +143,7 @@ fn a_replica_stays_while_the_group_counts_on_it() {
         let nodes = start(12).await;
         let [group, ..] = GROUPS;
         nodes.cut_off(3, true);
-        nodes.assign(group, &[1, 2, 4]).await;
+        nodes.assign(group, &[NodeId(1), NodeId(2), NodeId(4)]).await;
         sleep(Duration::from_secs(20)).await;
         let old = nodes.nodes[2].cluster.groups.get(group);
         assert!(old.is_some_and(|local| local.replica.is_voter()), "the new node has no copy yet");
@@ -155,7 +161,7 @@ fn a_node_that_was_away_learns_that_a_group_has_left_it() {
         let [group, ..] = GROUPS;
         nodes.eventually("led by the first", || nodes.nodes[0].cluster.leads_meta()).await;
         nodes.cut_off(2, true);
-        nodes.assign(group, &[1, 2, 4]).await;
+        nodes.assign(group, &[NodeId(1), NodeId(2), NodeId(4)]).await;
         let votes = || {
             nodes.nodes[3].cluster.groups.get(group).is_some_and(|local| local.replica.is_voter())
         };
@@ -181,7 +187,7 @@ fn a_replica_that_has_stopped_starts_again_while_nobody_can_say_that_it_is_left_
         let [group, ..] = GROUPS;
         let leaver = &nodes.nodes[2];
         let old = leaver.cluster.groups.get(group).unwrap();
-        nodes.assign(group, &[1, 2, 4]).await;
+        nodes.assign(group, &[NodeId(1), NodeId(2), NodeId(4)]).await;
         let ends = async {
             while leaver.cluster.groups.get(group).is_some() {
                 sleep(Duration::from_millis(1)).await;

@@ -23,7 +23,7 @@ use self::relief::{Ways, relief};
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{GroupRow, Row as _, group_key};
 use crate::cluster::core::change::Change;
-use crate::replication::GroupId;
+use crate::replication::{GroupId, NodeId};
 
 /// Voters of a group in a cluster of at least as many nodes. Three survive the loss of one.
 const VOTERS: usize = 3;
@@ -35,11 +35,11 @@ const REPLICA_STEPS_MAX: usize = 2;
 #[derive(Debug, Clone, Default)]
 pub(in crate::cluster) struct Observed {
     /// The nodes that are ready, by id.
-    pub(in crate::cluster) nodes: BTreeMap<u64, ObservedNode>,
+    pub(in crate::cluster) nodes: BTreeMap<NodeId, ObservedNode>,
     /// The nodes that vote in each group, as its leader reports them.
-    pub(in crate::cluster) voters: BTreeMap<u32, BTreeSet<u64>>,
+    pub(in crate::cluster) voters: BTreeMap<GroupId, BTreeSet<NodeId>>,
     /// The nodes that have been away for too long. One that returns gets replicas like a new node.
-    pub(in crate::cluster) lost: BTreeSet<u64>,
+    pub(in crate::cluster) lost: BTreeSet<NodeId>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -50,15 +50,15 @@ pub(in crate::cluster) struct ObservedNode {
     pub(in crate::cluster) spare_bytes: u64,
     pub(in crate::cluster) replica_bytes: u64,
     /// The groups of which it has a replica, or remains of one.
-    pub(in crate::cluster) holds: BTreeSet<u32>,
+    pub(in crate::cluster) holds: BTreeSet<GroupId>,
 }
 
 /// Other voters for a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::cluster) struct Assignment {
-    pub(in crate::cluster) group_id: u32,
+    pub(in crate::cluster) group_id: GroupId,
     /// The first is the preferred leader.
-    pub(in crate::cluster) voters: Vec<u64>,
+    pub(in crate::cluster) voters: Vec<NodeId>,
     /// Why, for the log.
     pub(in crate::cluster) reason: &'static str,
 }
@@ -73,7 +73,7 @@ impl Assignment {
 impl Observed {
     /// What the nodes would report if all but the `lost` ones were ready, and every group had the voters of the catalog. If there is nothing to do even then,
     /// nobody has to be asked.
-    pub(in crate::cluster) fn at_best(state: &CatalogState, lost: BTreeSet<u64>) -> Self {
+    pub(in crate::cluster) fn at_best(state: &CatalogState, lost: BTreeSet<NodeId>) -> Self {
         let node = ObservedNode { has_room: true, ..ObservedNode::default() };
         let ready = state.nodes.keys().filter(|id| !lost.contains(id));
         let voters = |row: &GroupRow| (row.group_id, row.voters.iter().copied().collect());
@@ -86,15 +86,15 @@ impl Observed {
 
     /// Whether the group has the voters of the catalog.
     fn has_voters(&self, row: &GroupRow) -> bool {
-        let wanted: BTreeSet<u64> = row.voters.iter().copied().collect();
+        let wanted: BTreeSet<NodeId> = row.voters.iter().copied().collect();
         self.voters.get(&row.group_id) == Some(&wanted)
     }
 
-    fn votes(&self, group_id: u32, node: u64) -> bool {
+    fn votes(&self, group_id: GroupId, node: NodeId) -> bool {
         self.voters.get(&group_id).is_some_and(|voters| voters.contains(&node))
     }
 
-    fn is_ready(&self, node: u64) -> bool {
+    fn is_ready(&self, node: NodeId) -> bool {
         self.nodes.contains_key(&node)
     }
 }
@@ -117,11 +117,12 @@ pub(in crate::cluster) fn next_assignment(
 }
 
 /// The voters of a new group. `None` while a group is still to get its voters, or too few nodes are ready.
-pub(in crate::cluster) fn founders(state: &CatalogState, seen: &Observed) -> Option<Vec<u64>> {
+pub(in crate::cluster) fn founders(state: &CatalogState, seen: &Observed) -> Option<Vec<NodeId>> {
     if !state.groups.values().all(|row| seen.has_voters(row)) {
         return None;
     }
-    let (map, new) = (Map::new(state, seen), GroupRow { group_id: u32::MAX, voters: Vec::new() });
+    let (map, new) =
+        (Map::new(state, seen), GroupRow { group_id: GroupId(u32::MAX), voters: Vec::new() });
     let mut voters = Vec::new();
     while voters.len() < VOTERS {
         voters.push(map.best(&new, &voters)?);
@@ -131,9 +132,9 @@ pub(in crate::cluster) fn founders(state: &CatalogState, seen: &Observed) -> Opt
 
 /// Whether a node that leaves has no replica any more, except for that of the meta group, which every node follows. One that does not
 /// answer is asked for nothing: the groups have gone on without it.
-pub(in crate::cluster) fn has_left(state: &CatalogState, seen: &Observed, node: u64) -> bool {
+pub(in crate::cluster) fn has_left(state: &CatalogState, seen: &Observed, node: NodeId) -> bool {
     let is_out = |row: &GroupRow| !row.voters.contains(&node) && seen.has_voters(row);
-    let holds = |node: &ObservedNode| node.holds.iter().any(|group| *group != GroupId::META.0);
+    let holds = |node: &ObservedNode| node.holds.iter().any(|group| *group != GroupId::META);
     state.groups.values().all(is_out) && !seen.nodes.get(&node).is_some_and(holds)
 }
 
@@ -142,26 +143,26 @@ struct Map<'a> {
     state: &'a CatalogState,
     seen: &'a Observed,
     /// The racks of the nodes that stay in the cluster and are not lost.
-    racks: BTreeMap<u64, &'a str>,
+    racks: BTreeMap<NodeId, &'a str>,
     /// How many groups each of them votes in, by the catalog.
-    replicas: BTreeMap<u64, usize>,
+    replicas: BTreeMap<NodeId, usize>,
 }
 
 /// A way to give the place of one voter to another node.
 struct Exchange {
-    from: u64,
-    to: u64,
-    voters: Vec<u64>,
+    from: NodeId,
+    to: NodeId,
+    voters: Vec<NodeId>,
 }
 
 impl<'a> Map<'a> {
     fn new(state: &'a CatalogState, seen: &'a Observed) -> Self {
         let staying = state.nodes.values().filter(|node| !node.extras.is_leaving);
         let staying = staying.filter(|node| !seen.lost.contains(&node.node_id));
-        let racks: BTreeMap<u64, &str> =
+        let racks: BTreeMap<NodeId, &str> =
             staying.map(|node| (node.node_id, node.rack.as_str())).collect();
         let count =
-            |node: &u64| state.groups.values().filter(|row| row.voters.contains(node)).count();
+            |node: &NodeId| state.groups.values().filter(|row| row.voters.contains(node)).count();
         let replicas = racks.keys().map(|node| (*node, count(node))).collect();
         Self { state, seen, racks, replicas }
     }
@@ -172,7 +173,7 @@ impl<'a> Map<'a> {
     fn call_off(&self) -> Option<Assignment> {
         self.state.groups.values().find_map(|row| {
             let present = self.seen.voters.get(&row.group_id)?;
-            let is_lost = |node: &&u64| {
+            let is_lost = |node: &&NodeId| {
                 !present.contains(node) && !self.stays(**node) && !self.seen.is_ready(**node)
             };
             let leaver = row.voters.iter().find(is_lost)?;
@@ -245,7 +246,7 @@ impl<'a> Map<'a> {
     }
 
     fn spread_leaders(&self) -> Option<Assignment> {
-        let mut led: BTreeMap<u64, usize> = self.racks.keys().map(|node| (*node, 0)).collect();
+        let mut led: BTreeMap<NodeId, usize> = self.racks.keys().map(|node| (*node, 0)).collect();
         let first_of = |row: &GroupRow| row.voters.first().copied();
         for leader in self.state.groups.values().filter_map(first_of) {
             led.entry(leader).and_modify(|groups| *groups += 1);
@@ -256,7 +257,7 @@ impl<'a> Map<'a> {
         let mut ways = Ways::new();
         for row in self.state.groups.values() {
             let Some((leader, others)) = row.voters.split_first() else { continue };
-            let can_lead = |node: &&u64| self.stays(**node) && self.seen.is_ready(**node);
+            let can_lead = |node: &&NodeId| self.stays(**node) && self.seen.is_ready(**node);
             for next in others.iter().filter(can_lead) {
                 let rest = row.voters.iter().filter(|voter| *voter != next);
                 let voters = std::iter::once(next).chain(rest).copied().collect();
@@ -276,7 +277,7 @@ impl<'a> Map<'a> {
         let comers =
             self.racks.keys().copied().filter(move |to| may_move && self.may_take(row, *to));
         comers.flat_map(move |to| {
-            let exchange = move |from: &u64| Exchange {
+            let exchange = move |from: &NodeId| Exchange {
                 from: *from,
                 to,
                 voters: in_place_of(&row.voters, *from, to),
@@ -285,16 +286,16 @@ impl<'a> Map<'a> {
         })
     }
 
-    fn replace(&self, row: &GroupRow, leaver: u64, reason: &'static str) -> Option<Assignment> {
-        let kept: Vec<u64> = row.voters.iter().copied().filter(|node| *node != leaver).collect();
+    fn replace(&self, row: &GroupRow, leaver: NodeId, reason: &'static str) -> Option<Assignment> {
+        let kept: Vec<NodeId> = row.voters.iter().copied().filter(|node| *node != leaver).collect();
         let comer = self.best(row, &kept)?;
         let voters = in_place_of(&row.voters, leaver, comer);
         Some(Assignment { group_id: row.group_id, voters, reason })
     }
 
     /// The best node to join `kept` in a group: one that still votes there, one in another rack, one with few replicas.
-    fn best(&self, row: &GroupRow, kept: &[u64]) -> Option<u64> {
-        let may_come = |node: &u64| !kept.contains(node) && self.may_take(row, *node);
+    fn best(&self, row: &GroupRow, kept: &[NodeId]) -> Option<NodeId> {
+        let may_come = |node: &NodeId| !kept.contains(node) && self.may_take(row, *node);
         self.racks.keys().copied().filter(may_come).min_by_key(|node| {
             let racks = self.racks_of(&[kept, &[*node]].concat());
             let votes = self.seen.votes(row.group_id, *node);
@@ -304,10 +305,10 @@ impl<'a> Map<'a> {
 
     /// Whether a group may get a new replica on a node. While the node has remains of an earlier one, it may not: the node relies on that
     /// while it removes them. Every node follows the meta group anyway.
-    fn may_take(&self, row: &GroupRow, node: u64) -> bool {
+    fn may_take(&self, row: &GroupRow, node: NodeId) -> bool {
         let holds = |seen: &ObservedNode| {
             seen.holds.contains(&row.group_id)
-                && row.group_id != GroupId::META.0
+                && row.group_id != GroupId::META
                 && !self.seen.votes(row.group_id, node)
         };
         // A full disk would stop the writes of all groups on it, which is worse than a missing replica. The size of one group is not
@@ -321,21 +322,21 @@ impl<'a> Map<'a> {
         !row.voters.contains(&node) && self.seen.nodes.get(&node).is_some_and(is_free)
     }
 
-    fn stays(&self, node: u64) -> bool {
+    fn stays(&self, node: NodeId) -> bool {
         self.racks.contains_key(&node)
     }
 
-    fn racks_of(&self, voters: &[u64]) -> usize {
+    fn racks_of(&self, voters: &[NodeId]) -> usize {
         voters.iter().filter_map(|node| self.racks.get(node)).collect::<BTreeSet<_>>().len()
     }
 }
 
-fn in_place_of(voters: &[u64], from: u64, to: u64) -> Vec<u64> {
+fn in_place_of(voters: &[NodeId], from: NodeId, to: NodeId) -> Vec<NodeId> {
     voters.iter().map(|voter| if *voter == from { to } else { *voter }).collect()
 }
 
 /// Whether no node has two more than another.
-fn is_even(load: &BTreeMap<u64, usize>) -> bool {
+fn is_even(load: &BTreeMap<NodeId, usize>) -> bool {
     let (least, most) = (load.values().min(), load.values().max());
     most.copied().unwrap_or(0) <= least.copied().unwrap_or(0) + 1
 }

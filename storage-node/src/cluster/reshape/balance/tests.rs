@@ -6,6 +6,7 @@ use crate::cluster::catalog::rows::{
 };
 use crate::cluster::catalog::table::example::orders;
 use crate::cluster::reshape::plan::{begun, finished, handing_over};
+use crate::replication::NodeId;
 
 const LIMITS: PartitionLimits =
     PartitionLimits { size_bytes: 1_000, writes: 100, window: Duration::from_secs(1) };
@@ -28,10 +29,10 @@ impl World {
             (node_id, NodeRow { node_id, name, incarnation: 1, rack, extras })
         };
         let state = CatalogState {
-            nodes: Arc::new((1..=nodes).map(node).collect()),
+            nodes: Arc::new((1..=nodes).map(NodeId).map(node).collect()),
             ..CatalogState::default()
         };
-        let counters = CountersRow { next_partition_id: 2, ..CountersRow::default() };
+        let counters = CountersRow { next_partition_id: PartitionId(2), ..CountersRow::default() };
         let mut world = Self { state, counters, size_bytes: 0, heat: 0, now_millis: 0, moved: 0 };
         (0..=groups).for_each(|_| world.add_group());
         world.set(TableRow { global_indexes: Vec::new(), ..orders(1).row });
@@ -40,8 +41,10 @@ impl World {
 
     fn add_group(&mut self) {
         let group_id = u32::try_from(self.state.groups.len()).unwrap();
-        Arc::make_mut(&mut self.state.groups)
-            .insert(group_id, GroupRow { group_id, voters: Vec::new() });
+        Arc::make_mut(&mut self.state.groups).insert(
+            GroupId(group_id),
+            GroupRow { group_id: GroupId(group_id), voters: Vec::new() },
+        );
     }
 
     fn row(&self) -> &TableRow {
@@ -73,7 +76,7 @@ impl World {
         for _ in 0..5_000 {
             let measures =
                 self.row().partitions.iter().map(|row| (row.partition_id, self.measure(row)));
-            let measures: BTreeMap<u64, Measure> = measures.collect();
+            let measures: BTreeMap<PartitionId, Measure> = measures.collect();
             let seen = Seen {
                 limits: LIMITS,
                 measures: &measures,
@@ -87,7 +90,7 @@ impl World {
                 continue;
             }
             let Some((table, wish)) = wishes(&self.state, seen, |_| true).pop() else {
-                let count = |group: &u32| {
+                let count = |group: &GroupId| {
                     self.row().partitions.iter().filter(|row| row.group_id == *group).count()
                 };
                 return self.state.groups.keys().skip(1).map(count).collect();

@@ -23,7 +23,7 @@ use crate::cluster::transactions::TransactionToken;
 use crate::cluster::transactions::running::Entered;
 use crate::cluster::{Database, ItemWrite, PartitionLimits, TransactAction, TransactWrite, Upkeep};
 use crate::formats::FormatLevel;
-use crate::replication::{GroupId, RequestId};
+use crate::replication::{GroupId, NodeId, RequestId};
 
 /// One more than three nodes should have.
 const SURPLUS: GroupId = GroupId(7);
@@ -38,23 +38,18 @@ async fn grown(has_stream: bool) -> (TestNodes, Arc<Table>) {
     create(&nodes, false, has_stream).await;
     nodes.join("node-4", "rack-1").await;
     let deadline = soon();
-    while !nodes.nodes[0]
-        .cluster
-        .catalog
-        .current()
-        .receiving_groups()
-        .any(|group| group == SURPLUS.0)
+    while !nodes.nodes[0].cluster.catalog.current().receiving_groups().any(|group| group == SURPLUS)
     {
         assert!(Instant::now() < deadline, "the cluster has not got its groups");
         if let Some(meta) = nodes.leader_of(GroupId::META) {
             let state = meta.cluster.catalog.current();
-            if state.forming.is_none() && state.next_group_id() <= SURPLUS.0 {
+            if state.forming.is_none() && state.next_group_id() <= SURPLUS {
                 ask_for_group(&meta, &state).await;
             }
         }
         sleep(Duration::from_millis(200)).await;
     }
-    nodes.reshape(NAME, 0, Shape::Move(SURPLUS.0)).await;
+    nodes.reshape(NAME, 0, Shape::Move(SURPLUS)).await;
     let table = nodes.table(NAME).await;
     (nodes, table)
 }
@@ -65,7 +60,7 @@ fn transaction(table: &Arc<Table>, number: u64, token: Option<&str>) -> Transact
     let mut actions: Vec<_> = (0..ITEMS).map(action).collect();
     let group = |action: &TransactAction| table.partition_for(&action.write.key).unwrap().group_id;
     actions.sort_by_key(|action| std::cmp::Reverse(group(action)));
-    assert_eq!(group(&actions[0]), SURPLUS.0);
+    assert_eq!(group(&actions[0]), SURPLUS);
     let token = token.map(|token| TransactionToken { token: token.to_owned(), fingerprint: 1 });
     TransactWrite { actions, token }
 }
@@ -74,8 +69,7 @@ async fn shrink(nodes: &TestNodes) {
     nodes.nodes[0].membership.remove_node("node-4", soon()).await.unwrap();
     let state = || nodes.nodes[0].cluster.catalog.current();
     nodes.eventually("left", || state().nodes.len() == 3).await;
-    let is_empty =
-        || state().tables[NAME].all_partitions().all(|(_, row)| row.group_id != SURPLUS.0);
+    let is_empty = || state().tables[NAME].all_partitions().all(|(_, row)| row.group_id != SURPLUS);
     nodes.eventually("emptied", is_empty).await;
 }
 
@@ -94,8 +88,13 @@ async fn lock(nodes: &TestNodes, table: &Arc<Table>, attempt: Attempt) {
     let partition = table.partition_for(&write.key).unwrap();
     let action = message_of(&write, table);
     let (group, coordinator) = (partition.group_id, SURPLUS.0);
-    let message =
-        PrepareMessage { group, attempt, coordinator, actions: vec![action], deadline_millis: 0 };
+    let message = PrepareMessage {
+        group,
+        attempt,
+        coordinator: GroupId(coordinator),
+        actions: vec![action],
+        deadline_millis: 0,
+    };
     let prepared = nodes.nodes[0].cluster.route(&message, soon()).await.unwrap();
     assert!(matches!(prepared, Prepared::Locked { .. }), "{prepared:?}");
 }
@@ -133,8 +132,9 @@ fn a_group_stays_while_it_runs_a_transaction_and_a_node_that_was_away_removes_it
         let (nodes, table) = grown(false).await;
         // Whichever of them leads the group.
         let attempt = Attempt { record: 5, term: 1, number: 1 };
-        let enter =
-            |node: &Arc<Database>| node.transactions.running.enter(SURPLUS.0, attempt, 1, 1);
+        let enter = |node: &Arc<Database>| {
+            node.transactions.running.enter(SURPLUS, attempt, RequestId(1), 1)
+        };
         let running: Vec<Entered> = nodes.nodes.iter().map(enter).collect();
         shrink(&nodes).await;
         nodes
@@ -151,10 +151,10 @@ fn a_group_stays_while_it_runs_a_transaction_and_a_node_that_was_away_removes_it
         let actions = transaction(&table, 2, None).actions;
         let newest = nodes.table(NAME).await;
         let run = RunMessage {
-            request_id: 6,
+            request_id: RequestId(6),
             record: 6,
             fingerprint: 0,
-            coordinator: SURPLUS.0,
+            coordinator: SURPLUS,
             actions: actions.iter().map(|action| message_of(&action.write, &newest)).collect(),
             deadline_millis: 5_000,
         };
@@ -181,8 +181,8 @@ fn a_group_stays_while_it_runs_a_transaction_and_a_node_that_was_away_removes_it
 }
 
 /// Adds a group of which two founders do not exist, and writes `table` in the same change.
-async fn form_in_vain(nodes: &TestNodes, group_id: u32, table: Option<TableRow>) {
-    let founders = vec![1, 8, 9];
+async fn form_in_vain(nodes: &TestNodes, group_id: GroupId, table: Option<TableRow>) {
+    let founders = vec![NodeId(1), NodeId(8), NodeId(9)];
     let mut rows = vec![
         (group_key(group_id), Some(GroupRow { group_id, voters: founders.clone() }.encode())),
         (FORMING_KEY.into(), Some(FormingRow { group_id, founders }.encode())),
@@ -191,7 +191,7 @@ async fn form_in_vain(nodes: &TestNodes, group_id: u32, table: Option<TableRow>)
     let meta = nodes.leader_of(GroupId::META).unwrap();
     let change = Change::of_rows(rows, Vec::new());
     meta.cluster
-        .change_catalog(RequestId(meta.cluster.request_id()), soon(), |_, _| Ok(change))
+        .change_catalog(meta.cluster.request_id(), soon(), |_, _| Ok(change))
         .await
         .unwrap();
 }
@@ -201,11 +201,11 @@ fn a_new_group_is_not_given_up_while_a_table_has_a_partition_in_it() {
     simulate(async {
         let nodes = TestNodes::start_at(FormatLevel::RESHAPES, 3, Upkeep::default()).await;
         let (mut row, group_id) = (nodes.create_table(NAME).await.row.clone(), 4);
-        row.partitions[0].group_id = group_id;
-        form_in_vain(&nodes, group_id, Some(row)).await;
+        row.partitions[0].group_id = GroupId(group_id);
+        form_in_vain(&nodes, GroupId(group_id), Some(row)).await;
         sleep(Duration::from_secs(30)).await;
         let state = nodes.nodes[0].cluster.catalog.current();
-        assert!(state.groups.contains_key(&group_id) && state.ending.is_empty());
+        assert!(state.groups.contains_key(&GroupId(group_id)) && state.ending.is_empty());
         nodes.stop().await;
     });
 }
@@ -215,7 +215,7 @@ fn a_new_group_that_gets_no_leader_without_its_missing_founders_is_given_up() {
     simulate(async {
         let nodes = TestNodes::start_at(FormatLevel::RESHAPES, 3, Upkeep::default()).await;
         let group_id = 4;
-        form_in_vain(&nodes, group_id, None).await;
+        form_in_vain(&nodes, GroupId(group_id), None).await;
         let is_given_up = || {
             let (first, group) = (&nodes.nodes[0], GroupId(group_id));
             let state = first.cluster.catalog.current();

@@ -204,10 +204,9 @@ impl History {
     /// Waits until nothing is under way, and returns all that was found wrong. With a `fault`, locks may stay.
     pub(super) async fn judge(&self, fault: Option<Fault>) -> Vec<String> {
         let nodes = &self.nodes;
-        let has_no_lock = |group: &u32| {
-            let leader = nodes.leader_of(GroupId(*group));
-            let leader =
-                leader.and_then(|node| node.cluster.groups.get(GroupId(*group))?.lead().ok());
+        let has_no_lock = |group: &GroupId| {
+            let leader = nodes.leader_of(*group);
+            let leader = leader.and_then(|node| node.cluster.groups.get(*group)?.lead().ok());
             leader.is_some_and(|leader| leader.oldest_lock() == Ok(None))
         };
         let is_open = || !nodes.nodes[0].cluster.catalog.current().groups.keys().all(has_no_lock);
@@ -277,7 +276,7 @@ impl History {
             let is_present = stream.partitions.iter().any(|row| row.partition_id == partition);
             assert_eq!(outcomes.len(), 1);
             assert_eq!(outcomes[0].ending.is_none(), is_present);
-            let shard = (outcomes[0].start_millis, partition);
+            let shard = (outcomes[0].start_millis, partition.0);
             let from = node
                 .streams
                 .stream_place(&stream, shard, StreamPlace::Horizon, soon())

@@ -20,7 +20,7 @@ use crate::cluster::testing::{GROUPS, TestNodes, simulate};
 use crate::cluster::{Database, PageQuery, TransactAction, TransactWrite, TransactionToken};
 use crate::engine::{Direction, Keyspace};
 use crate::formats::FormatLevel;
-use crate::replication::GroupId;
+use crate::replication::{Epoch, GroupId, RequestId};
 
 /// A table with so many items under the partition key 0, and the place of their partition.
 async fn filled(items: u64, has_stream: bool, upkeep: Upkeep) -> (TestNodes, Arc<Table>, usize) {
@@ -38,7 +38,7 @@ async fn filled(items: u64, has_stream: bool, upkeep: Upkeep) -> (TestNodes, Arc
 }
 
 fn away(table: &Table, at: usize) -> Shape {
-    Shape::Move(table.row.partitions[at].group_id % 3 + 1)
+    Shape::Move(GroupId(table.row.partitions[at].group_id.0 % 3 + 1))
 }
 
 fn rows(node: &Database, keyspace: Keyspace) -> usize {
@@ -59,11 +59,11 @@ fn a_write_that_is_repeated_after_its_partition_has_moved_gets_its_first_answer(
         let (nodes, table, at) = filled(1, false, Upkeep::default()).await;
         let partition = &table.row.partitions[at];
         let message = to_message(&append(&table, (0, 0), 7), &table, partition);
-        let message = WriteMessage { request_id: 5, deadline_millis: 3_000, ..message };
-        let leader = nodes.leader_of(GroupId(partition.group_id)).unwrap();
+        let message = WriteMessage { request_id: RequestId(5), deadline_millis: 3_000, ..message };
+        let leader = nodes.leader_of(partition.group_id).unwrap();
         let first = leader.items.write_for_router(message.clone()).await;
         nodes.reshape(NAME, at, away(&table, at)).await;
-        let leader = nodes.leader_of(GroupId(partition.group_id)).unwrap();
+        let leader = nodes.leader_of(partition.group_id).unwrap();
         assert_eq!(leader.items.write_for_router(message).await, Ok(first.unwrap()));
         assert_eq!(scan(&leader, source(&table, None)).await, [((0, 0), vec![0, 7])]);
         nodes.stop().await;
@@ -74,7 +74,7 @@ fn a_write_that_is_repeated_after_its_partition_has_moved_gets_its_first_answer(
 fn a_copy_is_given_up_and_removed_when_another_node_leads_its_source() {
     simulate(async {
         let (nodes, table, at) = filled(1_100, false, Upkeep::default()).await;
-        let group = GroupId(table.row.partitions[at].group_id);
+        let group = table.row.partitions[at].group_id;
         let leader = nodes.leader_of(group).unwrap();
         let leader = nodes.nodes.iter().position(|node| Arc::ptr_eq(node, &leader)).unwrap();
         nodes.begin_reshape(NAME, at, away(&table, at)).await;
@@ -149,7 +149,7 @@ fn an_index_that_is_added_at_any_step_gets_all_items() {
             node.items.write(&append(&table, (0, 0), 1), soon()).await.unwrap();
             sleep(Duration::from_secs(1)).await;
             let table = nodes.table(NAME).await;
-            assert_eq!(table.row.partitions[at].epoch, 2);
+            assert_eq!(table.row.partitions[at].epoch, Epoch(2));
             assert_eq!(
                 scan(node, source(&table, Some("by-x"))).await,
                 scan(node, source(&table, None)).await

@@ -11,7 +11,7 @@ const PLANNER: Planner<'_> = Planner {
     sizes: &Sizes::EMPTY,
     now_millis: 1_700_000_000_123,
     table_id: 42,
-    groups: &[1, 2, 3],
+    groups: &[GroupId(1), GroupId(2), GroupId(3)],
     unsupported_settings: UnsupportedSettings::Refuse,
     is_alone: false,
     backups: Ok(()),
@@ -77,9 +77,9 @@ fn a_new_table_covers_the_hash_space_in_partitions_over_all_groups() {
         .unwrap();
         assert!(partition.first_hash <= hash && hash <= partition.last_hash);
     }
-    let groups: std::collections::BTreeSet<u32> =
+    let groups: std::collections::BTreeSet<GroupId> =
         row.partitions.iter().map(|p| p.group_id).collect();
-    assert_eq!(groups.into_iter().collect::<Vec<_>>(), [1, 2, 3]);
+    assert_eq!(groups.into_iter().collect::<Vec<_>>(), [GroupId(1), GroupId(2), GroupId(3)]);
 }
 
 #[test]

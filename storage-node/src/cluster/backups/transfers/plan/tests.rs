@@ -8,6 +8,7 @@ use crate::cluster::message::ControlOperation;
 use crate::cluster::tables::unsupported::UnsupportedSettings;
 use crate::formats::FormatLevel;
 use crate::formats::message::encode;
+use crate::replication::GroupId;
 
 const NOW: u64 = 1_700_000_000_000;
 
@@ -39,7 +40,7 @@ impl Catalog {
         let planner = Planner {
             now_millis: self.now_millis,
             table_id: 42 << 96,
-            groups: &[1, 2, 3],
+            groups: &[GroupId(1), GroupId(2), GroupId(3)],
             unsupported_settings: UnsupportedSettings::Refuse,
             is_alone: true,
             sizes: &Sizes::EMPTY,

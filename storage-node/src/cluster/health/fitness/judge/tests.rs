@@ -14,7 +14,7 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        let (judges, at) = ([0, 1, 2].map(Judge::new), Duration::ZERO);
+        let (judges, at) = ([0, 1, 2].map(NodeId).map(Judge::new), Duration::ZERO);
         let mut world = Self {
             judges,
             at,
@@ -38,8 +38,8 @@ impl World {
                 let answers = (0..).zip(said.clone().map(Some)).filter(|(to, _)| reaches(*to));
                 let round = Round {
                     at: self.at,
-                    asked: (0..3).filter(|to| *to != me).collect(),
-                    answers: answers.collect(),
+                    asked: (0..3).filter(|to| *to != me).map(NodeId).collect(),
+                    answers: answers.map(|(node, vitals)| (NodeId(node), vitals)).collect(),
                     sync: Some(Duration::from_millis(millis)),
                     suspicions: if me == 0 { self.suspicions } else { 0 },
                 };
@@ -80,7 +80,7 @@ fn a_cut_makes_the_nodes_unfit_that_have_worse_links_than_another() {
 fn a_node_that_dies_and_starts_again_makes_nobody_unfit() {
     let mut world = World { stopped: Some(0), ..World::new() };
     assert_eq!(world.after(20), [None; 3]);
-    (world.judges[0], world.stopped) = (Judge::new(0), None);
+    (world.judges[0], world.stopped) = (Judge::new(NodeId(0)), None);
     assert_eq!(world.after(20), [None; 3]);
 }
 
@@ -103,7 +103,7 @@ fn a_pause_counts_against_the_node_that_was_paused() {
     world.after(10);
     world.stopped = None;
     assert_eq!(world.after(10), [Some(UnfitReason::Pause), None, None]);
-    assert!(!world.judges[1].is_fit(0) && world.judges[1].is_fit(2));
+    assert!(!world.judges[1].is_fit(NodeId(0)) && world.judges[1].is_fit(NodeId(2)));
 }
 
 #[test]

@@ -3,30 +3,32 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::replication::NodeId;
+
 /// The steps by which a node can hand one piece of its load to another: from, to, step.
-pub(super) type Ways<S> = BTreeMap<u64, BTreeMap<u64, S>>;
+pub(super) type Ways<S> = BTreeMap<NodeId, BTreeMap<NodeId, S>>;
 
 /// The first step of the shortest way from a node to one that has at least two pieces less. Among equally short ways, the greatest
 /// difference counts. Nodes between the two get one piece and give one.
 ///
 /// `None` if no way of at most `steps_max` steps makes the load more even.
 pub(super) fn relief<S>(
-    load: &BTreeMap<u64, usize>,
+    load: &BTreeMap<NodeId, usize>,
     mut ways: Ways<S>,
     steps_max: usize,
 ) -> Option<S> {
-    let ways_of = |from: &u64| shortest(load, &ways, *from, steps_max);
+    let ways_of = |from: &NodeId| shortest(load, &ways, *from, steps_max);
     let (.., from, next) = load.keys().filter_map(ways_of).min()?;
     ways.remove(&from)?.remove(&next)
 }
 
 /// The number of steps, the difference, both ends of the first step.
-type Found = (usize, Reverse<usize>, u64, u64);
+type Found = (usize, Reverse<usize>, NodeId, NodeId);
 
 fn shortest<S>(
-    load: &BTreeMap<u64, usize>,
+    load: &BTreeMap<NodeId, usize>,
     ways: &Ways<S>,
-    from: u64,
+    from: NodeId,
     steps_max: usize,
 ) -> Option<Found> {
     let most = *load.get(&from)?;
@@ -61,10 +63,10 @@ mod tests {
 
     /// Pieces that may go from one node to another, named after both.
     fn check(load: &[usize], ways: &[(u64, u64)], steps_max: usize, expected: Option<(u64, u64)>) {
-        let load = (1..).zip(load.iter().copied()).collect();
+        let load = (1..).map(NodeId).zip(load.iter().copied()).collect();
         let mut all = Ways::new();
         for (from, to) in ways {
-            all.entry(*from).or_default().insert(*to, (*from, *to));
+            all.entry(NodeId(*from)).or_default().insert(NodeId(*to), (*from, *to));
         }
         assert_eq!(relief(&load, all, steps_max), expected);
     }

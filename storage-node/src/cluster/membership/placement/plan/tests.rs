@@ -17,16 +17,23 @@ impl Nodes {
     fn new(racks: &[u8], groups: &[&[u64]]) -> Self {
         let mut nodes = Self::default();
         for (id, rack) in (1..).zip(racks) {
-            nodes.join(id, *rack);
+            nodes.join(NodeId(id), *rack);
         }
         let rows = (1..).zip(groups);
-        let rows =
-            rows.map(|(id, voters)| (id, GroupRow { group_id: id, voters: voters.to_vec() }));
+        let rows = rows.map(|(id, voters)| {
+            (
+                GroupId(id),
+                GroupRow {
+                    group_id: GroupId(id),
+                    voters: voters.iter().copied().map(NodeId).collect(),
+                },
+            )
+        });
         nodes.state.groups = Arc::new(rows.collect());
         nodes
     }
 
-    fn join(&mut self, node_id: u64, rack: u8) {
+    fn join(&mut self, node_id: NodeId, rack: u8) {
         let row = NodeRow {
             node_id,
             name: format!("node-{node_id}"),
@@ -37,18 +44,18 @@ impl Nodes {
         Arc::make_mut(&mut self.state.nodes).insert(node_id, row);
     }
 
-    fn leave(&mut self, node_id: u64) {
+    fn leave(&mut self, node_id: NodeId) {
         let nodes = Arc::make_mut(&mut self.state.nodes);
         nodes.get_mut(&node_id).unwrap().extras.is_leaving = true;
     }
 
     /// The racks of the nodes that stay.
-    fn staying(&self) -> BTreeMap<u64, &str> {
+    fn staying(&self) -> BTreeMap<NodeId, &str> {
         let staying = self.state.nodes.values().filter(|node| !node.extras.is_leaving);
         staying.map(|node| (node.node_id, node.rack.as_str())).collect()
     }
 
-    fn voters(&self, group_id: u32) -> &[u64] {
+    fn voters(&self, group_id: GroupId) -> &[NodeId] {
         &self.state.groups[&group_id].voters
     }
 
@@ -59,7 +66,7 @@ impl Nodes {
     /// Takes an assignment over, and checks that it breaks no rule.
     fn take(&mut self, next: Assignment) {
         let staying = self.staying();
-        let racks = |voters: &[u64]| {
+        let racks = |voters: &[NodeId]| {
             voters.iter().filter_map(|node| staying.get(node)).collect::<BTreeSet<_>>().len()
         };
         let before = self.voters(next.group_id);
@@ -92,7 +99,7 @@ impl Nodes {
             None => true,
         });
         let groups = Arc::clone(&self.state.groups);
-        let votes = |node: &u64| groups.values().any(|row| row.voters.contains(node));
+        let votes = |node: &NodeId| groups.values().any(|row| row.voters.contains(node));
         let nodes = Arc::make_mut(&mut self.state.nodes);
         nodes.retain(|id, node| !node.extras.is_leaving || votes(id));
         is_done
@@ -107,7 +114,7 @@ impl Nodes {
             *sizes.entry(rack).or_default() += 1;
         }
         let copies = if staying.len() < 3 { 1 } else { 3 };
-        let mut replicas: BTreeMap<u64, usize> = staying.keys().map(|node| (*node, 0)).collect();
+        let mut replicas: BTreeMap<NodeId, usize> = staying.keys().map(|node| (*node, 0)).collect();
         let mut led = replicas.clone();
         for row in self.state.groups.values() {
             assert_eq!(set(&row.voters).len(), copies, "{row:?}");
@@ -130,7 +137,11 @@ impl Nodes {
     }
 }
 
-fn set(nodes: &[u64]) -> BTreeSet<u64> {
+fn assigned(group: u32, voters: [u64; 3]) -> (GroupId, Vec<NodeId>) {
+    (GroupId(group), voters.map(NodeId).into())
+}
+
+fn set(nodes: &[NodeId]) -> BTreeSet<NodeId> {
     nodes.iter().copied().collect()
 }
 
@@ -170,12 +181,12 @@ proptest! {
         for event in events {
             match event {
                 Event::Join(rack, steps) => {
-                    nodes.join(next_id, rack);
+                    nodes.join(NodeId(next_id), rack);
                     next_id += 1;
                     nodes.settle(steps);
                 }
                 Event::Leave(at, steps) => {
-                    let staying: Vec<u64> = nodes.staying().into_keys().collect();
+                    let staying: Vec<NodeId> = nodes.staying().into_keys().collect();
                     let copies = nodes.state.groups.values().map(|row| row.voters.len()).max();
                     if staying.len() > copies.unwrap_or(1).max(1) {
                         nodes.leave(*at.get(&staying));
@@ -203,17 +214,24 @@ fn a_new_cluster_stays_as_it_was_founded() {
 fn a_single_node_gets_company_only_when_there_are_three() {
     let mut nodes = Nodes::new(&[0, 0], &[&[1], &[1]]);
     assert_eq!(nodes.next(), None, "two copies would be lost with either node");
-    nodes.join(3, 0);
+    nodes.join(NodeId(3), 0);
     let reason = "there are enough nodes for three replicas";
-    assert_eq!(nodes.next(), Some(Assignment { group_id: 1, voters: vec![1, 2, 3], reason }));
+    assert_eq!(
+        nodes.next(),
+        Some(Assignment {
+            group_id: GroupId(1),
+            voters: vec![NodeId(1), NodeId(2), NodeId(3)],
+            reason
+        })
+    );
 }
 
 #[test]
 fn the_only_other_node_takes_everything_over() {
     let mut nodes = Nodes::new(&[0, 0], &[&[1], &[1]]);
-    nodes.leave(1);
+    nodes.leave(NodeId(1));
     assert!(nodes.settle(2));
-    assert_eq!([nodes.voters(1), nodes.voters(2)], [[2], [2]]);
+    assert_eq!([nodes.voters(GroupId(1)), nodes.voters(GroupId(2))], [[NodeId(2)], [NodeId(2)]]);
 }
 
 /// Five nodes, of which the last has just joined.
@@ -228,44 +246,48 @@ fn five(seen: impl FnOnce(&mut Observed)) -> Option<Assignment> {
 #[test]
 fn a_node_takes_replicas_only_if_it_can() {
     let moved = |next: Option<Assignment>| next.map(|next| (next.group_id, next.voters));
-    assert_eq!(moved(five(|_| ())), Some((1, vec![5, 2, 3])));
-    assert_eq!(five(|seen| drop(seen.nodes.remove(&5))), None, "it is not ready");
-    assert_eq!(five(|seen| seen.nodes.get_mut(&5).unwrap().has_room = false), None);
+    assert_eq!(moved(five(|_| ())), Some(assigned(1, [5, 2, 3])));
+    assert_eq!(five(|seen| drop(seen.nodes.remove(&NodeId(5)))), None, "it is not ready");
+    assert_eq!(five(|seen| seen.nodes.get_mut(&NodeId(5)).unwrap().has_room = false), None);
     // It still removes an earlier replica of group 1.
-    let remains = |seen: &mut Observed| seen.nodes.get_mut(&5).unwrap().holds.extend([1]);
-    assert_eq!(moved(five(remains)), Some((3, vec![3, 4, 5])));
+    let remains =
+        |seen: &mut Observed| seen.nodes.get_mut(&NodeId(5)).unwrap().holds.extend([GroupId(1)]);
+    assert_eq!(moved(five(remains)), Some(assigned(3, [3, 4, 5])));
 }
 
 #[test]
 fn any_node_may_vote_in_the_meta_group_because_all_follow_it() {
     let mut nodes = Nodes::new(&[0, 0, 0], &[]);
-    nodes.state.groups = Arc::new([(0, GroupRow { group_id: 0, voters: vec![1] })].into());
+    nodes.state.groups =
+        Arc::new([(GroupId(0), GroupRow { group_id: GroupId(0), voters: vec![NodeId(1)] })].into());
     let mut seen = Observed::at_best(&nodes.state, BTreeSet::new());
-    seen.nodes.values_mut().for_each(|node| node.holds.extend([0]));
+    seen.nodes.values_mut().for_each(|node| node.holds.extend([GroupId(0)]));
     let next = next_assignment(&nodes.state, &seen).unwrap();
-    assert_eq!((next.group_id, next.voters), (0, vec![1, 2, 3]));
+    assert_eq!((next.group_id, next.voters), assigned(0, [1, 2, 3]));
 }
 
 #[test]
 fn a_node_that_restarts_keeps_its_replicas() {
-    let away = |node: u64| five(move |seen| drop(seen.nodes.remove(&node)));
+    let away = |node: NodeId| five(move |seen| drop(seen.nodes.remove(&node)));
     // Only group 2 is without node 1, and gives a replica of another node away.
-    let next = away(1).unwrap();
-    assert_eq!((next.group_id, next.voters), (2, vec![5, 3, 4]));
+    let next = away(NodeId(1)).unwrap();
+    assert_eq!((next.group_id, next.voters), assigned(2, [5, 3, 4]));
 }
 
 #[test]
 fn nothing_moves_while_a_group_changes_or_a_node_is_replaced() {
-    let changing = |seen: &mut Observed| drop(seen.voters.insert(4, set(&[4, 1, 3])));
+    let changing = |seen: &mut Observed| {
+        drop(seen.voters.insert(GroupId(4), set(&[NodeId(4), NodeId(1), NodeId(3)])))
+    };
     assert_eq!(five(changing), None);
-    assert_eq!(five(|seen| drop(seen.voters.remove(&3))), None, "it has no leader");
+    assert_eq!(five(|seen| drop(seen.voters.remove(&GroupId(3)))), None, "it has no leader");
     let mut nodes = Nodes::new(&[0, 0, 0], &[&[1]]);
     assert!(nodes.next().is_some());
     let row = ReplacementRow {
         name: "node-2".to_owned(),
-        node_id: 2,
+        node_id: NodeId(2),
         token: 0,
-        replaced: vec![9],
+        replaced: vec![NodeId(9)],
         is_finished: false,
     };
     nodes.state.replacements = Arc::new([(row.name.clone(), row)].into());
@@ -277,49 +299,49 @@ fn a_node_that_dies_on_its_way_into_a_group_can_be_removed() {
     // Node 4 should take the place of node 3, and never came.
     let mut nodes = Nodes::new(&[0, 0, 0, 0], &[&[1, 2, 4], &[1, 2, 3]]);
     let mut seen = Observed::at_best(&nodes.state, BTreeSet::new());
-    let four = seen.nodes.remove(&4).unwrap();
-    seen.nodes.get_mut(&3).unwrap().holds.extend([1, 2]);
-    seen.voters.insert(1, set(&[1, 2, 3]));
+    let four = seen.nodes.remove(&NodeId(4)).unwrap();
+    seen.nodes.get_mut(&NodeId(3)).unwrap().holds.extend([GroupId(1), GroupId(2)]);
+    seen.voters.insert(GroupId(1), set(&[NodeId(1), NodeId(2), NodeId(3)]));
     assert_eq!(next_assignment(&nodes.state, &seen), None, "it may just restart");
-    nodes.leave(4);
+    nodes.leave(NodeId(4));
     let next = next_assignment(&nodes.state, &seen).unwrap();
-    assert_eq!((next.group_id, next.voters), (1, vec![1, 2, 3]), "node 3 still has its copy");
-    seen.nodes.insert(4, four);
+    assert_eq!((next.group_id, next.voters), assigned(1, [1, 2, 3]), "node 3 still has its copy");
+    seen.nodes.insert(NodeId(4), four);
     assert_eq!(next_assignment(&nodes.state, &seen), None, "it may get its vote at any moment");
 }
 
 #[test]
 fn a_leaving_node_is_replaced_by_one_in_its_rack() {
     let mut nodes = Nodes::new(&[0, 1, 2, 0, 1], &[&[1, 2, 3], &[4, 5, 3]]);
-    nodes.leave(2);
+    nodes.leave(NodeId(2));
     let next = nodes.next().unwrap();
-    assert_eq!((next.group_id, next.voters), (1, vec![1, 5, 3]));
+    assert_eq!((next.group_id, next.voters), assigned(1, [1, 5, 3]));
 }
 
 #[test]
 fn copies_get_into_different_racks() {
     let nodes = Nodes::new(&[0, 0, 1, 2], &[&[1, 2, 3], &[1, 3, 4]]);
     let next = nodes.next().unwrap();
-    assert_eq!((next.group_id, next.voters), (1, vec![4, 2, 3]));
+    assert_eq!((next.group_id, next.voters), assigned(1, [4, 2, 3]));
 }
 
 #[test]
 fn a_node_has_left_when_no_group_needs_it_and_it_has_removed_its_replicas() {
     let mut nodes = Nodes::new(&[0, 0, 0, 0], &[&[1, 2, 3], &[1, 2, 4]]);
-    nodes.leave(4);
-    let left = |nodes: &Nodes, seen: &Observed| has_left(&nodes.state, seen, 4);
+    nodes.leave(NodeId(4));
+    let left = |nodes: &Nodes, seen: &Observed| has_left(&nodes.state, seen, NodeId(4));
     assert!(!left(&nodes, &Observed::at_best(&nodes.state, BTreeSet::new())));
     let next = nodes.next().unwrap();
     let mut before = Observed::at_best(&nodes.state, BTreeSet::new());
-    before.nodes.get_mut(&4).unwrap().holds.extend([0, 2]);
+    before.nodes.get_mut(&NodeId(4)).unwrap().holds.extend([GroupId(0), GroupId(2)]);
     nodes.take(next);
     assert!(!left(&nodes, &before), "the group still has it");
     let mut after =
         Observed { nodes: before.nodes, ..Observed::at_best(&nodes.state, BTreeSet::new()) };
     assert!(!left(&nodes, &after), "it still has data");
-    after.nodes.get_mut(&4).unwrap().holds.remove(&2);
+    after.nodes.get_mut(&NodeId(4)).unwrap().holds.remove(&GroupId(2));
     assert!(left(&nodes, &after));
-    after.nodes.remove(&4);
+    after.nodes.remove(&NodeId(4));
     assert!(left(&nodes, &after), "it is dead");
 }
 
@@ -327,30 +349,33 @@ fn a_node_has_left_when_no_group_needs_it_and_it_has_removed_its_replicas() {
 fn the_copies_of_a_lost_node_are_rebuilt_where_there_is_room() {
     let rebuilt = |spare_bytes: u64| {
         let next = five(|seen| {
-            seen.nodes.remove(&1);
-            seen.lost.insert(1);
+            seen.nodes.remove(&NodeId(1));
+            seen.lost.insert(NodeId(1));
             seen.nodes.values_mut().for_each(|node| node.replica_bytes = 100);
-            seen.nodes.get_mut(&5).unwrap().spare_bytes = spare_bytes;
+            seen.nodes.get_mut(&NodeId(5)).unwrap().spare_bytes = spare_bytes;
         });
-        next.map(|next| (next.group_id, next.voters)).filter(|(group, _)| *group != 2)
+        next.map(|next| (next.group_id, next.voters)).filter(|(group, _)| *group != GroupId(2))
     };
-    assert_eq!(rebuilt(100), Some((1, vec![5, 2, 3])));
+    assert_eq!(rebuilt(100), Some(assigned(1, [5, 2, 3])));
     assert_eq!(rebuilt(99), None, "only group 2 may move, which lacks no copy");
 }
 
 #[test]
 fn with_three_nodes_a_lost_one_keeps_its_place() {
     let nodes = Nodes::new(&[0, 1, 2], &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]]);
-    assert_eq!(next_assignment(&nodes.state, &Observed::at_best(&nodes.state, set(&[3]))), None);
+    assert_eq!(
+        next_assignment(&nodes.state, &Observed::at_best(&nodes.state, set(&[NodeId(3)]))),
+        None
+    );
 }
 
 #[test]
 fn a_node_that_is_lost_on_its_way_into_a_group_holds_nothing_up() {
     let nodes = Nodes::new(&[0, 0, 0, 0], &[&[1, 2, 4], &[1, 2, 3]]);
-    let mut seen = Observed::at_best(&nodes.state, set(&[4]));
-    seen.voters.insert(1, set(&[1, 2, 3]));
+    let mut seen = Observed::at_best(&nodes.state, set(&[NodeId(4)]));
+    seen.voters.insert(GroupId(1), set(&[NodeId(1), NodeId(2), NodeId(3)]));
     let next = next_assignment(&nodes.state, &seen).unwrap();
-    assert_eq!((next.group_id, next.voters), (1, vec![1, 2, 3]));
+    assert_eq!((next.group_id, next.voters), assigned(1, [1, 2, 3]));
 }
 
 /// `STATOR_PLACEMENT_NODES` sets the number of nodes.
@@ -360,7 +385,7 @@ fn three_nodes_that_grow_into_a_large_cluster_balance_themselves() {
     let founded: [&[u64]; 3] = [&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]];
     let groups: Vec<_> = founded.into_iter().cycle().take(2 * usize::from(count)).collect();
     let mut nodes = Nodes::new(&[0, 1, 2], &groups);
-    (3..count).for_each(|at: u8| nodes.join(u64::from(at) + 1, at % 3));
+    (3..count).for_each(|at: u8| nodes.join(NodeId(u64::from(at) + 1), at % 3));
     let mut moves = 0;
     while let Some(next) = nodes.next() {
         moves += usize::from(set(&next.voters) != set(nodes.voters(next.group_id)));

@@ -60,7 +60,7 @@ impl Spread {
                 racks.entry(replica.id()).or_default().push(node.membership.rack.clone())
             });
         }
-        let mut partitions: BTreeMap<u32, usize> =
+        let mut partitions: BTreeMap<GroupId, usize> =
             state.staying_groups().map(|id| (id, 0)).collect();
         for (_, row) in state.tables.values().flat_map(|table| table.all_partitions()) {
             *partitions.entry(row.group_id).or_default() += 1;
