@@ -57,5 +57,4 @@ pub use self::tables::unsupported::UnsupportedSettings;
 pub use self::transactions::{
     self as transaction, TransactAction, TransactWrite, TransactionToken,
 };
-
 pub use crate::replication::PartitionId;

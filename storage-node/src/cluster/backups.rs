@@ -26,30 +26,29 @@
 //! | `transfers` | exports, imports and bulk puts |
 //! | `retry.rs` | when a job retries, and when it fails |
 
-mod describe;
-pub(in crate::cluster) mod load;
-pub(super) mod metrics;
-pub(in crate::cluster) mod reading;
-mod restore_cluster;
-mod retry;
-pub(in crate::cluster) mod source;
-mod store_work;
-
 mod archives;
 mod backup;
 mod changes;
 mod check;
 mod comparison;
 mod copying;
+mod describe;
 mod driver;
 mod due;
 mod history;
 mod lineage;
+pub(in crate::cluster) mod load;
+pub(super) mod metrics;
+pub(in crate::cluster) mod reading;
 mod recovery;
 mod removal;
 mod request;
 mod restore;
+mod restore_cluster;
+mod retry;
 pub(super) mod second_store;
+pub(in crate::cluster) mod source;
+mod store_work;
 mod stores;
 mod transfers;
 mod warnings;

@@ -1,6 +1,6 @@
 //! DynamoDB Streams. The catalog knows the streams of its tables, and those of deleted tables as long as records are kept.
 //!
-//! [`read`] gets shards and records from the leaders of the partitions. [`upkeep`] removes old records and begins new shards.
+//! [`read`] gets shards and records from the leaders of the partitions. [`retention`] removes old records and begins new shards.
 
 mod mark;
 mod read;

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Archive;
 use super::copies::Copying;
-use super::quiet::{FILE_SIZE_BYTES_MAX, FileOfItems, Items, Priority, next_file};
+use super::quiet::{FILE_SIZE_BYTES_MAX, FileOfItems, ItemScan, Priority, next_file};
 use crate::backup_files::{FileEntry, names};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::PartitionRow;
@@ -167,7 +167,7 @@ impl<'a> Copier<'a> {
     }
 
     /// Holds the items as they are now.
-    async fn hold(&mut self) -> Result<Items, Stop> {
+    async fn hold(&mut self) -> Result<ItemScan, Stop> {
         let (from, began) = self.begin().await?;
         let engine = Arc::clone(&self.archive.cluster.engine);
         let (lower, upper) = self.range();
@@ -179,16 +179,16 @@ impl<'a> Copier<'a> {
         let ended = self.readable()?.local.replica.next_hlc().0;
         self.held = Some(CopyPeriod { from, began: began.0, ended });
         self.report_progress();
-        Ok(if faults::has(Fault::NothingHeld) { self.live() } else { Items::Held(items) })
+        Ok(if faults::has(Fault::NothingHeld) { self.live() } else { ItemScan::Held(items) })
     }
 
     /// The items as they are when they are read.
-    fn live(&self) -> Items {
+    fn live(&self) -> ItemScan {
         let (lower, upper) = self.range();
-        Items::Live { engine: Arc::clone(&self.archive.cluster.engine), lower, upper }
+        ItemScan::Live { engine: Arc::clone(&self.archive.cluster.engine), lower, upper }
     }
 
-    async fn copy_items(&mut self, held: Option<Items>) -> Result<CopyAnswer, Stop> {
+    async fn copy_items(&mut self, held: Option<ItemScan>) -> Result<CopyAnswer, Stop> {
         let permit = self.archive.copies.made.acquire().await;
         let _permit = permit.map_err(|_| Stop::Abandoned)?;
         let (mut items, from, began) = match (held, self.held) {
@@ -286,9 +286,9 @@ impl<'a> Copier<'a> {
     /// Makes the next file. Returns the items that are left, too.
     async fn next_file(
         &self,
-        mut items: Items,
+        mut items: ItemScan,
         mut priority: Priority,
-    ) -> Result<(FileOfItems, Items, Priority), Stop> {
+    ) -> Result<(FileOfItems, ItemScan, Priority), Stop> {
         let (archive, term) = (Arc::clone(self.archive), self.copying.term);
         let (table, group) = (Arc::clone(self.table), self.partition.group_id);
         let stopped = CancellationToken::new();

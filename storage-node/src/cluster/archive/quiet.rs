@@ -37,7 +37,7 @@ const FILE_WITHIN: Duration = Duration::from_secs(60);
 const NICE_STEP: i32 = 5;
 
 /// Items of a partition that were not copied yet.
-pub(super) enum Items {
+pub(super) enum ItemScan {
     /// They are read as they are then. Clients change them meanwhile.
     Live { engine: Arc<dyn Engine>, lower: Bound<Bytes>, upper: Bound<Bytes> },
     /// They are read as they were when the engine began to hold them.
@@ -77,7 +77,7 @@ pub(super) struct FileOfItems {
     pub(super) has_more: bool,
 }
 
-impl Items {
+impl ItemScan {
     /// Gives the next items to `take`, until that returns `false`. Returns whether there may be more.
     fn read(&mut self, mut take: impl FnMut(Bytes) -> Result<bool, Stop>) -> Result<bool, Stop> {
         match self {
@@ -113,7 +113,7 @@ impl Items {
 /// Makes a file of the next items, of about `size_bytes_max`. `check` is called after each step and may end the work. What was read
 /// before it counts only if it succeeds.
 pub(super) fn next_file(
-    items: &mut Items,
+    items: &mut ItemScan,
     priority: &mut Priority,
     table: &str,
     size_bytes_max: usize,
@@ -137,7 +137,7 @@ pub(super) fn next_file(
 
 /// Returns DynamoDB's size of the items, and whether there may be more.
 fn read(
-    items: &mut Items,
+    items: &mut ItemScan,
     size_bytes_max: usize,
     sender: &SyncSender<Vec<StoredItem>>,
     check: impl Fn() -> Result<(), Stop>,
@@ -244,13 +244,13 @@ mod tests {
     use crate::engine::{MemoryEngine, WriteBatch};
     use crate::types::Hlc;
 
-    fn live(engine: &Arc<dyn Engine>) -> Items {
+    fn live(engine: &Arc<dyn Engine>) -> ItemScan {
         let engine = Arc::clone(engine);
-        Items::Live { engine, lower: Bound::Unbounded, upper: Bound::Unbounded }
+        ItemScan::Live { engine, lower: Bound::Unbounded, upper: Bound::Unbounded }
     }
 
-    fn held(engine: &Arc<dyn Engine>) -> Items {
-        Items::Held(engine.hold(Keyspace::Items, Bound::Unbounded, Bound::Unbounded))
+    fn held(engine: &Arc<dyn Engine>) -> ItemScan {
+        ItemScan::Held(engine.hold(Keyspace::Items, Bound::Unbounded, Bound::Unbounded))
     }
 
     fn engine(items: u8, value_bytes: usize) -> Arc<dyn Engine> {
@@ -265,7 +265,7 @@ mod tests {
         Arc::new(engine)
     }
 
-    fn files(mut items: Items) -> Vec<(u64, u64)> {
+    fn files(mut items: ItemScan) -> Vec<(u64, u64)> {
         let mut files = Vec::new();
         loop {
             let priority = &mut Priority::default();
@@ -293,7 +293,7 @@ mod tests {
 
     #[test]
     fn every_item_is_in_one_file() {
-        for items in [live as fn(&Arc<dyn Engine>) -> Items, held] {
+        for items in [live as fn(&Arc<dyn Engine>) -> ItemScan, held] {
             assert_eq!(files(items(&engine(0, 1))), []);
             assert_eq!(files(items(&engine(200, 10))), [(200, 200)]);
             let many = files(items(&engine(100, 30_000)));
