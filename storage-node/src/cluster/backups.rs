@@ -1,4 +1,4 @@
-//! Backups, recovery to past seconds, and restores (ADR 0025).
+//! Backups, point-in-time recovery, and restores (ADR 0025).
 //!
 //! The catalog holds the desired state: backups, archives and jobs. The leader of the meta group does the work.
 //!
@@ -14,11 +14,11 @@
 //! | `check`, `warnings` | find and report missing files |
 //! | `store_work` | queue requests for `history` and `check` |
 //! | `removal` | delete files a day after their deletion note |
-//! | `lineage` | how an archive goes on when partitions split and move |
+//! | `lineage` | continue an archive when partitions split and move |
 //! | [`window`] | between which times a table can be restored |
-//! | [`source`], `changes`, [`reading`] | find and merge the files that make a table at a moment |
+//! | [`source`], `changes`, [`reading`] | find and merge the files that hold a table as of a timestamp |
 //! | `restore`, [`load`] | fill a new table |
-//! | `comparison` | whether a restored table has what its files have |
+//! | `comparison` | verify a restored table against its source files |
 //! | `request`, `describe` | handle client requests, and describe backups |
 //! | `restore_cluster` | restore all tables of a lost cluster |
 //! | `stores` | whether all nodes see the same object store |

@@ -1,7 +1,7 @@
 //! Switching archives of tables on and off, and beginning new spans after a gap.
 //!
-//! A table is archived while it has recovery or a backup of it is being made. The catalog says so in two rows that change together:
-//! the table's, from which its partitions learn of it, and the archive's, which knows every folder in the store.
+//! A table is archived while it has point-in-time recovery, or while a backup needs its changes. Two catalog rows record that, and change
+//! together. The table's row informs its partitions. The archive's row lists every folder in the store.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -31,10 +31,10 @@ use crate::types::Hlc;
 
 /// How often the leader looks for archives that have lost changes.
 const GAPS_EVERY: Duration = Duration::from_secs(15);
-/// Tables that one change of the catalog gives recovery.
+/// The most tables for which one catalog change enables recovery.
 const DEFAULTS_AT_ONCE: usize = 100;
 
-/// The last timestamp of spans, by their table and beginning.
+/// The last timestamp of each span, keyed by its table and start time.
 pub(super) type SpanEnds = BTreeMap<(TableId, u64), u64>;
 
 impl Backups {
@@ -79,10 +79,10 @@ impl Backups {
         Ok(Done::default())
     }
 
-    /// Notes that nobody knows what `table.json` says, if it is about to be replaced.
+    /// Clears the recorded hash of `table.json` if the file is about to be replaced.
     ///
-    /// The write may happen without being noted. If the settings then changed back, the old hash would vouch for a file with other
-    /// groups, and a partition could move to a group for which no restore waits.
+    /// The write may succeed without being recorded. If the settings then changed back, the old hash would match although the file names
+    /// other groups. A partition could then move to a group that no restore waits for.
     async fn invalidate_settings(&self, table_id: TableId) -> Result<(), JobError> {
         let state = self.cluster.catalog.current();
         let Some(table) = state.table_by_id(table_id) else { return Ok(()) };
@@ -97,7 +97,7 @@ impl Backups {
         .await
     }
 
-    /// Writes the table's settings beside its archive, for a time when there is no catalog.
+    /// Writes the table's settings beside its archive, so that a restore works without the catalog.
     pub(super) async fn write_settings_file(&self, table_id: TableId) -> Result<Done, RetryLater> {
         self.invalidate_settings(table_id).await?;
         let state = self.cluster.catalog.current();
@@ -119,7 +119,7 @@ impl Backups {
             };
             let manifest = TableManifest {
                 table: table.record(state.recovery_of(table).map(|(days, _)| days)),
-                // Of the last millisecond, something may be missing.
+                // The last millisecond may be incomplete.
                 ended_millis: span.ended.map(|ended| Hlc(ended).millis().saturating_sub(1)),
                 groups: groups.iter().map(|group| group.0).collect(),
                 partitions,
@@ -134,7 +134,7 @@ impl Backups {
             outdated.iter().map(|span| (span.began_millis, span.ended)).collect();
         self.change_archive(table_id, |row| {
             for span in &mut row.spans {
-                // A span that has ended meanwhile is told again.
+                // If the span has ended meanwhile, its file must be written again.
                 if told.get(&span.began_millis) == Some(&span.ended) {
                     span.told = hash;
                 }
@@ -175,7 +175,7 @@ impl Backups {
         Ok(Done::for_now(GAPS_EVERY))
     }
 
-    /// Asks the groups to which timestamp the chosen open spans could be restored if they ended now.
+    /// Asks the groups for the last restorable timestamp of each chosen open span, as if the span ended now.
     pub(super) async fn span_ends(
         &self,
         state: &CatalogState,
@@ -247,7 +247,7 @@ impl CatalogState {
     }
 }
 
-/// The change that makes a table's archive what it should be. `version` is that of the catalog after it.
+/// Plans the change that starts, restarts or ends a table's archive as needed. `version` is the catalog version after the change.
 fn switched(
     state: &CatalogState,
     table_id: TableId,
@@ -262,7 +262,7 @@ fn switched(
     }
     let mut archive = held.cloned().unwrap_or_else(|| ArchiveRow::new(table_id, &table.row.name));
     if let Some(open) = archive.open_span_mut() {
-        // Nobody needs it.
+        // The open span is no longer needed.
         (open.ended, open.copying_millis) = (Some(0), None);
     }
     let reader = is_needed.then(|| {

@@ -6,7 +6,8 @@
 //!    - If that is interrupted, the backup restarts with a live copy. Its timestamp is at or after the end of the copy.
 //!    - The last backup of a deleted table uses a live copy: the newest one of its archive, if there is one.
 //! 3. `backup.json` names all files. It is written once and last, and read back.
-//! 4. The last backup of a deleted table is downloaded and compared with its checksums, because the table's data goes next. It never fails.
+//! 4. The last backup of a deleted table is downloaded and verified against its checksums, because the table's data is removed next. The
+//!    leader retries that backup instead of failing it.
 //!
 //! A restarted task reuses the complete copies of partitions. If `backup.json` exists, the task only updates the row. If two
 //! leaders work on the same backup for a moment, the first `backup.json` counts, and all files that it does not name are removed.
@@ -42,7 +43,7 @@ use crate::types::Hlc;
 /// By then the leaders of the partitions have forgotten the copies of a failed attempt.
 const LAST_BACKUP_AGAIN: Duration = Duration::from_secs(90);
 
-/// What the copy of a table has. Until then, the row tells the last count, which may be hours old.
+/// The item count and size of a table's copy. Until the backup is complete, its row reports the last count, which may be hours old.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Counted {
     item_count: u64,
@@ -105,7 +106,7 @@ impl Backups {
         Ok(Done::default())
     }
 
-    /// Notes where the files will be, if the backup was requested in an earlier history.
+    /// Records that the backup's files go into the current history, if it was requested in an earlier one.
     async fn move_to_history(&self, id: BackupIdRow, history: u32) -> Result<(), JobError> {
         let subject = SubjectRow::Backup(id);
         if self.cluster.catalog.current().is_in_present_history(subject) {
@@ -186,7 +187,7 @@ impl Backups {
         Ok(finish(self, history, &path, &manifest).await?.into())
     }
 
-    /// Copies the table while its changes are recorded. Returns the moment of the backup, too.
+    /// Copies the table while its changes are recorded. Also returns the backup's timestamp.
     async fn copy_live(
         &self,
         row: &BackupRow,
@@ -200,7 +201,7 @@ impl Backups {
             let folder = Folder { store, path: path.to_owned(), table: &table, span_millis };
             let taken = if takes_copy { folder.take_copy(self).await? } else { None };
             let (copy, least_cut) = match taken {
-                // Such a copy may be old. The changes behind it have to reach the table's last write.
+                // The archive's copy may be old. The changes after it must reach the table's last write.
                 Some(copy) => {
                     let groups = Vec::from_iter(table.groups_for_store());
                     (Some(copy), retry(|| self.archive.stamp_after_writes(&groups)).await?)
@@ -226,7 +227,7 @@ impl Backups {
         state.cluster.as_deref().map(|cluster| row.arn(cluster)).unwrap_or_default()
     }
 
-    /// Waits until the changes of the backup's table are archived, in another span than `lost`. Returns the table and the span.
+    /// Waits until the table's changes are archived in a span other than `lost`. Returns the table and the span's start time.
     pub(super) async fn archived_table(
         &self,
         row: &BackupRow,
@@ -258,7 +259,7 @@ impl Backups {
         }
     }
 
-    /// Says how long the changes of the table are recorded for a backup that is being made.
+    /// Sets how long the table's changes are recorded for a backup in progress.
     pub(super) async fn change_recording(
         &self,
         id: BackupIdRow,

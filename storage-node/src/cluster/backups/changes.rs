@@ -8,24 +8,24 @@ use crate::types::Hlc;
 
 /// Files that one call lists.
 const LISTED_AT_ONCE: usize = 10_000;
-/// A change may have an older timestamp than one before it in the log, because a transaction takes its timestamp before it commits. No
-/// transaction takes so long.
+/// A bound on how far timestamps in the log are out of order, which happens because a transaction takes its timestamp before it commits. No
+/// transaction lasts this long.
 const OUT_OF_ORDER_MILLIS: u64 = 600_000;
 
 /// The changes of a partition that a restore needs beside a copy.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Wanted {
-    /// The copy has everything up to this place in the log.
+    /// The copy includes all changes up to this log position.
     pub(super) from: ChangePosition,
-    /// And everything up to this timestamp.
+    /// The copy also includes all changes up to this timestamp.
     pub(super) began: Hlc,
-    /// The moment of the restore.
+    /// The timestamp to restore to.
     pub(super) cut: Hlc,
-    /// The last place of which the archive has the change, if somebody knows.
+    /// The log position of the last archived change, if known.
     pub(super) last: Option<ChangePosition>,
 }
 
-/// Calls `take` with the files of changes in `folder` behind the path `after`, oldest first, until it returns `false`.
+/// Calls `take` with pages of the change files in `folder` that sort after `after`, oldest first, until it returns `false`.
 pub(super) async fn for_each_file(
     store: &BackupStore,
     folder: &str,
@@ -64,7 +64,7 @@ pub(super) async fn find(
     Ok(choose(&found, wanted))
 }
 
-/// Chooses from files in the order of the log.
+/// Selects the wanted files from `files`, which must be in log order.
 pub(super) fn choose(
     files: &[ChangeFile],
     wanted: Wanted,
@@ -72,14 +72,14 @@ pub(super) fn choose(
     let Wanted { from, began, cut, last } = wanted;
     let is_needed = |file: &&ChangeFile| file.entry.last > began && file.entry.first <= cut;
     let reached = files.iter().filter(is_needed).map(|file| file.through).max().unwrap_or(from);
-    // The next file says whether one before it is missing. Without a next one, the last place says it.
+    // The start of the next file reveals a missing file before it. If there is no next file, `last` does.
     let next = files.iter().map(|file| file.after).filter(|after| *after >= reached).min();
     let through = next.or_else(|| last.filter(|last| *last > reached)).unwrap_or(reached);
     let chosen = complete(files, from, through)?;
     Ok(between(chosen, began, cut).into_iter().map(|file| file.entry.clone()).collect())
 }
 
-/// The bytes of all files behind a place in the log.
+/// Returns the total size of the change files after a log position.
 pub(super) async fn size_behind(
     store: &BackupStore,
     folder: &str,
@@ -102,7 +102,7 @@ mod tests {
         ChangePosition { epoch: 1, log_index, number: 0 }
     }
 
-    /// Changes between two places in the log, with timestamps of the same numbers.
+    /// Builds a change file between two log positions. Its timestamps equal the log indexes.
     fn file(after: u64, through: u64) -> ChangeFile {
         let entry = FileEntry {
             path: format!("{after}-{through}"),
@@ -139,11 +139,11 @@ mod tests {
     fn a_missing_file_is_noticed_at_every_place() {
         check(&[(12, 20), (20, 30)], 25, None, None);
         check(&[(5, 12), (20, 30)], 25, None, None);
-        // The last one that is needed.
+        // The last needed file is missing.
         check(&[(5, 12), (12, 20), (30, 40)], 25, None, None);
         check(&[(5, 12), (12, 20)], 25, Some(30), None);
         check(&[], 25, Some(30), None);
-        // One that is not.
+        // The missing file is not needed.
         check(&[(5, 12), (12, 20), (20, 30)], 15, Some(90), Some(&["5-12", "12-20"]));
     }
 }

@@ -133,7 +133,7 @@ impl Backups {
         let (now, deadline) =
             (Hlc(self.cluster.now_millis() << 16), Instant::now() + PUBLISH_WITHIN);
         let groups = state.archived_groups().into_iter();
-        // A group that does not answer leaves its old file, and the check goes as far as that reaches.
+        // A group that does not answer keeps its old file, so the check covers only what that file covers.
         join_all(groups.map(|group| self.archive.archive_progress(group, now, deadline))).await;
         Ok(())
     }
@@ -167,7 +167,7 @@ impl Backups {
             let mut defect = self.find_defect(subject, depth, groups).await?;
             if defect.as_ref().is_some_and(|found| known.is_none_or(|known| !known.is_like(found)))
             {
-                // The catalog may have moved on, and a store may give one wrong answer.
+                // Check again: the catalog may have changed, or the store may have answered wrongly once.
                 sleep(CONFIRM_AFTER).await;
                 defect = self.find_defect(subject, depth, &GroupFiles::default()).await?;
                 if state.store_fault().is_none() {
@@ -281,7 +281,7 @@ impl DefectRow {
     }
 }
 
-/// The row for what a check has found. `None` if the catalog says that already.
+/// Returns the row that records a check's result, or `None` if the catalog needs no update.
 fn finding(
     state: &CatalogState,
     subject: SubjectRow,

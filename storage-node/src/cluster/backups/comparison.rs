@@ -1,7 +1,7 @@
 //! Verifies a restored table against its source files.
 //!
-//! While a restore reads the files, it counts their items and sums up a checksum ([`ContentsRow`]). When somebody asks, the leader of the
-//! meta group has the leaders of all partitions do the same with the finished table, in small steps. The job's row keeps the result.
+//! While a restore reads the files, it counts their items and computes a checksum ([`ContentsRow`]). On request, the leader of the meta
+//! group has each partition leader do the same for the finished table, in small steps. The job's row keeps the result.
 //!
 //! The comparison reads each item once, not from a snapshot. So a client's write after the restore counts as a difference.
 
@@ -30,14 +30,14 @@ use crate::engine::{Direction, Engine, Keyspace};
 use crate::table::StoredItem;
 use crate::table::keys::KeyRange;
 
-/// Partitions that are counted side by side, for each table.
+/// How many partitions of a table are counted concurrently.
 const PARTITIONS_AT_ONCE: usize = 4;
-/// How long a leader counts for one question. A router asks again after little more than a second.
+/// How long a leader counts for one request. A router retries after little more than a second.
 const STEP_TIME: Duration = Duration::from_millis(300);
 
 impl Backups {
-    /// Tells how far the restore of a table is. `compare` has the finished table compared with its files: the first call begins that, and
-    /// later ones tell its result. `None` if no such table was restored in the last days.
+    /// Returns the state of a table's restore, or `None` if no such table was restored in recent days. With `compare`, the first call on
+    /// the finished table starts a comparison with its files, and later calls return the result.
     ///
     /// # Errors
     /// The leader of the meta group does not answer.
@@ -58,7 +58,7 @@ impl Backups {
         Ok(Some(restored_response(table_name, job, compare)))
     }
 
-    /// Notes that somebody wants the comparison, as the leader of the meta group.
+    /// Records the request for a comparison, as the leader of the meta group.
     pub(in crate::cluster) async fn compare_as_leader(
         &self,
         message: CompareMessage,
@@ -71,7 +71,7 @@ impl Backups {
         Ok(())
     }
 
-    /// Counts what a restored table has.
+    /// Counts and checksums the items of a restored table, and records the result in the job's row.
     pub(super) async fn compare_restored(&self, id: u128) -> Result<Done, RetryLater> {
         let state = self.cluster.catalog.current();
         let found = state.table_by_id(TableId(id)).zip(state.jobs.get(&id));
@@ -156,7 +156,7 @@ impl Backups {
 }
 
 impl CatalogState {
-    /// The job that has filled a table, or could not.
+    /// Returns the restore job of a table. If the table does not exist, returns the latest failed restore to that name.
     fn restore_of(&self, table_name: &str) -> Option<&JobRow> {
         if let Some(table) = self.tables.get(table_name) {
             return self.jobs.get(&table.row.table_id.0).map(|job| &**job);
@@ -170,7 +170,7 @@ impl CatalogState {
     }
 }
 
-/// The change that brings a comparison from one step to the next, if it is at the first one.
+/// Plans the change that moves a comparison from the state `from` to `to`. In any other state, the change is empty.
 fn compared(state: &CatalogState, job: u128, from: ComparisonRow, to: ComparisonRow) -> Change {
     let Some(held) = state.jobs.get(&job) else { return Change::default() };
     let since_millis = match held.state {
@@ -182,7 +182,7 @@ fn compared(state: &CatalogState, job: u128, from: ComparisonRow, to: Comparison
     Change::of_rows(vec![(job_key(job), Some(held.encode()))], Vec::new())
 }
 
-/// `None` before the table is full.
+/// Returns `None` unless the restore has succeeded.
 fn comparison(job: &JobRow) -> Option<ComparisonRow> {
     match job.state {
         JobStateRow::Done { comparison, .. } => Some(comparison),
@@ -209,7 +209,7 @@ fn restored_response(table_name: &str, job: &JobRow, compare: bool) -> RestoredR
     RestoredResponse { table_name: table_name.to_owned(), state, failure, files, table }
 }
 
-/// Counts the items of a range behind the key `after`, until `time` is over.
+/// Counts the items of a range that follow the key `after`, until `time` has elapsed.
 fn count(
     engine: &dyn Engine,
     range: &KeyRange,

@@ -18,23 +18,21 @@ use crate::cluster::message::archive::CopyPeriod;
 use crate::replication::PartitionId;
 use crate::types::Hlc;
 
-/// Partitions that are asked for side by side. Each node makes two copies at a time, whoever asks.
+/// How many partition copies are requested concurrently. Each node runs two copies at a time, across all requesters.
 const PARTITIONS_AT_ONCE: usize = 8;
-/// Partitions whose items are held side by side: all of a table. A node knows four times as many copies.
+/// The most partitions in a held copy, which holds all of a table's partitions at once. A node can track four times as many copies.
 pub(super) const PARTITIONS_HELD_MAX: usize = 256;
 
-/// A copy of a table.
 #[derive(Debug, Default)]
 pub(super) struct TableCopy {
-    /// In the order of their keys. Paths are relative to the folder.
+    /// In key order. Paths are relative to the folder.
     pub(super) partitions: Vec<PartitionFiles>,
     pub(super) items: u64,
     /// DynamoDB's size of the items.
     pub(super) bytes: u64,
 }
 
-/// When the leaders of a table's partitions held the items that they copy, by partition. Each holds them once, or all of them are of no
-/// use.
+/// When each partition's leader took its hold on the items. A second hold on any partition invalidates the copies of all.
 #[derive(Debug, Default)]
 pub(super) struct Held(watch::Sender<BTreeMap<PartitionId, CopyPeriod>>);
 
@@ -55,18 +53,18 @@ impl Held {
         is_same
     }
 
-    /// Waits until so many partitions are held.
+    /// Waits until `count` partitions are held.
     pub(super) async fn all(&self, count: usize) -> BTreeMap<PartitionId, CopyPeriod> {
         let mut known = self.0.subscribe();
-        // `self` has the sender.
+        // The channel stays open, because `self` owns the sender.
         let all = known.wait_for(|known| known.len() >= count).await;
         all.map(|known| known.clone()).unwrap_or_default()
     }
 }
 
 impl Backups {
-    /// Copies all partitions of a table. Another call with the same folder and job goes on with the same copies. With `held`, their
-    /// leaders hold the items, and `None` means that one of them had to restart.
+    /// Copies all partitions of a table. Another call with the same folder and job resumes the same copies. With `held`, the partition
+    /// leaders hold the items, and `None` means that one of them had to restart its copy.
     pub(super) async fn copy_table(
         &self,
         table: &Arc<Table>,
@@ -110,7 +108,7 @@ impl Backups {
     }
 
     /// # Errors
-    /// `None` if the leader had to restart, and others hold their items already.
+    /// `None` if the partition's hold was lost or taken again, which invalidates the holds of the other partitions.
     async fn copy_until_done(
         &self,
         partition: &PartitionRow,
@@ -131,7 +129,7 @@ impl Backups {
                         return Err(None);
                     }
                     copy.knows_period = held.is_some();
-                    // A copy that waits for its turn has nothing yet, maybe for hours.
+                    // A queued copy reports 0 bytes, possibly for hours. That is not a stall.
                     if bytes != copied || bytes == 0 {
                         retry_budget.renew();
                     }

@@ -16,7 +16,7 @@ use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::tables::describe::seconds;
 
 impl Table {
-    /// The table with all its settings, as files in the object store have it.
+    /// Returns the table's definition and settings, as manifests store them.
     pub(in crate::cluster) fn record(&self, recovery_days: Option<u32>) -> TableRecord {
         let row = &self.row;
         let request = CreateTableRequest {
@@ -40,7 +40,7 @@ impl Table {
 }
 
 impl CatalogState {
-    /// For how many days a table can be restored to past seconds, and since when (milliseconds since 1970). `None` if it cannot.
+    /// Returns a table's recovery period in days, and when recovery was enabled (milliseconds since 1970). `None` if recovery is off.
     pub(in crate::cluster) fn recovery_of(&self, table: &Table) -> Option<(u32, u64)> {
         let unasked = || match self.archives.get(&table.row.table_id)?.unasked {
             UnaskedRecoveryRow::On { days, since_millis } => Some((days, since_millis)),
@@ -69,7 +69,7 @@ impl BackupRow {
     /// The table as it was when the backup was requested.
     ///
     /// # Errors
-    /// This release cannot make such a table.
+    /// This release cannot parse the stored record.
     pub(in crate::cluster) fn record(&self) -> Result<TableRecord, ApiError> {
         serde_json::from_str(&self.table)
             .map_err(|error| ApiError::internal(format!("the row of a backup is damaged: {error}")))
@@ -80,7 +80,6 @@ impl BackupRow {
         TableJob::Backup.arn(&table, self.id.into())
     }
 
-    /// `BackupDetails`.
     pub(in crate::cluster) fn details(&self, cluster: &ClusterRow) -> BackupDetails {
         BackupDetails {
             backup_arn: self.arn(cluster),
@@ -100,7 +99,7 @@ impl BackupRow {
         }
     }
 
-    /// The entry in a list.
+    /// The backup's entry in ListBackups.
     pub(in crate::cluster) fn summary(&self, cluster: &ClusterRow) -> BackupSummary {
         BackupSummary {
             table_name: self.table_name.clone(),
@@ -143,7 +142,7 @@ impl BackupRow {
     }
 }
 
-/// The error for a backup that does not exist. If it could not be made, the text goes on with the reason.
+/// Returns the error for a backup that does not exist. If the backup failed, the message ends with the reason.
 pub(in crate::cluster) fn no_backup(state: &CatalogState, arn: &str) -> ApiError {
     let mut error = job_errors::backup_not_found(arn);
     let row = TableJob::Backup.parse(arn).and_then(|(_, id)| state.backups.get(&id.into()));

@@ -1,4 +1,4 @@
-//! Does the work for backups while this node leads the meta group: one task for each piece of it.
+//! Runs backup work while this node leads the meta group, with one task for each work item.
 //!
 //! [`due`] derives the work from the catalog. The driver cancels a task that is no longer due, even midway. So every task must be
 //! restartable at any point. A new leader restarts them all.
@@ -30,17 +30,17 @@ use crate::formats::FormatLevel;
 
 /// How often the leader looks for work if nothing in the catalog changes.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// The shortest pause between two looks, unless something has changed.
+/// The shortest pause between two plans, unless something has changed.
 const SHORTEST: Duration = Duration::from_millis(20);
 /// Pause after work that failed.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-/// What a piece of work tells the driver.
+/// A task's result for the driver.
 #[derive(Debug, Default)]
 pub(super) struct Done {
-    /// When to do the work again, if it is still due then.
+    /// The pause before the work runs again, if it is still due then.
     pub(super) rest: Duration,
-    /// The names of tables that are in the store now.
+    /// The table list that the task has written to the store, if any.
     pub(super) listed: Option<TablesManifest>,
 }
 
@@ -54,7 +54,7 @@ impl Done {
 struct Driver {
     works: BTreeMap<Work, Doing>,
     ends: FuturesUnordered<BoxFuture<'static, (Work, Option<Done>)>>,
-    /// Work of the last plan that waits for others of its kind: one queue for each kind.
+    /// Work from the last plan that waits for a free slot: one queue for each kind.
     queues: Vec<VecDeque<Work>>,
     memory: Memory,
     /// Number of the history for which the work runs.
@@ -67,7 +67,7 @@ enum Doing {
 }
 
 impl Backups {
-    /// Does the work whenever this node leads the meta group, until it stops.
+    /// Runs due work whenever this node leads the meta group. Returns when the node stops.
     pub(in crate::cluster) async fn tend_backups(self: &Arc<Self>) {
         let token = self.cluster.tasks.token();
         let mut versions = self.cluster.catalog.versions();
@@ -127,14 +127,14 @@ impl Backups {
 }
 
 impl Driver {
-    /// Starts what is due, and stops what is not. Work may so be stopped by its own last change of the catalog: it has to count
-    /// and log its end before that change.
+    /// Starts due work, and cancels work that is no longer due. A task's final catalog change may therefore cancel the task itself. So a
+    /// task must update its metrics and log its outcome before that change.
     fn go_on(&mut self, backups: &Arc<Backups>, due: BTreeSet<Work>) {
         self.works.retain(|work, doing| match doing {
             _ if due.contains(work) => true,
             Doing::Running(stop) => {
                 stop.cancel();
-                // It may take a moment.
+                // Keep the entry until the task has actually ended.
                 true
             }
             Doing::Resting { .. } => false,
@@ -195,7 +195,7 @@ impl Driver {
         has_ended
     }
 
-    /// When the first work has rested that is still due.
+    /// Returns when the first paused work may run again.
     fn next_at(&self) -> Instant {
         let rests = self.works.values().filter_map(|doing| match doing {
             Doing::Resting { until } => Some(*until),
@@ -253,7 +253,7 @@ fn is_queue_of(queue: &VecDeque<Work>, work: Work) -> bool {
 
 impl Backups {
     async fn do_backup_work(self: Arc<Self>, work: Work) -> Done {
-        // A leader that was deposed, or has just been elected, may have seen older rows than those that count.
+        // A deposed or newly elected leader may have planned from a stale catalog.
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         if self.cluster.barrier(deadline).await.is_err() || !self.cluster.leads_meta() {
             return Done::for_now(RETRY_AFTER);

@@ -17,12 +17,12 @@ use crate::cluster::catalog::{CatalogState, Table};
 use crate::types::Hlc;
 
 const DAY_MILLIS: u64 = 24 * 60 * 60 * 1_000;
-/// A new copy has to save more than this, or every change of a small table would cause one.
+/// The changes must exceed this size to trigger a copy early. Otherwise every change to a small table would trigger one.
 const OUTGROWN_BYTES_MIN: u64 = 64 << 20;
 /// How long the reason of a failed job is kept.
 const FAILED_JOB_MILLIS: u64 = 7 * DAY_MILLIS;
 
-/// Something that the leader of the meta group does for backups. Each is one task, and at most one of its kind and name runs.
+/// A work item for the leader of the meta group. At most one task runs for each distinct value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Work {
     /// Begin a table's archive, a new span of it, or end it.
@@ -33,7 +33,7 @@ pub(super) enum Work {
     CopyTable(TableId),
     /// Mark all spans of a table as removed.
     ForgetArchive(TableId),
-    /// Delete the files of a span, by its table and beginning.
+    /// Delete the files of a span, identified by its table and start time.
     RemoveSpan(TableId, u64),
     MakeBackup(BackupIdRow),
     RemoveBackup(BackupIdRow),
@@ -65,13 +65,13 @@ pub(super) enum Work {
 }
 
 impl Work {
-    /// How many of its kind run side by side. The others wait.
+    /// The concurrency limit for this kind of work. Further work is queued.
     pub(super) fn side_by_side_max(self) -> usize {
         match self {
-            // Each reads and writes files all the time.
+            // These do file I/O continuously.
             Work::CopyTable(_) | Work::MakeBackup(_) | Work::RunJob(_) | Work::CompareTable(_) => 4,
             Work::Export(_) | Work::Import(_) => 4,
-            // It has time, and clients need the network.
+            // Mirroring is not urgent, and clients need the bandwidth.
             Work::CopyBackup(_) => 2,
             _ => 16,
         }
@@ -112,16 +112,16 @@ impl Work {
     }
 }
 
-/// What the leader remembers beside the catalog.
+/// The leader's in-memory state, which the catalog does not hold.
 #[derive(Debug, Default)]
 pub(super) struct Memory {
     /// Bytes of the changes since the newest copy, by table.
     pub(super) grown: BTreeMap<TableId, u64>,
-    /// Hashes of tables' settings. They are made anew when a table has changed.
+    /// Cached hashes of table settings, recomputed when a table changes.
     settings: BTreeMap<TableId, (Arc<Table>, u64)>,
-    /// The names of tables that are in the store.
+    /// The table list in the store, if known.
     pub(super) listed: Option<TablesManifest>,
-    /// The version of the catalog that last had the same names.
+    /// The last catalog version whose tables matched `listed`.
     listed_version: u64,
 }
 
@@ -138,7 +138,7 @@ impl Memory {
         }
     }
 
-    /// Call this before the names are written again. A write that fails or is stopped may have replaced them all the same.
+    /// Call this before rewriting the table list. A failed or cancelled write may still have replaced it.
     pub(super) fn invalidate_table_list(&mut self) {
         (self.listed, self.listed_version) = (None, 0);
     }
@@ -165,13 +165,13 @@ pub(super) fn settings_hash(table: &Table, state: &CatalogState) -> u64 {
 pub(super) struct Terms {
     /// Whether new archives and backups may begin: all nodes see the same store.
     pub(super) may_begin: bool,
-    /// Recovery of tables that never set it.
+    /// Days of recovery for tables that never set it.
     pub(super) recovery_days: Option<u32>,
-    /// The mark of the second store, while that can be used.
+    /// The mark that identifies the second store. `None` while that store is unusable.
     pub(super) second_store: Option<u64>,
 }
 
-/// Everything that there is to do.
+/// Returns all work that is due.
 pub(super) fn due(
     state: &CatalogState,
     now_millis: u64,
@@ -218,7 +218,7 @@ pub(super) fn due(
         let is_over = backup.expires_millis.is_some_and(|expires| expires <= now_millis)
             || state.is_inherited(SubjectRow::Backup(*id));
         match backup.state {
-            // Without a store it waits, and fails in the end.
+            // Without a store, the task retries and eventually fails.
             BackupStateRow::Creating => works.insert(Work::MakeBackup(*id)),
             BackupStateRow::Removed { .. } => works.insert(Work::RemoveBackup(*id)),
             BackupStateRow::Available if is_over => works.insert(Work::RemoveBackup(*id)),
@@ -267,16 +267,16 @@ fn of_table(
         }
         return works;
     }
-    // The partitions of a table that is being deleted learn of more readers only for its last backup.
+    // A table that is being deleted switches its archive only if its last backup needs that.
     let may_switch =
         if is_needed { may_begin } else { table.row.status != TableStatusRow::Deleting };
     if may_switch { vec![Work::SwitchArchive(id)] } else { Vec::new() }
 }
 
-/// How long it can be asked how a restore has ended.
+/// How long the outcome of a restore can be queried.
 const ENDED_JOB_MILLIS: u64 = FAILED_JOB_MILLIS;
 
-/// `tables` are the ids of all tables. A restore has that of the table which it fills.
+/// Returns the due work for a job. `tables` holds the ids of all tables. A restore job shares the id of the table that it loads.
 fn of_job(
     id: u128,
     state: &JobStateRow,
@@ -300,7 +300,7 @@ fn of_job(
     }
 }
 
-/// Whether a table's changes go where the catalog wants them.
+/// Whether a table's changes go to its open span if `is_needed`, and its archive is off otherwise.
 pub(super) fn archive_is_as_needed(
     table: &Table,
     archive: Option<&ArchiveRow>,
@@ -312,7 +312,7 @@ pub(super) fn archive_is_as_needed(
 }
 
 impl CatalogState {
-    /// Whether somebody needs the changes of a table.
+    /// Whether recovery or a backup needs the table's changes.
     pub(super) fn needs_archive(&self, table: &Table) -> bool {
         self.needs_archive_if(table, self.is_recorded_for_backup(table.row.table_id))
     }
@@ -326,7 +326,7 @@ impl CatalogState {
             })
     }
 
-    /// Whether a backup of the table is being made. The table must not go before.
+    /// Whether a backup of the table is in progress. The table must not be removed until it ends.
     pub(in crate::cluster) fn is_backed_up(&self, table_id: TableId) -> bool {
         let mut backups = self.backups.values();
         backups.any(|row| row.table_id == table_id && row.state == BackupStateRow::Creating)
@@ -344,7 +344,7 @@ impl CatalogState {
         recording.map(|row| row.table_id)
     }
 
-    /// The moments at which running jobs read a table.
+    /// Returns the timestamps at which running restores and exports read a table.
     pub(super) fn cuts_of(&self, table_id: TableId) -> impl Iterator<Item = Hlc> {
         let restores = self.running_jobs().filter_map(move |job| match job.restore()?.source {
             SourceRow::Table { table_id: id, cut } if id == table_id => Some(Hlc(cut)),
@@ -367,18 +367,18 @@ pub(super) fn lacks_default(table: &Table, state: &CatalogState, default: Option
     }
 }
 
-/// Whether somebody may read what the store has of a table: a backup that is being made, a running job, or a later restore.
+/// Whether a backup in progress, a running job or a future restore may read the archive's files.
 pub(super) fn needs_archive_files(state: &CatalogState, archive: &ArchiveRow) -> bool {
     let id = archive.table_id;
     let table = state.tables.get(archive.table_name.as_str());
     let has_recovery = table.filter(|table| table.row.table_id == id).is_some_and(|table| {
         table.row.status != TableStatusRow::Deleting && state.recovery_of(table).is_some()
     });
-    // In this order, because the other two go through all backups and jobs.
+    // `has_recovery` comes first, because the other two checks scan all backups and jobs.
     has_recovery || state.is_recorded_for_backup(id) || state.cuts_of(id).next().is_some()
 }
 
-/// The copies to which a table can be restored that has had recovery since `since_millis`.
+/// Returns the copies that finished at or after `since_millis`, when recovery was enabled.
 pub(super) fn copies_since(span: &SpanRow, since_millis: u64) -> impl Iterator<Item = &CopyRow> {
     span.copies.iter().filter(move |copy| Hlc(copy.ended).millis() >= since_millis)
 }
@@ -388,8 +388,8 @@ fn has_broken_newest_copy(state: &CatalogState, table_id: TableId, span: &SpanRo
     files != Files::Unverified && span.copies.last().is_some_and(|copy| files.breaks(copy))
 }
 
-/// A copy is due when there is none, after a day with changes, and when the changes have more bytes than the last one. `grown` is
-/// `None` while nobody has looked.
+/// A copy is due if there is none, after a day with changes, or when the changes are larger than the last copy. `grown` is the size of the
+/// changes, or `None` until it has been measured.
 fn needs_copy(span: &SpanRow, since_millis: u64, now_millis: u64, grown: Option<u64>) -> bool {
     let Some(last) = copies_since(span, since_millis).last() else { return true };
     let is_old = now_millis.saturating_sub(last.began_millis) >= DAY_MILLIS;

@@ -1,12 +1,12 @@
 //! Keeps the cluster the only writer of its history in the backup store, as the leader of the meta group (ADR 0036).
 //!
-//! One task serves all requests for markers, so those that wait together share one. A marker takes four steps, and a crash may
+//! One task serves all requests for markers, so concurrent requests share one marker. Writing a marker takes four steps, and a crash may
 //! come between any two:
 //!
 //! 1. The task checks that the store has the confirmed marker.
-//! 2. The catalog notes the next marker as pending, so that the next leader knows it as its own.
+//! 2. The catalog records the next marker as pending, so that the next leader recognizes it as the cluster's own.
 //! 3. The task puts it, and lists the markers.
-//! 4. If no other writer shows, the catalog confirms it.
+//! 4. If the listing shows no other writer, the catalog confirms the marker.
 //!
 //! Otherwise the cluster begins a new history ([`begin`]).
 
@@ -125,7 +125,7 @@ impl Backups {
             return Ok(Sighting::Own { has_pending: false });
         }
         let sighting = row.markers.look(store).await?;
-        // Release 0.2 has put no markers, so only this file shows its store.
+        // Release 0.2 wrote no markers, so only `cluster.json` identifies a store that it used.
         let needs_manifest = row.markers.confirmed.is_none()
             && row.history.cause == HistoryCauseRow::First
             && sighting != Sighting::OtherWriter

@@ -1,7 +1,7 @@
-//! How the archive of a table goes on when partitions split and move.
+//! Continues a table's archive when partitions split and move.
 //!
 //! Before a partition ends, its span gets a file for each successor. A restore takes the changes of a copied partition together
-//! with those of all its descendants. They have only keys of that partition, because archived partitions do not merge. A successor
+//! with those of all its descendants. Descendants hold only keys of that partition, because archived partitions do not merge. A successor
 //! that never served has no changes, so its file does no harm.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,23 +28,24 @@ use crate::replication::GroupId;
 use crate::table::change_log::ChangePosition;
 use crate::types::Hlc;
 
-/// Which partitions have followed which within one span.
+/// The successors of each partition within one span.
 #[derive(Debug, Default)]
 pub(super) struct Lineage {
     span: String,
     successors: BTreeMap<u64, Vec<u64>>,
-    /// Partitions of which a file says where their changes end.
+    /// Partitions whose last log position is recorded in a lineage file.
     ended: BTreeSet<u64>,
     /// Partitions that have files of changes.
     with_changes: BTreeSet<u64>,
-    /// For each partition, a path up to which all files end at or before a place. A search for a later copy goes on from there.
+    /// A listing cursor for each partition: all files up to the path end at or before the log position. The search for a later copy's
+    /// changes resumes there.
     skipped: Mutex<BTreeMap<u64, (ChangePosition, String)>>,
 }
 
 impl Lineage {
-    /// Read it after the files of the groups: a mark leaves those only when its own file is there.
+    /// Reads a span's lineage. Call this after reading the group manifests: they drop a partition's mark only once a lineage file has it.
     pub(super) async fn of(store: &BackupStore, span: &str) -> Result<Self, StoreError> {
-        // In this order, because a successor is named before it has changes.
+        // List the changes first, because a successor's lineage file is written before its first change.
         let with_changes = partitions_with_changes(store, span).await?;
         let mut lineage = Self { span: span.to_owned(), with_changes, ..Self::default() };
         for file in store.list(&names::lineage(span)).await? {
@@ -63,7 +64,7 @@ impl Lineage {
         self.with_changes.iter().copied()
     }
 
-    /// Checks that each partition that began after the copy and has changes descends from one of the copy.
+    /// Checks that every partition that is newer than the copy and has changes descends from a copied partition.
     pub(super) fn check(&self, copy: &[PartitionFiles]) -> Result<(), JobError> {
         let newest = copy.iter().map(|files| files.partition).max().unwrap_or(u64::MAX);
         let known: BTreeSet<u64> =
@@ -96,7 +97,7 @@ impl Lineage {
         family
     }
 
-    /// The files of changes that belong to a copied partition up to `cut`, by the partition that has made them.
+    /// Returns the change files of a copied partition and its descendants up to `cut`, grouped by partition.
     pub(super) async fn changes(
         &self,
         store: &BackupStore,
@@ -142,7 +143,7 @@ async fn partitions_with_changes(
     Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
 }
 
-/// Where the files of each partition of a span end now.
+/// Returns the last archived log position of each partition in a span.
 pub(super) async fn last_marks(
     store: &BackupStore,
     span: &str,
@@ -166,7 +167,7 @@ fn mark_of(groups: &[GroupManifest], partition: u64) -> Option<PartitionMark> {
 }
 
 impl Table {
-    /// The groups that `table.json` names. A restore can end where all of them have got to.
+    /// Returns the groups that `table.json` names. A restore can reach only a timestamp that all of them have archived.
     pub(super) fn groups_for_store(&self) -> BTreeSet<GroupId> {
         let partitions = self.row.archived_partitions(FormerStateRow::Archived);
         partitions.map(|partition| partition.group_id).collect()
@@ -174,7 +175,7 @@ impl Table {
 }
 
 impl CatalogState {
-    /// Whether somebody reads all partitions of the table, and needs them to stay until that is done.
+    /// Whether a backup, a comparison or a recovery copy is reading the table. Its partitions must stay in place until that ends.
     pub(in crate::cluster) fn is_being_copied(&self, table: &Table) -> bool {
         let id = table.row.table_id;
         let span = self.archives.get(&id).and_then(|archive| archive.open_span());
@@ -218,8 +219,8 @@ impl Backups {
         Ok(())
     }
 
-    /// Waits until a group that is new to the table is as far as the group of the sources. Before that, `table.json` must not name
-    /// it: moments to which the table could be restored already would be too late again.
+    /// Waits until a group that is new to the table has archived as far as the source group. `table.json` must not name it earlier, or the
+    /// latest restorable time would move backwards.
     pub(super) async fn await_new_group(&self, table: &Table) -> Result<(), Refusal> {
         let reshape = table.row.extras.layout.reshape.as_ref();
         let reshape = reshape.filter(|reshape| reshape.storage_id == table.row.storage_id);
@@ -234,7 +235,8 @@ impl Backups {
         if new.through >= wanted.0 { Ok(()) } else { Err(Refusal::NotExecuted) }
     }
 
-    /// Has groups replace their files in the store, which are missing or older than the groups say. Returns the obstacle for the caller.
+    /// Asks the groups to rewrite their manifests, which are missing or stale in the store. Returns a transient error for the caller to
+    /// pass on.
     pub(super) async fn publish_again(&self, groups: &[GroupId]) -> JobError {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         if let Ok(stamp) = self.archive.stamp_after_writes(groups).await {
@@ -245,7 +247,7 @@ impl Backups {
         JobError::Transient("the backup store lacks the newest file of a group".to_owned())
     }
 
-    /// Waits until the store has the last changes of a former partition, and notes there where they end.
+    /// Waits until the store has the last changes of a former partition. Then records their end position in a lineage file.
     pub(in crate::cluster) async fn end_archive_of(
         &self,
         table: &Table,

@@ -34,21 +34,22 @@ use crate::table::codec::{attributes_to_bytes, decode_attributes};
 use crate::table::keys::{hash_prefix, item_key};
 use crate::types::Hlc;
 
-/// Items of a batch by their size. The log writes them in some milliseconds, and requests for other tables wait no longer.
+/// The size of the items at which a batch is full. The log writes that in a few milliseconds, which bounds the delay for other tables.
 const BATCH_SIZE_BYTES: usize = 1 << 20;
-/// All that a batch writes, with the entries of indexes.
+/// The size limit for a batch including its index entries.
 const WRITTEN_SIZE_BYTES: usize = 4 << 20;
-/// Items and entries of indexes. Also a slow leader prepares as many well before a router asks again, or it would never get further.
+/// The most items and index entries in a batch. Even a slow leader must prepare them well before the router retries, or the load would
+/// never make progress.
 const WRITTEN_MAX: usize = 2_048;
 /// Partitions that get a batch at the same time, for each call of [`Backups::load`].
 const PARTITIONS_AT_ONCE: usize = 4;
-/// While more changes than this wait for a global index, its table gets no more items. Writers are refused only at more than twice
-/// as many.
+/// Loading pauses while the backlog for a global index exceeds this many changes. Client writes are refused only at more than twice as
+/// many.
 const WAITING_MAX: u64 = 20_000;
-/// Pause before a batch is sent again that found too many of them.
+/// The pause before resending a batch that was refused because of that backlog.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// An item for a table that is being filled. With a timestamp, the newest version wins; without, the later row.
+/// An item to load. With a timestamp, the newest version of a key wins. Without one, the later row wins.
 #[derive(Debug, Clone, PartialEq)]
 pub(in crate::cluster) struct LoadRow {
     pub(in crate::cluster) key: PrimaryKey,
@@ -56,7 +57,7 @@ pub(in crate::cluster) struct LoadRow {
     pub(in crate::cluster) hlc: Option<Hlc>,
 }
 
-/// Items for one partition, each with another key.
+/// Items with distinct keys, all for one partition.
 #[derive(Debug)]
 pub(in crate::cluster) struct Batch {
     partition: PartitionRow,
@@ -73,7 +74,7 @@ pub(in crate::cluster) struct Batches {
     size_bytes_max: usize,
     items_max: usize,
     by_partition: BTreeMap<PartitionId, Batch>,
-    /// All rows that were added.
+    /// The count, size and checksum of all added rows.
     contents: ContentsRow,
 }
 
@@ -89,10 +90,10 @@ impl Batches {
         }
     }
 
-    /// Adds a row. Returns the batch that is full now, or that has another item with this key.
+    /// Adds a row. If the partition's batch is full or already has this key, returns that batch and puts the row into a new one.
     ///
     /// # Errors
-    /// An internal error. The partitions of a table cover all keys.
+    /// Only an internal error, because the partitions of a table cover all keys.
     pub(in crate::cluster) fn add(&mut self, row: &LoadRow) -> Result<Option<Batch>, ApiError> {
         let partition = self.table.partition_for(&row.key)?;
         let size = item_size_bytes(&row.item);
@@ -121,12 +122,12 @@ impl Batches {
         Ok(full)
     }
 
-    /// What was added so far.
+    /// Returns the count, size and checksum of the rows added so far.
     pub(in crate::cluster) fn contents(&self) -> ContentsRow {
         self.contents
     }
 
-    /// The batches that are not full.
+    /// Returns the remaining batches.
     pub(in crate::cluster) fn rest(self) -> impl Iterator<Item = Batch> {
         self.by_partition.into_values()
     }
@@ -137,7 +138,7 @@ impl Backups {
     /// their order. Returns the number of items.
     ///
     /// # Errors
-    /// The table is gone, or its partitions could not take anything for an hour.
+    /// The table is gone, or a partition has accepted nothing for an hour.
     pub(in crate::cluster) async fn load(
         &self,
         table: &Table,
@@ -163,7 +164,7 @@ impl Backups {
                 batch = batches.recv(), if may_take => match batch {
                     Some(batch) => next = Some(batch),
                     None if loading.is_empty() => return Ok(items),
-                    // The channel stays closed, and the rest is still being loaded.
+                    // No more batches will arrive. Wait for those in flight.
                     None => {
                         while let Some(loaded) = loading.next().await {
                             items += loaded?.1;
@@ -260,7 +261,7 @@ impl Backups {
         let led = leader.check(&partition)?.with_readers(&self.cluster.catalog, &table)?;
         let waiting = local.backlog.waiting(id);
         if message.items.is_empty() {
-            // The count may be late. The records are not.
+            // The backlog's counter may lag, so check the stored records too.
             let is_left = local.backlog.oldest(&*self.cluster.engine, id)?.is_some();
             return Ok(LoadAnswer { taken: true, waiting: waiting.max(u64::from(is_left)) });
         }
@@ -274,7 +275,7 @@ impl Backups {
         Ok(LoadAnswer { taken: true, waiting })
     }
 
-    /// The partition, if the message's job fills its table.
+    /// Resolves the message's table and partition, provided that its job is loading that table.
     async fn loaded_partition(
         &self,
         message: &LoadMessage,
@@ -294,7 +295,7 @@ impl Backups {
         find().ok_or(Refusal::StaleRoute)
     }
 
-    /// What a batch writes.
+    /// Converts a batch into the changes of a log entry.
     fn loaded(
         &self,
         led: &LedPartition,
@@ -314,7 +315,7 @@ impl Backups {
         let mut changes = led.opening();
         for item in items {
             let old = self.items.stored(&item.key)?;
-            // No item is newer than the clock of its group, so that a later write always has a later timestamp.
+            // Cap the timestamp at the group's clock, so that a later write always has a later timestamp.
             let hlc = item.hlc.map_or(hlc, |own| Hlc(own).min(hlc));
             if item.hlc.is_some() && old.as_ref().is_some_and(|old| old.hlc >= hlc) {
                 continue;

@@ -14,7 +14,7 @@ use super::transfers::metrics::TransferMetrics;
 const BACKUPS: &str = "backups";
 /// Attempts to copy a backup into the second store: `stator_backup_copies_total{result}`.
 const BACKUP_COPIES: &str = "backup_copies";
-/// How long ago the oldest backup was requested that is complete and not copied: `stator_backup_uncopied_age_seconds`.
+/// The time since the request for the oldest complete backup that the second store lacks: `stator_backup_uncopied_age_seconds`.
 const UNCOPIED_AGE: &str = "backup_uncopied_age";
 
 #[derive(Clone, Default)]
@@ -63,7 +63,7 @@ impl BackupMetrics {
     }
 
     pub(super) fn uncopied(&self, age_millis: u64) {
-        // f64 holds no u64 exactly, and a u32 of seconds is enough for a century.
+        // There is no lossless conversion from u64 to f64, and a u32 of seconds is enough for a century.
         self.uncopied_age.set(f64::from(u32::try_from(age_millis / 1_000).unwrap_or(u32::MAX)));
     }
 }

@@ -1,6 +1,6 @@
-//! Reading a partition of a [`Source`]: its copy merged with the changes up to the moment.
+//! Reads a partition of a [`Source`]: merges its copy with the changes up to the source's timestamp.
 //!
-//! One task reads files ahead, and a thread of its own merges them. So neither waits for the other, and few files are in memory.
+//! A task prefetches files while a dedicated thread merges them. So I/O and merging overlap, and few files are in memory.
 
 use bytes::Bytes;
 use stator_kit::task::blocking;
@@ -15,17 +15,17 @@ use crate::backup_files::merge::{Merge, Merged, Row, Scratch};
 
 /// Files that are read ahead.
 const FILES_AHEAD: usize = 2;
-/// Changes that are sorted in memory, for each partition that is being read. More of them go to the disk.
+/// The memory for sorting the changes of each partition being read. Any excess spills to disk.
 const SORTED_BYTES: usize = 64 << 20;
 
 /// Takes the rows of a partition. It is called on a thread that may block.
 pub(in crate::cluster) trait Rows: Send + 'static {
     type Output: Send + 'static;
 
-    /// The next row, in the order of keys.
+    /// Consumes the next row, in key order.
     fn take(&mut self, row: Row) -> Result<(), Failure>;
 
-    /// There are no more.
+    /// Called after the last row.
     fn end(self) -> Result<Self::Output, Failure>;
 }
 
@@ -33,7 +33,7 @@ pub(in crate::cluster) trait Rows: Send + 'static {
 enum Read {
     Changes(FileEntry, Bytes),
     Items(FileEntry, Bytes),
-    /// There are no more.
+    /// All files have been sent.
     End,
 }
 
@@ -79,7 +79,7 @@ async fn read_files(
         let entry = entry.clone();
         let file = if is_change { Read::Changes(entry, body) } else { Read::Items(entry, body) };
         if read.send(file).await.is_err() {
-            // The merge has ended early, and says why.
+            // The merge has ended early, and reports its own error.
             return Ok(());
         }
     }

@@ -1,7 +1,7 @@
 //! Makes the base copies for point-in-time recovery.
 //!
-//! A restore to a past second begins with a copy and adds the changes since then. So the archive gets a new copy every day, when
-//! the changes have outgrown the last one, or when files of the last one are missing.
+//! A point-in-time restore starts from a copy and applies the later changes. So the archive gets a new copy after a day with changes, when
+//! the changes have outgrown the last copy, or when files of the last copy are missing.
 
 mod plan;
 
@@ -34,7 +34,7 @@ impl Backups {
         let archive = state.archives.get(&table_id);
         let span = archive.and_then(|row| row.open_span());
         let begun = span.and_then(|span| Some((span.began_millis, span.copying_millis?)));
-        // No hand-over begins from here on.
+        // No handover can start now that `copying_millis` is set.
         let table = state.table_by_id(table_id).filter(|table| !table.row.is_handing_over());
         let (Some(table), Some((span, name))) = (table, begun) else {
             return Ok(Done::default());
@@ -47,7 +47,7 @@ impl Backups {
         };
         let path = names::within(&folder, "copy.json");
         let own = CopyManifest { partitions: copied.partitions };
-        // A leader that was deposed may have finished the same copy. Then that one counts.
+        // A deposed leader may have finished the same copy. The first manifest wins.
         let finish = || async {
             let store = self.archive.permit_in_span(span, own.ended()).await?.store;
             store.put_new(&path, write(&own)).await?;

@@ -45,7 +45,7 @@ impl Backups {
         };
         let folder = names::backup(&JobId::from(id).to_string());
         let rest = self.delete_after_note(&state, subject, &folder, "backup.json").await?;
-        // At once, so that a recovery from the second store knows of the deletion too.
+        // Write the tombstone at once, so that a recovery from the second store also sees the deletion.
         if !state.is_inherited(subject) && !self.tombstone_in_second_store(row, since_millis).await
         {
             return Ok(Done::for_now(SECOND_STORE_AGAIN));
@@ -121,13 +121,13 @@ impl Backups {
             self.archive.put_in(&store, &path, write(&note)).await?;
             return Ok(Some(delay));
         }
-        // Without its note, the manifest would count again.
+        // Delete the manifest first: if it outlived the deletion note, it would look valid again.
         store.delete(&[names::within(folder, manifest)]).await?;
         store.delete_folder(folder).await?;
         Ok(None)
     }
 
-    /// Removes what lies before the recovery window of a table.
+    /// Removes the copies and changes of a span that precede the table's recovery window.
     pub(super) async fn expire_span(
         &self,
         table_id: TableId,
@@ -190,30 +190,30 @@ fn mark_removed(span: &mut SpanRow, now_millis: u64) {
 
 /// `None` if the row is no longer needed.
 fn encode_if_needed(state: &CatalogState, row: &ArchiveRow) -> Option<bytes::Bytes> {
-    // The row also says that nobody wants recovery.
+    // Even without spans, the row may hold a setting, such as an opt-out from default recovery.
     let has_setting =
         row.unasked != UnaskedRecoveryRow::Unset && state.table_by_id(row.table_id).is_some();
     (has_setting || !row.spans.is_empty()).then(|| row.encode())
 }
 
-/// The oldest moment to which somebody may restore a table. `None` while nothing may expire.
+/// Returns the oldest timestamp that a restore or export of the table may need. `None` while nothing may expire.
 fn oldest_needed(state: &CatalogState, table_id: TableId, now_millis: u64) -> Option<Hlc> {
     // A backup that is being made may need older changes than recovery does.
     let table = state.table_by_id(table_id).filter(|_| !state.is_recorded_for_backup(table_id))?;
     let (days, since_millis) = state.recovery_of(table)?;
     let held: Vec<Hlc> = state.cuts_of(table_id).collect();
-    // Somebody may be about to restore to the oldest second.
+    // Keep an extra hour: a restore to the oldest second may be about to start.
     let window = oldest(now_millis.saturating_sub(HOUR_MILLIS), days, &held);
     Some(if held.is_empty() { window.max(Hlc(since_millis << 16)) } else { window })
 }
 
-/// The copy from which a restore to `oldest` begins, if older ones exist. A broken copy makes no older one superfluous.
+/// Returns the copy from which a restore to `oldest` starts, if older copies exist. A broken copy never supersedes an older one.
 fn base_copy<'a>(span: &'a SpanRow, files: Files<'_>, oldest: Hlc) -> Option<&'a CopyRow> {
     let later = span.copies.iter().skip(1);
     later.rev().find(|copy| Hlc(copy.ended) <= oldest && !files.breaks(copy))
 }
 
-/// Deletes the copies before `kept`, and then the changes that `kept` has.
+/// Deletes the copies before `kept`, and then the changes that `kept` already includes.
 async fn delete_before(
     store: &BackupStore,
     folder: &str,

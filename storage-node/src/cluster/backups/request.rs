@@ -32,7 +32,8 @@ use crate::formats::message::encode;
 use crate::types::Hlc;
 
 impl Backups {
-    /// The answer of DescribeBackup, by this node's catalog. DynamoDB has no status for a backup without its files, so that is DELETED.
+    /// Answers DescribeBackup from this node's catalog. A backup that has lost files shows as DELETED, because DynamoDB has no status for
+    /// that.
     ///
     /// # Errors
     /// BackupNotFoundException.
@@ -47,7 +48,7 @@ impl Backups {
         Ok(description)
     }
 
-    /// The answer of ListBackups, by this node's catalog.
+    /// Answers ListBackups from this node's catalog.
     pub fn list_backups(&self, request: &ListBackupsRequest) -> ListBackupsResponse {
         let state = self.cluster.catalog.current();
         let cluster = state.cluster.as_deref();
@@ -64,7 +65,7 @@ impl Backups {
     /// Makes a table from a backup. Returns the answer of RestoreTableFromBackup.
     ///
     /// # Errors
-    /// The caller's.
+    /// The API error to return to the client.
     pub async fn restore_from_backup(
         &self,
         request: &RestoreTableFromBackupRequest,
@@ -95,10 +96,10 @@ impl Backups {
         self.order_restore(restore, &settings, &request.overrides, deadline).await
     }
 
-    /// Makes a table as another one was at a past time. Returns the answer of RestoreTableToPointInTime.
+    /// Starts a point-in-time restore into a new table. Returns the response of RestoreTableToPointInTime.
     ///
     /// # Errors
-    /// The caller's.
+    /// The API error to return to the client.
     pub async fn restore_to_point_in_time(
         &self,
         request: &RestoreTableToPointInTimeRequest,
@@ -124,7 +125,7 @@ impl Backups {
     /// Makes a table from files, which need not belong to this cluster.
     ///
     /// # Errors
-    /// The caller's, also if there are no such files.
+    /// The API error to return to the client, for example if the location has no such files.
     pub async fn restore_from_location(
         &self,
         request: &RestoreTableRequest,
@@ -155,13 +156,13 @@ impl Backups {
         overrides: &TableOverrides,
         deadline: Instant,
     ) -> Result<Bytes, ApiError> {
-        // DynamoDB looks for the table before it looks at overrides.
+        // DynamoDB checks the target table's name before it validates the overrides.
         check_target(&self.cluster.catalog.current(), &restore)?;
         let settings = overrides.restore(source, &restore.table_name)?;
         self.order(CreateTableRequest::from(settings), restore, false, deadline).await
     }
 
-    /// Has a new table made and filled.
+    /// Asks the leader of the meta group to create and load the new table.
     pub(super) async fn order(
         &self,
         request: CreateTableRequest,
@@ -186,7 +187,7 @@ impl Backups {
         }
     }
 
-    /// A backup of this cluster, from the second store if the first lacks files of it.
+    /// Finds the files of one of this cluster's backups. Uses the second store if the first lacks some of them.
     pub(super) async fn source_of_backup(&self, id: BackupIdRow) -> Result<Source, JobError> {
         let (state, subject) = (self.cluster.catalog.current(), SubjectRow::Backup(id));
         let folder = names::backup(&JobId::from(id).to_string());
@@ -208,7 +209,7 @@ impl Backups {
         }
     }
 
-    /// A table of this cluster at `cut`, with the files for every timestamp from `since` on.
+    /// Finds the files from which a table of this cluster can be read at any timestamp from `since` to `cut`.
     pub(super) async fn source_of_table(
         &self,
         table_id: TableId,
@@ -260,7 +261,7 @@ impl Backups {
         self.store_work.checks.add(|requests| requests.suspects.extend(subject));
     }
 
-    /// The backup or the archive of a table in any folder.
+    /// Finds the backup or table archive at `url`, which may belong to any cluster.
     async fn source_at(&self, url: &str, cut: Option<Hlc>) -> Result<Source, JobError> {
         let folder = self.store_at(url)?;
         match Source::of_backup(folder.clone()).await {
@@ -281,7 +282,7 @@ impl Backups {
     }
 }
 
-/// The newest span of a table that has all changes between two timestamps, by the catalog.
+/// Returns the table's newest span that, according to the catalog, has all changes from `since` to `cut`.
 fn span_with(state: &CatalogState, table_id: TableId, since: Hlc, cut: Hlc) -> Option<&SpanRow> {
     state.archives.get(&table_id)?.spans.iter().rev().find(|span| {
         let subject = SubjectRow::Span { table_id, began_millis: span.began_millis };
@@ -291,7 +292,7 @@ fn span_with(state: &CatalogState, table_id: TableId, since: Hlc, cut: Hlc) -> O
     })
 }
 
-/// The error for somebody who has named a folder.
+/// Converts an error about a user-supplied location into an API error.
 pub(super) fn into_api_error(obstacle: JobError) -> ApiError {
     match obstacle {
         JobError::Transient(reason) => ApiError::unavailable(reason),

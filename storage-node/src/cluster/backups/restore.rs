@@ -1,11 +1,11 @@
 //! Filling a new table from files.
 //!
-//! A unit of work is a partition of the old table. Its files are merged on a thread of its own: the copy of its items with the changes up
-//! to the moment of the restore. The rows go into the new table by [`Backups::load`]. A unit that is done is noted in the job's row, so
-//! the next leader of the meta group does only the others. Doing one twice changes nothing.
+//! The unit of work is a partition of the source table. A dedicated thread merges its copy with the changes up to the restore's timestamp.
+//! [`Backups::load`] writes the rows into the new table. The job's row records each finished unit, so the next leader of the meta group
+//! skips it. Units are idempotent.
 //!
-//! Only when all units are done, and global indexes have all their entries, the table becomes active. If a file is damaged or missing, the
-//! table is removed, and the job's row keeps the reason for some days.
+//! The table becomes active only when all units are done and its global indexes have caught up. If a file is damaged or missing, the table
+//! is removed, and the job's row keeps the reason for some days.
 
 pub(super) mod plan;
 
@@ -30,13 +30,13 @@ use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{ContentsRow, JobRow, JobStateRow, Row as _, job_key};
 use crate::cluster::core::change::Change;
 
-/// Partitions that are restored side by side, for each table. Each takes a thread, and memory for files and changes.
+/// How many partitions of a table are restored concurrently. Each takes a thread, and memory for files and changes.
 const UNITS_AT_ONCE: usize = 2;
 /// Batches that wait for their partition.
 const BATCHES_AHEAD: usize = 4;
 
 impl Backups {
-    /// Does the work of a job, or goes on with it.
+    /// Runs or resumes a restore job.
     pub(super) async fn run_job(&self, id: u128) -> Result<Done, RetryLater> {
         let state = self.cluster.catalog.current();
         let Some(job) = state.jobs.get(&id) else { return Ok(Done::default()) };
@@ -65,7 +65,7 @@ impl Backups {
         Ok(Done::default())
     }
 
-    /// Forgets a job that has ended.
+    /// Deletes the row of a job that has ended.
     pub(super) async fn forget_job(&self, id: u128) -> Result<Done, RetryLater> {
         self.change_for_backups(|_, _| Change::of_rows(vec![(job_key(id), None)], Vec::new()))
             .await?;
@@ -85,7 +85,7 @@ impl Backups {
         let units = left.map(|files| async move {
             let restore = || self.restore_partition(source, files, keys, table, job.id);
             let contents = retry_long(restore).await?;
-            // If it were not noted, the whole restore would fail here, and its table would go.
+            // Retry, because an error here would fail the whole restore and remove its table.
             retry(|| self.note_unit(job.id, files.partition, contents)).await?;
             Ok::<u64, Failure>(contents.items)
         });
@@ -111,7 +111,7 @@ impl Backups {
         .await
     }
 
-    /// Merges the files of one partition into the new table. Returns what they have.
+    /// Merges the files of one partition into the new table. Returns the count, size and checksum of the items.
     async fn restore_partition(
         &self,
         source: &Source,

@@ -1,6 +1,7 @@
-//! Bringing back all tables of a cluster that is gone, from its folder in the object store.
+//! Restores all tables of a lost cluster from its folder in the object store.
 //!
-//! Tables with recovery return to one common second. A table returns from its newest backup if that is newer, or if it has no recovery.
+//! Tables with recovery are restored to one common second. A table is restored from its newest backup instead if that backup is newer, or
+//! if the table has no recovery.
 //! `tables.json` says which tables there were, so deleted ones stay deleted.
 
 mod verify;
@@ -42,7 +43,7 @@ use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::tables::describe::seconds;
 use crate::types::Hlc;
 
-/// Manifests that are read side by side.
+/// How many manifests are read concurrently.
 const READ_AT_ONCE: usize = 16;
 /// Later than every timestamp.
 const LATEST: Hlc = Hlc(u64::MAX);
@@ -82,7 +83,7 @@ impl TablesManifest {
 struct Inventory {
     /// By table id.
     tables: BTreeMap<String, Found>,
-    /// Warnings about what damaged or missing manifests leave unknown.
+    /// Warnings about damaged or missing manifests.
     unreadable: Vec<String>,
 }
 
@@ -94,13 +95,13 @@ struct Found {
     spans: Vec<Span>,
     /// The folder of the backup that [`Self::consider`] has chosen, and its manifest without the list of files.
     backup: Option<(String, BackupManifest)>,
-    /// Whether that is the copy of a deleted backup, in a second store.
+    /// Whether `backup` is a second store's copy of a deleted backup.
     is_backup_deleted: bool,
     /// Why a backup or a part of the archive was left out.
     defects: Vec<String>,
 }
 
-/// The state to which a table returns.
+/// The source from which a table is restored.
 #[derive(Debug)]
 enum Choice<'a> {
     Archive { cut: Hlc, table: &'a TableRecord },
@@ -124,7 +125,8 @@ impl Found {
         }
     }
 
-    /// The archive at `common`, unless that would omit writes which a backup from before `limit` has.
+    /// Chooses the archive at `common`, unless a backup at or before `limit` is newer. Falls back to the backup if there is no usable
+    /// archive.
     fn choose(&self, common: Hlc, limit: Hlc) -> Option<Choice<'_>> {
         let backup = self.backup.as_ref();
         let is_newer =
@@ -175,7 +177,7 @@ impl Backups {
     /// What can be restored from the folder of a cluster.
     ///
     /// # Errors
-    /// The folder has none, or cannot be read.
+    /// The folder holds no cluster, or cannot be read.
     pub async fn recoverable(&self, location: &str) -> Result<RecoverableResponse, ApiError> {
         let store = self.cluster_at(location).await.map_err(into_api_error)?;
         let Inventory { tables: found, unreadable } =
@@ -212,11 +214,11 @@ impl Backups {
         Ok(RecoverableResponse { tables, continued_in, warnings })
     }
 
-    /// Makes all tables of a cluster again, under their names and with all their settings. The work goes on if the future is dropped.
-    /// A repeated request gives the same answer for the tables that an earlier one has made.
+    /// Restores all tables of a cluster, with their names and all their settings. The work continues if the future is dropped. A repeated
+    /// request gives the same response for the tables that an earlier one has created.
     ///
     /// # Errors
-    /// The folder has no cluster, or cannot be read. What is wrong with a single table is in the answer.
+    /// The folder holds no cluster, or cannot be read. Errors of single tables are reported in the response.
     pub fn restore_cluster(
         self: &Arc<Self>,
         request: RestoreClusterRequest,
@@ -265,8 +267,8 @@ impl Backups {
         Ok(RestoreClusterResponse { tables, continued_in, warnings })
     }
 
-    /// Names the folders beside `store` with the same cluster id, except its successors. A restore takes nothing from them, because
-    /// they may have the writes of a copy, or those that a rollback has undone.
+    /// Returns a warning for each sibling folder of `store` with the same cluster id, except its successors. A restore ignores them,
+    /// because they may hold the writes of a cloned cluster, or writes that a rollback has undone.
     async fn other_histories(&self, store: &BackupStore, successors: &[String]) -> Vec<String> {
         let url = store.to_string();
         let Some((around, own)) = url.rsplit_once('/') else { return Vec::new() };
@@ -311,7 +313,7 @@ impl Backups {
                 return table_report;
             }
         };
-        // All tables that return to the same second say so.
+        // Tables restored to the common timestamp all report the same whole second.
         let time = seconds(match cut == common {
             true => cut.millis() / 1_000 * 1_000,
             false => cut.millis(),
@@ -359,7 +361,7 @@ fn is_restored_from(state: &CatalogState, name: &str, source: &SourceRow) -> boo
     job.and_then(|job| job.restore()).is_some_and(|restore| restore.source == *source)
 }
 
-/// The folder of a cluster. Also found from the folder around it, if that has only one beside the folder of the cluster that asks.
+/// Finds a cluster's folder. `store` may also be the parent folder, if that holds only one cluster besides the caller's own.
 async fn find_cluster(store: BackupStore, own_id: &str) -> Result<BackupStore, JobError> {
     if cluster_id(&store).await?.is_some() {
         return Ok(store);
@@ -394,13 +396,13 @@ async fn continued_in(store: &BackupStore) -> Result<Vec<String>, JobError> {
     Ok(successors(store).await?.iter().map(|name| format!("{around}/{name}")).collect())
 }
 
-/// The last second that was over at a timestamp, in milliseconds. A restore to it needs nothing later.
+/// Returns the start of the last full second before `through`, in milliseconds. A restore to that second needs nothing after `through`.
 fn whole(through: Hlc) -> u64 {
     (through.millis() / 1_000).saturating_sub(1) * 1_000
 }
 
-/// The latest second to which all archives can be restored that were not interrupted. Or the first moment of the youngest, so that none is
-/// left out.
+/// Returns the latest second to which all open spans can be restored. If a span only becomes restorable later, returns the earliest
+/// timestamp of the newest span, so that no table is left out.
 fn common_moment<'a>(found: impl Iterator<Item = &'a Found>) -> Hlc {
     let open = found.flat_map(|found| &found.spans);
     let open = open.filter(|span| span.manifest.ended_millis.is_none());
@@ -410,7 +412,7 @@ fn common_moment<'a>(found: impl Iterator<Item = &'a Found>) -> Hlc {
     common.map_or(LATEST, |(earliest, latest)| earliest.max(latest))
 }
 
-/// The id is empty if `cluster.json` is damaged. The folder is that of a cluster all the same.
+/// Returns the folder's cluster id. The id is empty if `cluster.json` is damaged, because the folder still belongs to a cluster.
 async fn cluster_id(store: &BackupStore) -> Result<Option<String>, JobError> {
     match load::<ClusterManifest>(store, "cluster.json").await {
         Ok(manifest) => Ok(Some(manifest.cluster_id)),
@@ -420,7 +422,7 @@ async fn cluster_id(store: &BackupStore) -> Result<Option<String>, JobError> {
     }
 }
 
-/// All tables that a cluster had in the end, by their ids. Each has the backup that is best for a restore to `limit`.
+/// Finds the tables that the cluster last had, keyed by id. Each comes with its best backup for a restore to `limit`.
 async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<Inventory, JobError> {
     let (list, mut damaged) = (load(store, &table_list_path(store).await?).await, Vec::new());
     let living: Option<TablesManifest> = unless_damaged(list, &mut damaged)?;
@@ -448,7 +450,7 @@ async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<Inventory, JobEr
                     damage(check::files_of(store, &folder, &manifest, Depth::Listing).await)?;
                 Ok(Some(Ok((folder, manifest, defect))))
             }
-            // It is not complete.
+            // A backup without a manifest is incomplete.
             Err(FileError::Store(StoreError::Missing { .. })) => Ok(None),
             Err(damaged @ FileError::Damaged { .. }) => Ok(Some(Err(damaged))),
             Err(problem) => Err(JobError::from(problem)),
@@ -501,7 +503,7 @@ async fn find_archives(
     let archives: Vec<_> = archives.collect();
     let archives = futures::stream::iter(archives).buffered(READ_AT_ONCE);
     let archives: Vec<_> = archives.try_collect().await?;
-    // Many tables share the file of a group.
+    // Deduplicate, because many tables share a group's manifest.
     let damaged: BTreeSet<String> = archives
         .iter()
         .flat_map(|(_, (_, damaged))| damaged)
@@ -524,7 +526,7 @@ async fn find_archives(
     futures::stream::iter(archives).buffered(READ_AT_ONCE).try_collect().await
 }
 
-/// Keeps the youngest table of each name, because the others were deleted before it was created. Returns a warning for each of those.
+/// Keeps the newest table of each name, because the others were deleted before it was created. Returns a warning for each dropped table.
 fn drop_replaced(found: &mut BTreeMap<String, Found>) -> Vec<String> {
     let mut youngest: BTreeMap<String, u64> = BTreeMap::new();
     for table in found.values() {

@@ -12,7 +12,7 @@ use crate::cluster::message::Refusal;
 
 /// A job fails after this long without progress, so it survives a shorter outage of the store.
 const STALL_MAX: Duration = Duration::from_secs(3_600);
-/// Pauses between attempts. Each is twice as long as the one before it.
+/// The bounds of the exponential backoff between attempts.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The pause for steps that take minutes or hours and restart from the beginning.
@@ -23,11 +23,11 @@ const LONG_PAUSE: Duration = Duration::from_secs(60);
 pub(in crate::cluster) enum JobError {
     /// Another attempt may succeed.
     Transient(String),
-    /// No attempt ever will.
+    /// No retry can succeed.
     Permanent(String),
 }
 
-/// Why a job has failed, for people.
+/// The human-readable reason why a job has failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::cluster) struct Failure(pub(in crate::cluster) String);
 
@@ -112,7 +112,7 @@ where
     }
 }
 
-/// As [`retry`], for a step that takes long. The time until it fails for the first time does not count.
+/// Like [`retry`], for a long-running step. The retry budget starts at the first failure.
 pub(in crate::cluster) async fn retry_long<T, F>(mut step: impl FnMut() -> F) -> Result<T, Failure>
 where
     F: Future<Output = Result<T, JobError>>,
@@ -133,7 +133,7 @@ where
 pub(in crate::cluster) struct RetryBudget {
     since: Instant,
     pause: Duration,
-    /// Whether the log says that the job waits.
+    /// Whether the stall has been logged.
     is_logged: bool,
 }
 
@@ -146,7 +146,7 @@ impl RetryBudget {
         Self { pause: LONG_PAUSE, ..Self::new() }
     }
 
-    /// Notes that the job has come further.
+    /// Resets the budget and the backoff after the job has made progress.
     pub(in crate::cluster) fn renew(&mut self) {
         *self = Self::new();
     }
@@ -154,7 +154,7 @@ impl RetryBudget {
     /// Waits before the next attempt.
     ///
     /// # Errors
-    /// There is no point in another attempt.
+    /// The error is permanent, or the retry budget is spent.
     pub(in crate::cluster) async fn wait(
         &mut self,
         obstacle: impl Into<JobError>,
@@ -201,7 +201,7 @@ mod tests {
         let step = || {
             attempts += 1;
             async move {
-                // Longer than the patience.
+                // Longer than the retry budget.
                 sleep(2 * STALL_MAX).await;
                 if attempts < 2 { Err(full().into()) } else { Ok(attempts) }
             }

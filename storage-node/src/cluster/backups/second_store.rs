@@ -35,17 +35,17 @@ use crate::cluster::core::change::Change;
 use crate::cluster::tables::describe::seconds;
 use crate::formats::FormatLevel;
 
-/// After a failed write to the second store, a node checks it again within this time. No other write is tried before.
+/// After a failed write to the second store, a node checks it again within this time. It attempts no other write until then.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
 /// The pause after a check that could not reach the store.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// Pause while this node has not seen the first store yet, and between two writes of the list of tables.
 const SOON: Duration = Duration::from_secs(1);
-/// How often the leader looks for copies whose time is over.
+/// How often the leader looks for expired copies.
 const TEND_EVERY: Duration = Duration::from_secs(600);
 
 impl Backups {
-    /// Looks at the second store now and then, until the node stops.
+    /// Checks the second store periodically, until the node stops.
     pub(in crate::cluster) async fn watch_second_store(&self) {
         let (token, mut versions) = (self.cluster.tasks.token(), self.cluster.catalog.versions());
         let mut seen = None;
@@ -74,7 +74,7 @@ impl Backups {
     }
 
     async fn look_at_second_store(&self) -> Duration {
-        // Only the token of the first store shows that the second is another place, whatever their URLs say.
+        // Different URLs may name the same store. Only a comparison with the first store's token proves that the two differ.
         let first = self.archive.store_state.report().token;
         let Some(first) = first.filter(|_| self.cluster.format_level() >= FormatLevel::BACKUPS)
         else {
@@ -82,7 +82,7 @@ impl Backups {
         };
         let mut found = self.claim_second_store(&first).await;
         let pause = if found.is_ok() { LOOK_EVERY } else { RETRY_AFTER };
-        // At the start, after a failure, and when the store is another one.
+        // Probe at startup, after a failure, and when the store's mark has changed.
         if let (Ok(mark), Ok(store)) = (&found, self.second_history())
             && self.second.mark() != Some(*mark)
             && let Err(failure) = store.probe(Rights::AppendOnly, &self.cluster.identity.name).await
@@ -107,7 +107,7 @@ impl Backups {
 
     /// Copies a complete backup.
     pub(super) async fn copy_backup(&self, id: BackupIdRow) -> Result<Done, RetryLater> {
-        // A store that was emptied needs its `cluster.json` again, and then has another mark.
+        // An emptied store needs a new `cluster.json`, which changes its mark.
         self.look_at_second_store().await;
         let state = self.cluster.catalog.current();
         let Some((row, mark)) = state.backups.get(&id).zip(self.second.mark()) else {
@@ -119,7 +119,7 @@ impl Backups {
         let copy = match copied {
             Ok(()) => BackupCopyRow::Complete { since_millis, store: mark },
             Err(CopyError::Source(problem)) => match JobError::from(problem) {
-                // The first store is unavailable. Others tell that.
+                // The first store is unavailable, which is reported elsewhere.
                 JobError::Transient(reason) => return Err(RetryLater(reason)),
                 JobError::Permanent(reason) => BackupCopyRow::Failed { reason, since_millis },
             },
@@ -142,7 +142,7 @@ impl Backups {
         self.metrics.backup_copied(if is_complete { "ok" } else { "failed" });
         let noted = self.note_copy(id, copy).await;
         if let Some(reason) = refused {
-            // From here on no copy is due, this one included.
+            // This comes last: once the store is marked unusable, no copy is due, and the driver cancels this task too.
             self.second.note(Err(reason));
         }
         noted?;
@@ -178,7 +178,7 @@ impl Backups {
         let list = write(&TablesManifest::of(&self.cluster.catalog.current()));
         let wanted = Some((self.second.mark(), xxhash_rust::xxh3::xxh3_64(&list)));
         if *listed != wanted {
-            // A write that fails or is stopped may have happened all the same.
+            // A failed or cancelled write may still have taken effect.
             *listed = None;
             put_table_list(store, list).await?;
             *listed = wanted;
@@ -214,7 +214,7 @@ impl Backups {
         self.note_copy(id, BackupCopyRow::Missing).await
     }
 
-    /// The folders of the second store that may have the copy of a backup: that of the present history, and that of its own.
+    /// Returns the folders of the second store that may hold a backup's copy: those of the current history and of the backup's history.
     pub(super) fn second_stores_of(
         &self,
         state: &CatalogState,
@@ -240,7 +240,7 @@ impl Backups {
         copy_backup(first, second, &names::backup(&JobId::from(id).to_string())).await
     }
 
-    /// Brings the names of all tables up to date, and removes copies whose time is over. Returns when either is due again.
+    /// Updates the table list in the second store, and removes expired copies. Then waits until either is due again.
     pub(super) async fn tend_second_store(&self) -> Result<Done, RetryLater> {
         if self.cluster.catalog.current().store_fault().is_some() {
             return Ok(Done::for_now(RETRY_AFTER));
@@ -251,7 +251,7 @@ impl Backups {
             self.cluster.now_millis().saturating_sub(u64::try_from(keep).unwrap_or(u64::MAX));
         let mut versions = self.cluster.catalog.paced_versions();
         let (tables, mut pause) = (TablesManifest::of(&self.cluster.catalog.current()), TEND_EVERY);
-        // Another leader may have written the list since this node has.
+        // Another leader may have overwritten the list that this node wrote.
         *self.second.listed.lock().await = None;
         if let Err(problem) = self.list_tables_in(store).await {
             tracing::warn!(%problem, "the list of tables in the second store is out of date");
@@ -260,7 +260,7 @@ impl Backups {
         match remove_deleted(store, until).await {
             Ok(0) => {}
             Ok(copies) => tracing::info!(copies, "removed copies of deleted backups"),
-            // A key without the right to delete is a good one for such a store.
+            // Credentials without delete permission are a sensible choice for a second store.
             Err(problem @ StoreError::Refused { .. }) => {
                 tracing::info!(%problem, "the second store keeps the copies of deleted backups");
             }
@@ -275,7 +275,7 @@ impl Backups {
         Ok(Done::for_now(SOON))
     }
 
-    /// Notes in the second store that a backup was deleted. Returns whether its row may go.
+    /// Records a backup's deletion in the second store. Returns whether the catalog may drop its row.
     pub(super) async fn tombstone_in_second_store(
         &self,
         row: &BackupRow,
@@ -306,7 +306,7 @@ impl Backups {
         noted.is_ok()
     }
 
-    /// The store for a folder that somebody names: the second one if the folder lies in it, and else the first.
+    /// Opens a user-supplied URL through the second store if the URL is inside it, and otherwise through the first.
     pub(super) fn store_at(&self, url: &str) -> Result<BackupStore, StoreError> {
         match self.second.store() {
             Ok(second) if second.has(url) => second.other_location(url),
@@ -314,7 +314,7 @@ impl Backups {
         }
     }
 
-    /// The copy of a backup, by this node's catalog. `None` if there is no such backup.
+    /// Returns the state of a backup's copy in the second store, from this node's catalog. `None` if there is no such backup.
     pub fn backup_copy(&self, id: JobId) -> Option<BackupCopyResponse> {
         let state = self.cluster.catalog.current();
         let row = state.backups.get(&id.into()).filter(|row| row.is_visible())?;

@@ -1,4 +1,4 @@
-//! Finding the files from which a table can be read as it was at a moment: those of a backup, or of an archive.
+//! Finds the files in a backup or an archive that hold a table as of a timestamp.
 //!
 //! Restores and exports read them. The files may belong to a lost cluster, so this module never reads the catalog.
 
@@ -20,16 +20,16 @@ use crate::backup_files::{BackupStore, FileEntry, StoreError, names};
 use crate::replication::GroupId;
 use crate::types::Hlc;
 
-/// A table at a moment, in files.
+/// The files that hold a table as of a timestamp.
 #[derive(Debug, Clone)]
 pub(in crate::cluster) struct Source {
     /// The folder to which the paths of the files are relative.
     pub(in crate::cluster) store: BackupStore,
     /// The table as it was when the files were written.
     pub(in crate::cluster) table: TableRecord,
-    /// The moment.
+    /// The timestamp at which the table is read.
     pub(in crate::cluster) cut: Hlc,
-    /// Each can be read by itself.
+    /// Each partition can be read independently.
     pub(in crate::cluster) partitions: Vec<PartitionFiles>,
 }
 
@@ -55,14 +55,14 @@ impl Source {
     /// The backup in a folder.
     ///
     /// # Errors
-    /// Also if there is none.
+    /// The manifest is missing or cannot be read.
     pub(in crate::cluster) async fn of_backup(folder: BackupStore) -> Result<Self, FileError> {
         let manifest: BackupManifest = load(&folder, "backup.json").await?;
         let BackupManifest { table, cut, partitions, .. } = manifest;
         Ok(Self { store: folder, table, cut, partitions })
     }
 
-    /// A table in the folder of a cluster, at `cut` or at the latest possible moment.
+    /// Finds a table's archive files in a cluster's folder, for `cut` or else for the latest restorable timestamp.
     pub(in crate::cluster) async fn of_archive(
         cluster: &BackupStore,
         table_id: &str,
@@ -91,8 +91,8 @@ impl Source {
         Self::of_span(cluster, span, copy, cut).await
     }
 
-    /// A table as it was at `cut`, with files from which it can also be read as it was at any timestamp from `since` on. `None` if the span
-    /// does not reach that far.
+    /// Finds the files from which a table can be read at any timestamp from `since` to `cut`. Returns `None` if the span does not reach
+    /// `cut`.
     pub(super) async fn of_span_in(
         cluster: &BackupStore,
         folder: String,
@@ -141,7 +141,7 @@ impl Source {
     }
 }
 
-/// Paths within `folder`.
+/// Makes the paths relative to `folder`.
 fn relative(mut files: Vec<FileEntry>, folder: &str) -> Vec<FileEntry> {
     for file in &mut files {
         let path = file.path.strip_prefix(folder).unwrap_or(&file.path);
@@ -150,7 +150,7 @@ fn relative(mut files: Vec<FileEntry>, folder: &str) -> Vec<FileEntry> {
     files
 }
 
-/// How far groups are, by their files in the store.
+/// Reads the group manifests, which record how far each group has archived.
 pub(super) async fn groups(
     cluster: &BackupStore,
     ids: &[GroupId],
@@ -169,7 +169,7 @@ pub(super) async fn groups(
     Ok(found)
 }
 
-/// The files of groups as they were first read, by the URL of their history. A check of many tables reads each only once.
+/// A cache of group manifests, keyed by history URL and group. A check of many tables reads each manifest only once.
 #[derive(Debug, Default)]
 pub(super) struct GroupFiles(tokio::sync::Mutex<BTreeMap<(String, u32), GroupManifest>>);
 
@@ -200,7 +200,7 @@ impl GroupFiles {
     }
 }
 
-/// The timestamp that each group has closed, as first read. The file of a group names all its partitions, so a search through many tables
+/// A cache of each group's closed timestamp, as first read. A group's manifest lists all its partitions, so a search through many tables
 /// reads it only once.
 #[derive(Debug, Default)]
 pub(super) struct ClosedStamps(Mutex<BTreeMap<GroupId, Hlc>>);
@@ -218,9 +218,9 @@ pub(super) async fn spans(
     for name in &span_names {
         let folder = format!("{root}/{name}");
         let reached = unless_damaged(reach(cluster, &folder, closed).await, &mut damaged)?;
-        // Without a manifest it has just begun, or is just being removed.
+        // A span without a manifest has just begun, or is being removed.
         let Some((manifest, through)) = reached.flatten() else { continue };
-        // The files of the groups go on after a span was given up, and say nothing about it then.
+        // Skip an abandoned span: the group manifests keep advancing, but no longer describe it.
         if manifest.ended_millis.is_none()
             && (span_names.last() != Some(name)
                 || exists(cluster, &names::within(&folder, DELETED)).await?)

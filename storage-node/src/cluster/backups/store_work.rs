@@ -8,12 +8,12 @@ use tokio::sync::{Notify, watch};
 use crate::backup_files::check::Depth;
 use crate::cluster::catalog::rows::{SubjectRow, TableId};
 
-/// How far the checks of this leader are, in milliseconds since 1970.
+/// The progress of this leader's checks. Times are in milliseconds since 1970.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::cluster) struct CheckTimes {
     /// When the last complete pass began.
     pub(in crate::cluster) complete: Option<u64>,
-    /// Since when a pass is due.
+    /// When the pending pass became due.
     pub(in crate::cluster) due: Option<u64>,
 }
 
@@ -34,16 +34,16 @@ impl<T: Default> Inbox<T> {
         std::mem::take(&mut self.waiting.lock())
     }
 
-    /// Returns when something was added since it last returned.
+    /// Waits until a request has been added since the previous wake-up.
     pub(in crate::cluster) async fn woken(&self) {
         self.wake.notified().await;
     }
 }
 
-/// What is asked of the task that keeps the history.
+/// The merged requests for the history task.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(in crate::cluster) struct Demand {
-    /// Somebody waits for a marker with at least this sequence number.
+    /// A caller waits for a marker with at least this sequence number.
     pub(in crate::cluster) sequence: u64,
     pub(in crate::cluster) reach: u64,
     pub(in crate::cluster) looks: bool,
@@ -53,19 +53,19 @@ pub(in crate::cluster) struct Demand {
     pub(in crate::cluster) given_up: Option<u32>,
 }
 
-/// What is asked of the task that checks the files.
+/// The merged requests for the task that checks the files.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct CheckRequests {
     pub(in crate::cluster) all: Option<Depth>,
-    /// When that was requested, by the clock of the node that was asked.
+    /// When the full check was requested, by the clock of the node that received the request.
     pub(in crate::cluster) at_millis: u64,
-    /// A restore from these has failed.
+    /// Backups and spans from which a restore has failed.
     pub(in crate::cluster) suspects: BTreeSet<SubjectRow>,
 }
 
 pub(in crate::cluster) struct StoreWork {
     pub(in crate::cluster) demands: Inbox<Demand>,
-    /// How the task that keeps the history has last served its demands.
+    /// The outcome of the history task's latest round.
     pub(in crate::cluster) outcomes: watch::Sender<Result<(), String>>,
     pub(in crate::cluster) checks: Inbox<CheckRequests>,
     pub(in crate::cluster) checked: Mutex<CheckTimes>,

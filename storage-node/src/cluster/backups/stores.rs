@@ -1,8 +1,8 @@
 //! Making sure that all nodes see the same object store.
 //!
-//! Every node looks for the cluster's confirmed marker. Before there is one, it reads the token in `cluster.json`, and the first node
-//! writes that. The leader of the meta group compares what they see. A folder of the local disk, given to three nodes on three
-//! machines, would else have a third of each backup.
+//! Every node looks for the cluster's confirmed marker. Until one exists, it reads the token in `cluster.json`, which the first node
+//! writes. The leader of the meta group compares the results. Without this check, three machines configured with the same local path would
+//! each store a third of every backup.
 
 use std::time::Duration;
 
@@ -52,7 +52,7 @@ impl Backups {
                 (self.cluster.catalog.versions(), Some(Instant::now()));
             loop {
                 let known = news(&self.cluster.catalog.current());
-                // Nothing is written to the store before the formats were raised.
+                // Nothing is written to the store until the format level supports backups.
                 let is_well = known.0 < FormatLevel::BACKUPS || self.look_at_backup_store().await;
                 self.archive.store_state.looked.send_replace(());
                 let may_probe = is_well && known.0 >= FormatLevel::BACKUPS && known.2.is_none();
@@ -87,7 +87,7 @@ impl Backups {
         }
     }
 
-    /// Tries all that the cluster needs of the store. Returns whether it works.
+    /// Tests every store operation that the cluster needs. Returns whether all of them work.
     async fn probe_backup_store(&self) -> bool {
         let Ok(store) = self.archive.history_store(&self.cluster.catalog.current()) else {
             return true;
@@ -108,7 +108,7 @@ impl Backups {
         let is_marked = state.store.as_ref().is_some_and(|row| row.markers.confirmed.is_some());
         let mut found =
             if is_marked { self.see_store(&state).await } else { Ok((Sight::Lacking, None)) };
-        // An old catalog may name a marker that is gone, or not know that the cluster has files.
+        // A stale catalog may name a deleted marker, or not know that the cluster has files.
         if matches!(found, Ok((Sight::Lacking, _))) {
             if self.cluster.catch_up(Instant::now() + REQUEST_TIMEOUT).await.is_err() {
                 return false;
@@ -143,7 +143,7 @@ impl Backups {
         sight.is_some_and(|sight| sight != Sight::Lacking)
     }
 
-    /// What the folder of the present history shows, and its token.
+    /// Looks for the cluster's files in the current history's folder. Also returns the folder's token.
     async fn see_store(&self, state: &CatalogState) -> Result<(Sight, Option<String>), FileError> {
         let store = self.archive.history_store(state)?;
         let marker = state.store.as_ref().and_then(|row| row.markers.confirmed);
@@ -185,7 +185,7 @@ impl Backups {
         }
     }
 
-    /// What the nodes that answer know of the store, by their names.
+    /// Returns the name and store report of each reachable node.
     async fn store_reports(&self) -> Vec<(String, StoreReport)> {
         let reports = self.cluster.nodes().into_iter().map(|node| async move {
             Some((node.name, self.cluster.report_of(node.node_id).await?.backup_store))
@@ -193,11 +193,11 @@ impl Backups {
         join_all(Vec::from_iter(reports)).await.into_iter().flatten().collect()
     }
 
-    /// Checks that no node that answers still has the cluster's files, or another store than this one.
+    /// Checks that all reachable nodes use the same store as this one, and that none still sees the cluster's files.
     pub(super) async fn all_nodes_lack_files(&self) -> Result<(), String> {
         let own = self.archive.store().ok().map(ToString::to_string);
         let mut reports = self.store_reports().await;
-        // Release 0.2 does not report this.
+        // Release 0.2 reports no location.
         reports.retain(|(_, report)| {
             report.location.is_some() && (report.location != own || report.sight != Sight::Lacking)
         });
@@ -234,7 +234,7 @@ impl Backups {
         Done::for_now(rest)
     }
 
-    /// The state of the backup store, as the leader of the meta group knows it. `None` if nobody wants backups.
+    /// Returns the state of the backup store, as the leader of the meta group knows it. `None` if no store is configured.
     pub async fn backup_store_status(&self) -> Option<BackupStoreStatus> {
         self.refresh_store_view().await;
         let report =
@@ -250,7 +250,7 @@ impl Backups {
     }
 }
 
-/// Why nodes with these reports cannot back up together. Nodes that do not answer are left out.
+/// Returns why backups are unavailable, given the reports of the reachable nodes.
 fn unavailable(nodes: &[(&str, StoreReport)], history: u32) -> Option<BackupsUnavailable> {
     let names = |wanted: &dyn Fn(&StoreReport) -> bool| {
         let names = nodes.iter().filter(|(_, report)| wanted(report)).map(|(name, _)| *name);

@@ -1,18 +1,18 @@
-//! Exports, imports and bulk puts: items on their way between tables and files in buckets that users name.
+//! Exports, imports and bulk puts: move items between tables and files in users' buckets.
 //!
 //! | file | job |
 //! |---|---|
-//! | `request` | what clients ask for |
-//! | [`due`] | what there is to do by the catalog |
+//! | `request` | handles client requests |
+//! | [`due`] | derives the pending work from the catalog |
 //! | [`bucket`] | the buckets of users: on the service of the backup store, and never in the cluster's own folder |
 //! | [`files`] | finds files of items, and reads them ahead |
-//! | [`export`] | a table at a moment, or its changes, as files |
-//! | [`import`] | files as a new table |
-//! | [`bulk_put`] | files into a table that exists |
-//! | [`faults`] | the list of what could not be written |
+//! | [`export`] | writes a table as of a timestamp, or its changes, to files |
+//! | [`import`] | loads files into a new table |
+//! | [`bulk_put`] | writes files into an existing table |
+//! | [`faults`] | lists the rows that an import has rejected |
 //!
-//! Each is a row of the catalog and a piece of work of the leader of the meta group, as backups are. The row says where the next
-//! leader goes on.
+//! Like a backup, each transfer has a catalog row and runs as a task on the leader of the meta group. The row records where the next leader
+//! resumes.
 
 mod describe;
 pub(in crate::cluster::backups) mod due;
@@ -40,7 +40,7 @@ use crate::cluster::catalog::rows::{
 };
 use crate::cluster::core::change::Change;
 
-/// How often the row of a transfer tells how far it is. Each time is a change of the catalog.
+/// How often a transfer records its progress in its row. Each update is a catalog change.
 const NOTE_EVERY: Duration = Duration::from_secs(3);
 
 impl Backups {
@@ -62,7 +62,7 @@ impl Backups {
         .await
     }
 
-    /// Forgets a transfer that has ended long ago.
+    /// Deletes the row of an expired transfer, and its lists of bad rows.
     pub(super) async fn forget_transfer(&self, id: BackupIdRow) -> Result<Done, RetryLater> {
         let store = self.archive.store().map_err(JobError::from)?;
         store.delete_folder(&faults::folder(id)).await.map_err(JobError::from)?;

@@ -31,8 +31,8 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// The first and the last whole second. DynamoDB describes a window by them. A restore to a second has everything that happened in
-    /// it, so the last one is over.
+    /// Returns the first and the last whole second, which is how DynamoDB describes a window. A restore to a second includes all its
+    /// writes, so the last second must be fully archived.
     fn seconds(self) -> (u64, u64) {
         let over = self.through.millis() / 1_000;
         (self.earliest.millis().div_ceil(1_000), over.saturating_sub(1))
@@ -44,7 +44,7 @@ impl Window {
         (self.earliest.millis(), last * 1_000 + 999)
     }
 
-    /// The window for a restore: in whole seconds if the restore is to the last one.
+    /// Converts the window for the API. With `is_for_latest`, the bounds are whole seconds.
     pub(super) fn recovery(self, days: u32, is_for_latest: bool) -> PointInTimeRecovery {
         let (earliest, latest) = match is_for_latest {
             true => {
@@ -56,7 +56,7 @@ impl Window {
         PointInTimeRecovery {
             period_in_days: i64::from(days),
             earliest: Some(seconds(earliest)),
-            // Until some time has passed, there is no latest one.
+            // A new window has no latest restorable time yet.
             latest: (latest >= earliest).then(|| seconds(latest)),
         }
     }
@@ -67,7 +67,7 @@ impl Window {
 struct Known {
     /// The first copy had ended by this timestamp.
     earliest: Hlc,
-    /// The end of the span. `None` while it goes on.
+    /// The end of the window. `None` while it is open.
     ended: Option<Hlc>,
 }
 
@@ -138,7 +138,7 @@ impl Backups {
         ContinuousBackupsResponse { recovery: Some(recovery) }
     }
 
-    /// The same after recovery was switched on. Waits a moment for the first copy.
+    /// Like `continuous_backups`, right after recovery was enabled. Waits briefly for the first copy.
     ///
     /// # Errors
     /// The catalog of this node does not catch up.
@@ -178,7 +178,7 @@ impl Backups {
         })
     }
 
-    /// Until when all changes of a table are archived, once that is `wanted` or some time has passed.
+    /// Returns the timestamp through which the table is archived. Waits a limited time for it to reach `wanted`.
     async fn archived(&self, table: &Table, wanted: Hlc) -> Result<Hlc, ApiError> {
         let deadline = Instant::now() + ASK_WITHIN;
         let archived = self.archive.table_archived_through(table, wanted, deadline).await;
@@ -188,9 +188,9 @@ impl Backups {
         })
     }
 
-    /// The window of a table that has `wanted`, a time in seconds since 1970; without it, the present one. `None` if recovery is off.
+    /// Returns the window that contains `wanted` (seconds since 1970), or else the newest window. `None` if recovery is off.
     ///
-    /// The archive may be some seconds old. But if somebody wants a younger time, it hurries.
+    /// The archive may lag by some seconds. A request for a more recent time makes the groups archive their changes early.
     pub(super) async fn window_at(
         &self,
         table: &Table,
@@ -203,10 +203,10 @@ impl Backups {
             return Err(BackupsUnavailable::of_fault(fault).to_error());
         }
         let known = self.windows_of(&state, table, days, since);
-        // The present second is over in a moment. Later ones are not waited for.
+        // Wait at most for the current second to end.
         let now = second_at(seconds(self.cluster.now_millis()));
         let cut = wanted.map_or(now, |wanted| second_at(wanted).min(now));
-        // Times before a gap are as good, although the description only shows those after it.
+        // Times before a gap are restorable too, although DescribeContinuousBackups shows only the newest window.
         let older = known
             .iter()
             .find(|known| known.ended.is_some_and(|ended| known.earliest <= cut && cut < ended));
@@ -215,10 +215,10 @@ impl Backups {
             Some(known) => {
                 let through = match self.archived(table, cut.next()).await {
                     Ok(through) => through,
-                    // A leader may have changed during the wait. Its successor tells at once what is published.
+                    // A leader may have changed during the wait. The new leader reports the published progress at once.
                     Err(_) => self.archived(table, Hlc(1)).await?,
                 };
-                // An idle table offers a time that its groups have not published yet.
+                // An idle table's window may include a time that its groups have not published yet.
                 if wanted.is_some()
                     && through <= cut
                     && self.archived(table, Hlc::ZERO).await? > cut
@@ -240,13 +240,13 @@ impl Backups {
     }
 }
 
-/// The last timestamp of the second that a time lies in. A restore to that time has everything that was written in that second.
+/// Returns the last timestamp of the second that contains a time. A restore to that time includes all writes of that second.
 pub(super) fn second_at(seconds: f64) -> Hlc {
     let millis = cut_at(seconds).millis() / 1_000 * 1_000 + 999;
     last_of(millis.min((1 << 48) - 1))
 }
 
-/// The last timestamp that belongs to a time in seconds since 1970.
+/// Converts seconds since 1970 to the last timestamp of the nearest millisecond.
 pub(super) fn cut_at(seconds: f64) -> Hlc {
     #[expect(
         clippy::cast_possible_truncation,
@@ -297,7 +297,7 @@ mod tests {
         check(&[span(t, &[t + 1, t + 50_000], None)], 0, &[(now - 99, now - 1)]);
         // Recovery was switched off and on again.
         check(&[span(t, &[t + 1, t + 50_000], None)], t + 2, &[(now - 49, now - 1)]);
-        // A window reaches back for so many days.
+        // A window reaches back at most `DAYS` days.
         check(&[span(1, &[2], None)], 0, &[(now - u64::from(DAYS) * 86_400 + 1, now - 1)]);
     }
 

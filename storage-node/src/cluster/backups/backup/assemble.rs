@@ -19,14 +19,14 @@ use crate::cluster::catalog::rows::SubjectRow;
 use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::types::Hlc;
 
-/// Files that are copied within the store side by side.
+/// How many files are copied concurrently within the store.
 const FILES_AT_ONCE: usize = 8;
 
 /// The folder of a backup that is being made.
 pub(super) struct Folder<'a> {
     pub(super) store: &'a BackupStore,
     pub(super) path: String,
-    /// The table, archived in the span that began at this time.
+    /// The table, which is archived in the span that began at `span_millis`.
     pub(super) table: &'a Table,
     pub(super) span_millis: u64,
 }
@@ -36,7 +36,7 @@ impl Folder<'_> {
         names::span(&table_uuid(self.table.row.table_id), self.span_millis)
     }
 
-    /// Takes over the newest copy that the table's archive has. `None` if there is none.
+    /// Reuses the newest copy in the table's archive. Returns `None` if there is none, or if it is broken.
     pub(super) async fn take_copy(&self, backups: &Backups) -> Result<Option<TableCopy>, Failure> {
         let state = backups.cluster.catalog.current();
         let archive = state.archives.get(&self.table.row.table_id);
@@ -58,7 +58,7 @@ impl Folder<'_> {
         Ok(Some(TableCopy { partitions, items, bytes }))
     }
 
-    /// Copies files from another folder into one of the backup. Their paths are relative to both.
+    /// Copies files from the folder `from` into the backup's subfolder `to`. Each keeps its relative path.
     async fn take_files(
         &self,
         files: impl Iterator<Item = &FileEntry>,
@@ -101,7 +101,7 @@ impl Folder<'_> {
                 Err(refusal) => retry_budget.wait(refusal).await?,
             }
         }
-        // Leaders that were told of the next span say nothing of the gap that has ended this one.
+        // Leaders that know of the next span no longer report the gap that ended this one.
         let state = backups.cluster.catalog.current();
         let archive = state.archives.get(&self.table.row.table_id);
         let open = archive.and_then(|row| row.open_span()).map(|span| span.began_millis);
@@ -111,7 +111,7 @@ impl Folder<'_> {
         let ids = Vec::from_iter(self.table.groups_for_store());
         let groups = retry(|| async {
             let groups = groups(self.store, &ids).await?;
-            // Only these files show that no file of changes is missing.
+            // Only the group manifests can prove that no change file is missing.
             match groups.iter().all(|group| group.closed >= cut) {
                 true => Ok(groups),
                 false => Err(backups.publish_again(&ids).await),
@@ -150,7 +150,7 @@ impl Folder<'_> {
     }
 }
 
-/// The manifest of a backup, if somebody has written it: all files were there by then.
+/// Returns the backup's manifest if it exists. It is written only after all the files that it names.
 pub(super) async fn find_manifest(
     store: &BackupStore,
     folder: &str,
@@ -162,8 +162,8 @@ pub(super) async fn find_manifest(
     }
 }
 
-/// Writes the manifest unless there is one, checks that the store has all that it names, and removes the rest. Returns the manifest that
-/// counts.
+/// Writes the manifest unless one exists, and returns the stored one. Checks that the store has every file that it names, and deletes all
+/// other files in the folder.
 pub(super) async fn finish(
     backups: &Backups,
     history: u32,
@@ -191,7 +191,7 @@ pub(super) async fn finish(
     Ok(written)
 }
 
-/// Returns the manifest that the store has then, and all files in the folder with their sizes.
+/// Writes the manifest unless one exists. Returns the stored manifest, and the size of every file in the folder.
 async fn write_once(
     store: &BackupStore,
     folder: &str,

@@ -1,11 +1,11 @@
 //! Copies a table as it was at the start of the backup, so that changes are recorded only briefly.
 //!
-//! Each change that is recorded costs its write as much as the item itself, and a large table is copied for hours.
+//! Recording a change costs a write as much again as the item itself, and copying a large table takes hours.
 //!
 //! 1. The leader of each partition holds the items as they are ([`Engine::hold`](crate::engine::Engine::hold)), and begins to copy them.
 //! 2. The latest hold sets the backup's timestamp. The changes up to it go into the backup's folder, and `held.json` notes them.
-//! 3. The backup's row says that no more changes are needed. So the table's archive ends, unless somebody else needs it.
-//! 4. The items are copied to their end.
+//! 3. The backup's row records that it needs no more changes. The table's archive ends, unless recovery or another backup needs it.
+//! 4. The leaders finish copying the items.
 //!
 //! A hold is lost when the leader changes or the disk fills. That invalidates the copies of all partitions, because the changes
 //! between the old holds and a new one were not recorded.
@@ -27,10 +27,10 @@ use crate::cluster::message::archive::CopyPeriod;
 use crate::replication::PartitionId;
 use crate::types::Hlc;
 
-/// Where a [`Note`] lies in the folder of a backup.
+/// The file name of the [`Note`] in a backup's folder.
 const NOTE: &str = "held.json";
 
-/// What the next leader has to know of a backup until it is complete.
+/// The state from which the next leader resumes an unfinished backup.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Note {
@@ -45,7 +45,8 @@ impl Manifest for Note {
 }
 
 impl Backups {
-    /// Copies the table, or goes on with that. Returns the moment of the backup, too. `None` if the backup has to go the other way.
+    /// Starts or resumes a held copy of the table. Also returns the backup's timestamp. Returns `None` if the backup must fall back to a
+    /// live copy.
     pub(super) async fn copy_held(
         &self,
         row: &BackupRow,
@@ -75,7 +76,8 @@ impl Backups {
             let (from, began, ended) = (files.from, files.began.0, files.ended.0);
             (PartitionId(files.partition), CopyPeriod { from, began, ended })
         }));
-        // What was held in an earlier span is of no use, because that may have lost changes. Live copies have other jobs.
+        // The job id includes the span: a hold from an earlier span is useless, because that span may have lost changes. The negation keeps
+        // the id distinct from that of a live copy.
         let job = !job_of(row.id, span_millis);
         let copying = async {
             let items = names::within(path, "items");
@@ -109,7 +111,8 @@ impl Backups {
         Ok(Some((copy, cut)))
     }
 
-    /// Waits until all partitions are held, and takes the changes up to there. Then no more are recorded. `None` if some are lost.
+    /// Waits until all partitions are held, adds the changes up to the latest hold, and stops the recording. Returns `None` if the archive
+    /// has lost changes.
     async fn record_until_held(
         &self,
         row: &BackupRow,
@@ -142,7 +145,7 @@ impl Backups {
     }
 }
 
-/// The note of an earlier leader. `None` if that one completes the backup just now, and has removed it.
+/// Reads an earlier leader's note. Returns `None` if that leader is completing the backup and has already removed the note.
 async fn find_note(store: &BackupStore, folder: &str) -> Result<Option<Note>, JobError> {
     match load(store, &names::within(folder, NOTE)).await {
         Ok(note) => Ok(Some(note)),

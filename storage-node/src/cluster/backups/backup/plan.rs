@@ -27,10 +27,10 @@ pub(super) const BACKUPS_MAX: usize = 25_000;
 const SYSTEM_BACKUP_MILLIS: u64 = 35 * 24 * 60 * 60 * 1_000;
 
 impl Planner<'_> {
-    /// Refuses what needs the object store.
+    /// Checks that the cluster can serve a request that needs the backup store.
     ///
     /// # Errors
-    /// The formats are too old, or the cluster has no store that all nodes see.
+    /// The format level is too low, or the cluster has no store that all nodes see.
     pub(in crate::cluster::backups) fn check_backups(
         self,
         what: &str,
@@ -63,7 +63,7 @@ impl Planner<'_> {
                 format!("Subscriber limit exceeded: There is a limit of {BACKUPS_MAX} backups"),
             ));
         }
-        // The planner's random number is as good for a backup as for a table.
+        // Reuse the planner's random table id as the source of randomness.
         let random = u32::try_from(self.table_id >> 96).unwrap_or(1).max(1);
         let mut id = BackupIdRow { millis: self.now_millis, random };
         while state.backups.contains_key(&id) {
@@ -74,14 +74,14 @@ impl Planner<'_> {
         Ok(Change::of_rows(vec![(backup_key(row.id), Some(row.encode()))], answer))
     }
 
-    /// The last backup of a table that is being deleted, if it can be restored to past seconds.
+    /// Plans the last backup of a table that is being deleted, if the table has point-in-time recovery.
     pub(in crate::cluster) fn last_backup(
         self,
         table: &Table,
         state: &CatalogState,
     ) -> Option<BackupRow> {
         state.recovery_of(table)?;
-        // The store may be away now. The table's data then waits for it.
+        // The store may be unavailable now. The table's data then stays until the store is back.
         let archive = state.archives.get(&table.row.table_id);
         if archive.is_none_or(|archive| archive.spans.is_empty()) {
             self.check_backups("backups", state).ok()?;
@@ -120,7 +120,7 @@ impl Planner<'_> {
             copy: BackupCopyRow::Missing,
             recording: match made_by {
                 BackupMakerRow::User => RecordingRow::Briefly,
-                // It takes a copy from the archive, and the changes since then.
+                // A last backup reuses a copy from the archive, plus the changes since that copy.
                 BackupMakerRow::System => RecordingRow::Throughout,
             },
         }

@@ -1,4 +1,4 @@
-//! Measures how far the changes of tables have outgrown their newest copies. Tables that nobody has written cost no request.
+//! Measures the size of each table's changes since its newest copy. A table without new writes costs no request to the store.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -34,7 +34,7 @@ impl Default for Growth {
 }
 
 impl Backups {
-    /// Measures if that is due. Returns when it is due next.
+    /// Runs the measurement if it is due. Returns when the next one is due.
     pub(super) async fn measure_growth(&self, growth: &mut Growth) -> Instant {
         if Instant::now() >= growth.next_at {
             if let Err(obstacle) = self.measure_written_tables(growth).await {

@@ -1,4 +1,4 @@
-//! Checks a span of a table's archive: it chooses files as a restore to the last moment of each copy would.
+//! Checks a span of a table's archive. For each copy, it selects files as a restore to the last timestamp served by that copy would.
 
 use tokio::time::Instant;
 
@@ -50,7 +50,7 @@ impl Backups {
                 let broken_copies = span.copies.iter().map(|copy| copy.began_millis).collect();
                 return Ok(Some(DefectRow { reason, broken_copies, ..DefectRow::default() }));
             }
-            // The catalog has all that the file of an open span says.
+            // The `table.json` of an open span can be rebuilt from the catalog.
             (_, Some(_)) => {
                 self.change_archive(table_id, |row| {
                     row.open_span_mut().into_iter().for_each(|open| open.told = 0)
@@ -84,7 +84,8 @@ pub(in crate::cluster::backups) struct SpanFiles<'a> {
 }
 
 impl SpanFiles<'_> {
-    /// `through` is the last timestamp that the files reach. Also returns the bytes of the changes after the newest copy.
+    /// Returns the span's defect, if any, and the size of the changes after its newest copy. `through` is the last timestamp that the files
+    /// cover.
     async fn check(
         &self,
         span: &SpanRow,

@@ -6,7 +6,7 @@ use crate::cluster::catalog::rows::{BackupCopyRow, BackupStateRow};
 /// Pause after a failed attempt.
 const AGAIN_MILLIS: u64 = 10 * 60 * 1_000;
 
-/// Whether to copy a complete backup now. `second` is the mark of the second store, while that can be used.
+/// Whether to copy a complete backup now. `second` is the mark of the second store, or `None` while that store is unusable.
 pub(super) fn is_due(copy: &BackupCopyRow, second: Option<u64>, now_millis: u64) -> bool {
     second.is_some_and(|present| match copy {
         BackupCopyRow::Missing => true,
@@ -17,7 +17,7 @@ pub(super) fn is_due(copy: &BackupCopyRow, second: Option<u64>, now_millis: u64)
     })
 }
 
-/// When the oldest backup was requested that is complete and not in the second store, in milliseconds since 1970.
+/// Returns the request time of the oldest complete backup that the second store lacks, in milliseconds since 1970.
 pub(in crate::cluster::backups) fn uncopied_since(
     state: &CatalogState,
     second: Option<u64>,

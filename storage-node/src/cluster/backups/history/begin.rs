@@ -59,7 +59,7 @@ impl Backups {
         self.begin_history(&row, cause).await
     }
 
-    /// Ends all open spans, and names the next folder. The driver then starts all work again, this task included.
+    /// Ends all open spans, and chooses the new history's folder. The driver then restarts all work, including this task.
     pub(super) async fn begin_history(
         &self,
         row: &Arc<StoreRow>,

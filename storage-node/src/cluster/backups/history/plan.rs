@@ -1,4 +1,4 @@
-//! Changes of the row of the backup store. Pure.
+//! Plans changes to the backup store's catalog row. Pure.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ pub(super) fn write(row: &StoreRow) -> (Bytes, Option<Bytes>) {
     (Bytes::from_static(STORE_KEY), Some(row.encode()))
 }
 
-/// The row for the folder that is named after the id with which the cluster was founded.
+/// Plans the initial row. Its folder is named after the cluster's founding id.
 pub(super) fn first_row(state: &CatalogState) -> Change {
     let (None, Some(cluster)) = (&state.store, &state.cluster) else { return Change::default() };
     let row = StoreRow {
@@ -53,7 +53,7 @@ pub(super) fn found(row: &StoreRow, location: String, has_pending: bool, reach: 
 pub(super) struct NewHistory {
     pub(super) cluster_id: u128,
     pub(super) suffix: String,
-    /// The folder has files of earlier histories. Format level 2 has no other one.
+    /// Whether the folder also holds files of earlier histories. Format level 2 supports only one folder.
     pub(super) shares_folder: bool,
     pub(super) cause: HistoryCauseRow,
     pub(super) now_millis: u64,

@@ -19,7 +19,8 @@ use crate::formats::{FormatLevel, needs_level};
 use crate::replication::GroupId;
 
 impl Backups {
-    /// Begins a check of all backups and recovery windows. Returns a time that the status reaches when the check is complete.
+    /// Starts a check of all backups and recovery windows. Returns a time: the check is complete once `checked_at_millis` in the status
+    /// reaches it.
     ///
     /// # Errors
     /// The cluster has no backups, or no leader.
@@ -28,7 +29,7 @@ impl Backups {
         reads_contents: bool,
         deadline: Instant,
     ) -> Result<u64, ApiError> {
-        // A check that has ended must not pass for this one, whatever the clocks of two nodes say.
+        // An earlier check must not be mistaken for this one, even with clock skew between nodes.
         let checked = self.backup_store_status().await.and_then(|status| status.checked_at_millis);
         let at_millis = self.cluster.now_millis().max(checked.unwrap_or(0) + 1);
         self.ask_as_administrator(StoreRequest::Check { reads_contents, at_millis }, deadline)
@@ -39,7 +40,7 @@ impl Backups {
     /// Stops waiting for a store that lacks the cluster's files.
     ///
     /// # Errors
-    /// Also if the store has them.
+    /// Among other cases, if no files are missing.
     pub async fn begin_backup_history(&self, deadline: Instant) -> Result<(), ApiError> {
         self.cluster.barrier(deadline).await?;
         let after = self.cluster.catalog.current().history_number();
@@ -48,10 +49,10 @@ impl Backups {
         self.ask_as_administrator(StoreRequest::BeginHistory { after }, deadline).await
     }
 
-    /// Gives up the backups that keep the data of deleted tables with this name. The data is then removed.
+    /// Abandons the pending last backups of deleted tables with this name. The tables' data is then removed.
     ///
     /// # Errors
-    /// Also if there is no such table.
+    /// Among other cases, if no such table waits for its last backup.
     pub async fn abandon_last_backup(
         &self,
         table: &str,
@@ -85,7 +86,7 @@ impl Backups {
         self.serve_store_request(&message.request, deadline_in(message.deadline_millis)).await
     }
 
-    /// Serves a request as the leader of the meta group. Each may be repeated.
+    /// Serves a request as the leader of the meta group. Every request is safe to retry.
     pub(in crate::cluster) async fn serve_store_request(
         &self,
         request: &StoreRequest,

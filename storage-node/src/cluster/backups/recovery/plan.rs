@@ -18,7 +18,7 @@ use crate::cluster::tables::unsupported::UnsupportedSettings;
 use crate::formats::FormatLevel;
 
 impl Planner<'_> {
-    /// Switches recovery on or off. The answer is empty: whoever asks for the change describes what came of it.
+    /// Switches recovery on or off. The response body is empty, because the caller describes the resulting state itself.
     pub(in crate::cluster) fn continuous_backups(
         self,
         body: &[u8],
@@ -29,7 +29,7 @@ impl Planner<'_> {
         let table = state.tables.get(name).filter(|table| table.is_active());
         let table = table.ok_or_else(|| backup_table_not_found(name))?;
         let has_archives = state.formats.level >= FormatLevel::BACKUPS;
-        // `dev` has always stored the setting. What stands behind it begins when somebody raises the formats.
+        // `dev` has always stored the setting. It takes effect once the format level is raised.
         if request.enabled
             && (has_archives || self.unsupported_settings == UnsupportedSettings::Refuse)
         {

@@ -25,19 +25,18 @@ use crate::formats::message::decode;
 /// Tables that are restored at the same time (docs/internals/dynamodb.md, "Backups and restores").
 const RESTORES_MAX: usize = 50;
 
-/// What the leader of the meta group needs to know of a restore: the body of `ControlOperation::RestoreTable`. Nodes send it since
-/// format level 2.
+/// A restore request to the leader of the meta group: the body of `ControlOperation::RestoreTable`. Nodes send it since format level 2.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(in crate::cluster) struct RestoreOrder {
-    /// The request that would make the new table: JSON.
+    /// The CreateTable request for the new table, as JSON.
     pub(in crate::cluster) create_table: String,
     pub(in crate::cluster) restore: RestoreRow,
-    /// Whether a whole cluster is being restored. Then there may be more tables at a time, which wait for each other.
+    /// Whether this is part of a cluster restore, which may exceed `RESTORES_MAX`. Its tables then queue.
     pub(in crate::cluster) is_one_of_all: bool,
 }
 
 impl Planner<'_> {
-    /// Makes a table that exists from now on, and is active when its job has filled it.
+    /// Plans a new table and its restore job. The table exists at once, and becomes active when the job has loaded it.
     pub(in crate::cluster) fn restore(
         self,
         body: &[u8],
@@ -49,7 +48,7 @@ impl Planner<'_> {
             decode(body).map_err(|problem| {
                 ApiError::internal(format!("a restore cannot be read: {problem}"))
             })?;
-        // A restore writes nothing into the first store, so one from elsewhere goes on while that store is down.
+        // A restore writes nothing to the first store. So a restore from another location may proceed while that store is down.
         let is_set_up = self.backups.err().is_none_or(|why| why.outlook != Outlook::Lasting);
         let has_fault = state.store_fault().is_some();
         if !(may_read_elsewhere(state, &restore) && (is_set_up || has_fault))
@@ -107,7 +106,7 @@ fn may_read_elsewhere(state: &CatalogState, restore: &RestoreRow) -> bool {
     }
 }
 
-/// The source may have gone since somebody has looked.
+/// Checks that the source still exists. It may have been removed since the request was validated.
 fn check_source(state: &CatalogState, restore: &RestoreRow) -> Result<(), ApiError> {
     let is_there = match &restore.source {
         SourceRow::Backup(id) => {
@@ -155,7 +154,7 @@ impl CatalogState {
         restores.any(|restore| restore.source == SourceRow::Backup(backup))
     }
 
-    /// Why a table is not there although somebody has restored it, if its restore has failed lately.
+    /// Returns the reason of the latest failed restore to this table name, while the catalog still has the job.
     pub fn failed_restore(&self, table_name: &str) -> Option<&str> {
         let failed = self.jobs.values().filter_map(|job| match &job.state {
             JobStateRow::Failed { reason, since_millis }
@@ -169,8 +168,8 @@ impl CatalogState {
     }
 }
 
-/// The change when a job has filled its table. The table becomes active, and gets the settings that had to wait. `version` is that of the
-/// catalog after the change.
+/// Plans the change that completes a restore. The table becomes active, and gets its deferred settings. `version` is the catalog version
+/// after the change.
 pub(in crate::cluster) fn finished_restore(
     state: &CatalogState,
     job: u128,
@@ -187,7 +186,7 @@ pub(in crate::cluster) fn finished_restore(
     });
     row.settings.point_in_time_recovery = recovery_days.map(|days| (days, now_millis));
     if take_stream(&mut row, stream.map(Into::into), now_millis) {
-        // The partitions are told before the table becomes active.
+        // The partitions must learn of the stream before the table becomes active.
         (row.readers_version, row.readers_settled) = (version, false);
     }
     row.is_loaded_by(job);
@@ -201,7 +200,7 @@ pub(in crate::cluster) fn finished_restore(
     Change::of_rows(writes, Vec::new())
 }
 
-/// The change when a job could not fill its table. The table goes, and the job's row keeps the reason.
+/// Plans the change that fails a restore. The table is deleted, and the job's row keeps the reason.
 pub(in crate::cluster) fn failed_restore(
     state: &CatalogState,
     job: u128,

@@ -1,4 +1,4 @@
-//! Narrows the archive of a lost cluster to the times whose files the store lists. No catalog is left that knows its defects.
+//! Narrows a lost cluster's archive to the periods whose files exist. The catalog that recorded its defects is lost too.
 
 use crate::backup_files::BackupStore;
 use crate::backup_files::check::Depth;
@@ -32,7 +32,7 @@ pub(super) async fn restorable_parts(
         let restorable = last_restorable(&files, &lineage, &copy.folder, (first, last)).await?;
         part.copies.extend(restorable.map(|_| copy.clone()));
         part.through = restorable.unwrap_or_else(|| Hlc(first.0.saturating_sub(1)));
-        // An ended span does not hold the other tables back to its last moment.
+        // Mark the part as ended, so that it does not limit the common restore time of the other tables.
         part.manifest.ended_millis = Some(part.through.millis());
         parts.push(std::mem::replace(&mut part, span.clone()));
     }
@@ -41,7 +41,8 @@ pub(super) async fn restorable_parts(
     Ok((parts, defect))
 }
 
-/// Bisects for the end of the last second from `first` on that the copy and its changes restore. They do not restore `broken`.
+/// Binary-searches for the last second from `first` on that the copy and its changes can restore, and returns its last timestamp. `broken`
+/// is known to be unrestorable.
 async fn last_restorable(
     files: &SpanFiles<'_>,
     lineage: &Lineage,

@@ -1,4 +1,4 @@
-//! The second object store, into which backups are copied, as this node knows it.
+//! This node's view of the second store, to which backups are copied.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::backup_files::{BackupStore, StoreError};
 /// The node's settings for the second store.
 #[derive(Debug, Clone, Default)]
 pub struct SecondStoreOptions {
-    /// `None`: nobody has named one.
+    /// `None` if no second store is configured.
     pub store: Option<Result<BackupStore, StoreError>>,
     /// How long a copy stays after its backup was deleted.
     pub keep_deleted: Duration,
@@ -23,10 +23,10 @@ pub(in crate::cluster) struct SecondStore {
     pub(in crate::cluster) listed: tokio::sync::Mutex<Option<(Option<u64>, u64)>>,
 }
 
-/// What the last look or the last write has shown.
+/// The result of the last check or write.
 #[derive(Debug, Default)]
 struct Seen {
-    /// Tells stores apart: a hash of the token in `cluster.json`.
+    /// Identifies the store: a hash of the token in `cluster.json`.
     mark: Option<u64>,
     problem: Option<String>,
 }
@@ -69,7 +69,7 @@ impl SecondStore {
         self.seen.lock().problem.clone()
     }
 
-    /// Notes what a look at the store has shown, or that a write has failed.
+    /// Records the result of a check of the store, or a failed write.
     pub(in crate::cluster) fn note(&self, found: Result<u64, String>) {
         let mut seen = self.seen.lock();
         match found {

@@ -1,7 +1,8 @@
 //! The buckets that users name for files of items.
 //!
-//! They are on the service of the backup store, and the node opens them with its own key. If the store is a folder, a bucket is a
-//! folder in it, beside those of clusters. What clusters keep there is out of reach: their folders are named after UUIDs.
+//! They are on the same service as the backup store, and the node opens them with its own credentials. If the store is a directory, a
+//! bucket is a subdirectory beside those of the clusters. Transfers cannot access the clusters' folders, which are recognized by their UUID
+//! names.
 
 use std::future::ready;
 
@@ -26,7 +27,7 @@ impl TransferFailure {
         Self { code, text: text.into() }
     }
 
-    /// The codes are the service's, as far as they are known.
+    /// Uses DynamoDB's failure codes where they are known.
     fn of_bucket(problem: &StoreError, bucket: &str) -> Self {
         match problem {
             StoreError::Missing { path } => {
@@ -40,7 +41,7 @@ impl TransferFailure {
     }
 }
 
-/// Everything but the buckets of users.
+/// A failure outside the user's bucket is internal.
 impl From<Failure> for TransferFailure {
     fn from(Failure(reason): Failure) -> Self {
         Self::new("InternalFailure", reason)
@@ -71,7 +72,7 @@ impl Backups {
         let own = retry(|| ready(self.archive.store())).await?.clone();
         let own_url = own.to_string();
         let name = name.to_owned();
-        // Making a client reads all authorities that the system trusts.
+        // Creating a client blocks, because it reads the system's CA certificates.
         let opened = self.cluster.tasks.spawn_blocking("open a bucket", move || {
             let store = own.other_bucket(&name, "")?;
             encryption.map_or(Ok(store.clone()), |encryption| store.encrypted(&encryption))
@@ -81,7 +82,7 @@ impl Backups {
         Ok(Bucket { store, own: own_url })
     }
 
-    /// Refuses a place that no transfer may use. Without a store, the leader of the catalog refuses the request.
+    /// Rejects a location that no transfer may use. If there is no store, the leader of the meta group rejects the request instead.
     ///
     /// # Errors
     /// A ValidationException.
@@ -142,7 +143,7 @@ fn url_of(own: &str, bucket: &str) -> String {
     }
 }
 
-/// Whether a cluster keeps its files there. `own` is the folder of this cluster, and others lie beside it.
+/// Whether `url` is inside a cluster's folder. `own` is this cluster's folder, and those of other clusters are its siblings.
 fn is_private(own: &str, url: &str) -> bool {
     let root = own.rsplit_once('/').map_or(own, |(root, _)| root);
     let path = url.strip_prefix(root).and_then(|path| path.strip_prefix('/'));
@@ -184,7 +185,7 @@ impl Bucket {
         .await
     }
 
-    /// All files whose keys begin with `prefix`, in the order of their keys, without those of clusters.
+    /// Lists the files whose keys begin with `prefix`, in key order. Omits files in the clusters' folders.
     pub(super) async fn list(&self, prefix: &str) -> Result<Vec<StoredFile>, TransferFailure> {
         let listed = self.retry(|store| {
             let prefix = prefix.to_owned();
@@ -196,7 +197,7 @@ impl Bucket {
         Ok(files)
     }
 
-    /// Removes what a failed transfer has written. If that fails, it stays.
+    /// Deletes the files of a failed transfer, on a best-effort basis.
     pub(super) async fn clear(&self, folder: &str, files: &[String]) {
         let cleared = match self.store.delete(files).await {
             Ok(()) => self.store.delete_folder(folder).await,

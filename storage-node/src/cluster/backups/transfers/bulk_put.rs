@@ -1,10 +1,10 @@
 //! Putting the items of files into a table that exists.
 //!
-//! They are written as PutItem writes them, with their conditions and their capacity, so clients, indexes and streams see them like all
-//! others. A record that cannot be put is reported in the bucket that the request names.
+//! Items take PutItem's write path, including conditions and capacity. So clients, indexes and streams see ordinary writes. A record that
+//! cannot be put is reported in the bucket that the request names.
 //!
-//! Records are put in steps. After a step, the row says up to which record everything is done, and the next leader goes on from there.
-//! It may repeat the last few seconds.
+//! Records are put in steps. Between steps, the leader periodically writes a checkpoint to the transfer's row. The next leader resumes
+//! there, and may repeat the last few seconds of writes.
 
 mod put;
 mod rate;
@@ -42,19 +42,19 @@ struct BulkPut {
     table_name: String,
     table_id: TableId,
     rate: Rate,
-    /// Where reports go, and their bucket. `None` if nobody wants any.
+    /// The output bucket and the report. `None` if the request names no output bucket.
     output: Option<(Bucket, Report)>,
     done: TransferProgressRow,
     /// Bytes of all files, once they were listed.
     input_bytes: Option<u64>,
     written: WrittenBytesRow,
-    /// Why the first file was none of which anything could be read.
+    /// The error of the first file from which no record could be read.
     unsuitable: Option<TransferFailure>,
     noted_at: Instant,
 }
 
 impl Backups {
-    /// Does the work of a bulk put, or goes on with it.
+    /// Runs or resumes a bulk put.
     pub(in crate::cluster::backups) async fn run_bulk_put(
         &self,
         id: BackupIdRow,
@@ -182,7 +182,7 @@ impl Backups {
                         let text = format!("{}: {reason}", file.path);
                         work.unsuitable = Some(TransferFailure::new("ValidationException", text));
                     }
-                    // What follows is lost, however many records that are.
+                    // The unreadable rest of the file counts as one failed record.
                     work.done.counts.items += 1;
                     work.done.counts.failed += 1;
                     if let Some((_, report)) = &mut work.output {
@@ -244,7 +244,7 @@ impl Backups {
         row.is_none_or(|row| row.state != TransferStateRow::Running)
     }
 
-    /// The table, by the newest catalog. Another one with the same name does not count.
+    /// Looks up the target table in the current catalog. A recreated table with the same name does not match.
     fn filled_table(&self, work: &BulkPut) -> Result<Arc<Table>, TransferFailure> {
         let table = self.cluster.catalog.table(&work.table_name);
         let table = table.filter(|table| table.row.table_id == work.table_id && table.is_active());
@@ -254,5 +254,5 @@ impl Backups {
     }
 }
 
-/// `FailureCode` of a bulk put that somebody has cancelled.
+/// The `FailureCode` of a cancelled bulk put.
 const CANCELLED: &str = "RequestCancelled";

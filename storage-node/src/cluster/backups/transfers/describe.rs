@@ -66,7 +66,7 @@ impl TransferRow {
         }
     }
 
-    /// `ExportDescription`.
+    /// Describes the row as an export.
     ///
     /// # Errors
     /// This release does not understand the request.
@@ -106,19 +106,19 @@ impl TransferRow {
         Ok(description)
     }
 
-    /// Where the files of an export lie.
+    /// Returns the object keys of an export's files.
     pub(in crate::cluster) fn export_keys(
         &self,
         request: &ExportTableToPointInTimeRequest,
     ) -> ExportKeys {
         let is_incremental = matches!(self.work, TransferWorkRow::Export { from: Some(_), .. });
         let kind = if is_incremental { ExportType::Incremental } else { ExportType::Full };
-        // A store has no folder without a name.
+        // Trim slashes, because the store allows no empty path segment.
         let prefix = request.s3_prefix.as_deref().map(|prefix| prefix.trim_matches('/'));
         ExportKeys::new(prefix, &JobId::from(self.id).to_string(), kind)
     }
 
-    /// `ImportTableDescription`.
+    /// Describes the row as an import.
     ///
     /// # Errors
     /// This release does not understand the request.
@@ -149,7 +149,7 @@ impl TransferRow {
         Ok(description)
     }
 
-    /// `BulkOperationDescription`.
+    /// Describes the row as a bulk put.
     ///
     /// # Errors
     /// This release does not understand the request.

@@ -1,4 +1,4 @@
-//! What there is to do for exports, imports and bulk puts, by the catalog. Pure.
+//! Derives the pending work for exports, imports and bulk puts from the catalog. Pure.
 
 use super::export::Period;
 use crate::cluster::backups::due::Work;
@@ -18,7 +18,7 @@ pub(in crate::cluster::backups) const TRANSFERS: [(TransferKind, Work); 3] = [
 
 /// How long a transfer is listed after its end, as in DynamoDB.
 const LISTED_MILLIS: u64 = 90 * 24 * 60 * 60 * 1_000;
-/// Every node holds all their rows in memory. Beyond this the oldest are forgotten earlier.
+/// Above this many transfers, the oldest finished ones expire early, because every node holds all rows in memory.
 const LISTED_MAX: usize = 10_000;
 
 pub(in crate::cluster::backups) fn due_transfers(
@@ -40,7 +40,7 @@ pub(in crate::cluster::backups) fn due_transfers(
 }
 
 impl CatalogState {
-    /// The moments at which running exports read the archive of a table.
+    /// Returns the earliest timestamp that each running export reads from the table's archive.
     pub(in crate::cluster::backups) fn exported_moments(
         &self,
         table_id: TableId,

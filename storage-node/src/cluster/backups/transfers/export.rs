@@ -1,13 +1,13 @@
-//! Writing a table at a moment, or its changes within a period, as files into a bucket.
+//! Exports a table as of a timestamp, or its changes within a period, to files in a bucket.
 //!
 //! 1. `_started` shows that the bucket can be written.
-//! 2. The files of the table's archive are found, as for a restore. An export that was requested before the table's first copy waits
-//!    for it, and is then of the moment at which that was complete.
+//! 2. The task finds the files of the table's archive, as a restore does. An export requested before the table's first copy waits for that
+//!    copy, and uses the copy's end as its export time.
 //! 3. Each partition is merged on a thread of its own, and the rows go into data files.
 //! 4. The manifests name the files. The summary comes last.
 //!
-//! The names of data files follow from the export and their place in it. So the next leader writes the same files once more, and
-//! nothing is left over. If the export fails, all its files go.
+//! A data file's name depends only on the export and the file's position in it. So the next leader overwrites the same files, and leaves no
+//! orphans. A failed export deletes all its files.
 
 mod rows;
 
@@ -47,26 +47,26 @@ use crate::cluster::tables::describe::seconds;
 use crate::replication::PartitionId;
 use crate::types::Hlc;
 
-/// Partitions that are merged side by side, for each export.
+/// How many partitions of an export are merged concurrently.
 const PARTITIONS_AT_ONCE: usize = 2;
 /// Data files that wait for the store, for each partition.
 const FILES_AHEAD: usize = 1;
 /// How long an export waits for the first copy of its table. Copies of large tables take hours.
 const FIRST_COPY_WITHIN: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The moments between which an export lies.
+/// The range of timestamps that an export covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::cluster::backups) struct Period {
     /// An incremental export has what was written after this timestamp.
     pub(in crate::cluster::backups) since: Option<Hlc>,
-    /// Nothing is younger.
+    /// The export includes no write after this timestamp.
     pub(in crate::cluster::backups) cut: Hlc,
 }
 
 impl Period {
-    /// `None` for a transfer that is no export.
+    /// Returns `None` if the transfer is not an export.
     pub(in crate::cluster::backups) fn of(row: &TransferRow) -> Option<Self> {
-        // A period has its first moment, and not its last.
+        // An incremental export includes its start time and excludes its end time.
         let before = |time: f64| last_of(cut_at(time).millis().saturating_sub(1));
         match row.work {
             TransferWorkRow::Export { from: None, to } => {
@@ -91,14 +91,14 @@ struct Export<'a> {
 
 /// Why a partition was not exported.
 enum Stop {
-    /// The bucket takes no files.
+    /// An upload to the bucket has failed.
     TransferFailure(TransferFailure),
     /// The files of the table could not be merged.
     JobError(JobError),
 }
 
 impl Backups {
-    /// Does the work of an export, or restarts it.
+    /// Runs or restarts an export.
     pub(in crate::cluster::backups) async fn run_export(
         &self,
         id: BackupIdRow,
@@ -167,7 +167,7 @@ impl Backups {
             files.extend(written);
         }
         if files.is_empty() {
-            // Readers expect a file also of an empty table.
+            // Readers expect a data file even for an empty table.
             let empty = DataFileWriter::new(Vec::new(), export.format).finish();
             let (body, file) = empty.map_err(|error| Failure(error.to_string()))?;
             files.push(export.put_data(PartitionId(0), 0, Exported { body, file }).await?);
@@ -176,7 +176,7 @@ impl Backups {
         Ok(counts)
     }
 
-    /// Merges a partition into data files. Returns what it has, and their lines in the manifest.
+    /// Merges a partition into data files. Returns its counts, and the files' manifest entries.
     async fn export_partition(
         &self,
         export: &Export<'_>,
@@ -240,13 +240,13 @@ impl Backups {
             }
             Ok::<_, Stop>(lines)
         };
-        // If the store takes no file, the merge only notices that nobody listens.
+        // The upload comes first: if it fails, the merge can only report a closed channel.
         let (lines, counts) = tokio::try_join!(putting, merging)?;
         Ok((counts, lines))
     }
 
-    /// The moment of an export. If the table could not be restored to the moment of the request, it is the first one behind it to which
-    /// that is possible, and the row tells so.
+    /// Determines the export's period. If the time of a full export is not restorable, uses the first later time that is, and records that
+    /// in the row.
     async fn settled_period(
         &self,
         row: &TransferRow,
@@ -293,12 +293,12 @@ impl Backups {
                     "the table has no copy for recovery",
                 ));
             }
-            // The store may be away, and then nothing changes for a while.
+            // While the store is unavailable, the catalog may not change for a long time.
             let _changed = timeout(REQUEST_TIMEOUT, versions.changed()).await.is_ok();
         }
     }
 
-    /// The files that have the table in a period, once all its changes are in the store.
+    /// Waits until the period's changes are archived, and returns the files that cover it.
     async fn exported_source(
         &self,
         row: &TransferRow,
@@ -395,7 +395,7 @@ impl Export<'_> {
         ] {
             let Manifest { body, md5 } = manifest;
             let name = key.strip_suffix("json").unwrap_or(&key);
-            // The service writes the first, and its documentation speaks of the second.
+            // DynamoDB writes `.md5`, but its documentation says `.checksum`.
             for ending in ["md5", "checksum"] {
                 self.bucket.put(&format!("{name}{ending}"), Bytes::from(md5.clone())).await?;
             }
@@ -411,7 +411,7 @@ impl Export<'_> {
         let own = folder(self.keys.started());
         let sample = self.keys.data_file(data_name(&self.id, None), self.format);
         let mut shared = Vec::new();
-        // Incremental exports have one folder for all their data. The beginning of a name is that of the export.
+        // Incremental exports share one data folder. The prefix of a file name identifies its export.
         if !sample.starts_with(&own) {
             let begins = sample.rsplit_once('/').map_or(0, |(path, _)| path.len() + 1 + OF_EXPORT);
             let begins = sample.get(..begins).unwrap_or(&sample).to_owned();
@@ -424,7 +424,7 @@ impl Export<'_> {
     }
 }
 
-/// The end of the first copy in the span of an archive that has `cut`, or that begins behind it.
+/// Returns the end of the first copy in the span that contains `cut`, or else in the next span.
 fn first_copy(archive: &ArchiveRow, cut: Hlc) -> Option<Hlc> {
     let spans = archive.spans.iter().filter(|span| span.removed_millis.is_none());
     let mut spans = spans.filter(|span| span.ended.is_none_or(|ended| Hlc(ended) > cut));
@@ -435,10 +435,10 @@ fn time_of(millis: u64) -> String {
     export_time(i64::try_from(millis).unwrap_or_default())
 }
 
-/// Characters at the beginning of a data file's name that all files of an export share. Each stands for five of the low 64 bits.
+/// The length of the name prefix that all data files of an export share. Each character encodes five of the low 64 bits.
 const OF_EXPORT: usize = 12;
 
-/// The number from which a data file gets its name: in its low half the export, in its high half the place in the export.
+/// Returns the number that a data file's name encodes. The low half hashes the export id, and the high half the file's position.
 fn data_name(export_id: &str, place: Option<(u64, u64)>) -> u128 {
     let place = place.map_or(0, |(partition, number)| {
         xxh3_64(&[partition.to_be_bytes(), number.to_be_bytes()].concat())
@@ -482,7 +482,7 @@ mod tests {
         assert!(period.since.unwrap() < Hlc(2_000 << 16));
         assert_eq!(period.since.unwrap().next(), Hlc(2_000 << 16));
         assert_eq!(period.cut.next(), Hlc(5_000 << 16));
-        // A full export has everything of its moment.
+        // A full export includes every write of its millisecond.
         let full = Period::of(&row(None, 5.0)).unwrap();
         assert_eq!((full.since, full.cut.next()), (None, Hlc(5_001 << 16)));
     }

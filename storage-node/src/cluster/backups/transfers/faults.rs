@@ -1,6 +1,6 @@
 //! The list of an import's bad rows: files in the cluster's own folder of the backup store, `imports/<import id>/<number>.json`.
 //!
-//! Each line is JSON, with the members that the service writes to its logs. They go with the row of the import.
+//! Each line is JSON, with the members that DynamoDB writes to its logs. The files are deleted with the import's catalog row.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -9,14 +9,14 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::cluster::catalog::rows::BackupIdRow;
 
-/// Rows that are listed for each part of the input. All are counted.
+/// The most bad rows listed for each part of the input. The rest are only counted.
 const ROWS_MAX: u64 = 10_000;
 
 pub(super) fn folder(id: BackupIdRow) -> String {
     format!("imports/{}", JobId::from(id))
 }
 
-/// The rows of one part of the input.
+/// The bad rows of one part of the input.
 #[derive(Debug, Default)]
 pub(super) struct FaultList {
     import_arn: String,
@@ -25,7 +25,7 @@ pub(super) struct FaultList {
     lines: Vec<u8>,
 }
 
-/// Where a row lies.
+/// A row's position in the input.
 #[derive(Debug, Clone, Copy, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct RowPlace<'a> {
@@ -77,7 +77,7 @@ impl FaultList {
         self.lines.push(b'\n');
     }
 
-    /// The file, if there is anything to list. Its name is the same when the same part is read again.
+    /// Returns the list's path and contents, unless it is empty. Reading the same part again yields the same path.
     pub(super) fn finish(self, id: BackupIdRow, first_key: &str) -> Option<(String, Bytes)> {
         let name = xxh3_64(first_key.as_bytes());
         let path = format!("{}/{name:016x}.json", folder(id));

@@ -13,17 +13,17 @@ use super::bucket::{Bucket, TransferFailure};
 use crate::backup_files::StoredFile;
 use crate::cluster::catalog::Table;
 
-/// What is fetched in one call. A thread parses as much in a tenth of a second.
+/// The size of one range read. A thread parses that much in a tenth of a second.
 const PIECE_BYTES: u64 = 4 << 20;
-/// Pieces of a file that are fetched side by side, so that the way to the store costs little time.
+/// How many pieces of a file are fetched concurrently, to hide the store's latency.
 const PIECES_AT_ONCE: usize = 3;
 /// Pieces that wait for the parser.
 pub(super) const PIECES_AHEAD: usize = 1;
 
-/// The files under a prefix, which may also be the whole key of one file, behind the key `after`.
+/// Lists the files under `prefix` whose keys sort after `after`. The prefix may be the full key of one file.
 ///
 /// # Errors
-/// Also if there is none at all, because then the prefix is wrong.
+/// The listing fails, or no file has the prefix, which means that the prefix is wrong.
 pub(super) async fn find_files(
     bucket: &Bucket,
     prefix: Option<&str>,
@@ -35,7 +35,7 @@ pub(super) async fn find_files(
         let text = format!("there are no files with the prefix {prefix:?} in {bucket}");
         return Err(TransferFailure::new("S3NoSuchKey", text));
     }
-    // Storage has empty objects in place of folders.
+    // Object stores use empty objects as folder placeholders.
     files.retain(|file| file.path.as_str() > after && file.size_bytes > 0);
     Ok(files)
 }
@@ -50,7 +50,7 @@ pub(super) enum Piece {
     End,
 }
 
-/// Reads files one after the other. Ends early if nobody takes the pieces any more.
+/// Fetches the files in order. Stops early if the receiver is dropped.
 pub(super) async fn fetch(
     bucket: &Bucket,
     files: Vec<StoredFile>,
@@ -82,7 +82,7 @@ pub(super) async fn fetch(
     Ok(())
 }
 
-/// The bytes of the present file, for a thread that may block.
+/// A blocking reader for the current file.
 #[derive(Debug)]
 pub(super) struct FileReader<'r> {
     pieces: &'r mut mpsc::Receiver<Piece>,
@@ -114,7 +114,7 @@ impl Read for FileReader<'_> {
     }
 }
 
-/// Whoever stops in the middle of a file finds the next one all the same.
+/// Drains the rest of the file, so that the next reader starts at the next file.
 impl Drop for FileReader<'_> {
     fn drop(&mut self) {
         while !self.has_ended {
@@ -123,7 +123,7 @@ impl Drop for FileReader<'_> {
     }
 }
 
-/// Whether reading has ended because the rest of the file did not come, and not because of what is in it.
+/// Whether the read failed because the fetcher stopped, rather than because of the file's contents.
 pub(super) fn is_cut_off(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::ConnectionAborted
 }
@@ -145,7 +145,7 @@ pub(super) fn read_options(
         InputFormat::Ion => Format::Ion,
     };
     let compression = match compression {
-        // Nobody may have said anything. The first bytes of a file tell.
+        // The request may have omitted the type, so detect it from the file's first bytes.
         InputCompressionType::None => None,
         InputCompressionType::Gzip => Some(Compression::Gzip),
         InputCompressionType::Zstd => Some(Compression::Zstd),
@@ -153,7 +153,7 @@ pub(super) fn read_options(
     ReadOptions { compression, ..ReadOptions::new(format) }
 }
 
-/// What a reader of CSV has to know of the table.
+/// Returns the table's key attributes, which the CSV reader needs.
 pub(super) fn table_keys(table: &Table) -> TableKeys {
     TableKeys::from(&table.settings())
 }

@@ -1,12 +1,12 @@
 //! Filling a new table from files.
 //!
 //! The files are cut into parts of about the same size. Each part has a thread that parses its files, checks the items as PutItem does,
-//! and gathers them by partition. They go into the table by [`Backups::load`], past the request path.
+//! and batches them by partition. [`Backups::load`] writes the batches, bypassing the request path.
 //!
-//! Bad rows are counted and listed. The import then ends as FAILED, as in DynamoDB, and the table stays with all others. If a file
-//! vanishes, or nothing at all can be read, the table goes, so that the next import can have its name.
+//! Bad rows are counted and listed. The import then ends as FAILED, as in DynamoDB, and the table keeps all valid rows. If a file vanishes,
+//! or nothing at all can be read, the table is deleted, so that the next import can reuse its name.
 //!
-//! The row says up to which file everything is in the table. The next leader repeats only what is behind it.
+//! The catalog row holds a checkpoint: the file up to which everything is loaded. The next leader resumes after it.
 
 mod parse;
 
@@ -38,13 +38,13 @@ use crate::cluster::catalog::rows::{
     TransferStateRow,
 };
 
-/// Bytes of files that one thread reads before it takes the next part: so many that the parts fill whole batches, and so few that the
-/// next leader repeats little.
+/// The bounds on a part's target size. A part should be large enough to fill whole batches, and small enough that the next leader repeats
+/// little.
 const PART_BYTES_MIN: u64 = 4 << 20;
 const PART_BYTES_MAX: u64 = 64 << 20;
-/// Parts that are read side by side. More threads than processors do not help.
+/// The most parts that are read concurrently. More threads than processors do not help.
 const PARTS_AT_ONCE_MAX: usize = 4;
-/// Parts of an import with little to read: four for each thread. With fewer, the others would soon have nothing to do.
+/// The target number of parts for a small import: four for each thread. With fewer, some threads would soon be idle.
 const PARTS_MIN: u64 = 16;
 /// Batches that wait for their partition.
 const BATCHES_AHEAD: usize = 4;
@@ -58,12 +58,12 @@ struct Import {
     options: ReadOptions,
     import_arn: String,
     bucket_name: String,
-    /// What this leader has read, also of parts that are not finished.
+    /// The counts of what has been read, including unfinished parts.
     seen: Arc<Mutex<TransferCountsRow>>,
 }
 
 impl Backups {
-    /// Does the work of an import, or goes on with it.
+    /// Runs or resumes an import.
     pub(in crate::cluster::backups) async fn run_import(
         &self,
         id: BackupIdRow,
@@ -133,7 +133,7 @@ impl Backups {
             done = reading => done?,
             never = self.note_seen(&import) => match never {},
         };
-        // Nobody wants an empty table, and the reason is more useful than the count.
+        // An empty table is useless, and the file's error says more than a count of bad rows.
         if let Some(trouble) = trouble.filter(|_| done.items == done.failed) {
             return Err(trouble);
         }
@@ -141,7 +141,7 @@ impl Backups {
         Ok(done)
     }
 
-    /// Tells in the row how much was read, again and again.
+    /// Periodically records the progress in the import's row.
     async fn note_seen(&self, import: &Import) -> Infallible {
         loop {
             sleep(NOTE_EVERY).await;
@@ -152,7 +152,7 @@ impl Backups {
         }
     }
 
-    /// Reads all files into the table. Returns the counts, and why the first file that could not be used at all was none.
+    /// Loads all files into the table. Returns the counts, and the error of the first file from which no row could be read.
     async fn read_parts(
         &self,
         import: &Import,
@@ -164,7 +164,7 @@ impl Backups {
         let left: u64 = files.iter().map(|file| file.size_bytes).sum();
         let parts = parts(files, done.counts.bytes + left).into_iter();
         let parts = parts.map(|files| self.import_files(import, files));
-        // In their order, so that everything before a finished part is finished, too.
+        // `buffered` yields in order, so a checkpoint never skips an unfinished part.
         let mut parts = futures::stream::iter(parts).buffered(at_once);
         let mut trouble = None;
         while let Some((through, parsed)) = parts.try_next().await? {
@@ -211,7 +211,7 @@ impl Backups {
             Ok::<_, TransferFailure>(self.load(&import.table, import.job, to_load).await?)
         };
         let fetching = fetch(&import.bucket, files, fetched);
-        // A thread that was left alone only says that, so the others come first.
+        // The parser comes last: if loading or fetching fails, the parser only sees a closed channel.
         let (_, (), mut parsed) = tokio::try_join!(loading, fetching, parsing)?;
         let faults = std::mem::take(&mut parsed.faults);
         if let Some((path, lines)) = faults.finish(import.id, &first.path) {
@@ -221,8 +221,8 @@ impl Backups {
     }
 }
 
-/// Cuts a list of files into parts of about the same size. `import_bytes` are those of the whole import: so the next leader cuts what is
-/// left at the same places, and its lists of bad rows replace the earlier ones.
+/// Splits files into parts of about the same size. `import_bytes` is the size of the whole import, so the next leader splits the remaining
+/// files at the same boundaries. Its lists of bad rows then overwrite the earlier ones.
 fn parts(files: Vec<StoredFile>, import_bytes: u64) -> Vec<Vec<StoredFile>> {
     let size_bytes_max = (import_bytes / PARTS_MIN).clamp(PART_BYTES_MIN, PART_BYTES_MAX);
     let (mut parts, mut size_bytes) = (Vec::<Vec<StoredFile>>::new(), 0);

@@ -37,7 +37,6 @@ struct OfResult {
 }
 
 impl TransferMetrics {
-    /// Metrics registered with the node's registry.
     pub(in crate::cluster::backups) fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
         registry.register(

@@ -1,6 +1,6 @@
 //! Planning exports, imports and bulk puts. Pure.
 //!
-//! The catalog only says what there shall be. `cluster/backups/transfers` makes it so.
+//! A plan only records the desired state in the catalog. The tasks in `cluster/backups/transfers` do the work.
 
 use serde::{Deserialize, Serialize};
 use stator_model::error::{ApiError, ErrorCode};
@@ -21,12 +21,12 @@ use crate::cluster::core::change::Change;
 use crate::cluster::tables::plan::{Planner, find};
 use crate::formats::message::decode;
 
-/// How long a `ClientToken` answers with what it has made (docs/internals/dynamodb.md, "Exports" and "Imports and bulk puts").
+/// How long a `ClientToken` keeps a request idempotent (docs/internals/dynamodb.md, "Exports" and "Imports and bulk puts").
 const TOKEN_MILLIS: u64 = 8 * 60 * 60 * 1_000;
-/// Transfers that run or wait, of each kind. DynamoDB has different numbers for each.
+/// The most running or queued transfers of each kind. DynamoDB has a different limit for each kind.
 const RUNNING_MAX: usize = 50;
 
-/// What the leader of the meta group needs to know: the body of `ControlOperation::Transfer`. Nodes send it since format level 2.
+/// A request to the leader of the meta group: the body of `ControlOperation::Transfer`. Nodes send it since format level 2.
 /// Requests are JSON, as clients send them.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(in crate::cluster) enum TransferOrder {
@@ -93,7 +93,7 @@ impl Planner<'_> {
         Ok(Change::of_rows(vec![(transfer_key(row.id), Some(row.encode()))], answer(&row)?))
     }
 
-    /// Makes a table that exists from now on, and is active when its import has ended.
+    /// Plans an import and its new table. The table exists at once, and becomes active when the import has loaded it.
     fn import(
         self,
         request: String,
@@ -190,7 +190,7 @@ impl Planner<'_> {
         (table_name, table_id): (&str, TableId),
         state: &CatalogState,
     ) -> TransferRow {
-        // The planner's random number is as good for this as for a table.
+        // Reuse the planner's random table id as the source of randomness.
         let random = u32::try_from(self.table_id >> 96).unwrap_or(1).max(1);
         let mut id = BackupIdRow { millis: self.now_millis, random };
         while state.transfers.contains_key(&id) {
@@ -210,7 +210,7 @@ impl Planner<'_> {
     }
 }
 
-/// What a request says, apart from what it asks for.
+/// The fields by which a repeated request is recognized.
 struct Given {
     kind: TransferKind,
     token: Option<String>,
@@ -221,7 +221,7 @@ impl CatalogState {
     /// The export that a request with the same token has begun.
     ///
     /// # Errors
-    /// ExportConflictException, if that request was another one.
+    /// ExportConflictException, if the token was used with a different request.
     pub(in crate::cluster) fn repeated_export(
         &self,
         request: &ExportTableToPointInTimeRequest,
@@ -235,10 +235,10 @@ impl CatalogState {
         self.repeated(&given, now_millis, job_errors::export_conflict)
     }
 
-    /// What the token of a request has made already.
+    /// Returns the transfer that an earlier request with the same token has started.
     ///
     /// # Errors
-    /// The `conflict`, if that request was another one.
+    /// `conflict`, if the token was used with a different request.
     fn repeated(
         &self,
         given: &Given,
@@ -258,7 +258,7 @@ impl CatalogState {
     }
 }
 
-/// A request as an order has it.
+/// Converts a request's JSON to the string that an order carries.
 pub(in crate::cluster) fn json_text(request: &[u8]) -> String {
     String::from_utf8_lossy(request).into_owned()
 }
@@ -267,7 +267,7 @@ fn unchanged(answer: Vec<u8>) -> Change {
     Change { answer: answer.into(), ..Change::default() }
 }
 
-/// Asks a bulk put to end. One that has ended stays as it is.
+/// Plans the cancellation of a bulk put. A finished one is left unchanged.
 fn cancel(arn: &str, state: &CatalogState, cluster: &ClusterRow) -> Result<Change, ApiError> {
     let held = state.transfer(TransferKind::BulkPut, arn).ok_or_else(ApiError::not_found)?;
     let mut row = held.clone();
@@ -286,7 +286,7 @@ fn cancel(arn: &str, state: &CatalogState, cluster: &ClusterRow) -> Result<Chang
     Ok(Change::of_rows(vec![(transfer_key(row.id), Some(row.encode()))], answer))
 }
 
-/// The change that ends an import, whose row is given with its end. The table becomes active, or goes.
+/// Plans the change that ends an import. `row` already has its final state. The table becomes active, or is deleted.
 pub(in crate::cluster) fn ended_import(
     state: &CatalogState,
     row: &TransferRow,

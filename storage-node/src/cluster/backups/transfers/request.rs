@@ -1,4 +1,4 @@
-//! What clients ask of exports, imports and bulk puts: from their requests to orders for the leader of the meta group.
+//! Turns export, import and bulk put requests into orders for the leader of the meta group.
 
 use bytes::Bytes;
 use stator_model::error::ApiError;
@@ -24,7 +24,7 @@ impl Backups {
     /// Begins an export. Returns the answer of ExportTableToPointInTime.
     ///
     /// # Errors
-    /// The caller's.
+    /// The API error to return to the client.
     pub async fn export_table(
         &self,
         request: &ExportTableToPointInTimeRequest,
@@ -32,7 +32,7 @@ impl Backups {
     ) -> Result<Bytes, ApiError> {
         self.cluster.barrier(deadline).await?;
         let (state, now) = (self.cluster.catalog.current(), self.cluster.now_millis());
-        // What can be exported may have changed since the first request.
+        // Check for a repeated request first, because the recovery window may have moved since the original.
         if let Some(row) = state.repeated_export(request, now)?
             && let Some(cluster) = &state.cluster
         {
@@ -49,7 +49,7 @@ impl Backups {
         };
         let now = seconds(now);
         let recovery = recovery.map(|mut recovery| {
-            // Nothing earlier can be exported. The present can, as soon as the first copy is complete.
+            // Without a window, only the current time can be exported. The export then waits for the first copy.
             recovery.earliest.get_or_insert(now);
             recovery
         });
@@ -70,7 +70,7 @@ impl Backups {
     /// Begins an import. Returns the answer of ImportTable.
     ///
     /// # Errors
-    /// The caller's.
+    /// The API error to return to the client.
     pub async fn import_table(
         &self,
         request: &ImportTableRequest,
@@ -85,7 +85,7 @@ impl Backups {
     /// Begins a bulk put. Returns the answer of StartBulkPutItems.
     ///
     /// # Errors
-    /// The caller's.
+    /// The API error to return to the client.
     pub async fn start_bulk_put(
         &self,
         request: &StartBulkPutItemsRequest,
@@ -100,10 +100,10 @@ impl Backups {
         self.order_transfer(&order, deadline).await
     }
 
-    /// Asks a bulk put to end. Returns the answer of CancelBulkOperation.
+    /// Requests the cancellation of a bulk put. Returns the answer of CancelBulkOperation.
     ///
     /// # Errors
-    /// The caller's.
+    /// The API error to return to the client.
     pub async fn cancel_bulk_put(&self, arn: String, deadline: Instant) -> Result<Bytes, ApiError> {
         self.order_transfer(&TransferOrder::CancelBulkPut { arn }, deadline).await
     }
@@ -116,7 +116,7 @@ impl Backups {
         self.cluster.control(ControlOperation::Transfer, encode(order), deadline).await
     }
 
-    /// The answer of DescribeExport, by this node's catalog.
+    /// Answers DescribeExport from this node's catalog.
     ///
     /// # Errors
     /// ExportNotFoundException.
@@ -125,14 +125,14 @@ impl Backups {
             .unwrap_or_else(|| Err(job_errors::export_not_found(arn)))
     }
 
-    /// The answer of DescribeImport, by this node's catalog.
+    /// Answers DescribeImport from this node's catalog.
     ///
     /// # Errors
     /// ImportNotFoundException.
     pub fn describe_import(&self, arn: &str) -> Result<ImportTableDescription, ApiError> {
         let described = self.describe_transfer(TransferKind::Import, arn, |row, cluster| {
             let mut import = row.import(cluster)?;
-            // The service has its list of bad rows in a log. Here it is in the store.
+            // DynamoDB lists bad rows in a CloudWatch log group. Stator lists them in the backup store.
             import.cloud_watch_log_group_arn = (import.error_count > 0)
                 .then(|| self.archive.store().ok())
                 .flatten()
@@ -142,7 +142,7 @@ impl Backups {
         described.unwrap_or_else(|| Err(job_errors::import_not_found(arn)))
     }
 
-    /// The answer of DescribeBulkOperation, by this node's catalog.
+    /// Answers DescribeBulkOperation from this node's catalog.
     ///
     /// # Errors
     /// ResourceNotFoundException.
@@ -161,10 +161,10 @@ impl Backups {
         Some(describe(state.transfer(kind, arn)?, state.cluster.as_deref()?))
     }
 
-    /// The answer of ListExports, by this node's catalog.
+    /// Answers ListExports from this node's catalog.
     ///
     /// # Errors
-    /// A ValidationException for the token of another list.
+    /// A ValidationException if the pagination token belongs to another listing.
     pub fn list_exports(
         &self,
         request: &ListExportsRequest,
@@ -175,10 +175,10 @@ impl Backups {
         }))
     }
 
-    /// The answer of ListImports, by this node's catalog.
+    /// Answers ListImports from this node's catalog.
     ///
     /// # Errors
-    /// A ValidationException for the token of another list.
+    /// A ValidationException if the pagination token belongs to another listing.
     pub fn list_imports(
         &self,
         request: &ListImportsRequest,
@@ -189,10 +189,10 @@ impl Backups {
         }))
     }
 
-    /// The answer of ListBulkOperations, by this node's catalog.
+    /// Answers ListBulkOperations from this node's catalog.
     ///
     /// # Errors
-    /// A ValidationException for the token of another list.
+    /// A ValidationException if the pagination token belongs to another listing.
     pub fn list_bulk_puts(
         &self,
         request: &ListBulkOperationsRequest,

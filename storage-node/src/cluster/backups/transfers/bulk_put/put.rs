@@ -1,4 +1,4 @@
-//! Putting records, several at a time. Those with the same key are put in their order.
+//! Puts records concurrently. Records with the same key are put in file order.
 
 use std::sync::Arc;
 
@@ -23,23 +23,23 @@ use crate::cluster::items::write::{ItemWrite, WriteTexts};
 use crate::cluster::message::WriteOutcome;
 use crate::table::{ReturnValues, WriteAction, WriteOperation};
 
-/// Writes at a time. The log takes them together.
+/// The number of concurrent writes. The log batches them.
 const WRITES_AT_ONCE: u64 = 128;
 
-/// What became of a record.
+/// The outcome of putting a record.
 #[derive(Debug)]
 pub(super) enum Put {
     Written(WriteOutcome),
-    /// Its condition was false for this item.
+    /// The record's condition check failed.
     Unfulfilled {
         new: Item,
         old: Option<Item>,
     },
-    /// It is no item, or none that the table can have.
+    /// The record is malformed, or invalid for this table.
     Refused {
         reason: String,
         item: Option<Item>,
-        /// As it stands in the file, if it is no item.
+        /// The raw record, if it could not be parsed.
         text: Vec<u8>,
     },
 }
@@ -62,7 +62,7 @@ impl WrittenBytesRow {
 }
 
 impl Backups {
-    /// Puts all records. Returns what became of each, with its place in the file.
+    /// Puts all records. Returns each record's index in the file, and its outcome.
     pub(super) async fn put_records(
         &self,
         work: &BulkPut,
@@ -132,7 +132,7 @@ impl Backups {
                     return Err(TransferFailure::new(code, "The table was deleted"));
                 }
                 ErrorCode::ValidationException => return Ok(refused(error, item)),
-                // The table has no capacity now, somebody has locked the item, or its leader is away.
+                // The table is throttled, the item is locked, or its leader is unavailable.
                 _ => retry_budget.wait(JobError::Transient(error.to_string())).await?,
             }
             if self.is_cancelling(work.id) {
@@ -165,7 +165,7 @@ fn item_write(
             },
             ..PutItemRequest::default()
         };
-        // Whoever began the bulk put was allowed to.
+        // The bulk put was authorized when it was started.
         let validated = Authorized::new(request, |_| Ok(()))?.validate()?;
         if let Some(condition) = &validated.condition {
             table.check_scalar_keys(condition)?;

@@ -1,18 +1,18 @@
-//! Holds a bulk put to its `MaxWriteRequestUnits`.
+//! A token bucket that limits a bulk put to its `MaxWriteRequestUnits`.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-/// Units that may be saved up, as a part of a second.
+/// The burst capacity, in seconds at the full rate.
 const SAVED_SECONDS: f64 = 0.1;
 
 #[derive(Debug)]
 pub(super) struct Rate {
     /// Units a second.
     max: Option<f64>,
-    /// What is left, which may be less than nothing, and since when.
+    /// The balance of units, which may be negative, and the time of its last refill.
     left: Mutex<(f64, Instant)>,
 }
 
@@ -26,7 +26,7 @@ impl Rate {
         Self::new(None)
     }
 
-    /// Waits until a write may begin that needs about so many units.
+    /// Waits until a write with an estimated cost of `units` may begin.
     pub(super) async fn take(&self, units: f64) {
         while let Some(pause) = self.pause(units) {
             sleep(pause).await;
@@ -42,14 +42,14 @@ impl Rate {
         let left = (left + now.duration_since(since).as_secs_f64() * max).min(max * SAVED_SECONDS);
         if left < 0.0 {
             *held = (left, now);
-            // Never so short that it is none.
+            // The minimum keeps the pause from rounding to zero.
             return Some(Duration::from_secs_f64(-left / max).max(Duration::from_millis(1)));
         }
         *held = (left - units, now);
         None
     }
 
-    /// Corrects what a write has taken, once its cost is known.
+    /// Charges the difference between a write's actual and estimated cost.
     pub(super) fn correct(&self, units: f64) {
         if self.max.is_some() {
             self.left.lock().0 -= units;

@@ -8,45 +8,44 @@ use tokio::sync::mpsc;
 use super::super::files::{FileReader, Piece, is_cut_off};
 use crate::backup_files::StoredFile;
 
-/// Records and bytes of items that are put in one step.
+/// A step is full at this many records, or this many bytes of items.
 const STEP_RECORDS: usize = 500;
 const STEP_SIZE_BYTES: usize = 1 << 20;
 /// The most bytes of an invalid record that the report quotes.
 const TEXT_BYTES_MAX: usize = 64 << 10;
 
-/// A record of a file.
 #[derive(Debug)]
 pub(super) struct Record {
-    /// Its place in the file, from 0.
+    /// The zero-based index in the file.
     pub(super) index: u64,
     pub(super) put: Result<(Item, Option<PutCondition>), BadRecord>,
 }
 
-/// A record that has no item.
+/// A record that could not be parsed.
 #[derive(Debug)]
 pub(super) struct BadRecord {
     pub(super) reason: String,
-    /// As it stands in the file.
+    /// The raw record, truncated to `TEXT_BYTES_MAX`.
     pub(super) text: Vec<u8>,
 }
 
 #[derive(Debug)]
 pub(super) enum Found {
-    /// The next records of a file. `through` are all up to here.
+    /// The next records of a file. `through` counts the file's records so far, including these.
     Records { key: String, records: Vec<Record>, through: u64 },
-    /// A file has no more. `problem` is why it could not be read to its end.
+    /// The end of a file. `problem` is the error that ended it early, if any.
     End { file: StoredFile, problem: Option<String> },
 }
 
 pub(super) struct Reader {
     pub(super) keys: TableKeys,
     pub(super) options: ReadOptions,
-    /// Records of this file that another leader has put already.
+    /// The resume point: a file's key, and how many of its records have already been put.
     pub(super) done: Option<(String, u64)>,
     pub(super) found: mpsc::Sender<Found>,
 }
 
-/// Nobody takes the records, or the rest of a file does not come. The other side knows why.
+/// The consumer or the fetcher has stopped, and reports its own error.
 struct Stopped;
 
 impl Reader {
@@ -60,7 +59,7 @@ impl Reader {
         }
     }
 
-    /// Reads a file. Returns why it could not be read to its end.
+    /// Reads a file. Returns the error that ended it early, if any.
     fn read(
         &self,
         file: &StoredFile,
@@ -104,7 +103,7 @@ impl Reader {
                 size_bytes = 0;
             }
         }
-        // What was read before a problem counts.
+        // Records read before an error are still put.
         if !step.is_empty() {
             self.send(file, step, through)?;
         }

@@ -1,4 +1,4 @@
-//! What a bulk put leaves in the bucket for its output: records that were not written, and how far each file was read.
+//! A bulk put's report in its output bucket: the records that were not written, and how far each file was read.
 //!
 //! Source: developer guide, "Bulk put items output and reconciliation".
 //!
@@ -23,7 +23,7 @@ use super::put::Put;
 use crate::backup_files::StoredFile;
 use crate::cluster::catalog::rows::{BackupIdRow, TransferProgressRow};
 
-/// Bytes of lines that wait for the bucket.
+/// Buffered lines are flushed to the bucket when they exceed this size.
 const WAITING_BYTES_MAX: usize = 4 << 20;
 
 pub(super) struct Report {
@@ -34,7 +34,7 @@ pub(super) struct Report {
     kinds: Vec<BulkOutputType>,
     errors: Vec<u8>,
     unfulfilled: Vec<u8>,
-    /// Files that were written.
+    /// The sequence number of the next output file.
     files: u32,
     /// How far each file of the input was read.
     inputs: BTreeMap<String, Input>,
@@ -101,7 +101,7 @@ impl Report {
         self.inputs.entry(key.to_owned()).or_default().is_cut = true;
     }
 
-    /// Adds a record that was not written, if somebody wants to know.
+    /// Adds a record that was not written, if the request asks for that output type.
     pub(super) fn add(&mut self, key: &str, index: u64, put: Put) {
         let wants = |kind| self.kinds.contains(&kind);
         let (lines, reason, new, old, text) = match put {
@@ -134,12 +134,12 @@ impl Report {
         self.errors.len() + self.unfulfilled.len() > WAITING_BYTES_MAX
     }
 
-    /// Files that were written. The next leader goes on counting from there.
+    /// Returns the sequence number of the next output file. The next leader continues from it.
     pub(super) fn files(&self) -> u32 {
         self.files
     }
 
-    /// Writes what waits.
+    /// Writes the buffered lines to the bucket.
     pub(super) async fn flush(&mut self, bucket: &Bucket) -> Result<(), TransferFailure> {
         let number = self.files;
         for (kind, lines) in
@@ -160,7 +160,7 @@ impl Report {
         Ok(())
     }
 
-    /// Writes the rest, and the manifest.
+    /// Flushes the buffered lines, and writes the manifest.
     pub(super) async fn finish(
         &mut self,
         bucket: &Bucket,

@@ -1,4 +1,4 @@
-//! The rows of a merged partition as data files. It gives way to clients: after some work it rests as long.
+//! Writes the rows of a merged partition to data files. The thread sleeps as long as it has worked, to leave CPU time for clients.
 
 use std::time::Duration;
 
@@ -17,17 +17,17 @@ use crate::cluster::catalog::rows::TransferCountsRow;
 
 /// Compressed bytes of a data file. Two of them are in memory for each partition that is exported.
 const FILE_SIZE_BYTES: u64 = 16 << 20;
-/// Work between two rests.
+/// How long the thread works between two sleeps.
 const WORK: Duration = Duration::from_millis(10);
 
-/// A data file that is whole.
+/// A finished data file.
 #[derive(Debug)]
 pub(super) struct Exported {
     pub(super) body: Vec<u8>,
     pub(super) file: DataFile,
 }
 
-/// What an export has of each row.
+/// Which rows, attributes and images an export includes.
 #[derive(Debug)]
 pub(super) struct Selection {
     pub(super) keys: KeySchema,
@@ -44,7 +44,7 @@ pub(super) struct ExportedRows {
     in_file: u64,
     counts: TransferCountsRow,
     files: mpsc::Sender<Exported>,
-    /// Since the last rest.
+    /// The time worked since the last sleep.
     worked: Duration,
 }
 
@@ -78,7 +78,7 @@ impl ExportedRows {
         let Selection { keys, filter, is_incremental, view } = &self.selection;
         let projected = |item: &Item| filter.as_ref().and_then(|filter| filter.project(item));
         let selects = |item: &Item| filter.as_ref().is_none_or(|filter| filter.selects(item));
-        // The filter looks at a deleted item as it was. What came and went within the period is not in the export.
+        // For a deleted item, the filter applies to the old image. An item created and deleted within the period is omitted.
         let Some(last) = row.new.as_ref().or(row.old.as_ref()).filter(|item| selects(item)) else {
             return Ok(false);
         };
@@ -142,7 +142,7 @@ mod tests {
         orders(1).key_schema
     }
 
-    /// What an export has of an item that was written twice, and of one that was removed.
+    /// Returns the exported lines for an item that was written twice, and for items that were deleted.
     fn lines(filter: &str, since: Option<Hlc>, view: ExportViewType) -> Vec<String> {
         let request = format!(
             r#"{{"TableArn":"arn:aws:dynamodb:us-east-1:000000000000:table/orders","S3Bucket":"abc"{filter}}}"#

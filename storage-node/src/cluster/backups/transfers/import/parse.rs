@@ -19,7 +19,7 @@ use crate::cluster::backups::load::{Batch, Batches, LoadRow};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::TransferCountsRow;
 
-/// Rows between two notes of what was read.
+/// Rows between two progress updates.
 const ROWS_PER_NOTE: u64 = 1_000;
 
 pub(super) struct Parser {
@@ -31,24 +31,24 @@ pub(super) struct Parser {
     pub(super) parsed: Parsed,
     /// What all parsers of the import have read.
     pub(super) seen: Arc<Mutex<TransferCountsRow>>,
-    /// The part of `parsed` that `seen` has.
+    /// The counts already added to `seen`.
     pub(super) noted: TransferCountsRow,
 }
 
-/// What was in some files.
+/// The result of parsing one part of the input.
 #[derive(Debug, Default)]
 pub(super) struct Parsed {
     pub(super) counts: TransferCountsRow,
     pub(super) faults: FaultList,
-    /// Why the first file was none of which anything could be read.
+    /// The error of the first file from which no row could be read.
     pub(super) unsuitable: Option<TransferFailure>,
 }
 
 impl Parser {
-    /// Reads all files that come, and sends their items.
+    /// Parses all incoming files, and sends their items in batches.
     ///
     /// # Errors
-    /// Nobody takes the items, or the rest of the input did not come. The other side knows why.
+    /// The loader or the fetcher has stopped, and reports its own error.
     pub(super) fn run(
         mut self,
         mut pieces: mpsc::Receiver<Piece>,
@@ -63,7 +63,7 @@ impl Parser {
                     self.parsed.unsuitable =
                         Some(TransferFailure::new("ValidationException", text));
                 }
-                // What follows is lost, however many rows that are.
+                // The unreadable rest of the file counts as one bad row.
                 self.parsed.counts.items += 1;
                 self.refuse(RowPlace::new(&file.path, index, 1), &reason);
             }
@@ -75,7 +75,7 @@ impl Parser {
         Ok(parsed)
     }
 
-    /// Reads a file. Returns why it could not be read to its end.
+    /// Reads a file. Returns the error that ended it early, if any.
     fn read(
         &mut self,
         file: &StoredFile,
@@ -134,7 +134,7 @@ fn send(batches: &mpsc::Sender<Batch>, batch: Batch) -> Result<(), TransferFailu
     blocking::send(batches, batch).map_err(|_| stopping())
 }
 
-/// Refuses what PutItem refuses.
+/// Validates an item as PutItem does, and returns its key.
 pub(in crate::cluster::backups::transfers) fn check(
     table: &Table,
     item: &Item,
