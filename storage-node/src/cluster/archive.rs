@@ -1,4 +1,5 @@
-//! The archive: a reader that brings the changes of tables to the object store, for backups and recovery (ADR 0025).
+//! The archive: a change-log reader that uploads table changes to the object store, for backups and
+//! recovery (ADR 0025).
 //!
 //! A table is archived while its row in the catalog says so (`TableRow::set_archive`). Its partitions are told like those of any new
 //! reader. From then on every change appends a `ChangeRecord` to the change log of its partition. One task for each group, the
@@ -8,8 +9,9 @@
 //! 2. It gets a [`permit`], writes the records of each partition into files and puts them into the store.
 //! 3. It removes them from the change logs, by commands of the group. The last one closes the timestamp, and says that all changes up to
 //!    there are in the store.
-//! 4. It writes the same to the group's file in the store, for whoever finds the store without the cluster. A leader that was deposed
-//!    may write an older file over a newer one. What that says is true as well: nothing that was in the store is missing later.
+//! 4. It records the same in the group's file in the store, for recovery without the cluster. A
+//!    deposed leader may overwrite a newer file with an older one. The older file is still true,
+//!    because stored changes stay in the store.
 //!
 //! Since format level 3 a group without changes takes only the first step, unless another group has written or somebody asks. So an
 //! idle cluster sends no requests to the store.
@@ -21,7 +23,8 @@
 //! ([`overflow`]) and notes the *gap*: the timestamp up to which the partition's changes are in the store. The table's *span* ends
 //! there. The archive heals when the table begins another span.
 //!
-//! [`progress`] has what other rooms ask, [`copy`] and [`copier`] make copies of the items of a partition.
+//! [`progress`] reports archive progress to other rooms. [`copy`] and [`copier`] copy the items of
+//! a partition.
 
 mod clock;
 mod copier;
@@ -68,7 +71,7 @@ pub struct Archive {
     /// `None` if the node has no usable store.
     store: Option<BackupStore>,
     pub(super) store_state: StoreState,
-    /// What waits for the store in the groups that this node leads.
+    /// The upload backlog of each group that this node leads.
     waiting: Mutex<BTreeMap<GroupId, Waiting>>,
     /// A permit for each file of changes in memory.
     files: Semaphore,

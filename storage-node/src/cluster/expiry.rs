@@ -31,7 +31,7 @@ use crate::table::{ReturnValues, StoredItem, WriteAction, WriteOperation};
 /// Items and bytes that one step reads.
 const STEP_ITEMS: usize = 512;
 const STEP_BYTES: usize = 1024 * 1024;
-/// Deletions at the same time. They share writes of the log.
+/// Concurrent deletions. They share log writes.
 const DELETIONS_AT_ONCE: usize = 32;
 /// A pause lasts this many times as long as the step before it.
 const PAUSE_PER_STEP: u32 = 3;
@@ -172,13 +172,13 @@ impl Expiry {
             return_values: ReturnValues::None,
             return_item_on_failure: false,
         };
-        // Nobody is told why an item stays, so a refusal needs no confirmation.
+        // No client sees a refusal, so it needs no leadership confirmation.
         let Verdict::Allowed(Allowed { entry: Some(entry), .. }) =
             decide(asker, &deletion, &key, &known)?
         else {
             return Ok(());
         };
-        // Nobody repeats this request, but every change of an item has a remembered answer in the log.
+        // This request is never retried, but every item change logs an outcome for deduplication.
         let outcome = WriteOutcome { attributes: None, units: 0.0, index_units: Vec::new() };
         leader.log(entry, Unconfirmed::new(outcome), latch, deadline).await?;
         self.cluster.metrics.expired(&table.row.name);

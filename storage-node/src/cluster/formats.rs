@@ -42,11 +42,12 @@ impl Formats {
         Arc::new(Self { cluster: Arc::clone(cluster) })
     }
 
-    /// Raises the cluster's formats to `level` for ever, and waits for that until `deadline`. The answer tells how far it has
-    /// come. If a node went away meanwhile, it goes on later.
+    /// Irreversibly raises the cluster's formats to `level`, and waits for that until `deadline`.
+    /// The response reports the progress. If a node becomes unavailable meanwhile, the raise
+    /// completes later.
     ///
     /// # Errors
-    /// A message for people that names the nodes in the way. Nothing was changed.
+    /// A human-readable message that names the blocking nodes. Nothing was changed.
     pub async fn raise_formats(
         &self,
         level: FormatLevel,
@@ -62,7 +63,7 @@ impl Formats {
         let raised = async {
             while self.cluster.format_level() < level && versions.changed().await.is_ok() {}
         };
-        // If the time is over, the answer tells the present state.
+        // After a timeout, the response reports the current state.
         let _in_time = timeout_at(deadline, raised).await.is_ok();
         let FormatsRow { level, demanded } = self.cluster.catalog.current().formats;
         Ok(RaiseFormatsResponse {
@@ -71,7 +72,7 @@ impl Formats {
         })
     }
 
-    /// Takes the first step, as the leader of the meta group.
+    /// Records the demanded level in the catalog (step 1), as the leader of the meta group.
     pub(in crate::cluster) async fn demand_formats_as_leader(
         &self,
         level: FormatLevel,
@@ -84,7 +85,8 @@ impl Formats {
         .await
     }
 
-    /// Takes the third step if it is due. The caller leads the meta group.
+    /// Activates the demanded level once all nodes have reported it (step 3). The caller leads the
+    /// meta group.
     pub(in crate::cluster) async fn tend_formats(&self) {
         let FormatsRow { level, demanded } = self.cluster.catalog.current().formats;
         if level == demanded {
@@ -154,7 +156,7 @@ fn may_raise(level: FormatLevel, newest: FormatLevel, nodes: &[NodeStatus]) -> R
             if node.state == NodeState::Unreachable {
                 return Some(format!("{name} does not answer"));
             }
-            // A program that does not say which levels it knows is of the time before there were any.
+            // A release that reports no level predates format levels.
             let known = node.newest_format_level.max(FormatLevel::FIRST.number());
             (known < level.number()).then(|| {
                 format!("{name} runs storage-node {version}, which knows levels up to {known}")

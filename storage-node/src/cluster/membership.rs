@@ -1,6 +1,7 @@
 //! Which nodes and replica groups the cluster has, and which node has a replica of which group.
 //!
-//! Nodes come and go in [`joining`], [`leaving`] and [`replacement`]. Groups do in [`forming`] and [`ending`].
+//! [`joining`], [`leaving`] and [`replacement`] add and remove nodes. [`forming`] and [`ending`]
+//! add and remove groups.
 //! [`placement`] assigns the replicas. Then [`hosting`] opens or closes them, and [`members`] changes the voters in Raft.
 
 mod ending;

@@ -45,7 +45,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 /// Peers in one exchange. In a larger cluster they take turns.
 const ASKED_AT_ONCE: usize = 4;
 
-/// Questions and replies are JSON, so that later releases can add members.
+/// Questions and replies are JSON, so that later releases can add fields.
 #[derive(Debug, Serialize, Deserialize)]
 struct Envelope {
     cluster_id: u128,
@@ -161,7 +161,7 @@ impl Rollbacks {
                 }
             }
             Question::MayRefill { name, since_millis } => {
-                // The catalog of a node that stays out is old.
+                // A node that is excluded from Raft has a stale catalog.
                 if guard.gate().is_closed() {
                     return None;
                 }
@@ -193,7 +193,8 @@ impl Rollbacks {
         }
     }
 
-    /// A peer that seems outdated only stays blocked: its message may just be late. It judges itself, by this node's knowledge.
+    /// Merges a peer's knowledge. A peer that seems outdated merely stays blocked, because its
+    /// message may be delayed. The peer judges itself when it receives this node's knowledge.
     fn meet(&self, guard: &RollbackGuard, theirs: &Knowledge) {
         if guard.with_record(|record| record.meet(theirs, self.cluster.now_millis())) {
             guard.gate().unblock(NodeId(theirs.node_id));

@@ -31,7 +31,7 @@ use crate::cluster::message::{DataAnswer, DataRequest, Refusal};
 use crate::engine::{EngineError, FileState};
 use crate::replication::{GroupId, NodeId, PieceStart};
 
-/// How often a node looks whether a step is due, and how often at most it saves how far it is.
+/// How often a node checks whether a step is due. Also the interval between saves of its progress.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Even in a hurry, the pause after a read lasts this many times as long as the read.
 const PAUSE_PER_READ: u32 = 2;
@@ -101,7 +101,7 @@ impl Scrubber {
                 self.save_scrub(scrub).await;
                 Ok(ScrubAnswer::Hurrying { now_millis: now })
             }
-            // A damaged node is no witness against others.
+            // A damaged node's digest must not count against other replicas.
             ScrubRequest::Digest { .. } if scrub.damage().is_some() => Err(Refusal::StorageFailed),
             ScrubRequest::Digest { group, log_index, start, deadline_millis } => {
                 let replica = self.cluster.replication.group(group).ok_or(Refusal::StaleRoute)?;
@@ -111,7 +111,7 @@ impl Scrubber {
         }
     }
 
-    /// Returns the node's time, or `None` if it has not agreed.
+    /// Requests a hurried pass. Returns the node's clock time, or `None` if the request failed.
     async fn hurry_scrub_of(&self, node: NodeId, since_millis: Option<u64>) -> Option<u64> {
         let request = ScrubRequest::Hurry { since_millis };
         match self.ask_scrub(node, request, Instant::now() + REQUEST_TIMEOUT).await? {
@@ -262,7 +262,8 @@ impl Scrubber {
         !running.pass.found_damage
     }
 
-    /// Keeps readers away from a replica that differs. A damaged file needs nothing of that kind: a read of it fails.
+    /// Blocks reads of a diverged replica. A damaged file needs no such guard, because reads of it
+    /// fail.
     fn distrust_damaged(&self, scrub: &Scrub) {
         let differs = scrub.damage().and_then(|(_, damage)| damage.group_id);
         for group in self.cluster.replication.groups() {

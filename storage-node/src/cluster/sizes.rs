@@ -89,7 +89,8 @@ impl SizeCounter {
         }
     }
 
-    /// Waits. Returns `true` at once when a restore or an import has filled a table, because its user wants to compare the count.
+    /// Waits for `pause`. Returns `true` early when a restore or import has filled a table, because
+    /// its user will check the count.
     async fn table_was_filled_within(&self, pause: Duration) -> bool {
         let until = Instant::now() + pause;
         let mut versions = self.cluster.catalog.paced_versions();
@@ -112,14 +113,15 @@ impl SizeCounter {
         false
     }
 
-    /// Returns the sizes of the partitions here, too.
+    /// Counts the local replicas. Returns the estimated table and index sizes, and the size of each
+    /// local partition.
     async fn count_items(&self) -> Result<(Sizes, BTreeMap<PartitionId, Size>), Refusal> {
         let mut by_partition = BTreeMap::new();
         let mut sizes = Sizes::default();
         let mut pace = Pace::default();
         let names: Vec<_> = self.cluster.catalog.current().tables.keys().cloned().collect();
         let mut counted = BTreeMap::new();
-        // Each by its newest row, because the count takes long and partitions move.
+        // Look up each table's current row, because counting is slow and partitions move.
         for table in names.iter().filter_map(|name| self.cluster.catalog.table(name)) {
             for (owner, partition) in table.all_partitions().filter(|(_, row)| self.is_here(row)) {
                 let size =
@@ -140,8 +142,8 @@ impl SizeCounter {
         Ok((sizes, by_partition))
     }
 
-    /// Partitions that have split differ in size, so some of them say little about the others. This takes the counts of their
-    /// leaders instead, where all are known.
+    /// Replaces the estimates for split tables with sums, if every partition's count is known
+    /// locally or from its leader. Split partitions differ in size, so extrapolation is unreliable.
     async fn sum_up_reshaped(&self, sizes: &mut Sizes, own: &BTreeMap<PartitionId, Size>) {
         let state = self.cluster.catalog.current();
         let split = state.tables.values().filter(|table| table.row.extras.layout.split_millis > 0);
@@ -169,8 +171,8 @@ impl SizeCounter {
         self.cluster.groups.get(partition.group_id).is_some()
     }
 
-    /// Asks for the sizes of tables and indexes that have no partition here. Each is asked of one voter after the other
-    /// until one answers. Nodes of older versions do not: the size stays zero, as it was with those versions.
+    /// Fetches the sizes of tables and indexes that have no partition here, trying each voter in
+    /// turn. Older versions do not answer, so the size stays zero, as it did with those versions.
     async fn add_reported(&self, sizes: &mut Sizes) {
         let before = self.cluster.sizes();
         let mut missing =

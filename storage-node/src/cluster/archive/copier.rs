@@ -28,11 +28,11 @@ use crate::types::Hlc;
 
 /// Pause after a failure.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-/// How long a copy waits for a store that is away. Jobs have as much patience.
+/// How long a copy retries while the store is unavailable. Jobs retry for as long.
 const AWAY_MAX: Duration = Duration::from_secs(3_600);
-/// How long whoever asks learns that a copy has failed. Then the next question begins it anew.
+/// How long polls report a failed copy. After that, the next poll restarts it.
 const FAILED_FOR: Duration = Duration::from_secs(5);
-/// How often a leader looks whether the items that it holds take too much of the disk.
+/// How often the leader checks whether the held items use too much disk space.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
 /// Why a copy ended early.
@@ -42,7 +42,7 @@ pub(super) enum Stop {
     Abandoned,
     /// The items that were held take too much of the disk.
     Lost,
-    /// For people.
+    /// A human-readable reason.
     Failed(String),
 }
 
@@ -65,7 +65,6 @@ impl Stop {
     }
 }
 
-/// The maker of one copy.
 pub(super) struct Copier<'a> {
     archive: &'a Arc<Archive>,
     copying: &'a Arc<Copying>,
@@ -75,9 +74,9 @@ pub(super) struct Copier<'a> {
     holds: bool,
     /// When the items were held.
     held: Option<CopyPeriod>,
-    /// What is in the store.
+    /// The files uploaded so far.
     files: Vec<FileEntry>,
-    /// Everything that may be in the store.
+    /// The paths of all attempted uploads.
     paths: Vec<String>,
     items: u64,
     bytes: u64,
@@ -107,7 +106,7 @@ impl<'a> Copier<'a> {
         }
     }
 
-    /// Makes the copy, and keeps the result as long as somebody asks.
+    /// Makes the copy, and keeps the result available for polls.
     pub(super) async fn run_to_completion(&mut self) {
         let (token, copying) = (self.archive.cluster.tasks.token(), self.copying);
         let made = tokio::select! {
@@ -142,7 +141,7 @@ impl<'a> Copier<'a> {
         }
     }
 
-    /// Removes files that nobody will name.
+    /// Deletes the files of an incomplete copy, which no manifest will reference.
     async fn clear(&self) {
         if let Ok(store) = self.archive.history_store(&self.archive.cluster.catalog.current())
             && let Err(problem) = store.delete(&self.paths).await
@@ -157,7 +156,7 @@ impl<'a> Copier<'a> {
         }
         let archive = self.archive;
         let (disk, before) = (&archive.cluster.disks.own, archive.cluster.disks.own.status());
-        // This costs nobody time, so it does not wait for other copies.
+        // Holding the items is cheap, so it does not wait for other copies.
         let items = self.hold().await?;
         tokio::select! {
             biased;
@@ -182,7 +181,7 @@ impl<'a> Copier<'a> {
         Ok(if faults::has(Fault::NothingHeld) { self.live() } else { ItemScan::Held(items) })
     }
 
-    /// The items as they are when they are read.
+    /// Returns a scan that may see concurrent writes.
     fn live(&self) -> ItemScan {
         let (lower, upper) = self.range();
         ItemScan::Live { engine: Arc::clone(&self.archive.cluster.engine), lower, upper }
@@ -234,7 +233,6 @@ impl<'a> Copier<'a> {
         })
     }
 
-    /// Tells whoever asks how far the copy is.
     fn report_progress(&self) {
         let (items, bytes, held) = (self.items, self.bytes, self.held);
         self.copying.report_progress(CopyAnswer::Running { items, bytes, held });
@@ -252,14 +250,16 @@ impl<'a> Copier<'a> {
         leader.map_err(|_| Stop::Abandoned)
     }
 
-    /// The leader, while it has all items. Once another node leads, a snapshot may replace them.
+    /// Returns the leader if its replica is readable. Once another node leads, a snapshot may
+    /// replace the items.
     fn readable(&self) -> Result<Leader, Stop> {
         let leader = self.leader()?;
         leader.local.check_readable().map_err(|_| Stop::Abandoned)?;
         Ok(leader)
     }
 
-    /// Closes a timestamp. The copy will have every change up to there, and up to the place that this returns.
+    /// Closes a timestamp, and returns it with a change-log position. The copy will contain every
+    /// change up to both.
     async fn begin(&self) -> Result<(ChangePosition, Hlc), Stop> {
         loop {
             let leader = self.leader()?;
@@ -314,7 +314,7 @@ impl<'a> Copier<'a> {
         made.await.map_err(|_| Stop::Abandoned)?
     }
 
-    /// Writes a file, and waits for a store that is away for a while.
+    /// Uploads a file. Retries transient errors for up to `AWAY_MAX`.
     async fn put(&self, path: &str, body: &Bytes) -> Result<(), Stop> {
         let started = Instant::now();
         loop {

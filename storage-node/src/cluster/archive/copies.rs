@@ -13,9 +13,9 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use crate::cluster::message::archive::CopyAnswer;
 use crate::replication::PartitionId;
 
-/// A copy that nobody has asked about for this long is not wanted any more. An election of another requester takes seconds.
+/// A copy is abandoned after this long without a poll. Electing another requester takes seconds.
 const WANTED_FOR: Duration = Duration::from_secs(60);
-/// Copies that a node knows. One that is done needs memory only for the names of its files.
+/// The most copies that a node tracks. A finished copy needs memory only for its file names.
 const KNOWN_MAX: usize = 1_024;
 /// Copies that are made at the same time. Each holds a file in memory, and uses half of a processor at most.
 const MADE_AT_ONCE: usize = 2;
@@ -56,7 +56,8 @@ impl Default for Copies {
 }
 
 impl Copies {
-    /// Asks for a copy, as the leader of `term`. A copy of an earlier term has lost its leader.
+    /// Finds or registers a copy for the leader of `term`. Replaces a copy from an earlier term,
+    /// which has lost its leader.
     pub(in crate::cluster) fn enter(&self, key: CopyKey, term: u64) -> Entered {
         let mut by_key = self.by_key.lock();
         if let Some(known) = by_key.get(&key).filter(|known| known.term == term) {
@@ -94,7 +95,7 @@ impl Copying {
         *self.asked_at.lock() + WANTED_FOR
     }
 
-    /// Returns when nobody has asked for a while.
+    /// Returns after `WANTED_FOR` without a poll.
     pub(in crate::cluster) async fn unwanted(&self) {
         while self.is_wanted() {
             sleep_until(self.wanted_until()).await;

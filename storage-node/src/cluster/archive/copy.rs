@@ -6,11 +6,11 @@
 //! - *Live* items are read as they are then. What clients write meanwhile may be in the copy or not. So a restore also needs the changes
 //!   until the copy ended, and the table has to be archived all the time.
 //! - *Held* items are read as they were when the copy began ([`crate::engine::Engine::hold`]). Only the changes until then are
-//!   needed. But what a leader holds is gone when another one follows, or when it takes too much of the disk.
+//!   needed. But held items are lost when the leader changes, or when they use too much disk space.
 //!
-//! Whoever wants the copy asks again and again (`archive/copies.rs`). When another node leads, the copy restarts there,
-//! under other names. Files of a copy that did not end are removed, unless the node has crashed: then they stay in the folder, and
-//! no manifest names them.
+//! The requester polls (`archive/copies.rs`). After a leader change, the copy restarts on the new
+//! leader under new file names. The files of an incomplete copy are deleted. After a crash they
+//! stay in the folder, but no manifest references them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,7 +36,7 @@ pub struct CopyPartition {
     pub route: Route,
     /// The folder in the store.
     pub folder: String,
-    /// The same for every question about this copy. Another job gets another copy.
+    /// Identifies the copy across polls. Each job gets its own copy.
     pub job: u128,
     /// Whether the leader holds the items, or reads them live.
     pub holds: bool,
@@ -44,7 +44,6 @@ pub struct CopyPartition {
     pub knows_period: bool,
 }
 
-/// How far a copy is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CopyProgress {
     Running {
@@ -56,7 +55,7 @@ pub enum CopyProgress {
         held: Option<CopyPeriod>,
     },
     Done(PartitionCopy),
-    /// Why there will be no copy, for people.
+    /// A human-readable reason.
     Failed(String),
     /// The leader could not go on holding the items.
     Lost,
@@ -74,8 +73,9 @@ pub struct PartitionCopy {
 }
 
 impl Archive {
-    /// Copies one partition into files, as its leader, in small steps. The first call begins the copy. Call it again and again: it
-    /// tells how far the copy is, and without a call for a minute the copy ends.
+    /// Has the partition's leader copy it into files, in small steps. The first call starts the
+    /// copy, and later calls poll its progress. The leader abandons the copy after a minute without
+    /// a poll.
     ///
     /// # Errors
     /// No leader answers, or the partition is gone.
@@ -90,7 +90,7 @@ impl Archive {
         Ok(self.cluster.route(&message, deadline).await?.into())
     }
 
-    /// Begins the copy, or tells how far it is, as the leader of the partition's group.
+    /// Starts the copy or reports its progress, as the leader of the partition's group.
     pub(in crate::cluster) async fn copy_as_leader(
         &self,
         message: &CopyMessage,

@@ -54,7 +54,8 @@ pub(in crate::cluster) struct ArchiveMetrics {
     age: Gauge<f64, AtomicU64>,
     store_failures: Family<OfKind, Counter>,
     warnings: Family<OfKind, Gauge>,
-    /// For each led group with an archived table, until when its changes are in the store: milliseconds since 1970.
+    /// The time through which each led group with an archived table is archived, in Unix
+    /// milliseconds.
     through_millis: Arc<Mutex<BTreeMap<GroupId, u64>>>,
 }
 
@@ -111,7 +112,8 @@ impl ArchiveMetrics {
         self.waiting_bytes.set(i64::try_from(bytes).unwrap_or(i64::MAX));
     }
 
-    /// Notes until when the changes of a led group are in the store; `None` if this node has nothing to archive in it.
+    /// Records the time through which a led group is archived; `None` if this node has nothing to
+    /// archive in it.
     pub(in crate::cluster) fn reached(
         &self,
         group: GroupId,
@@ -125,7 +127,8 @@ impl ArchiveMetrics {
         };
         let oldest = by_group.values().copied().min().unwrap_or(now_millis);
         let age_millis = now_millis.saturating_sub(oldest);
-        // f64 holds no u64 exactly. 32 bits of milliseconds are 49 days, which is wrong enough.
+        // u64 has no lossless conversion to f64. Capping the age at 32 bits (49 days) still shows
+        // the problem.
         let bounded = u32::try_from(age_millis).unwrap_or(u32::MAX);
         self.age.set(f64::from(bounded) / 1_000.0);
     }

@@ -8,11 +8,13 @@ use std::collections::BTreeMap;
 use super::uploads::Waiting;
 use crate::replication::PartitionId;
 
-/// After a drop, so much of the limit is used at most. Otherwise the next minute would bring the next drop.
+/// A drop shrinks the backlog to at most this fraction of the limit, so that the next drop does not
+/// follow at once.
 const KEPT_SHARE: (u64, u64) = (3, 4);
 /// The limit shrinks by this factor while disk space is low, because clients need the space more.
 const SHORT_FACTOR: u64 = 16;
-/// The part of its disk that a node's led groups may fill with records. Their followers have as much.
+/// The groups that a node leads may fill 1/N of its disk with records. Their followers store the
+/// same amount.
 const DISK_SHARE: u64 = 32;
 
 /// The most bytes that may wait on a node.

@@ -26,7 +26,7 @@ use crate::formats::FormatLevel;
 use crate::replication::GroupId;
 use crate::types::Hlc;
 
-/// A marker takes three requests to the store, after those of the marker before it.
+/// A marker takes three store requests, and may first wait for those of the previous marker.
 const MARK_WITHIN: Duration = Duration::from_secs(20);
 
 /// The folder of a history, with the right to write there.

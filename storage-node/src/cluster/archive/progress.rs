@@ -16,13 +16,13 @@ use crate::cluster::message::archive::{GroupProgress, ProgressMessage};
 use crate::replication::{GroupId, PartitionId};
 use crate::types::Hlc;
 
-/// An answer gets so much time to travel.
+/// Time reserved for the response to reach the requester.
 const ANSWER_BEFORE: Duration = Duration::from_millis(100);
 
-/// The catalog gets so much time, also if waiting for the groups has taken all.
+/// The minimum time for catching up with the catalog, even if the groups used up the deadline.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(1);
 
-/// Until when the changes of a table are in the store.
+/// The archive progress of a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TableArchived {
     /// A restore may end at this timestamp or at any earlier one of the present span.
@@ -32,8 +32,9 @@ pub struct TableArchived {
 }
 
 impl Archive {
-    /// Until when all changes of a group are in the store, once that is at least `through` or the deadline is over. While a table in
-    /// the group has a gap, that is the gap's beginning; see [`Archive::table_archived_through`].
+    /// Returns the timestamp through which a group is archived. Waits until it reaches `through` or
+    /// the deadline passes. If a table in the group has a gap, returns the start of the gap; see
+    /// [`Archive::table_archived_through`].
     ///
     /// # Errors
     /// No leader has answered.
@@ -48,7 +49,8 @@ impl Archive {
         Ok(Hlc(gaps.fold(progress.through, u64::min)))
     }
 
-    /// Until when all changes of an archived table are in the store, once that is at least `through` or the deadline is over.
+    /// Returns the timestamp through which a table is archived. Waits until it reaches `through` or
+    /// the deadline passes.
     ///
     /// # Errors
     /// A group has no leader that answers.
@@ -103,8 +105,8 @@ impl Archive {
         Ok(archived)
     }
 
-    /// How far the archive of a group is, once it has reached `through` or the deadline is over. With [`Hlc::ZERO`], the answer includes
-    /// the time in which an idle group has written nothing to the store.
+    /// Returns a group's archive progress once it reaches `through` or the deadline passes. With
+    /// [`Hlc::ZERO`], the progress includes idle rounds, which write nothing to the store.
     ///
     /// # Errors
     /// No leader has answered.
@@ -120,7 +122,7 @@ impl Archive {
             match (self.cluster.route(&message, deadline).await, known.take()) {
                 (Ok(progress), _) if progress.through >= through.0 => return Ok(progress),
                 (Ok(progress), _) => known = Some(progress),
-                // The time is over.
+                // The deadline has passed.
                 (Err(_), Some(known)) => return Ok(known),
                 (Err(error), None) => return Err(error.into()),
             }
@@ -145,12 +147,12 @@ impl Archive {
         }
         let archive = &local.archive;
         let through = Hlc(message.through);
-        // The requester's clock may be ahead, and this group would not reach the timestamp by itself for as long. A timestamp of the far future is
-        // a mistake that must not spread.
+        // Advance the group's clock, or a requester whose clock is ahead would wait out the skew. A
+        // timestamp in the far future is an error and must not propagate.
         let ahead = through.millis().saturating_sub(self.cluster.now_millis());
         if Duration::from_millis(ahead) <= APART_MAX {
             local.replica.observe_hlc(through);
-            // Anybody who asks gets an answer, also where nothing is archived.
+            // A nonzero timestamp triggers a round even in a group that archives nothing.
             let wanted = through.max(Hlc(1));
             archive.wanted.send_if_modified(|held| {
                 let is_later = wanted > *held;

@@ -1,4 +1,5 @@
-//! Making files of items without disturbing clients: in small steps with pauses, and on a thread that gives way to all others.
+//! Builds item files without slowing clients: in small steps with pauses, and at a low thread
+//! priority.
 //!
 //! Items are read on one thread and compressed on another. Only the second one has a low priority. While it waits for a processor it
 //! must not hold a lock of the engine, which clients would then wait for.
@@ -26,25 +27,26 @@ pub(super) const FILE_SIZE_BYTES_MAX: usize = 16 << 20;
 /// one.
 const PAUSE_PER_READ: u32 = 3;
 const PAUSE_PER_WRITE: u32 = 1;
-/// While others want the processors, compressing takes one part in so many of all of them. Reading goes no faster than that.
+/// Under CPU contention, compression uses 1/N of all processors. That throttles reading too.
 const PARTS_WHILE_BUSY: u32 = 50;
-/// Each step counts for the pace this much less than the next one: one part in so many.
+/// The sums in `Pace` decay by 1/N at each step.
 const FORGOTTEN_PART: u32 = 16;
-/// The priority of compressing, in the words of nice(2).
+/// The default nice(2) value of the compression thread.
 const NICE_MAX: i32 = 17;
-/// After a file that took longer, the next one gets a higher priority by this much: copies also end where many threads compete.
+/// If a file takes longer than this, the nice value drops by `NICE_STEP`. This prevents starvation
+/// under CPU contention.
 const FILE_WITHIN: Duration = Duration::from_secs(60);
 const NICE_STEP: i32 = 5;
 
 /// Items of a partition that were not copied yet.
 pub(super) enum ItemScan {
-    /// They are read as they are then. Clients change them meanwhile.
+    /// A scan that may see concurrent writes.
     Live { engine: Arc<dyn Engine>, lower: Bound<Bytes>, upper: Bound<Bytes> },
     /// They are read as they were when the engine began to hold them.
     Held(ScanIterator<'static>),
 }
 
-/// How much a copy gives way to others.
+/// The scheduling priority of a copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Priority {
     nice: i32,
@@ -57,7 +59,7 @@ impl Default for Priority {
 }
 
 impl Priority {
-    /// For the next file, after one that took so long.
+    /// Returns the priority for the next file, given how long the last one took.
     fn after(self, took: Duration) -> Self {
         if took > FILE_WITHIN {
             Self { nice: (self.nice - NICE_STEP).max(0) }
@@ -126,7 +128,7 @@ pub(super) fn next_file(
         let read = read(items, size_bytes_max, &sender, check);
         drop(sender);
         let written = writer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        // If writing has failed, reading has only noticed that nobody listens.
+        // Report the writer's error first: the reader then only saw a closed channel.
         let file = written?;
         let (size_bytes, has_more) = read?;
         Ok(FileOfItems { file: (file.entry.items > 0).then_some(file), size_bytes, has_more })
@@ -185,13 +187,13 @@ fn write(
     Ok(file.finish())
 }
 
-/// How long compressing rests after each step.
+/// Computes the pause after each compression step.
 ///
-/// A low priority alone is not enough: clients that write leave the processors free for moments, and a thread that computes then is in
-/// their way when the disk has answered them.
+/// A low priority alone is not enough. Client writes leave the processors idle while they wait for
+/// the disk. A thread that starts to run then delays them when the I/O completes.
 struct Pace {
     processors: u32,
-    /// How long the last steps have computed, and how long they have waited for a processor.
+    /// Decaying sums of the steps' CPU time, and of their time spent waiting for a processor.
     computed: Duration,
     waited: Duration,
 }
@@ -203,12 +205,12 @@ impl Pace {
         Self { processors, computed: Duration::ZERO, waited: Duration::ZERO }
     }
 
-    /// The pause after a step that has `computed` for so long and `took` so long in all.
+    /// Returns the pause after a step with CPU time `computed` and wall time `took`.
     fn pause_after(&mut self, computed: Duration, took: Duration) -> Duration {
         let with = |held: Duration, new| held - held / FORGOTTEN_PART + new;
         self.computed = with(self.computed, computed);
         self.waited = with(self.waited, took.saturating_sub(computed));
-        // Copies that are made side by side wait for each other, too, but not for so long.
+        // Concurrent copies also delay each other, but stay below this threshold.
         if self.waited <= self.computed {
             return computed * PAUSE_PER_WRITE;
         }
@@ -220,7 +222,7 @@ fn pause(time: Duration) {
     std::thread::sleep(time);
 }
 
-/// What this thread has computed so far. The time in which it waited for a processor does not count.
+/// Returns this thread's CPU time, which excludes waiting for a processor.
 fn processor_time() -> Duration {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
     Duration::try_from(time).unwrap_or_default()

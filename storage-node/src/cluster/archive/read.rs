@@ -18,8 +18,8 @@ use crate::table::change_log::{
 use crate::table::change_record::ChangeRecord;
 use crate::table::keys::{StorageId, after_prefix};
 
-/// Bytes of a file of changes before compression, and its records. So it takes a few MiB of memory, and the command that removes
-/// its records stays small.
+/// Limits on a change file's uncompressed size and record count. They keep the file to a few MiB of
+/// memory, and the command that removes its records small.
 const FILE_SIZE_BYTES_MAX: u64 = 4 << 20;
 const FILE_RECORDS_MAX: usize = 16_384;
 
@@ -27,7 +27,7 @@ const FILE_RECORDS_MAX: usize = 16_384;
 #[derive(Debug, Clone)]
 pub(super) struct PendingPartition {
     pub(super) partition: PartitionRow,
-    /// Of the table.
+    /// The table's storage id.
     pub(super) storage_id: StorageId,
     /// `None` if the table is not archived any more. What is left is removed.
     pub(super) reader: Option<ArchiveReaderRow>,
@@ -35,7 +35,7 @@ pub(super) struct PendingPartition {
     pub(super) row: Option<PositionRow>,
 }
 
-/// Records that were counted in a partition, so that nobody has to read gigabytes twice.
+/// A cached count of a partition's records, which avoids rescanning gigabytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Count {
     /// The last record that was removed.
@@ -46,7 +46,7 @@ pub(super) struct Count {
 }
 
 impl Count {
-    /// What is known of the records behind `position`.
+    /// Returns `known` if it counts the records after `position`, or else an empty count.
     pub(super) fn behind(position: ChangePosition, known: Option<&Self>) -> Self {
         let new = Self { from: position, to: position, waiting: Waiting::default() };
         known.copied().filter(|known| known.from == position).unwrap_or(new)
@@ -71,12 +71,12 @@ impl Count {
 }
 
 impl PendingPartition {
-    /// The last record that was removed. All others lie behind it.
+    /// The position of the last removed record. All remaining records follow it.
     pub(super) fn position(&self) -> ChangePosition {
         self.row.map_or_else(ChangePosition::default, |row| row.position)
     }
 
-    /// How far the present span is. `None` if nothing of it was stored yet.
+    /// The progress of the current span. `None` if none of its records are stored yet.
     pub(super) fn in_span(&self) -> Option<PositionRow> {
         let span = self.reader?.span_millis;
         self.row.filter(|row| row.span_millis == span)
@@ -93,7 +93,7 @@ impl PendingPartition {
 pub(super) struct Survey {
     pub(super) archived: ArchivedRow,
     pub(super) places: Vec<PendingPartition>,
-    /// Whether some records up to the survey's log index belong into the store.
+    /// Whether any record up to the survey's log index must be uploaded.
     pub(super) has_records: bool,
 }
 
@@ -111,7 +111,7 @@ pub(super) fn survey(
     let retired = retired_of(&*state, group)?;
     for (partition_id, row) in partitions_of(&*state, group)? {
         let reader = row.readers.archive;
-        // What a closed partition has is removed together with everything else (`group/purge.rs`).
+        // The purge of a closed partition removes its records too (`group/purge.rs`).
         let is_closed = retired.contains(&partition_id);
         if is_closed || (reader.is_none() && !left.contains(&partition_id)) {
             continue;
@@ -150,7 +150,7 @@ pub(super) fn left_in_group(
     Ok(left)
 }
 
-/// The partitions of this node that have records for the archive. It looks once for each.
+/// Returns this node's partitions that have records for the archive. Costs one seek per partition.
 fn partitions_with_records(engine: &dyn Engine) -> Result<BTreeSet<PartitionId>, EngineError> {
     let mut found = BTreeSet::new();
     let mut next = Some(0_u64);
@@ -176,12 +176,12 @@ pub(super) struct Batch {
     pub(super) bytes: u64,
 }
 
-/// A part of a partition's change log: the records behind `after`, as far as their entries lie at or before `upto` in the log of the
-/// group.
+/// A range of a partition's change log: the records after `after`, through the group's log index
+/// `upto`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Part {
     pub(super) partition_id: PartitionId,
-    /// Of the partition.
+    /// The partition's epoch.
     pub(super) epoch: Epoch,
     pub(super) after: ChangePosition,
     pub(super) upto: u64,
@@ -201,7 +201,7 @@ impl Part {
     ) -> Result<(), EngineError> {
         let prefix = change_prefix(self.partition_id.0);
         let end = after_prefix(prefix.clone());
-        // Behind what was removed, so that the scan does not pass over the tombstones.
+        // Start after the removed records, to skip their tombstones.
         let lower = key_at(prefix, self.after);
         let (lower, upper) = (Bound::Excluded(&*lower), Bound::Excluded(&*end));
         for entry in engine.scan(Keyspace::Changes, lower, upper, Direction::Forward) {
@@ -244,7 +244,7 @@ impl Part {
         Ok(batch)
     }
 
-    /// Counts up to `records_max` records. Returns the place of the last one, too.
+    /// Counts up to `records_max` records. Also returns the position of the last one.
     pub(super) fn count(
         self,
         engine: &dyn Engine,

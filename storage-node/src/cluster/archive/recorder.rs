@@ -25,7 +25,7 @@ use crate::formats::FormatLevel;
 use crate::replication::{GroupId, PartitionId};
 use crate::types::Hlc;
 
-/// How often a node that does not lead checks whether it does, and a leader whether it can work again.
+/// How often a follower checks for leadership, and a leader retries after an error.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// A group without changes rests for this many rounds.
 const IDLE_ROUNDS: u32 = 3;
@@ -35,14 +35,14 @@ const IDLE_MAX: Duration = Duration::from_secs(30);
 const PAST_CHANGES_MILLIS: u64 = 2_000;
 /// By then a deposed leader has stopped writing, and a new one replaces the group's file once more.
 const PUBLISH_AGAIN_AFTER: Duration = Duration::from_secs(300);
-/// After this time the recorder looks how much waits, and then goes on.
+/// The recorder interrupts a round after this long to measure the backlog.
 const SLICE: Duration = Duration::from_secs(20);
-/// Somebody who waits for a timestamp waits this long for the transactions that keep it open.
+/// How long a round waits for transactions that keep a requested timestamp open.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// Pauses while the store is unavailable. Each is twice as long as the one before it.
 const BACK_OFF_MIN: Duration = Duration::from_secs(1);
 const BACK_OFF_MAX: Duration = Duration::from_secs(30);
-/// Removing what was dropped takes as long as it takes.
+/// The time allowed for removing dropped records: in effect unlimited.
 const DROP_WITHIN: Duration = Duration::from_secs(3_600);
 
 struct Recorder<'a> {
@@ -53,7 +53,7 @@ struct Recorder<'a> {
     /// Partitions that may have records although nothing archives them any more.
     left: BTreeSet<PartitionId>,
     counts: BTreeMap<PartitionId, Count>,
-    /// Until when all changes are in the store.
+    /// The timestamp through which all changes are in the store.
     through: Hlc,
     /// See [`Reached::idle_through`].
     idle_through: Hlc,
@@ -144,7 +144,7 @@ impl<'a> Recorder<'a> {
         let pause = pause.saturating_sub(Duration::from_millis(u64::try_from(past).unwrap_or(0)));
         let mut wanted = self.archive().wanted.subscribe();
         let asked = async {
-            // A store that is away does not come back because somebody asks.
+            // A request does not shorten the backoff: the store would still be unavailable.
             if self.failures > 0 || wanted.wait_for(|wanted| *wanted > self.through).await.is_err()
             {
                 std::future::pending::<()>().await;
@@ -178,7 +178,7 @@ impl<'a> Recorder<'a> {
                 Duration::ZERO
             }
             Progress::Away(problem) => {
-                // The next round looks anew at who is archived.
+                // The next round surveys the archived partitions again.
                 self.relieve(&mut work).await?;
                 self.failed(&problem)
             }
@@ -205,7 +205,7 @@ impl<'a> Recorder<'a> {
         let mut work = self.survey().await?;
         self.left.extend(work.archived_partitions());
         if self.archive().reached.borrow().term != self.leader.term() {
-            // Whoever asks learns how far earlier leaders were, also while the store is unavailable.
+            // Publish the progress of earlier leaders, even while the store is unavailable.
             self.publish(&work);
         }
         if work.has_records || self.must_publish(wanted) {
@@ -236,8 +236,9 @@ impl<'a> Recorder<'a> {
         Ok(self.archive.permit(reach).await)
     }
 
-    /// Leaves a history in which the group has come further than it knows. Markers do not show that if the catalog is from a later
-    /// snapshot than the group, or if release 0.2 has written.
+    /// Leaves the history if the group's file in it is ahead of the group's own state. Markers miss
+    /// this case if the catalog is from a later snapshot than the group, or if release 0.2 wrote
+    /// the file.
     async fn rule_out_later_state(
         &self,
         work: &Work<'_>,
@@ -273,7 +274,8 @@ impl<'a> Recorder<'a> {
         Work::begin(self.archive, self.leader.clone(), &self.left, &self.counts).await
     }
 
-    /// By this node's catalog. Partitions learn of the archive from a leader whose catalog has it.
+    /// Consults this node's catalog. Partitions learn of the archive from a leader whose catalog
+    /// has it.
     fn has_archived_table(&self) -> bool {
         let state = self.archive.cluster.catalog.current();
         let mut archived = state.tables.values().filter(|table| table.row.extras.archive.is_some());
@@ -286,7 +288,7 @@ impl<'a> Recorder<'a> {
         })
     }
 
-    /// Tells whoever asks how far the group is.
+    /// Publishes the group's progress to waiting requests.
     fn publish(&mut self, work: &Work<'_>) {
         self.through = work.through();
         let progress = work.progress();
@@ -294,8 +296,8 @@ impl<'a> Recorder<'a> {
         self.archive().reached.send_replace(Reached { term, progress, idle_through });
     }
 
-    /// Ends a round whose records are all done. With a permit it closes the timestamp and writes the group's file. Then this leader says
-    /// how far the group is.
+    /// Ends a round whose records are all processed. With a permit, closes the timestamp and writes
+    /// the group's file. Then publishes the group's progress.
     async fn end_round(
         &mut self,
         closing: Closing,
@@ -338,8 +340,8 @@ impl<'a> Recorder<'a> {
         pause.min(BACK_OFF_MAX)
     }
 
-    /// Counts what waits. If that is too much, the largest partitions drop their records. Returns whether some did: `work` is then
-    /// out of date.
+    /// Measures the backlog. If it exceeds the limit, the largest partitions drop their records.
+    /// Returns whether any did, which makes `work` stale.
     async fn relieve(&mut self, work: &mut Work<'a>) -> Result<bool, Refusal> {
         work.flush().await?;
         let waiting = work.count().await?;

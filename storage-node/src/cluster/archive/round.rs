@@ -31,7 +31,7 @@ use crate::table::change_log::{ChangePosition, change_prefix, key_at, reader_key
 use crate::table::keys::StorageId;
 use crate::types::Hlc;
 
-/// Partitions of a group that are worked off at the same time.
+/// Partitions of a group that are processed concurrently.
 const PARTITIONS_AT_ONCE: usize = 4;
 /// Records that one command removes. It is applied within milliseconds, so the group's writes need not wait for it.
 const REMOVED_AT_ONCE: usize = 2_000;
@@ -47,12 +47,13 @@ pub(super) struct Work<'a> {
     archived: ArchivedRow,
     /// Whether any of the records have to be uploaded.
     pub(super) has_records: bool,
-    /// `None` for a round that leaves the store alone.
+    /// `None` if the round does not write to the store.
     pub(super) permit: Option<Result<Permit, StoreError>>,
     jobs: Vec<Job>,
     /// By storage id.
     tables: BTreeMap<StorageId, Arc<Table>>,
-    /// Removals that wait for the next command. Held while that is logged, so that commands do not overtake each other.
+    /// Removals batched for the next command. The lock is held while it is logged, to keep commands
+    /// in order.
     removals: Mutex<Removals>,
     /// The store did not answer. The other partitions then need not try.
     is_away: AtomicBool,
@@ -74,12 +75,11 @@ struct Job {
     is_done: bool,
 }
 
-/// How far some work has come.
 #[derive(Debug)]
 pub(super) enum Progress {
     /// Every record is in the store, or was dropped.
     Done,
-    /// The time was over.
+    /// The deadline passed.
     Unfinished,
     Away(StoreError),
 }
@@ -91,7 +91,8 @@ enum Step {
 }
 
 impl<'a> Work<'a> {
-    /// Finds out what there is to do. `left` are partitions that may have records although nothing archives them any more.
+    /// Surveys the group's pending records. `left` lists partitions that are no longer archived but
+    /// may still have records.
     pub(super) async fn begin(
         archive: &'a Archive,
         leader: Leader,
@@ -99,7 +100,7 @@ impl<'a> Work<'a> {
         counts: &BTreeMap<PartitionId, Count>,
     ) -> Result<Self, Refusal> {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        // Removals whose outcome is open would change what is read here.
+        // Wait for removals in flight, which would change what the survey reads.
         let settled = timeout_at(deadline, leader.local.archive.removing.write()).await;
         let settled = settled.map_err(|_| Refusal::NotExecuted)?;
         // In this order the rows are at least as new as the last record, so its span is known.
@@ -148,7 +149,7 @@ impl<'a> Work<'a> {
         self.jobs.iter().map(|job| &job.place).filter(|place| place.reader.is_some())
     }
 
-    /// Until when all changes are in the store.
+    /// The timestamp through which all changes are in the store.
     pub(super) fn through(&self) -> Hlc {
         Hlc(self.archived.through)
     }
@@ -158,7 +159,8 @@ impl<'a> Work<'a> {
         !self.was_busy.load(Ordering::Relaxed)
     }
 
-    /// Stores and removes records until `until`. After [`Progress::Unfinished`] and [`Progress::Away`] it goes on where it was.
+    /// Uploads and removes records until `until`. After [`Progress::Unfinished`] or
+    /// [`Progress::Away`], the next call resumes the work.
     ///
     /// # Errors
     /// This node cannot write as the leader. What is left must be read anew.
@@ -248,7 +250,8 @@ impl<'a> Work<'a> {
         }
         let row = job.place.in_span().unwrap_or_else(|| PositionRow {
             span_millis: reader.span_millis,
-            // The files of a span begin before every place, so that nobody misses the first one without noticing.
+            // A span's first file starts at the lowest position, so a reader can detect that it is
+            // missing.
             position: ChangePosition::default(),
             gap_after: None,
         });
@@ -289,7 +292,8 @@ impl<'a> Work<'a> {
         Ok(Step::More)
     }
 
-    /// Removes records that were stored or are not needed, soon. `row` is how far the partition was before.
+    /// Queues the removal of uploaded or unneeded records. `row` is the partition's progress before
+    /// this batch.
     async fn remove(&self, job: &mut Job, batch: &Batch, row: PositionRow) -> Result<(), Refusal> {
         self.was_busy.store(true, Ordering::Relaxed);
         let id = job.place.partition.partition_id;
@@ -368,7 +372,7 @@ impl<'a> Work<'a> {
         }
     }
 
-    /// Logs the removals that wait.
+    /// Logs the queued removals.
     pub(super) async fn flush(&self) -> Result<(), Refusal> {
         let removals = std::mem::take(&mut *self.removals.lock().await);
         if removals.count == 0 { Ok(()) } else { self.log(removals).await }
@@ -390,7 +394,7 @@ impl<'a> Work<'a> {
         Ok(())
     }
 
-    /// Counts what waits in each partition, also what has come since this work began.
+    /// Counts each partition's backlog, including records appended since this round began.
     pub(super) async fn count(&mut self) -> Result<BTreeMap<PartitionId, Waiting>, Refusal> {
         for job in &mut self.jobs {
             loop {
@@ -418,7 +422,6 @@ impl<'a> Work<'a> {
         self.archived_places().map(|place| place.partition.partition_id).collect()
     }
 
-    /// How far the group is, for those who ask.
     pub(super) fn progress(&self) -> GroupProgress {
         let gaps = self.archived_places().filter_map(|place| {
             let row = place.in_span()?;
@@ -431,8 +434,8 @@ impl<'a> Work<'a> {
         GroupProgress { through: self.archived.through, gaps: gaps.collect() }
     }
 
-    /// The same for the group's file in the store. If changes were dropped, the last place of the partition is behind its last file, so
-    /// that a reader notices.
+    /// Returns the progress for the group's file in the store. If a partition dropped changes, its
+    /// position lies past its last file, so a reader detects the gap.
     pub(super) fn group_file(&self) -> GroupManifest {
         let marks = self.archived_places().filter_map(|place| {
             let partition = place.partition.partition_id;

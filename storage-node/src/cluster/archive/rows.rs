@@ -8,14 +8,14 @@ use crate::table::change_log::ChangePosition;
 /// The number of the archive among the readers of `ChangeRecord`s. Other readers will have others.
 pub(super) const READER: u64 = 0;
 
-/// Until when the changes of a group's partitions are in the store, under `0x8a | group` in the system keyspace.
+/// The timestamp through which a group is archived, under `0x8a | group` in the system keyspace.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ArchivedRow {
     /// A closed timestamp. All changes at or before it are there, apart from gaps.
     pub(super) through: u64,
 }
 
-/// How far the archive is in one partition, under `0x06 | partition | 0` in the changes keyspace.
+/// The archive's position in one partition, under `0x06 | partition | 0` in the changes keyspace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PositionRow {
     /// The span whose files hold the changes up to `position`.

@@ -25,7 +25,7 @@ const SETTLING_MAX: Duration = Duration::from_secs(5);
 /// Why there are no backups now.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::cluster) struct BackupsUnavailable {
-    /// For people.
+    /// Human-readable.
     pub(in crate::cluster) reason: String,
     pub(in crate::cluster) outlook: Outlook,
 }
@@ -37,7 +37,7 @@ pub(in crate::cluster) enum Outlook {
     Settling,
     /// The store has to answer again.
     Passing,
-    /// Somebody has to change something.
+    /// An administrator has to intervene.
     Lasting,
 }
 
@@ -72,11 +72,11 @@ impl BackupsUnavailable {
 
 /// What this node knows of the object store.
 pub(in crate::cluster) struct StoreState {
-    /// Of this node.
+    /// This node's own report.
     own: Mutex<StoreReport>,
-    /// Of all nodes together, while this node leads the meta group.
+    /// The combined result of all nodes. Maintained while this node leads the meta group.
     of_all: watch::Sender<Option<BackupsUnavailable>>,
-    /// The first node on which the check at the start has failed, and why. Known like `of_all`.
+    /// The first node whose startup check failed, and why. Maintained like `of_all`.
     pub(in crate::cluster) probe_failure: Mutex<Option<String>>,
     /// Makes this node check the store.
     pub(in crate::cluster) look: Notify,
@@ -137,7 +137,8 @@ impl StoreState {
         self.of_all.borrow().clone()
     }
 
-    /// The same for people, with what will not pass in a moment. `None` if the nodes were given no store.
+    /// Returns the status shown to users, which omits `Outlook::Settling`. `None` if no store is
+    /// configured.
     pub(in crate::cluster) fn status(&self, level: FormatLevel) -> Option<BackupStoreStatus> {
         let found = self.unavailable();
         if found.as_ref().is_some_and(|found| found.reason == NO_STORE) {
@@ -167,7 +168,7 @@ impl StoreState {
         self.unavailable()
     }
 
-    /// Returns whether that is news.
+    /// Returns whether the value changed.
     pub(in crate::cluster) fn note_of_all(&self, found: Option<BackupsUnavailable>) -> bool {
         self.of_all.send_if_modified(|held| {
             let is_news = *held != found;
@@ -220,7 +221,7 @@ mod tests {
         let began = Instant::now();
         assert_eq!(known.settled(long).await, Some(away));
         assert_eq!(began.elapsed(), Duration::ZERO);
-        // They do not keep a client for ever.
+        // The wait is bounded.
         let silent = StoreState::new(true, None);
         let found = silent.settled(long).await;
         assert_eq!(found.map(|found| found.outlook), Some(Outlook::Settling));

@@ -72,7 +72,8 @@ impl Archive {
         self.metrics.reached(group, None, now_millis);
     }
 
-    /// Notes what waits in a led group, or that the group is led no more. Returns what waits in all groups that this node leads.
+    /// Records a group's backlog; `None` if this node no longer leads it. Returns the total backlog
+    /// of the groups that this node leads.
     pub(in crate::cluster) fn note_waiting(
         &self,
         group: GroupId,

@@ -21,11 +21,11 @@ use crate::replication::NodeId;
 
 /// Pause between two comparisons. A wrong clock does no harm in between, see `checked_clock`.
 const COMPARE_EVERY: Duration = Duration::from_secs(2);
-/// Pause until a node has answered for the first time.
+/// The pause between comparisons until the first peer answers.
 const FIRST_EVERY: Duration = Duration::from_millis(100);
 /// After this long without any answer a node goes by its own clock.
 const FIRST_WITHIN: Duration = Duration::from_secs(3);
-/// How long an answer may take. A measurement is wrong by at most half of it.
+/// The response timeout. It bounds the measurement error to half its value.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 /// Nodes that are asked in one comparison: enough for a judgement, and a bound for large clusters.
 const ASKED_AT_ONCE: usize = 8;
@@ -91,7 +91,7 @@ impl Health {
         let asked = asked.take(others.len().min(ASKED_AT_ONCE));
         let answers = asked.map(|node| async move {
             let report = self.cluster.report_within(*node, ANSWER_WITHIN).await;
-            // By the monotonic clock, because the wall clock may be set meanwhile.
+            // Use the monotonic clock, because the wall clock may be stepped meanwhile.
             let took = u64::try_from(seen.elapsed().as_millis()).unwrap_or(u64::MAX);
             let before = millis(seen.millis());
             let after = before.saturating_add(millis(took));
@@ -119,7 +119,8 @@ impl Health {
     fn act_on(&self, seen: Known, judged: Judgement, was_answered: bool, is_news: bool) {
         match judged.verdict {
             Verdict::Sound => self.cluster.clock.confirm(seen),
-            // The others are of an older version. A node that nobody answers keeps the time that it knew.
+            // The peers run an older version. If no peer answers, the node keeps its last known
+            // time instead.
             Verdict::Unheard if was_answered => self.cluster.clock.confirm(seen),
             Verdict::Wrong => self.cluster.clock.correct(seen, judged.ahead_millis),
             Verdict::SuspectLater if !self.cluster.clock.is_known() => {

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use super::Health;
 use crate::replication::NodeId;
 
-/// A node knows its own disk at once.
+/// The interval for polling peers. A node sees its own disk without delay.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 
 impl Health {

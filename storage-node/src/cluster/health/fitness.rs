@@ -38,7 +38,8 @@ impl Health {
                 self.publish_fitness(None);
             }
         };
-        // Beside the rounds, because a handover may take seconds, and a late round counts as a pause.
+        // Runs concurrently with the rounds, because a handover may take seconds and a late round
+        // counts as a pause.
         let give_way = async {
             loop {
                 judged.notified().await;
@@ -72,7 +73,7 @@ impl Health {
         }
     }
 
-    /// Tells the groups and the metrics of the judgement, and the log if it is not the one `before`.
+    /// Publishes the judgement to the groups and the metrics. Logs it if it differs from `before`.
     fn publish_fitness(&self, before: Option<UnfitReason>) {
         let trouble = self.trouble();
         for local in self.cluster.groups.all().values() {

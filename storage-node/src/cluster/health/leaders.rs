@@ -1,4 +1,5 @@
-//! Moving leaderships: away from a node before it restarts, and back to the nodes over which they are spread evenly.
+//! Hands leaderships away before a node restarts, and back to the preferred leaders for an even
+//! spread.
 //!
 //! Each group has a preferred leader, its first voter in the catalog. The preferred node *asks* for the leadership, when it
 //! has run for a while and follows closely. A node that drains, is behind or is unfit (`fitness.rs`) does not ask. So no node
@@ -19,14 +20,14 @@ use crate::replication::{GroupId, NodeId, VoterStatus};
 /// A node asks for a leadership only after it has known another leader for this long, so that elections and restarts are over.
 const SETTLED_AFTER: Duration = Duration::from_secs(5);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// A follower that lacks no more entries than this takes over without a noticeable pause.
+/// A follower that lags by at most this many entries takes over without a noticeable pause.
 const LAG_ENTRIES_MAX: u64 = 64;
 /// How long handing over a leadership may take.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// A drained node asks for no leadership for this long, because it is about to restart.
 const DRAINED_FOR: Duration = Duration::from_secs(120);
-/// For this long it hands away leaderships that it gets nevertheless. If all nodes were drained, they would pass them round
-/// for ever.
+/// How long a drained node hands over leaderships that it still wins. Without a limit, a fully
+/// drained cluster would pass them around forever.
 const HANDED_ON_FOR: Duration = Duration::from_secs(30);
 
 /// Pause before a leadership is offered again to a node with a better clock. Each attempt stops the group's writes for a
@@ -104,7 +105,8 @@ impl Health {
         }
     }
 
-    /// Hands each leadership to a voter that is fit and follows closely, where there is one. Returns whether it has tried any.
+    /// Hands each leadership to a fit, caught-up voter, if there is one. Returns whether it
+    /// attempted any handover.
     pub(super) async fn yield_to_fit_nodes(&self) -> bool {
         let fits = |voter: &VoterStatus| is_close(voter) && self.is_fit(voter.node);
         let groups = self.cluster.groups.all();
@@ -114,7 +116,7 @@ impl Health {
         !futures::future::join_all(handovers).await.is_empty()
     }
 
-    /// Hands the leadership of `group` to `to`, if that node follows closely.
+    /// Hands the leadership of `group` to `to`, if that node has caught up.
     pub(in crate::cluster) async fn yield_leader(&self, group: GroupId, to: NodeId) {
         let Some(local) = self.cluster.groups.get(group) else {
             return;
@@ -167,7 +169,8 @@ impl Health {
         if group.leader() != Some(self.cluster.node_id()) {
             return false;
         }
-        // A group without a leader may still come back, because the chosen node can lose its election.
+        // Wait for another leader: the target can lose its election, and leadership may return
+        // here.
         let is_gone = || group.leader().is_some_and(|leader| leader != self.cluster.node_id());
         let mut tried = 0;
         while !is_gone() && Instant::now() < deadline {

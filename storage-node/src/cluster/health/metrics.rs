@@ -42,7 +42,8 @@ impl HealthMetrics {
     }
 
     pub(super) fn clock_judged(&self, ahead_millis: i64, is_suspect: bool) {
-        // f64 holds no i64 exactly. 32 bits of milliseconds are 24 days, which is wrong enough.
+        // i64 has no lossless conversion to f64. Clamping to 32 bits (24 days) still shows the
+        // problem.
         let bounded = ahead_millis.clamp(i64::from(i32::MIN), i64::from(i32::MAX));
         let millis = i32::try_from(bounded).unwrap_or_default();
         self.clock_ahead.set(f64::from(millis) / 1_000.0);

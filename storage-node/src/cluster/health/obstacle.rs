@@ -11,7 +11,7 @@ use crate::replication::GroupId;
 /// After this long, every request that has waited for the disk has failed.
 const HANGS_AFTER: Duration = Duration::from_secs(5);
 
-/// Whether one group can serve that this node needs.
+/// The availability of a group that this node needs.
 #[derive(Debug, Clone, Copy)]
 struct Standing {
     group: GroupId,
@@ -48,8 +48,9 @@ fn obstacle_of(groups: &[Standing], has_catalog: bool, hears_others: bool) -> Op
     Some(Obstacle { reason, cause, extent })
 }
 
-/// Whether a group matters. Without a vote, this node serves nothing of a group that another node cannot serve as well: the group is
-/// still coming here, or is about to leave. `is_here` says whether the catalog wants it on this node.
+/// Whether a group affects this node's readiness. A non-voting replica is still joining or about to
+/// leave, and serves nothing that another node cannot. `is_here` says whether the catalog assigns
+/// the group to this node.
 fn counts(group: &Standing, is_here: bool) -> bool {
     group.group == GroupId::META || group.has_failed || (group.is_voter && is_here)
 }
@@ -76,7 +77,7 @@ impl Health {
             self.cluster.other_nodes().any(|node| !self.cluster.reach.is_silent(node));
         let has_catalog = state.cluster.is_some();
         let of_groups = obstacle_of(&groups, has_catalog, hears_others);
-        // Of two that weigh the same, the later one in the list.
+        // On a tie, the later entry wins.
 
         let obstacles = [self.cluster.clocks.obstacle(), rollback, of_groups, self.hanging_disk()];
         let obstacles = obstacles.into_iter().flatten();

@@ -1,8 +1,8 @@
 //! Filling new global indexes and removing deleted ones, as the leader of the meta group.
 //!
-//! When every partition of the table owes its changes to a new index (`tables/readers.rs`), the existing items are still
-//! missing in it. The leader asks each partition for one step of the backfill after the other
-//! (`indexes/backfill.rs`), until all are done. Then the index becomes active.
+//! Once every partition of the table forwards its changes to a new index (`tables/readers.rs`), the
+//! index still lacks the existing items. The leader drives each partition's backfill step by step
+//! (`indexes/backfill.rs`). When all are done, the index becomes active.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ use crate::replication::EngineWrite;
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// Pause after a step that could do nothing.
 const PAUSE: Duration = Duration::from_millis(20);
-/// How long the steps of one index go on before the leader looks at the catalog again: somebody may delete the index.
+/// How long a backfill runs before the leader rereads the catalog, in case the index was deleted.
 const SLICE: Duration = Duration::from_secs(2);
 
 impl Indexes {
@@ -52,7 +52,8 @@ impl Indexes {
         }
     }
 
-    /// Works on all unfinished indexes side by side for a while. Returns whether there were any.
+    /// Works on all unfinished indexes concurrently for one time slice. Returns whether there were
+    /// any.
     async fn tend_indexes_once(&self) -> bool {
         let state = self.cluster.catalog.current();
         let mut work = Vec::new();
@@ -82,7 +83,7 @@ impl Indexes {
         !work.is_empty()
     }
 
-    /// Makes steps in every partition for a while. Makes the index active when all are done.
+    /// Backfills from every partition for one time slice. Activates the index when all are done.
     async fn fill_index(&self, table: &Table, index: &GlobalIndexRow) -> Result<(), Refusal> {
         let until = Instant::now() + SLICE;
         let steps = table.row.partitions.iter().map(|partition| async move {
@@ -132,8 +133,8 @@ impl Indexes {
         Ok(())
     }
 
-    /// Changes a table's row if it still has the index, in the same status. `change` gets the place of the index, and may
-    /// add another row.
+    /// Changes a table's row if it still has the index in the same status. `change` receives the
+    /// index's position, and may return an additional write.
     async fn change_index(
         &self,
         table: &TableRow,
@@ -159,7 +160,7 @@ impl Indexes {
     }
 }
 
-/// The newest row of a table, and the place of an index in it.
+/// Returns the table's current row and the index's position in it.
 fn find(
     state: &CatalogState,
     table: &TableRow,

@@ -5,8 +5,8 @@
 //!    archive need it ([`crate::cluster::reshape::ended_partitions`]).
 //! 3. Once it is vacated, the group begins no transaction (`transactions/coordinate.rs`). The leader of the meta group waits until
 //!    the group runs none, and then until no other group has a lock that waits for its decision.
-//! 4. The group's row goes. The `EndingRow` stays, and tells every node to remove its replica ([`super::hosting`]), however long
-//!    the node was away.
+//! 4. The group's row is deleted. The `EndingRow` stays, and tells every node to remove its replica
+//!    ([`super::hosting`]), however long the node was down.
 
 use futures::future::try_join_all;
 use tokio::time::Instant;
@@ -21,7 +21,7 @@ use crate::cluster::message::reshape::{ReshapeAnswer, ReshapeAsk};
 use crate::replication::GroupId;
 
 impl Membership {
-    /// Takes the first step or the last ones, if it is time for that. The caller leads the meta group.
+    /// Starts ending a surplus group, or removes a vacated one. The caller leads the meta group.
     pub(super) async fn tend_endings(&self) {
         let state = self.cluster.catalog.current();
         if state.forming.is_some() {

@@ -3,11 +3,12 @@
 //! 1. The leader of the meta group writes the group's row, and a `FormingRow` with the same three voters.
 //! 2. These nodes open their replicas as for any group ([`super::hosting`]). While the `FormingRow` is there, each may begin the
 //!    group. They all write the same first entry, so it does not matter who does.
-//! 3. When the group has a leader, the `FormingRow` goes. Only then does any group get other voters, and only then does this one
-//!    get partitions.
+//! 3. Once the group has a leader, the `FormingRow` is deleted. Until then no group changes its
+//!    voters, and this group gets no partitions.
 //!
-//! If a founder is away before that, the group ends at once ([`super::ending`]). The others may have voted for that founder without
-//! getting its first entry. Then they can neither begin the group nor stand for election, and no repair would ever go on.
+//! If a founder is unavailable before that, the group ends at once ([`super::ending`]). The others
+//! may have voted for that founder without receiving its first entry. They could then neither
+//! initialize the group nor stand for election, which would block all repairs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,11 +26,11 @@ use crate::cluster::core::change::Change;
 use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::message::Refusal;
 
-/// Each founder waits so long for the one before it, so that they seldom compete in the first election.
+/// The delay between consecutive founders, so that they rarely compete in the first election.
 const STAGGER: Duration = Duration::from_secs(2);
 
 impl Membership {
-    /// Takes the first step if a group is wanted. The caller leads the meta group.
+    /// Writes the rows of a new group if one is wanted (step 1). The caller leads the meta group.
     pub(in crate::cluster) async fn add_group_if_wanted(
         &self,
         state: &CatalogState,
@@ -57,7 +58,8 @@ impl Membership {
         Ok(())
     }
 
-    /// Takes the third step if it is time for that, or gives the group up. The caller leads the meta group.
+    /// Deletes the `FormingRow` once the group has a leader (step 3), or abandons the group. The
+    /// caller leads the meta group.
     pub(super) async fn note_formed(
         &self,
         state: &CatalogState,
@@ -83,7 +85,8 @@ impl Membership {
         Ok(())
     }
 
-    /// Takes the second step whenever the catalog asks this node for it, until the node stops.
+    /// Initializes each forming group that has this node as a founder (step 2), until the node
+    /// stops.
     pub(super) async fn begin_new_groups(self: &Arc<Self>) {
         let mut versions = self.cluster.catalog.versions();
         let beginning = async {
@@ -113,7 +116,7 @@ impl Membership {
     }
 
     async fn begin_new_group(&self, row: &FormingRow) -> Result<(), Refusal> {
-        // A node that was away must not begin a group that has had other members since.
+        // A node with a stale catalog must not initialize a group whose members have since changed.
         self.cluster.catch_up(Instant::now() + REQUEST_TIMEOUT).await?;
         if self.cluster.catalog.current().forming.as_ref() != Some(row) {
             return Ok(());

@@ -1,14 +1,17 @@
-//! The replicas of this node follow the catalog: they come when the node is to vote in a group, and go when it is not.
+//! Opens a replica when the catalog makes this node a voter of a group, and closes it when the
+//! catalog removes the node.
 //!
-//! A replica that comes is empty, and the group's leader fills it ([`super::members`]). One that goes may be the last replica of something
-//! as long as the group counts on it. So it ends only when
+//! A new replica is empty, and the group's leader fills it ([`super::members`]). A departing
+//! replica may be the last to hold some data while the group still relies on it. So the node
+//! removes it only when
 //!
 //! 1. this node's catalog, brought up to date, does not want it here, and
-//! 2. the group's leader, which has made sure that it leads, names committed members without this node.
+//! 2. the group's leader confirms its leadership and reports a committed membership without this
+//!    node.
 //!
-//! Both may change while the replica ends. So the node looks again when its Raft has stopped, and nobody can learn any more how far its
-//! log is. If the group may count on the replica after all, it starts again. A group that has ended counts on nobody
-//! ([`super::ending`]).
+//! Both conditions may change while the replica closes. So the node checks again after its Raft has
+//! stopped and can no longer report its log position. If the group may still rely on the replica,
+//! the node restarts it. An ended group relies on no replica ([`super::ending`]).
 //!
 //! One node begins each data group of the founding plan. If that node is lost before the others have the group's first entry, they do
 //! not know the members and cannot elect a leader. So each voter writes that entry itself when it is overdue.
@@ -68,7 +71,7 @@ impl Membership {
             for (group, next) in
                 moves(&state, self.cluster.node_id(), &open, &held).into_iter().chain(unbegun)
             {
-                // Each by itself: removing the data of a large group takes long.
+                // Run moves concurrently: removing the data of a large group is slow.
                 if under_way.insert(group) {
                     running.push(async move {
                         self.take(next, group).await;
@@ -104,7 +107,7 @@ impl Membership {
     }
 
     async fn open_replica(self: &Arc<Self>, group: GroupId) -> Result<(), Refusal> {
-        // The group has begun elsewhere, and its leader tells the members.
+        // The group was initialized elsewhere, and its leader sends the membership.
         let config = GroupConfig { id: group, voters: Vec::new(), learners: Vec::new() };
         let opened = self.cluster.replication.open_group(config).await.map_err(|problem| {
             tracing::error!(%group, %problem, "this node cannot take a replica of a group");
@@ -142,7 +145,7 @@ impl Membership {
         }
         self.cluster.stop_serving(group).await;
         let node = Arc::clone(self);
-        // While nobody can say, the replica stays.
+        // Keep the replica if the check fails.
         let is_left_out = Box::pin(async move { node.is_left_out(group).await.unwrap_or(false) });
         let closed = self.cluster.replication.close_group(group, is_left_out).await.map_err(|problem| {
             tracing::error!(%group, %problem, "the replica of a group that has left this node stays for now");
@@ -188,7 +191,7 @@ impl Membership {
     /// Names the members of a group, as its leader.
     ///
     /// # Errors
-    /// Also while the members change.
+    /// Also fails during a membership change.
     async fn members_as_leader(
         &self,
         group: GroupId,

@@ -1,7 +1,8 @@
 //! Planning how a node joins a cluster that exists. Pure.
 //!
-//! A process with an empty volume becomes a node under a name that no other node has. The catalog gives it an id that nobody had,
-//! and to its token alone ([`ReplacementRow::token`]). It begins without replicas, apart from that of the meta group.
+//! A process with an empty volume joins under an unused name. The catalog assigns it a fresh id,
+//! bound to its token ([`ReplacementRow::token`]). Its only replica at first is that of the meta
+//! group.
 
 use stator_model::error::ApiError;
 
@@ -60,7 +61,7 @@ pub(in crate::cluster) fn plan(
 /// The seat of a process that has joined already. `None` if it may join now.
 ///
 /// # Errors
-/// Why it cannot join, for people.
+/// A human-readable reason why it cannot join.
 pub(in crate::cluster) fn seat_of(
     state: &CatalogState,
     cluster: &ClusterRow,
@@ -108,7 +109,7 @@ pub(in crate::cluster) fn seat_of(
     Ok(None)
 }
 
-/// Refuses an address that nobody can call, or that is another node's.
+/// Rejects an address that is malformed or belongs to another node.
 pub(super) fn check_address(
     state: &CatalogState,
     name: &str,
@@ -129,9 +130,10 @@ pub(super) fn check_address(
     }
 }
 
-/// Whether a process at `address` with an empty volume may take the name of `held` without being asked to. It may if that node has
-/// joined from there and votes nowhere: then no vote and no replica is lost. So a process that ends between joining and noting its id
-/// just joins once more.
+/// Whether a process at `address` with an empty volume may take the name of `held` without an
+/// explicit replacement. It may if `held` joined from that address and votes in no group, because
+/// then no vote or replica is lost. So a process that crashes before persisting its id simply joins
+/// again.
 fn may_begin_anew(state: &CatalogState, held: &NodeRow, address: &str) -> bool {
     held.extras.address.as_deref() == Some(address)
         && !state.groups.values().any(|group| group.voters.contains(&held.node_id))
@@ -187,7 +189,7 @@ pub(super) mod tests {
         }
     }
 
-    /// Takes over what a change writes to nodes and replacements.
+    /// Applies a change's writes to nodes and replacements.
     pub(in crate::cluster) fn take(state: &mut CatalogState, change: Change) {
         for EngineWrite { key, value, .. } in change.writes {
             match key[0] {

@@ -1,4 +1,4 @@
-//! Taking in new nodes, and what a node tells the catalog about itself.
+//! Admits new nodes, and keeps this node's catalog row up to date.
 //!
 //! 1. A process with an empty volume asks a member ([`Membership::admit_node`]).
 //! 2. The catalog gives it an id (`membership/join_plan.rs`), and it writes that to its volume (`identity/bootstrap/joining.rs`).
@@ -22,14 +22,14 @@ use crate::identity::bootstrap::{Admission, Applicant, Seat};
 /// What a node's flags say about where others reach it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OwnAddress {
-    /// The address that the node was given for others.
+    /// The explicitly advertised address.
     pub told: Option<String>,
     /// Its own entry in `--peers`. It may be one that only this machine can use, so it counts only for a node that has joined with it.
     pub listed: Option<String>,
 }
 
 impl OwnAddress {
-    /// The address for the catalog, which has `held` now.
+    /// Returns the address to store in the catalog. `held` is the one stored now.
     fn wanted(&self, held: Option<&String>) -> Option<String> {
         let listed = self.listed.as_ref().filter(|_| held.is_some());
         self.told.as_ref().or(listed).or(held).cloned()
@@ -43,7 +43,7 @@ impl Membership {
         let Some(cluster) = state.cluster.as_deref() else {
             return Admission::Later(format!("{} has no catalog yet", self.cluster.identity.name));
         };
-        // Whoever is refused asks again soon, so this does not trouble the leader.
+        // Check locally first: refused applicants retry often, and should not burden the leader.
         match seat_of(&state, cluster, applicant) {
             Ok(Some(seat)) => return self.grant(seat),
             Ok(None) => {}
@@ -74,14 +74,14 @@ impl Membership {
         Admission::Granted { seat, level: self.cluster.demanded_level(), founding }
     }
 
-    /// Brings the catalog's row of this node to what the node was started with. Returns whether it had to be changed.
+    /// Updates this node's catalog row to match its configuration. Returns whether the row changed.
     ///
     /// # Errors
-    /// The reason why it cannot be, or a 500 if no leader was reached.
+    /// The reason for the refusal, or a 500 if no leader was reached.
     pub async fn update_own_row(&self, address: &OwnAddress) -> Result<bool, ApiError> {
         let state = self.cluster.catalog.current();
         let Some(held) = state.nodes.get(&self.cluster.node_id()) else { return Ok(false) };
-        // Another node may lead that cannot read the order.
+        // The leader may run an older release that cannot decode the order.
         if state.nodes.len() > 1 && state.formats.level < FormatLevel::MEMBERS {
             return Ok(false);
         }

@@ -1,7 +1,7 @@
 //! Planning how a node leaves its cluster. Pure.
 //!
-//! A node that is to leave is marked. `placement.rs` then gives its replicas to others, and [`gone`] takes its row away when no group
-//! has it any more. Until then the mark can be taken back.
+//! The catalog first marks the node as leaving. `placement.rs` then reassigns its replicas, and
+//! [`gone`] deletes its row once no group lists it. Until then the removal can be cancelled.
 
 use serde::{Deserialize, Serialize};
 use stator_model::admin::RemoveNodeResponse;
@@ -28,7 +28,7 @@ pub(in crate::cluster) struct LeaveOrder {
     pub(in crate::cluster) is_leaving: bool,
 }
 
-/// Marks a node, or takes the mark back.
+/// Sets or clears a node's leaving mark.
 pub(in crate::cluster) fn plan(body: &[u8], state: &CatalogState) -> Result<Change, ApiError> {
     let LeaveOrder { name, is_leaving } = decode(body).map_err(|problem| {
         ApiError::internal(format!("the order to remove a node cannot be read: {problem}"))
@@ -82,8 +82,9 @@ fn may_leave(state: &CatalogState, node: &NodeRow) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// The change when the leaving node `node_id` has no replica any more and no group wants it. Its id stays known, so that its old volume
-/// stays out for ever. Nothing changes if it was decided otherwise meanwhile.
+/// Returns the change that deletes the leaving node `node_id` once it has no replicas. Its id stays
+/// on record, so its old volume can never rejoin. The change is empty if the removal was cancelled
+/// or a group lists the node.
 pub(in crate::cluster) fn gone(state: &CatalogState, node_id: NodeId) -> Change {
     let is_wanted = state.groups.values().any(|group| group.voters.contains(&node_id));
     let leaving = state.nodes.get(&node_id).filter(|node| node.extras.is_leaving && !is_wanted);

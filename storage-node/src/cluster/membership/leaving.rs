@@ -2,7 +2,8 @@
 //!
 //! 1. The catalog marks the node (`membership/leave_plan.rs`).
 //! 2. Its replicas go to other nodes, one after the other (`placement.rs`, `members.rs`).
-//! 3. When it has none left, its row is taken away. The process notices that, and takes no part any more (`node/seats.rs`).
+//! 3. When it has none left, its row is deleted. The process notices and stops participating
+//!    (`node/seats.rs`).
 //!
 //! A node that is down can leave too. Its replicas are then rebuilt from the remaining ones.
 
@@ -18,7 +19,7 @@ impl Membership {
     /// Begins to remove the node `name`. Returns when the catalog has marked it.
     ///
     /// # Errors
-    /// A message for people that says what is in the way. Nothing was changed then, unless the deadline was over.
+    /// A human-readable reason. Nothing has changed, unless the deadline passed.
     pub async fn remove_node(
         &self,
         name: &str,
@@ -32,7 +33,7 @@ impl Membership {
         self.set_leaving(name, true, deadline).await
     }
 
-    /// Lets a node stay that was to be removed. It may have fewer replicas than before, and gets new ones.
+    /// Cancels a node's removal. The node may have lost replicas meanwhile, and gets new ones.
     ///
     /// # Errors
     /// As [`Self::remove_node`].
@@ -63,8 +64,8 @@ impl Membership {
     }
 }
 
-/// Refuses to give up a node that does not run if a group has no majority without it: then no replica can be made, and the node may have
-/// what the others lack.
+/// Refuses to remove a node that is down if a group has no majority without it. Such a group cannot
+/// add a replica, and the node may have data that the others lack.
 fn check_copies(status: &ClusterStatus, name: &str) -> Result<(), String> {
     let is_away = |name: &str| {
         let node = status.nodes.iter().find(|node| node.name == name);

@@ -1,4 +1,4 @@
-//! Bringing the members of each group to what the catalog says, as the group's leader.
+//! Reconciles each group's Raft membership with the catalog, as the group's leader.
 //!
 //! The catalog changes at once when a node is replaced ([`super::replacement`]) or a group gets other voters ([`super::placement`]).
 //! The groups follow as their new members get the data. The next step follows from the catalog and the present members alone. So a new
@@ -16,7 +16,7 @@ use crate::replication::{GroupId, GroupMembers};
 
 /// How often a leader compares the members if nothing in the catalog changes.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// The pause between two steps, and between two looks at how far a new node is.
+/// The pause between steps, and between checks of a new member's progress.
 const STEP_EVERY: Duration = Duration::from_millis(300);
 
 impl Membership {

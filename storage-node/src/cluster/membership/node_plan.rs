@@ -45,8 +45,8 @@ pub(in crate::cluster) fn plan(body: &[u8], state: &CatalogState) -> Result<Chan
     Ok(Change { writes, last_change: LastChange::All, ..Change::default() })
 }
 
-/// Others know a node by its name, so only one that is alone can change it. A name that another node has had stays that node's: its
-/// old volume is told apart by it.
+/// Peers identify a node by name, so only the node of a single-node cluster can be renamed. A
+/// former node's name stays reserved, because it identifies that node's old volume.
 fn check_name(state: &CatalogState, held: &NodeRow, name: &str) -> Result<(), ApiError> {
     if state.nodes.len() > 1 {
         return Err(ApiError::validation(format!(

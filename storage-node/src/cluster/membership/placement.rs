@@ -1,8 +1,9 @@
 //! Deciding which nodes vote in which group, as the leader of the meta group.
 //!
-//! `membership/placement/plan.rs` has the rules. One group at a time gets other voters in the catalog, and its leader brings it there
-//! ([`super::members`]). The next one has its turn when every group has its voters. A node that leaves the cluster loses all its
-//! replicas in this way, and then its row. A node that stays away loses its replicas, too, but remains a member.
+//! `membership/placement/plan.rs` has the rules. The catalog changes the voters of one group at a
+//! time, and that group's leader applies the change ([`super::members`]). The next change waits
+//! until every group matches the catalog. A leaving node loses all its replicas this way, and then
+//! its row. A node that stays unreachable also loses its replicas, but remains a member.
 
 pub(super) mod plan;
 
@@ -23,7 +24,8 @@ use crate::formats::FormatLevel;
 use crate::replication::NodeId;
 
 impl Membership {
-    /// Gives one group other voters, or ends the removal of a node, if it is time for that. The caller leads the meta group.
+    /// Reassigns one group's voters or completes a node's removal, if either is due. The caller
+    /// leads the meta group.
     pub(super) async fn tend_placement(&self) {
         let state = self.cluster.catalog.current();
         if state.formats.level < FormatLevel::MEMBERS {
@@ -76,7 +78,8 @@ impl Membership {
             }
             seen.voters.extend(report.voters);
         }
-        // After the questions, which a node that has just returned has answered.
+        // Read this after the reports, so that a node that has just answered does not count as
+        // lost.
         seen.lost = self.cluster.reach.silent_for(self.upkeep.rebuild_after);
         seen
     }
@@ -102,8 +105,8 @@ impl Membership {
         Ok(())
     }
 
-    /// Makes a change that was decided from the groups and nodes of `before`. Returns whether these are still the same: otherwise nothing
-    /// happens.
+    /// Applies `change` only if the groups and nodes are unchanged since `before`. Returns whether
+    /// it was applied.
     pub(super) async fn change_placement(
         &self,
         before: &CatalogState,
@@ -112,7 +115,8 @@ impl Membership {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         let mut is_made = false;
         let made = self.cluster.change_catalog(self.cluster.request_id(), deadline, |state, _| {
-            // The very same maps: reports may be older than a change there and back.
+            // Compare by pointer to rule out ABA: the reports may predate a change that was
+            // reverted.
             is_made = Arc::ptr_eq(&state.groups, &before.groups)
                 && Arc::ptr_eq(&state.nodes, &before.nodes);
             Ok(if is_made { change } else { Change::default() })

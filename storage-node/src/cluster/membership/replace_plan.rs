@@ -81,7 +81,8 @@ pub(in crate::cluster) fn plan(
     Ok(Change::of_rows(rows, answer(&new)))
 }
 
-/// The change when the node `node_id` votes in all groups of its predecessor.
+/// Returns the change that marks a replacement finished, once `node_id` votes in all groups of its
+/// predecessor.
 pub(in crate::cluster) fn finished_replacement(state: &CatalogState, node_id: NodeId) -> Change {
     let mut held = state.replacements.values();
     let Some(row) = held.find(|row| row.node_id == node_id && !row.is_finished) else {
@@ -143,7 +144,7 @@ mod tests {
             }
         }
 
-        /// Replaces a node and takes the change over. Returns the new node.
+        /// Replaces a node and applies the change. Returns the new node.
         fn replace(&mut self, name: &str, token: u128) -> Result<ReplaceNodeResponse, String> {
             let order = encode(&ReplaceOrder { name: name.to_owned(), token });
             let change = plan(&order, &self.state, &mut self.counters);

@@ -3,7 +3,8 @@
 //! 1. The node runs with its empty volume, and tells the token of its process (`identity/bootstrap/seats.rs`).
 //! 2. The catalog gives its name to a new node with that token (`membership/replace_plan.rs`).
 //! 3. The process finds itself in the catalog, and starts as the new node.
-//! 4. Each group lets it follow, and gives it the vote of its predecessor when it has the data (`members.rs`).
+//! 4. Each group adds it as a learner, and gives it its predecessor's vote once it has caught up
+//!    (`members.rs`).
 //!
 //! A crash may come between any two steps. If the process ends before the third, the request has to be made again.
 
@@ -32,7 +33,7 @@ impl Membership {
     /// then gets its replicas.
     ///
     /// # Errors
-    /// A message for people that says what is in the way. Nothing was changed then, unless the deadline was over.
+    /// A human-readable reason. Nothing has changed, unless the deadline passed.
     pub async fn replace_node(
         &self,
         name: &str,
@@ -73,7 +74,8 @@ impl Membership {
         Ok(answer)
     }
 
-    /// Notes that a new node votes in all groups of its predecessor, if that is so. The caller leads the meta group.
+    /// Marks a replacement finished once the new node votes in all groups of its predecessor. The
+    /// caller leads the meta group.
     pub(super) async fn tend_replacement(&self) {
         let state = self.cluster.catalog.current();
         let Some((node_id, name)) = unfinished(&state) else { return };
@@ -111,8 +113,8 @@ pub(in crate::cluster) fn unfinished(state: &CatalogState) -> Option<(NodeId, St
     Some((row.node_id, row.name.clone()))
 }
 
-/// Whether the groups have the members of the catalog, as far as `node_id` is concerned. `voters` are those of each group, as its
-/// leader reports them.
+/// Whether every group that lists `node_id` has the catalog's voters. `voters` holds each group's
+/// voters as its leader reports them.
 fn votes_everywhere(
     state: &CatalogState,
     node_id: NodeId,
@@ -125,8 +127,8 @@ fn votes_everywhere(
     })
 }
 
-/// The token of a node that can be replaced. `standing` is `None` for the node that was asked to do it, and else what the node
-/// says of itself, if it answers.
+/// Returns the token of the node to replace. `standing` is that node's own report: `None` if it is
+/// this node, and `Some(None)` if it did not answer.
 ///
 /// # Errors
 /// Why the node cannot be replaced.

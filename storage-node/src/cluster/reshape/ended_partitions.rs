@@ -1,4 +1,5 @@
-//! Tending partitions that have ended, as the leader of the meta group. `FormerStateRow` names the steps, and each may be repeated.
+//! Cleans up ended partitions, as the leader of the meta group. `FormerStateRow` names the steps,
+//! and each is idempotent.
 
 use tokio::time::Instant;
 
@@ -21,7 +22,7 @@ impl Reshaper {
                         ?refusal,
                         "a former partition stays for now"
                     );
-                    // The others of the table would mostly wait for the same.
+                    // The table's other ended partitions would probably fail for the same reason.
                     break;
                 }
             }
@@ -38,7 +39,8 @@ impl Reshaper {
                 self.backups.end_archive_of(table, former).await?;
                 Some(FormerStateRow::Archived)
             }
-            // Its group goes on telling the store how far it is, as long as a restore would ask.
+            // Its group must keep publishing its progress to the store while a restore would read
+            // it.
             FormerStateRow::Archived
                 if !self.cluster.catalog.current().store_knows_groups(table) =>
             {

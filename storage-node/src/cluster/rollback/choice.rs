@@ -4,7 +4,7 @@
 //! 2. All nodes pause, durably, and report again. Their logs stand still now, and the plan is made again.
 //! 3. The choice spreads like any knowledge. Each node that has paused for it saves it and restarts.
 //!
-//! If the command breaks off before step 3, the nodes stay paused until it runs again.
+//! If the command is interrupted before step 3, the nodes stay paused until it runs again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,14 +20,14 @@ use super::{Question, Reply, Rollbacks};
 use crate::identity::bootstrap::LineageAnswer;
 use crate::replication::NodeId;
 
-/// Three rounds fit into the time that clients of the admin API wait.
+/// Three rounds fit within the timeout of admin API clients.
 const ROUND_WITHIN: Duration = Duration::from_secs(3);
 
 impl Rollbacks {
     /// Makes all nodes restart from one state. Returns when they have been told.
     ///
     /// # Errors
-    /// A message for people that says what is in the way.
+    /// A human-readable reason.
     pub async fn choose_state(
         &self,
         request: &ChooseStateRequest,
@@ -107,7 +107,8 @@ impl Rollbacks {
         };
         for group in self.cluster.replication.groups() {
             let Some(end) = group.log_end() else { continue };
-            // No candidate could reach a floor that a crash has taken from the only log that had it.
+            // Sync first: this log's end may become the floor. If a crash then truncated the only
+            // log that reaches it, no candidate could be elected.
             group.sync_log().await.ok()?;
             survey.replicas.insert(group.id().0, Replica { last: end.last, voters: end.voters });
         }

@@ -34,7 +34,7 @@ struct Contents {
     /// Since 1970. `None` if the file system keeps no creation times.
     created: Option<Duration>,
     record: Record,
-    /// Peers take the version in `record` for that of the log, so the log must not be older.
+    /// Peers assume that the version in `record` describes the log, so the log must not be older.
     log: Option<SyncedBatch>,
 }
 

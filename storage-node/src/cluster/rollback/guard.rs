@@ -53,7 +53,7 @@ impl RollbackGuard {
         run: u64,
         restart: CancellationToken,
     ) -> io::Result<Arc<Self>> {
-        // A refill gives the volume another node.
+        // A refill gives the volume a new node id.
         let found = store.read()?.filter(|record| record.knowledge.node_id == node_id);
         let record = found.unwrap_or_else(|| Record::new(node_id));
         Ok(Arc::new(Self {
@@ -68,7 +68,7 @@ impl RollbackGuard {
         }))
     }
 
-    /// How far the log of the volume was when its version was last saved.
+    /// Returns the log's synced position when the volume's version was last saved.
     pub fn synced_batch(directory: &Path) -> Option<SyncedBatch> {
         RecordFile { directory: directory.to_owned() }.synced_batch()
     }
@@ -77,7 +77,7 @@ impl RollbackGuard {
         &self.gate
     }
 
-    /// Whether a choice has given up the data of this volume, and the data is still there.
+    /// Whether a choice has discarded this volume's data, and the data is not removed yet.
     pub fn must_discard(&self) -> bool {
         self.record.lock().must_discard
     }

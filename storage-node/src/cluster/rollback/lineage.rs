@@ -1,4 +1,4 @@
-//! The version of a volume: a counter, and which run of a process has advanced it when. Pure.
+//! The version of a volume: a counter, and the process runs that advanced it. Pure.
 
 use std::cmp::Ordering;
 

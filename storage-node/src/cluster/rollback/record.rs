@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::lineage::Lineage;
 use crate::replication::TermAndIndex;
 
-/// Node ids are never reused, so the lineages of nodes that are long gone have to go at some point.
+/// Node ids are never reused, so the lineages of former nodes must eventually be evicted.
 const LINEAGES_MAX: usize = 512;
 
 /// The contents of the file `lineage`, in JSON.
@@ -91,7 +91,7 @@ impl Choice {
 }
 
 impl Knowledge {
-    /// A node of whose volume the two know different continuations.
+    /// Returns a node whose lineage has forked between `self` and `other`.
     pub(in crate::cluster) fn fork_with(&self, other: &Self) -> Option<u64> {
         let is_forked = |(node, ours): &(&u64, &Lineage)| {
             other.lineages.get(node).is_some_and(|theirs| ours.compare(theirs).is_none())
@@ -116,7 +116,9 @@ impl Record {
         self.verdict.is_some() || self.paused_for.is_some() || self.must_restart
     }
 
-    /// A choice settles all earlier findings, and two histories forbid a refill. Otherwise the first cause stays.
+    /// Records why the node must stay out. A missed choice overrides all other causes. A fork or
+    /// divergence overrides a rollback, because it forbids a refill. Otherwise the first cause
+    /// stays.
     pub(in crate::cluster) fn convict(&mut self, cause: Cause, now_millis: u64) {
         let weight = |cause| match cause {
             Cause::RolledBack { .. } => 0,

@@ -1,7 +1,8 @@
 //! Compares a piece of this node's replica with the voters of its group, at one log index, while writes flow.
 //!
-//! The node names an index, and each replica digests the piece when it has applied just that entry. In a quiet group this is the last
-//! index. In a busy one it lies a little ahead, and the node finds by trying how far.
+//! The node picks a log index, and each replica digests the piece right after applying that entry.
+//! In an idle group this is the last index. In a busy group it must lie slightly ahead, and the
+//! node finds the distance by trial.
 
 use std::time::Duration;
 
@@ -19,8 +20,8 @@ const MEETING_TIMEOUT: Duration = Duration::from_secs(1);
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the node tries to get a verdict on one piece. That covers an election, and the restart of another node.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// How often a difference has to show, and the pause in between. What a fault of the memory or the removal of a table does to one
-/// reading does not show again.
+/// How often a mismatch must be seen, and the pause between attempts. A mismatch caused by a memory
+/// fault or a table's removal does not recur.
 const CONFIRMATIONS: u32 = 3;
 const AGAIN_AFTER: Duration = Duration::from_millis(300);
 /// The most entries by which the index lies ahead: what a group writes within a second or less.
@@ -28,13 +29,13 @@ const LEAD_MAX: u64 = 4_096;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// Another replica has the same.
+    /// Another replica has the same digest.
     Same(Piece),
     /// A majority of the voters agrees on something else.
     Outvoted,
-    /// All that have answered have something else, but they are no majority that agrees.
+    /// All voters that answered differ from this replica, but no majority agrees on a digest.
     Disputed,
-    /// Nobody was there to compare with.
+    /// No comparison was possible.
     Unknown,
 }
 
@@ -90,7 +91,8 @@ impl Comparer {
     }
 }
 
-/// What this replica has seen, and what the other voters have that answer. `None` if this one cannot be read.
+/// Returns the digests at `log_index` of this replica and of the other voters that answer. `None`
+/// if this replica cannot be read.
 async fn meet(
     scrubber: &Scrubber,
     replica: &GroupHandle,
@@ -106,7 +108,7 @@ async fn meet(
             start: start.clone(),
             deadline_millis: millis_until(deadline),
         };
-        // A node that hangs must not cost every piece the whole time.
+        // A hung node must not cost the full timeout for every piece.
         let node = *voter;
         let reading =
             if scrubber.cluster.reach.is_silent(node) { Duration::ZERO } else { READ_TIMEOUT };
@@ -124,7 +126,7 @@ async fn meet(
     Some((own.ok()?, others.collect()))
 }
 
-/// What one meeting says about this replica, in a group of so many `voters`.
+/// Judges this replica by one round of digests. `voters` is the group's voter count.
 fn judge(own: &Sight, others: &[Sight], voters: usize) -> Verdict {
     let Sight::Seen(piece) = own else { return Verdict::Unknown };
     let seen = || others.iter().filter(|sight| matches!(sight, Sight::Seen(_)));

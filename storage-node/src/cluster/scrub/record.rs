@@ -11,7 +11,8 @@ use crate::replication::PieceStart;
 
 /// A pass is planned as if the files had at least this size. So one over little data does not last for days.
 const PLANNED_BYTES_MIN: u64 = 64 << 20;
-/// After a pass, a node rests this many times as long before it repeats the pass unasked, and at least this long.
+/// After a hurried pass, a node waits this multiple of its duration before it repeats the pass on
+/// its own. It waits at least `REST_MILLIS_MIN`.
 const REST_PER_PASS: u64 = 4;
 const REST_MILLIS_MIN: u64 = 2_000;
 
@@ -45,10 +46,10 @@ pub(super) struct Findings {
 #[serde(rename_all = "camelCase", default)]
 pub(in crate::cluster) struct Running {
     pub(in crate::cluster) pass: ScrubPass,
-    /// About what [`ScrubPass::checked_bytes`] will come to.
+    /// An estimate of the final [`ScrubPass::checked_bytes`].
     planned_bytes: u64,
-    /// The first and last id of the files that are left, by keyspace. Later files are for the next pass: what a compaction puts into
-    /// them, it has verified.
+    /// The id range of the files left to verify, by keyspace. Newer files wait for the next pass,
+    /// because a compaction verifies the data that it writes into them.
     files: BTreeMap<u8, (u64, u64)>,
     /// Groups before this one are done.
     pub(in crate::cluster) group: u32,
@@ -108,7 +109,8 @@ impl Record {
         self.running.as_ref().filter(is_on).filter(|running| now >= running.due(period)).cloned()
     }
 
-    /// Takes back the times of a clock that was far ahead. They would stop the scrub until they have come.
+    /// Resets times recorded by a clock that was far ahead. They would otherwise stall the scrub
+    /// until the clock reaches them.
     fn follow_clock(&mut self, now: u64) {
         if self.since_millis == 0 {
             self.since_millis = now;
@@ -139,7 +141,7 @@ impl Record {
         last.is_none_or(|last| !last.is_clean() && self.is_rested(now))
     }
 
-    /// Whether no pass is in a hurry, or has just been.
+    /// Whether no hurried pass is running or has ended recently.
     pub(in crate::cluster) fn is_rested(&self, now: u64) -> bool {
         let rests = |last: &ScrubPass| {
             let ended = last.ended_at_millis.unwrap_or_default();
@@ -150,7 +152,8 @@ impl Record {
             && !self.last.as_ref().is_some_and(rests)
     }
 
-    /// Takes over what a step has made of the pass, unless another pass has begun meanwhile. Returns whether it did.
+    /// Stores a step's progress, unless another pass has begun meanwhile. Returns whether it was
+    /// stored.
     pub(in crate::cluster) fn advance(&mut self, before: &Running, after: Running) -> bool {
         let is_same = self.running.as_ref() == Some(before);
         if is_same {
@@ -170,7 +173,8 @@ impl Record {
         Some(self.last.insert(pass))
     }
 
-    /// Returns whether the damage is new. A replica that differs stays the damage that is told, because it must not be read.
+    /// Returns whether the damage is new. A later finding never replaces a diverged replica, whose
+    /// reads must stay blocked.
     pub(super) fn note_damage(&mut self, node_id: u64, damage: Damage) -> bool {
         let stays = |known: &Damage| {
             known.kind == DamageKind::Replica || known.description == damage.description
@@ -186,7 +190,7 @@ impl Record {
         true
     }
 
-    /// No pass has seen the new data, so the volume cannot vouch for it by an old one.
+    /// Records the repair and forgets earlier passes, which say nothing about the new data.
     pub(super) fn note_repair(&mut self, now: u64) {
         let repaired = self.damage.take().map(|damage| Damage {
             repair_waits_for: None,

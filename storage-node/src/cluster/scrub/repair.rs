@@ -1,4 +1,5 @@
-//! When a damaged node may give up its data. It then becomes a new node, like one that has lost its volume.
+//! Decides when a damaged node may discard its data. It then becomes a new node, like one that has
+//! lost its volume.
 //!
 //! 1. The damaged node keeps running, and asks the peers in its groups to scrub their own data.
 //! 2. Once their replicas prove healthy, it restarts. It asks a peer before it opens its engine (`identity/bootstrap/renewal.rs`).
@@ -24,16 +25,17 @@ use crate::identity::bootstrap::{Admission, Renewal, Seat};
 use crate::replication::{GroupId, NodeId};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How long a node runs whose start has not repaired it, before it restarts for that again.
+/// The minimum uptime before a node restarts again for a repair that its last start did not
+/// achieve.
 pub(in crate::cluster) const RUNS_FOR_MIN: Duration = Duration::from_secs(30);
 const NO_COPY: &str = "restore its tables from a backup";
 
-/// Why a node may not give up its data now.
+/// Why a node may not discard its data yet.
 #[derive(Debug, PartialEq, Eq)]
 enum Wait {
     /// All is well, but these nodes have not checked their data since the damage was found.
     Checks(Vec<String>),
-    /// For people.
+    /// A human-readable reason.
     Obstacle(String),
 }
 
@@ -49,14 +51,15 @@ impl Wait {
 }
 
 impl Scrubber {
-    /// While this node is damaged, tells what its repair waits for. Returns when the process should start anew for it.
+    /// While this node is damaged, reports what blocks its repair. Returns when the process should
+    /// restart for the repair.
     pub(super) async fn await_repair(&self, scrub: &Arc<Scrub>, has_peers: bool) {
         let name = &self.cluster.identity.name;
         loop {
             sleep(LOOK_EVERY).await;
             let Some((_, damage)) = scrub.damage() else { continue };
             let status = self.cluster.cluster_status().await;
-            // If others are damaged, too, they would pass the leaderships round for ever.
+            // Several damaged nodes would hand leadership back and forth forever.
             let are_others = status.nodes.iter().any(|node| node.name != *name && is_damaged(node));
             if !self.cluster.is_alone() && (damage.group_id.is_some() || !are_others) {
                 self.health.drain_leaders().await;
@@ -87,7 +90,8 @@ impl Scrubber {
         }
     }
 
-    /// Answers a damaged node that wants to give up its data. `Later` means that only checks are missing.
+    /// Answers a damaged node that asks to discard its data. `Later` means that only checks are
+    /// missing.
     pub async fn renew_node(&self, renewal: &Renewal) -> Admission {
         let Renewal { cluster_id, name, node_id, token, found_at_millis } = renewal;
         let deadline = Instant::now() + REQUEST_TIMEOUT;
@@ -187,8 +191,8 @@ fn is_damaged(node: &NodeStatus) -> bool {
     node.scrub.as_ref().is_some_and(|scrub| scrub.damage.is_some())
 }
 
-/// The nodes that have the other replicas of what `name` has, or why these are not enough. `wanted` has the names of each group's voters
-/// by the catalog.
+/// Returns the other voters of the groups of `name`, or why they do not suffice. `wanted` lists
+/// each group's voters according to the catalog.
 fn witnesses<'s>(
     status: &'s ClusterStatus,
     wanted: &BTreeMap<u32, BTreeSet<String>>,

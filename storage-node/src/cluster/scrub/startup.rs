@@ -17,7 +17,7 @@ use crate::identity::Bootstrap;
 use crate::replication;
 use crate::rpc::Transport;
 
-/// What a node needs to note damage, and to get rid of it.
+/// What a node needs to record and repair damage.
 #[derive(Clone)]
 pub(crate) struct Repair {
     pub(crate) scrub: Arc<Scrub>,
@@ -26,7 +26,7 @@ pub(crate) struct Repair {
 }
 
 impl Repair {
-    /// Gives up the data of the volume, if it is damaged and the other nodes agree.
+    /// Discards the volume's data, if it is damaged and the other nodes agree.
     pub(crate) async fn before_start(
         &self,
         transport: &dyn Transport,
@@ -37,7 +37,7 @@ impl Repair {
         else {
             return Ok(());
         };
-        // With another id, the last process has got as far as the new identity.
+        // If the ids differ, the previous process already wrote the new identity.
         if found_by == node_id {
             tracing::error!(description = damage.description, "the data of this node is damaged");
             let renewal =
@@ -52,7 +52,8 @@ impl Repair {
         Ok(())
     }
 
-    /// If the volume at `path` does not open because it has lost data, notes that, and adds to the error what to do.
+    /// If the volume at `path` failed to open because it lost data, records the damage and adds the
+    /// remedy to the error.
     pub(crate) fn refuse_start(&self, problem: StartError, path: &Path) -> StartError {
         let Some((loss, node_id)) = loss(&problem).zip(self.bootstrap.node_id()) else {
             return problem;
@@ -77,8 +78,9 @@ impl Repair {
         self.scrub.save();
     }
 
-    /// Looks for a damaged file after the node has failed. A compaction that meets one ends the node after every start, before any
-    /// pass could find it. Blocks until it has found one, or read all files.
+    /// Looks for a damaged file after the node has failed. A compaction that reads such a file
+    /// stops the node after every start, before a pass can find it. Blocks until it finds one or
+    /// has read all files.
     pub(crate) fn examine(&self, engine: &dyn Engine) {
         if engine.suspicions() == 0 || self.scrub.damage().is_some() {
             return;

@@ -25,19 +25,20 @@ pub struct Scrub {
     pub options: ScrubOptions,
     directory: PathBuf,
     record: Mutex<Record>,
-    /// What the file has. Whoever writes the file holds this.
+    /// The record as last persisted. The lock is held while the file is written.
     saved: Mutex<Record>,
     /// Whether this process has found the damage, and not an earlier one.
     is_news: AtomicBool,
     metrics: ScrubMetrics,
     /// Tells the task that a pass is in a hurry.
     pub(in crate::cluster) wake: Notify,
-    /// Cancelled when the process should start anew, because the others are ready for its repair.
+    /// Cancelled when the peers are ready for the repair and the process should restart.
     pub repair_is_due: CancellationToken,
 }
 
 impl Scrub {
-    /// Reads the file of the volume. One that cannot be read costs a new pass, which finds any damage again.
+    /// Reads the volume's `scrub` file. If it is unreadable, the scrub starts over and finds any
+    /// damage again.
     pub fn open(directory: &Path, options: ScrubOptions, registry: &mut Registry) -> Arc<Self> {
         let record = match std::fs::read(directory.join(FILE)) {
             Ok(bytes) => serde_json::from_slice(&bytes).map_err(|problem| problem.to_string()),
@@ -98,7 +99,8 @@ impl Scrub {
         }
     }
 
-    /// Notes damage that keeps the volume from opening. It is always news: without a repair the node has nothing to start with.
+    /// Records damage that keeps the volume from opening. It always counts as new, because the node
+    /// cannot start without a repair.
     pub fn note_failed_start(&self, node_id: u64, description: &str, now: u64) {
         let is_only_damage = self.change(|record| record.damage.is_none() || record.prevents_start);
         self.note_damage(node_id, description.to_owned(), None, now);
@@ -120,12 +122,13 @@ impl Scrub {
         self.change(|record| record.note_repair(now));
     }
 
-    /// Whether the file has everything. Not while somebody writes it.
+    /// Whether the current record is persisted. `false` during a write.
     pub(in crate::cluster) fn is_saved(&self) -> bool {
         self.saved.try_lock().is_some_and(|saved| *saved == *self.record.lock())
     }
 
-    /// Makes the file durable, if anything has changed, and returns whether that has worked. Blocks on the disk.
+    /// Persists the record if it has changed, and returns whether that succeeded. Blocks on the
+    /// disk.
     pub fn save(&self) -> bool {
         let mut saved = self.saved.lock();
         let record = self.record.lock().clone();

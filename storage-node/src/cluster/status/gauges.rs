@@ -16,31 +16,31 @@ use prometheus_client::metrics::MetricType;
 use crate::cluster::catalog::CatalogState;
 use crate::replication::{GroupId, NodeId};
 
-/// What a node found when it last looked at itself.
+/// The node's state at its last survey.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Survey {
     pub(in crate::cluster) catalog: Arc<CatalogState>,
     pub(in crate::cluster) groups: GroupCounts,
-    /// Replicas that have had entries to take or to apply for some seconds: those of this node, and the followers of the groups that it
-    /// leads.
+    /// Replicas that have been behind in receiving or applying entries for several seconds. Covers
+    /// this node's replicas and the followers of the groups that it leads.
     pub(in crate::cluster) stalled: BTreeSet<(GroupId, NodeId)>,
     pub(in crate::cluster) is_rolled_back: bool,
     /// The other nodes, by name.
     pub(in crate::cluster) peers: BTreeMap<String, PeerLag>,
     /// The tables that have global indexes, by name.
     pub(in crate::cluster) index_lags: BTreeMap<Arc<str>, Lag>,
-    /// By table and index: the part of the table that a new index has passed, in the partitions that this node leads.
+    /// The backfilled fraction by table and index, in the partitions that this node leads.
     pub(in crate::cluster) backfills: BTreeMap<(Arc<str>, String), f64>,
 }
 
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct GroupCounts {
-    /// Of the whole cluster.
+    /// All groups of the cluster.
     pub(in crate::cluster) all: usize,
     pub(in crate::cluster) led: usize,
-    /// Of those that this node leads.
+    /// Counts only groups that this node leads.
     pub(in crate::cluster) under_replicated: usize,
-    /// Of those that this node needs.
+    /// Counts only groups that this node needs.
     pub(in crate::cluster) leaderless: usize,
     /// The longest time that one of these has had no leader.
     pub(in crate::cluster) leaderless_for: Duration,
@@ -53,11 +53,11 @@ pub(in crate::cluster) struct PeerLag {
     pub(in crate::cluster) lag: Lag,
 }
 
-/// Entries or changes that wait for somebody.
+/// A backlog of log entries or index changes.
 #[derive(Debug, Default, Clone, Copy)]
 pub(in crate::cluster) struct Lag {
     pub(in crate::cluster) count: u64,
-    /// Of the oldest one.
+    /// The age of the oldest one.
     pub(in crate::cluster) age: Duration,
 }
 
@@ -201,7 +201,8 @@ const LIMITS: [(&str, &str); 4] = [
     ),
 ];
 
-/// The limits that apply in a billing mode, of pairs for reads and writes. A maximum of -1 is none.
+/// Returns the limits that apply in a billing mode. Each pair is reads, then writes. A maximum of
+/// -1 means unlimited.
 fn limits(on_demand: bool, provisioned: [u64; 2], most: [Option<i64>; 2]) -> [Option<u64>; 4] {
     let [read, write] = provisioned.map(Some);
     let [most_read, most_write] = most.map(|most| u64::try_from(most?).ok());

@@ -22,7 +22,7 @@ const SURVEY_EVERY: Duration = Duration::from_secs(1);
 /// A follower that lacks an entry older than this is lagging. Entries in flight are milliseconds old.
 const CURRENT_WITHIN: Duration = Duration::from_secs(5);
 
-/// What one survey leaves to the next.
+/// State carried from one survey to the next.
 #[derive(Default)]
 struct Memory {
     led: BTreeMap<GroupId, Led>,
@@ -41,7 +41,7 @@ struct Led {
 }
 
 impl Led {
-    /// What waits since the entry `log_index`.
+    /// Returns the lag of a backlog that starts at `log_index`, and marks that entry as awaited.
     fn lag(&mut self, count: u64, log_index: u64, now: Instant) -> Lag {
         self.awaited = self.awaited.min(log_index);
         Lag { count, age: self.ages.of(log_index, now) }
@@ -106,7 +106,7 @@ impl Status {
                 let led = table.row.partitions.iter().filter(is_led);
                 let parts =
                     led.map(|partition| self.indexes.backfilled_part(partition, index.storage_id));
-                // From zero, because the sum of no floats is minus zero.
+                // Fold from 0.0, because an empty float sum is -0.0.
                 let part = parts.fold(0.0, |sum, part| sum + part);
                 survey.backfills.insert((Arc::clone(name), index.name.clone()), part);
             }
@@ -130,7 +130,7 @@ impl Status {
                 memory.unapplied.insert(*group, earlier.copied().unwrap_or((status.applied, now)));
             }
             if !local.replica.is_led() {
-                // A replica that comes to this node or leaves it may well hear nobody.
+                // A joining or leaving replica may legitimately have no leader.
                 let is_here =
                     wanted.get(group).is_some_and(|ids| ids.contains(&self.cluster.node_id()));
                 if *group == GroupId::META || (is_here && local.replica.is_voter()) {
@@ -148,7 +148,8 @@ impl Status {
         memory
     }
 
-    /// What waits in the outboxes of a table's partitions. All its global indexes share them.
+    /// Returns the backlog in the outboxes of a table's partitions. All its global indexes share
+    /// them.
     fn index_lag(&self, table: &Table, memory: &mut Memory, now: Instant) -> Lag {
         let mut lag = Lag::default();
         for partition in &table.row.partitions {
@@ -165,7 +166,8 @@ impl Status {
     }
 }
 
-/// Adds what each follower lacks to its node. Returns how many followers answer and are current.
+/// Adds each follower's lag to its entry in `peers`. Returns how many followers answer and are
+/// current.
 fn current_followers(
     led: &mut Led,
     peers: &mut BTreeMap<NodeId, PeerLag>,

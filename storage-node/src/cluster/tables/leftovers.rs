@@ -4,12 +4,13 @@
 //! (`group/state.rs`). So a node removes them without the log. The engine drops the files that hold only such rows, and the
 //! rows in other files are deleted one by one. The time and the load do not grow with the table, and it works on a full disk.
 //!
-//! A row is a leftover if no open partition of this node has its storage id, by one snapshot of the engine: the row that opens
-//! a partition comes with its first item. Storage ids are never used again.
+//! A row is a leftover if no open partition on this node has its storage id. One engine snapshot
+//! decides this, because the row that opens a partition is written with its first item. Storage ids
+//! are never reused.
 //!
-//! Of a living table, the catalog says which keys are leftovers: those of an epoch that it has given out, and that no partition of
-//! this epoch has any more. No partition gets them again. A replica that is behind keeps them until it learns that its partition
-//! has ended.
+//! For a live table, the catalog decides. A key is a leftover if the catalog has issued its epoch
+//! and no partition of that epoch still covers it. No partition gets such a key again. A lagging
+//! replica keeps it until it learns that its partition has ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -33,7 +34,7 @@ use crate::table::keys::{
 /// Pause between the first two searches after tables or indexes were deleted. Each further pause is twice as long. A group may
 /// apply the retirement of a partition later than this node learns of it from the catalog.
 const LOOK_AGAIN_MIN: Duration = Duration::from_secs(1);
-/// Pause between searches without a reason. A snapshot of an older release may bring leftovers.
+/// The interval of routine searches. A snapshot from an older release may bring leftovers.
 const LOOK_AGAIN_MAX: Duration = Duration::from_secs(3600);
 /// Keys deleted at once. The pause after them lasts this many times as long.
 const BATCH_KEYS: usize = 1_000;
@@ -78,8 +79,9 @@ impl Tables {
         let (engine, token) = (Arc::clone(&self.cluster.engine), self.cluster.tasks.token());
         let replication = self.cluster.replication.clone();
         let removed = self.cluster.tasks.spawn_blocking("remove leftovers", move || {
-            // A group that is being filled may have got items before the row that opens their partition. In this order no group has
-            // come that the state has items of.
+            // A replica that is being filled may receive items before the row that opens their
+            // partition. Checking before and after the snapshot ensures that `groups` covers every
+            // group with items in it.
             let (Some(_), state, Some(groups)) =
                 (replication.whole_groups(), engine.snapshot(), replication.whole_groups())
             else {
@@ -111,12 +113,12 @@ impl Tables {
 #[derive(Debug, Default)]
 struct Living(BTreeMap<StorageId, Option<Copied>>);
 
-/// A table or index in whose table something was copied.
+/// A table or index of a table in which a reshape has copied data.
 #[derive(Debug)]
 struct Copied {
     /// The greatest epoch that the catalog knows.
     epoch: Epoch,
-    /// With the successors of a reshape that is under way.
+    /// Includes the successors of a reshape in progress.
     partitions: Vec<PartitionRow>,
 }
 
@@ -166,7 +168,8 @@ impl Living {
     }
 }
 
-/// Changes whenever a copy begins or ends, and when the catalog forgets a copy that was given up.
+/// Returns a fingerprint that changes when a copy begins or ends, and when the catalog forgets an
+/// abandoned copy.
 fn copies(state: &CatalogState) -> BTreeSet<(StorageId, Epoch, bool, usize)> {
     let rows = state.tables.values().map(|table| (table.row.storage_id, &table.row.extras.layout));
     let of = |(id, layout): (StorageId, &LayoutRow)| {

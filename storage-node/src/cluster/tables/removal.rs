@@ -186,7 +186,7 @@ impl Tables {
         let leader = local.lead()?;
         let ids = partitions.iter().map(|partition| partition.partition_id);
         local.guard.retire(&*self.cluster.engine, group, leader.term(), ids)?;
-        // Settle the writes that were evaluated before, so that the streams end after them.
+        // Wait for writes that were already evaluated, so that the streams end after them.
         local.settle_writes(Instant::now() + REQUEST_TIMEOUT).await?;
         // The same for the archive: once the partitions are purged, none of its rows may come back.
         let removing = local.archive.removing.write();
@@ -199,7 +199,8 @@ impl Tables {
         leader.log_own(first, changes, Instant::now() + REQUEST_TIMEOUT).await
     }
 
-    /// Empties a closed partition further, as the leader of its group. Returns whether anything is left.
+    /// Purges the next batch of a closed partition, as the leader of its group. Returns whether
+    /// anything is left.
     pub(in crate::cluster) async fn purge_as_leader(
         &self,
         partition: &PartitionRow,
@@ -210,7 +211,7 @@ impl Tables {
     }
 }
 
-/// The row that stays of a table that was deleted at `now_millis`.
+/// Returns the catalog row that remains of a table deleted at `now_millis`.
 fn dropped_row(row: &TableRow, now_millis: u64, horizon_millis: u64) -> DroppedRow {
     let streams = row
         .streams

@@ -10,15 +10,16 @@ use crate::replication::NodeId;
 
 /// The time between two rounds, and the time for an answer. Trouble shows within five rounds.
 pub(in crate::cluster) const ROUND: Duration = Duration::from_millis(700);
-/// Rounds in a row after which a link counts as cut, and a disk as slow. With fewer, a node that has just died could count as cut
-/// from one node, because another has not missed it yet.
+/// Consecutive rounds after which a link counts as cut, or a disk as slow. With fewer, a node that
+/// has just died could look like a cut link, because other peers have not missed it yet.
 const ROUNDS_IN_A_ROW: u32 = 3;
 /// In its first rounds a node ignores that others have missed it: they did so before it started.
 const FIRST_ROUNDS: u32 = 5;
 /// A disk is slow if a sync takes this long, and [`SLOWER_BY`] times as long as on another node.
 const SLOW_SYNC_MILLIS: u64 = 100;
 const SLOWER_BY: u64 = 4;
-/// A round that begins so much too late shows a pause, in which the others may have elected new leaders.
+/// A round that starts this late indicates a process pause, during which peers may have elected new
+/// leaders.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// How long a node stays unfit after its trouble has ended. The time doubles if the trouble returns within [`PROBATION`].
 const REST_FIRST: Duration = Duration::from_secs(30);
@@ -65,7 +66,7 @@ pub(in crate::cluster) struct Round {
     /// Older versions answer without vitals.
     pub(in crate::cluster) answers: BTreeMap<NodeId, Option<Vitals>>,
     pub(in crate::cluster) sync: Option<Duration>,
-    /// How often the engine has met what may be damage, since the node started.
+    /// The engine's count of suspected corruptions since the node started.
     pub(in crate::cluster) suspicions: u64,
 }
 
@@ -73,18 +74,18 @@ pub(in crate::cluster) struct Round {
 pub(in crate::cluster) struct Judge {
     me: NodeId,
     own: Vitals,
-    /// Of the last round.
+    /// The peers' vitals from the last round.
     others: BTreeMap<NodeId, Vitals>,
     last_round: Option<Duration>,
     slow_rounds: u32,
-    /// Of the last round.
+    /// The engine's count in the last round.
     suspicions: u64,
     /// A node that has never reached another is not cut off: it may be the first of its cluster.
     was_answered: bool,
     episode: Option<Episode>,
 }
 
-/// The last time of trouble.
+/// The most recent period of unfitness.
 #[derive(Debug, Clone, Copy)]
 struct Episode {
     trouble: UnfitReason,
@@ -103,7 +104,7 @@ impl Judge {
         Self { me, ..Self::default() }
     }
 
-    /// For a node that is alone again.
+    /// Resets the state when the node becomes the only one in its cluster.
     pub(in crate::cluster) fn forget(&mut self) {
         *self = Self::new(self.me);
     }
@@ -165,7 +166,7 @@ impl Judge {
         self.slow_rounds = if is_slow { self.slow_rounds.saturating_add(1) } else { 0 };
     }
 
-    /// How long the node has to rest after trouble at this moment.
+    /// Returns how long the node stays unfit after trouble seen at `at`.
     fn rest_after(&self, at: Duration) -> Duration {
         match self.episode {
             Some(last) if at < last.ends() => last.rest,
@@ -174,7 +175,7 @@ impl Judge {
         }
     }
 
-    /// One silent node is more likely dead than this one cut off.
+    /// Requires at least two silent peers. With only one, it is more likely that the peer is dead.
     fn is_cut_off(&self) -> bool {
         let mut missed = self.own.missed.values();
         self.was_answered && missed.len() > 1 && missed.all(|missed| *missed >= ROUNDS_IN_A_ROW)

@@ -11,8 +11,8 @@
 //! A voter is only ever exchanged for another one, so a group keeps its number of replicas. Only the second rule changes that number.
 //! A node that does not answer keeps its replicas for a while, because it may just restart. It gets no new ones.
 //!
-//! The rules settle. Each of the first three makes its own number smaller, and no later rule makes it greater again. Replicas and
-//! leaders only go to where there are at least two fewer.
+//! The rules converge. Each of the first three reduces its own count of violations, and no later
+//! rule raises it again. Replicas and leaderships move only to a node that has at least two fewer.
 
 mod relief;
 
@@ -27,8 +27,9 @@ use crate::replication::{GroupId, NodeId};
 
 /// Voters of a group in a cluster of at least as many nodes. Three survive the loss of one.
 const VOTERS: usize = 3;
-/// A replica may go to a node that then gives one away. Racks sometimes leave no shorter way. The second step is always possible after
-/// the first, so this settles; longer ways might not.
+/// A replica may move to a node that then gives another one away, because rack constraints
+/// sometimes allow no direct move. The second step is always possible after the first, so this
+/// converges. Longer paths might not.
 const REPLICA_STEPS_MAX: usize = 2;
 
 /// What the nodes report.
@@ -53,7 +54,7 @@ pub(in crate::cluster) struct ObservedNode {
     pub(in crate::cluster) holds: BTreeSet<GroupId>,
 }
 
-/// Other voters for a group.
+/// A group's new voters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::cluster) struct Assignment {
     pub(in crate::cluster) group_id: GroupId,
@@ -71,8 +72,8 @@ impl Assignment {
 }
 
 impl Observed {
-    /// What the nodes would report if all but the `lost` ones were ready, and every group had the voters of the catalog. If there is nothing to do even then,
-    /// nobody has to be asked.
+    /// Returns the best case: all nodes but the `lost` ones are ready, and every group has the
+    /// catalog's voters. If even that yields no assignment, the caller need not poll the nodes.
     pub(in crate::cluster) fn at_best(state: &CatalogState, lost: BTreeSet<NodeId>) -> Self {
         let node = ObservedNode { has_room: true, ..ObservedNode::default() };
         let ready = state.nodes.keys().filter(|id| !lost.contains(id));
@@ -99,7 +100,8 @@ impl Observed {
     }
 }
 
-/// The next group that gets other voters. `None` if all is well, or while an earlier change is under way.
+/// Returns the next change of voters. `None` if none is needed, or while an earlier change is under
+/// way.
 pub(in crate::cluster) fn next_assignment(
     state: &CatalogState,
     seen: &Observed,
@@ -130,8 +132,8 @@ pub(in crate::cluster) fn founders(state: &CatalogState, seen: &Observed) -> Opt
     Some(voters)
 }
 
-/// Whether a node that leaves has no replica any more, except for that of the meta group, which every node follows. One that does not
-/// answer is asked for nothing: the groups have gone on without it.
+/// Whether a leaving node has no replica left but that of the meta group, which every node follows.
+/// An unreachable node need not confirm this, because the groups have continued without it.
 pub(in crate::cluster) fn has_left(state: &CatalogState, seen: &Observed, node: NodeId) -> bool {
     let is_out = |row: &GroupRow| !row.voters.contains(&node) && seen.has_voters(row);
     let holds = |node: &ObservedNode| node.holds.iter().any(|group| *group != GroupId::META);
@@ -167,9 +169,9 @@ impl<'a> Map<'a> {
         Self { state, seen, racks, replicas }
     }
 
-    /// Lets another node come instead of one that was on its way into a group, does not answer, and is lost or to leave. It may be
-    /// gone for ever, and nothing else moves until the group has its voters. One that answers gets its replica first, and may have it by
-    /// now.
+    /// Replaces an incoming voter that is not ready and is either lost or leaving. It may never
+    /// return, and it blocks all other assignments. A ready node gets its replica first, and may
+    /// already have it.
     fn call_off(&self) -> Option<Assignment> {
         self.state.groups.values().find_map(|row| {
             let present = self.seen.voters.get(&row.group_id)?;
@@ -293,7 +295,8 @@ impl<'a> Map<'a> {
         Some(Assignment { group_id: row.group_id, voters, reason })
     }
 
-    /// The best node to join `kept` in a group: one that still votes there, one in another rack, one with few replicas.
+    /// Picks the node to join `kept` in a group. Prefers a current voter, then another rack, then
+    /// fewer replicas.
     fn best(&self, row: &GroupRow, kept: &[NodeId]) -> Option<NodeId> {
         let may_come = |node: &NodeId| !kept.contains(node) && self.may_take(row, *node);
         self.racks.keys().copied().filter(may_come).min_by_key(|node| {
@@ -303,16 +306,18 @@ impl<'a> Map<'a> {
         })
     }
 
-    /// Whether a group may get a new replica on a node. While the node has remains of an earlier one, it may not: the node relies on that
-    /// while it removes them. Every node follows the meta group anyway.
+    /// Whether `node` may get a new replica of the group. It may not while it holds remains of an
+    /// earlier replica, and its cleanup relies on that. The meta group is exempt, because every
+    /// node follows it.
     fn may_take(&self, row: &GroupRow, node: NodeId) -> bool {
         let holds = |seen: &ObservedNode| {
             seen.holds.contains(&row.group_id)
                 && row.group_id != GroupId::META
                 && !self.seen.votes(row.group_id, node)
         };
-        // A full disk would stop the writes of all groups on it, which is worse than a missing replica. The size of one group is not
-        // known, so this takes the mean of the voter that is the least full: the others may have foreign files on their disks.
+        // A full disk would stop the writes of all its groups, which is worse than a missing
+        // replica. The group's size is unknown, so estimate it as the smallest mean replica size
+        // among its voters. Unrelated files may inflate the larger means.
         let voters = row.voters.iter().filter_map(|voter| self.seen.nodes.get(voter));
         let needed = voters.map(|voter| voter.replica_bytes).min().unwrap_or(0);
         let is_rebuilt = row.voters.iter().any(|voter| self.seen.lost.contains(voter));

@@ -1,4 +1,5 @@
-//! How old the entries of a log are. The log itself does not say, so the leader notes from time to time how long it is.
+//! Estimates the age of log entries. The log does not record it, so the leader periodically notes
+//! its last index.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -24,7 +25,7 @@ impl Ages {
         self.0.push_back((last_index, now));
     }
 
-    /// The entry is at least this old. Zero if it is newer than all notes.
+    /// Returns a lower bound on the entry's age. Zero if it is newer than all notes.
     pub(super) fn of(&self, log_index: u64, now: Instant) -> Duration {
         let first = self.0.iter().find(|(noted, _)| *noted >= log_index);
         first.map_or(Duration::ZERO, |(_, seen)| now.saturating_duration_since(*seen))

@@ -8,10 +8,11 @@ use crate::replication::NodeId;
 /// The steps by which a node can hand one piece of its load to another: from, to, step.
 pub(super) type Ways<S> = BTreeMap<NodeId, BTreeMap<NodeId, S>>;
 
-/// The first step of the shortest way from a node to one that has at least two pieces less. Among equally short ways, the greatest
-/// difference counts. Nodes between the two get one piece and give one.
+/// Returns the first step of the shortest path from a node to one with at least two fewer units of
+/// load. The greatest difference breaks ties. Each intermediate node receives one unit and passes
+/// one on.
 ///
-/// `None` if no way of at most `steps_max` steps makes the load more even.
+/// `None` if no path of at most `steps_max` steps improves the balance.
 pub(super) fn relief<S>(
     load: &BTreeMap<NodeId, usize>,
     mut ways: Ways<S>,
@@ -33,7 +34,7 @@ fn shortest<S>(
 ) -> Option<Found> {
     let most = *load.get(&from)?;
     let mut reached = BTreeSet::from([from]);
-    // The nodes after some steps, each with the first node on the way to it.
+    // The breadth-first frontier: each node with the first hop on the path to it.
     let mut ends = vec![(from, None)];
     for steps in 1..=steps_max {
         let mut next_ends = Vec::new();
