@@ -148,7 +148,18 @@ fn is_private(own: &str, url: &str) -> bool {
     let root = own.rsplit_once('/').map_or(own, |(root, _)| root);
     let path = url.strip_prefix(root).and_then(|path| path.strip_prefix('/'));
     let first = path.and_then(|path| path.split('/').next()).unwrap_or_default();
-    first.len() == 36 && uuid::Uuid::parse_str(first).is_ok()
+    first.split_at_checked(36).is_some_and(|(id, suffix)| {
+        uuid::Uuid::parse_str(id).is_ok() && (suffix.is_empty() || is_history_suffix(suffix))
+    })
+}
+
+/// Matches exactly what `history/begin.rs` appends, so that a user's file such as `UUID.json` stays visible.
+fn is_history_suffix(suffix: &str) -> bool {
+    let has = |text: &str, digits, radix| {
+        text.len() == digits && text.chars().all(|digit| digit.is_digit(radix))
+    };
+    let parts = suffix.strip_prefix('.').and_then(|rest| rest.split_once('-'));
+    parts.is_some_and(|(millis, random)| has(millis, 14, 10) && has(random, 8, 16))
 }
 
 impl Bucket {
@@ -238,6 +249,10 @@ mod tests {
         check("s3://backups/nodes", "backups", "nodes/mine", true);
         check("s3://backups/nodes", "backups", &format!("/nodes/{other}/backups/"), false);
         check("s3://backups", "backups", CLUSTER, false);
+        let history = format!("{CLUSTER}.01700000000000-0a1b2c3d");
+        check("s3://backups", "backups", &format!("{history}/backups"), false);
+        check("file:///mnt/backups", &history, "", false);
+        check("s3://backups", "backups", &format!("{CLUSTER}.json"), true);
         for odd in ["a//b", "../a", "a/..", "a\n"] {
             check("s3://backups", "exports", odd, false);
         }
