@@ -39,7 +39,7 @@ pub async fn remove(
     let _marked: RemoveNodeResponse = admin.ask(Method::POST, &path).await?;
     if no_wait {
         return Ok(format!(
-            "{name} gives its data to other nodes, and then leaves. It has left when `GET /v1/cluster` does not list it any more"
+            "{name} is moving its replicas to other nodes, and then leaves. It has left when `GET /v1/cluster` does not list it any more"
         ));
     }
     tell(&format!(
