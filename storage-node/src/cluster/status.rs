@@ -1,7 +1,7 @@
 //! What this node reports about itself: to its peers, to the readiness probe and in gauges.
 
 mod exposition;
-pub(super) mod gauges;
+pub(super) mod metrics;
 mod survey;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use prometheus_client::registry::Registry;
 use stator_model::admin::{GroupStatus, NodeState, NodeStatus, VoterStatus};
 
-use self::gauges::Surveyed;
+use self::metrics::Surveyed;
 use crate::cluster::archive::Archive;
 use crate::cluster::backups::Backups;
 use crate::cluster::core::Cluster;

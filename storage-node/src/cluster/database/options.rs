@@ -18,7 +18,7 @@ use crate::cluster::health::metrics::HealthMetrics;
 use crate::cluster::indexes::metrics::IndexMetrics;
 use crate::cluster::options::Upkeep;
 use crate::cluster::reshape::metrics::ReshapeMetrics;
-use crate::cluster::status::gauges::Surveyed;
+use crate::cluster::status::metrics::Surveyed;
 use crate::cluster::tables::unsupported::UnsupportedSettings;
 use crate::disk::Disk;
 use crate::engine::Engine;

@@ -1,4 +1,4 @@
-//! Looking at the node's groups and outboxes, for the gauges of `status/gauges.rs`. It asks no other node.
+//! Looking at the node's groups and outboxes, for the gauges of `status/metrics.rs`. It asks no other node.
 //!
 //! Only the leader of a group reports on its followers and its outboxes. So each is counted once in the cluster.
 
@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use self::ages::Ages;
 use super::Status;
-use super::gauges::{Lag, PeerLag, Survey};
+use super::metrics::{Lag, PeerLag, Survey};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{IndexStatusRow, PartitionRow};
 use crate::cluster::group::LocalGroup;
