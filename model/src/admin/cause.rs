@@ -1,4 +1,4 @@
-//! Why a node does not serve, for programs.
+//! The machine-readable reason why a node does not serve.
 
 use serde::{Deserialize, Serialize};
 

@@ -6,7 +6,7 @@ use super::{files, root};
 
 const SEARCHES: [&str; 7] =
     ["contains", "starts_with", "ends_with", "strip_prefix", "strip_suffix", "split_once", "find"];
-/// How an expression ends that holds a message.
+/// An expression with one of these suffixes counts as a message.
 const MESSAGES: [&str; 13] = [
     "cause",
     "error",

@@ -107,7 +107,7 @@ impl Membership {
     }
 }
 
-/// The node that has not got all replicas of its predecessor yet, and its name.
+/// Returns the id and name of the node whose replacement is still in progress.
 pub(in crate::cluster) fn unfinished(state: &CatalogState) -> Option<(NodeId, String)> {
     let row = state.replacements.values().find(|row| !row.is_finished)?;
     Some((row.node_id, row.name.clone()))
