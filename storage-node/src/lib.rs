@@ -28,14 +28,7 @@ pub mod api;
 
 pub mod node;
 
-pub mod admin_client;
-pub mod adopt_copy;
-pub mod backup_store;
-pub mod choose_state;
-pub mod raise_formats;
-pub mod remove_node;
-pub mod replace_node;
-pub mod scrub;
+pub mod commands;
 
 #[cfg(test)]
 mod frozen;

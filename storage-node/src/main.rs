@@ -10,16 +10,16 @@ use stator_kit::clock::SystemWallClock;
 use stator_kit::rng::OsRandom;
 use stator_kit::shutdown::Signals;
 use stator_kit::task::TaskOwner;
-use stator_storage_node::admin_client::AdminError;
 use stator_storage_node::cluster::UnsupportedSettings;
 use stator_storage_node::cluster::catalog::groups::{GROUPS_MAX, GROUPS_PER_NODE};
+use stator_storage_node::commands::admin_client::AdminError;
+use stator_storage_node::commands::{self, remove_node};
 use stator_storage_node::config::{Cli, Command, DevArgs, Peer, ServeArgs};
 use stator_storage_node::formats::{self, FormatLevel};
 use stator_storage_node::identity::volume::BACKUPS;
 use stator_storage_node::node::{
     BackupPlace, DataDir, Node, NodeOptions, Regions, Seams, Security,
 };
-use stator_storage_node::remove_node;
 
 /// The number of data groups of `dev`: one for each partition of a table.
 const DEV_GROUPS: u32 = 4;
@@ -50,27 +50,27 @@ fn run(cli: Cli) -> anyhow::Result<()> {
         Command::Dev(args) => dev(args)?,
         Command::Serve(args) => serve(args)?,
         Command::RaiseFormats(args) => {
-            return say(stator_storage_node::raise_formats::run(args, &SystemWallClock));
+            return say(commands::raise_formats::run(args, &SystemWallClock));
         }
         Command::ReplaceNode(args) => {
-            return say(stator_storage_node::replace_node::run(args, &SystemWallClock));
+            return say(commands::replace_node::run(args, &SystemWallClock));
         }
         Command::ChooseState(args) => {
-            return say(stator_storage_node::choose_state::run(args, &SystemWallClock));
+            return say(commands::choose_state::run(args, &SystemWallClock));
         }
         Command::RemoveNode(args) => {
             return say(remove_node::remove(args, &SystemWallClock, tell));
         }
         Command::KeepNode(args) => return say(remove_node::keep(args, &SystemWallClock)),
         Command::BackupStore(args) => {
-            return say(stator_storage_node::backup_store::run(args, &SystemWallClock, tell));
+            return say(commands::backup_store::run(args, &SystemWallClock, tell));
         }
         Command::AdoptCopy(args) => {
-            tell(&stator_storage_node::adopt_copy::run(&args)?);
+            tell(&commands::adopt_copy::run(&args)?);
             return Ok(());
         }
         Command::Scrub(args) => {
-            return say(stator_storage_node::scrub::run(args, &SystemWallClock, tell));
+            return say(commands::scrub::run(args, &SystemWallClock, tell));
         }
     };
     stator_kit::tls::install_crypto_provider();

@@ -3,7 +3,7 @@
 //! A pass verifies the engine's files, and then [`compare`]s each replica with the others of its group. A node only ever judges
 //! itself. Damage leads to a [`repair`].
 //!
-//! The messages between nodes are in `message/scrub.rs`. The command is in `storage-node/src/scrub.rs`.
+//! The messages between nodes are in `message/scrub.rs`. `commands/scrub.rs` is a client of the admin API.
 
 mod compare;
 mod metrics;

@@ -8,7 +8,7 @@ use stator_kit::task::TaskOwner;
 use stator_model::admin::{ClusterStatus, ScrubBegun, ScrubResponse, ScrubStatus};
 use tokio::time::{Instant, sleep};
 
-use crate::admin_client::{AdminClient, AdminError};
+use super::admin_client::{AdminClient, AdminError};
 use crate::config::ScrubArgs;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);

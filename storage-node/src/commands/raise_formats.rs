@@ -5,7 +5,7 @@ use stator_kit::clock::WallClock;
 use stator_kit::task::TaskOwner;
 use stator_model::admin::{ClusterStatus, RaiseFormatsResponse};
 
-use crate::admin_client::{AdminClient, AdminError};
+use super::admin_client::{AdminClient, AdminError};
 use crate::config::RaiseFormatsArgs;
 use crate::formats::FormatLevel;
 

@@ -9,7 +9,7 @@ use stator_kit::task::TaskOwner;
 use stator_model::admin::{BackupCheckResponse, BackupStoreStatus, ClusterStatus};
 use tokio::time::{Instant, sleep};
 
-use crate::admin_client::{AdminClient, AdminError};
+use super::admin_client::{AdminClient, AdminError};
 use crate::config::{BackupStoreArgs, BackupStoreCommand};
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);

@@ -5,7 +5,7 @@ use stator_kit::clock::WallClock;
 use stator_kit::task::TaskOwner;
 use stator_model::admin::ReplaceNodeResponse;
 
-use crate::admin_client::{AdminClient, AdminError};
+use super::admin_client::{AdminClient, AdminError};
 use crate::config::{ReplaceNodeArgs, is_node_name};
 
 /// Replaces the node. Returns a line for people that says what has happened.

@@ -8,7 +8,7 @@ use stator_kit::task::TaskOwner;
 use stator_model::admin::{ClusterStatus, NodeState, NodeStatus, RemoveNodeResponse};
 use tokio::time::{Instant, sleep};
 
-use crate::admin_client::{AdminClient, AdminError};
+use super::admin_client::{AdminClient, AdminError};
 use crate::config::{KeepNodeArgs, RemoveNodeArgs, is_node_name};
 
 /// The pause between two looks at how far the removal is.

@@ -4,7 +4,7 @@ use stator_kit::clock::WallClock;
 use stator_kit::task::TaskOwner;
 use stator_model::admin::{ChooseStateRequest, ChooseStateResponse};
 
-use crate::admin_client::{AdminClient, AdminError};
+use super::admin_client::{AdminClient, AdminError};
 use crate::config::ChooseStateArgs;
 
 /// Returns the message that the command prints.
