@@ -97,23 +97,13 @@ pub enum TransportError {
     /// The call was surely not delivered.
     #[error("call to node {to} not sent: {reason}")]
     NotSent { to: NodeId, reason: String },
+    /// As `NotSent`, because of a certificate or the TLS protocol. Neither a retry nor a restart of the peer helps.
+    #[error("call to node {to} not sent: {reason}")]
+    Tls { to: NodeId, reason: String },
     /// The call may have been delivered and may have taken effect.
     #[error("answer of node {to} lost: {reason}")]
     Lost { to: NodeId, reason: String },
 }
-
-impl TransportError {
-    /// Why the TLS handshake has failed, if that is the cause. No retry and no restart of the peer helps then.
-    #[must_use]
-    pub fn tls_problem(&self) -> Option<&str> {
-        match self {
-            Self::NotSent { reason, .. } if reason.starts_with(TLS_PROBLEM) => Some(reason),
-            Self::NotSent { .. } | Self::Lost { .. } => None,
-        }
-    }
-}
-
-const TLS_PROBLEM: &str = "the TLS handshake fails";
 
 /// Names the node that a call is meant for. A node that was replaced and its successor have one address, and an answer of
 /// the one must never count as an answer of the other.

@@ -26,7 +26,7 @@ use self::rows::{
     ARCHIVE_PREFIX, ArchiveRow, BACKUP_PREFIX, BackupIdRow, BackupRow, CLUSTER_KEY, COUNTERS_KEY,
     ClusterRow, CountersRow, DROPPED_PREFIX, DroppedRow, ENDING_PREFIX, EndingRow, FILES_PREFIX,
     FORMATS_KEY, FORMING_KEY, FilesRow, FormatsRow, FormingRow, GROUP_PREFIX, GlobalIndexRow,
-    GroupRow, IndexStatusRow, JOB_PREFIX, JobRow, LastChange, NODE_PREFIX, NodeRow,
+    GroupRow, IndexStatusRow, JOB_PREFIX, JobRow, LastChange, LoadId, NODE_PREFIX, NodeRow,
     REPLACEMENT_PREFIX, ReplacementRow, Row, RowError, STORE_KEY, StoreRow, SubjectRow,
     TABLE_PREFIX, TRANSFER_PREFIX, TableId, TableRow, TableStatusRow, TransferRow, archive_key,
     backup_key, files_key, job_key, table_key, transfer_key,
@@ -72,7 +72,7 @@ pub struct CatalogState {
     /// What the object store has of tables, by table id.
     pub archives: Arc<BTreeMap<TableId, Arc<ArchiveRow>>>,
     /// Restores and their like, by id.
-    pub jobs: Arc<BTreeMap<u128, Arc<JobRow>>>,
+    pub jobs: Arc<BTreeMap<LoadId, Arc<JobRow>>>,
     /// Exports, imports and bulk puts, by id, and so by time.
     pub transfers: Arc<BTreeMap<BackupIdRow, Arc<TransferRow>>>,
     /// `None` before the first write to the backup store.

@@ -82,7 +82,7 @@ impl Cluster {
     }
 
     pub(in crate::cluster) fn node_id(&self) -> NodeId {
-        NodeId(self.identity.node_id)
+        self.identity.node_id
     }
 
     /// Milliseconds since 1970.

@@ -197,7 +197,7 @@ impl Rollbacks {
     /// message may be delayed. The peer judges itself when it receives this node's knowledge.
     fn meet(&self, guard: &RollbackGuard, theirs: &Knowledge) {
         if guard.with_record(|record| record.meet(theirs, self.cluster.now_millis())) {
-            guard.gate().unblock(NodeId(theirs.node_id));
+            guard.gate().unblock(theirs.node_id);
         }
     }
 
@@ -209,7 +209,7 @@ impl Rollbacks {
             match self.ask_about_volumes(peer, question, ANSWER_WITHIN).await {
                 Ok(Reply::Exchange { knowledge, is_serving }) => {
                     self.meet(guard, &knowledge);
-                    if knowledge.node_id != peer.0 {
+                    if knowledge.node_id != peer {
                         // Its successor has answered.
                         guard.gate().unblock(peer);
                     }
@@ -284,9 +284,9 @@ impl Rollbacks {
         loop {
             sleep(SAVE_EVERY).await;
             let cause = guard.gate().finding().map(|finding| match finding {
-                LogFinding::Reverted { leader, .. } => Cause::RolledBack { witness: leader.0 },
+                LogFinding::Reverted { leader, .. } => Cause::RolledBack { witness: leader },
                 LogFinding::Diverged { group, leader } => {
-                    Cause::Diverged { group: group.0, leader: leader.0 }
+                    Cause::Diverged { group: group.0, leader }
                 }
             });
             let must_restart = guard.with_record(|record| {

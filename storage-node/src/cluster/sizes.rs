@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::cluster::catalog::rows::PartitionRow;
+use crate::cluster::catalog::rows::{LoadId, PartitionRow};
 use crate::cluster::catalog::sizes::{Size, Sizes};
 use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::core::Cluster;
@@ -101,7 +101,7 @@ impl SizeCounter {
             let is_filled = |(name, table): (&Arc<str>, &Arc<Table>)| {
                 let was_loading = match before.tables.get(name) {
                     Some(before) => before.row.extras.loading.is_some(),
-                    None => now.jobs.contains_key(&table.row.table_id.0),
+                    None => now.jobs.contains_key(&LoadId::of_restore(table.row.table_id)),
                 };
                 was_loading && table.is_active()
             };

@@ -78,7 +78,7 @@ impl Status {
         };
         NodeStatus {
             name: self.cluster.identity.name.clone(),
-            node_id: self.cluster.identity.node_id,
+            node_id: self.cluster.identity.node_id.0,
             incarnation: self.cluster.identity.incarnation,
             rack: self.membership.rack.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),

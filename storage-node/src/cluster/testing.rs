@@ -87,7 +87,7 @@ pub(in crate::cluster) struct TestNodes {
 
 fn founding(count: u64) -> Founding {
     let node = |id: u64| FoundingNode {
-        node_id: id,
+        node_id: NodeId(id),
         name: format!("node-{id}"),
         rack: format!("rack-{id}"),
     };
@@ -96,7 +96,9 @@ fn founding(count: u64) -> Founding {
         region: "us-east-1".to_owned(),
         account_id: "000000000000".to_owned(),
         nodes: (1..=count).map(node).collect(),
-        groups: vec![vec![1, 2, 3], vec![1, 2, 3], vec![2, 3, 1], vec![3, 1, 2]],
+        groups: [[1, 2, 3], [1, 2, 3], [2, 3, 1], [3, 1, 2]]
+            .map(|ids| ids.map(NodeId).into())
+            .into(),
     }
 }
 

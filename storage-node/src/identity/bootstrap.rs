@@ -33,7 +33,9 @@ pub use self::joining::{Admission, Applicant, applicant_in, lost_volume};
 pub use self::lineage::{LineageAnswer, ask_lineage, lineage_question_in};
 use self::peers::{Answer, Ask};
 pub use self::renewal::{Renewal, renewal_in};
-pub use self::seats::{Seat, Seats, Standing, Tenure, has_left, standing_of, standing_or_problem};
+pub use self::seats::{
+    Retirement, Seat, Seats, Standing, Tenure, standing_of, standing_or_problem,
+};
 use super::plan::{contact_at, node_id_at};
 use super::volume::{self, Founding, IdentityError, VolumeIdentity};
 use crate::formats::FormatLevel;
@@ -172,7 +174,7 @@ impl Bootstrap {
                 return Admission::Later(format!("{} is starting", self.options.name)).into_bytes();
             }
             Ok(Ask::Renew(_)) => Answer::Refused(format!("{} is starting", self.options.name)),
-            Ok(Ask::Address(node)) => self.answer_address(NodeId(node)),
+            Ok(Ask::Address(node)) => self.answer_address(node),
             Ok(Ask::Lineage(_)) => self.answer_lineage(),
             Err(problem) => Answer::Refused(problem.to_string()),
         };
@@ -218,7 +220,9 @@ impl Bootstrap {
 
     /// Whether the cluster goes on without the node of this volume. Without an answer in time the node starts, and asks again then.
     async fn has_lost_its_place(&self, transport: &dyn Transport) -> Result<bool, BootstrapError> {
-        let Ok(Tenure::Over(reason)) = timeout(TENURE_WITHIN, self.tenure(transport)).await else {
+        let Ok(Tenure::Over(Retirement { reason, .. })) =
+            timeout(TENURE_WITHIN, self.tenure(transport)).await
+        else {
             return Ok(false);
         };
         self.retire(&reason)?;
@@ -319,7 +323,7 @@ pub fn hex_id(cluster_id: u128) -> String {
 
 /// Whether this is the node that mints the founding plan.
 fn is_first(identity: &VolumeIdentity) -> bool {
-    identity.node_id == node_id_at(0).0
+    identity.node_id == node_id_at(0)
 }
 
 /// A volume belongs to one node of one cluster. Flags that say otherwise are refused. Until the cluster is founded, `--peers` has to

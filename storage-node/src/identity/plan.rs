@@ -40,11 +40,11 @@ pub(super) fn identity_in(
 ///
 /// The nodes stand in a ring that takes one from each rack in turn, so that three neighbours stand in three racks where
 /// there are that many. Each data group begins one place further, so that leaders are spread evenly.
-pub(super) fn place_groups(nodes: &[FoundingNode], groups: u32) -> Vec<Vec<u64>> {
+pub(super) fn place_groups(nodes: &[FoundingNode], groups: u32) -> Vec<Vec<NodeId>> {
     let mut racks: Vec<&str> = nodes.iter().map(|node| node.rack.as_str()).collect();
     racks.sort_unstable();
     racks.dedup();
-    let mut queues: Vec<Vec<u64>> = racks
+    let mut queues: Vec<Vec<NodeId>> = racks
         .iter()
         .map(|rack| nodes.iter().filter(|n| n.rack == *rack).map(|n| n.node_id).rev().collect())
         .collect();
@@ -53,9 +53,9 @@ pub(super) fn place_groups(nodes: &[FoundingNode], groups: u32) -> Vec<Vec<u64>>
         ring.extend(queues.iter_mut().filter_map(Vec::pop));
     }
     // The founder begins the meta group, so it is the first voter there.
-    let founder = ring.iter().position(|id| *id == node_id_at(0).0).unwrap_or(0);
+    let founder = ring.iter().position(|id| *id == node_id_at(0)).unwrap_or(0);
     ring.rotate_left(founder);
-    let voters_at = |start: usize| -> Vec<u64> {
+    let voters_at = |start: usize| -> Vec<NodeId> {
         ring.iter()
             .cycle()
             .skip(start % ring.len().max(1))
@@ -76,7 +76,7 @@ mod tests {
     fn six_nodes_in_three_racks_give_every_group_three_racks() {
         let nodes: Vec<FoundingNode> = (0..6)
             .map(|at| FoundingNode {
-                node_id: at + 1,
+                node_id: NodeId(at + 1),
                 name: format!("n{at}"),
                 rack: format!("rack-{}", at / 2),
             })

@@ -21,6 +21,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use crate::formats::FormatLevel;
+use crate::replication::NodeId;
 
 const MAGIC: &[u8; 8] = b"STATORID";
 const HEADER_LEN: usize = 17;
@@ -32,7 +33,7 @@ const FILE_SIZE_BYTES_MAX: u64 = 1 << 20;
 pub struct VolumeIdentity {
     /// The node that owns the volume.
     pub name: String,
-    pub node_id: u64,
+    pub node_id: NodeId,
     /// 1 for a founder.
     pub incarnation: u64,
     pub founding: Founding,
@@ -77,12 +78,12 @@ pub struct Founding {
     /// The founders in name order; their ids are 1, 2, 3, …
     pub nodes: Vec<FoundingNode>,
     /// The voters of each replica group; entry 0 is the meta group.
-    pub groups: Vec<Vec<u64>>,
+    pub groups: Vec<Vec<NodeId>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FoundingNode {
-    pub node_id: u64,
+    pub node_id: NodeId,
     pub name: String,
     /// Its failure domain.
     pub rack: String,
@@ -157,7 +158,7 @@ pub fn read(data_dir: &Path, newest: FormatLevel) -> Result<Option<VolumeIdentit
 ///
 /// # Errors
 /// [`IdentityError`].
-pub fn has_started(data_dir: &Path, node_id: u64) -> Result<bool, IdentityError> {
+pub fn has_started(data_dir: &Path, node_id: NodeId) -> Result<bool, IdentityError> {
     Ok(read_copy(data_dir, ANY_LEVEL)?.is_some_and(|copy| copy.node_id == node_id))
 }
 
@@ -379,14 +380,18 @@ mod tests {
     fn identity() -> VolumeIdentity {
         VolumeIdentity {
             name: "a".to_owned(),
-            node_id: 1,
+            node_id: NodeId(1),
             incarnation: 1,
             founding: Founding {
                 cluster_id: 7,
                 region: "us-east-1".to_owned(),
                 account_id: "000000000000".to_owned(),
-                nodes: vec![FoundingNode { node_id: 1, name: "a".into(), rack: "r".into() }],
-                groups: vec![vec![1], vec![1]],
+                nodes: vec![FoundingNode {
+                    node_id: NodeId(1),
+                    name: "a".into(),
+                    rack: "r".into(),
+                }],
+                groups: vec![vec![NodeId(1)], vec![NodeId(1)]],
             },
             complete: true,
             level: FormatLevel::FIRST,
@@ -409,7 +414,7 @@ mod tests {
         let (dir, path) = (dir.path(), path_in(dir.path()));
         let found = || read(dir, FormatLevel::NEWEST).unwrap().unwrap();
         write(dir, &identity()).unwrap();
-        assert!(!has_started(dir, 1).unwrap());
+        assert!(!has_started(dir, NodeId(1)).unwrap());
         record_start(dir).unwrap();
         let raised = VolumeIdentity { level: SECOND, ..identity() };
         write(dir, &raised).unwrap();
@@ -420,24 +425,24 @@ mod tests {
             assert_eq!(fs::read(&path).unwrap(), encode(&raised));
         }
         // After a repair the volume has another node, which has no log yet.
-        let renewed = VolumeIdentity { node_id: 4, ..raised };
+        let renewed = VolumeIdentity { node_id: NodeId(4), ..raised };
         write(dir, &renewed).unwrap();
         assert_eq!(found(), renewed);
-        assert!(!has_started(dir, 4).unwrap());
+        assert!(!has_started(dir, NodeId(4)).unwrap());
         record_start(dir).unwrap();
         fs::remove_file(&path).unwrap();
         remove_data(dir).unwrap();
-        assert_eq!((found(), has_started(dir, 4).unwrap()), (renewed, false));
+        assert_eq!((found(), has_started(dir, NodeId(4)).unwrap()), (renewed, false));
     }
 
     #[test]
     fn only_a_node_that_was_founded_alone_gets_another_name() {
         let renamed = identity().under_name("x");
         assert_eq!((renamed.name.as_str(), renamed.founding.nodes[0].name.as_str()), ("x", "x"));
-        let joined = VolumeIdentity { node_id: 2, ..identity() };
+        let joined = VolumeIdentity { node_id: NodeId(2), ..identity() };
         assert_eq!(joined.clone().under_name("x"), joined);
         let mut founder = identity();
-        let other = FoundingNode { node_id: 2, name: "b".into(), rack: "r".into() };
+        let other = FoundingNode { node_id: NodeId(2), name: "b".into(), rack: "r".into() };
         founder.founding.nodes.push(other);
         assert_eq!(founder.clone().under_name("x"), founder);
     }

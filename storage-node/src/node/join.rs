@@ -101,7 +101,7 @@ impl Joining {
         self.take_name(&identity, &database).await?;
         database.start();
         self.update_own_row(&database);
-        let (groups, me) = (replication.groups(), NodeId(identity.node_id));
+        let (groups, me) = (replication.groups(), identity.node_id);
         first_elections::begin(Arc::clone(&database), groups, me, &self.tasks);
         let _first = self.database.set(Arc::clone(&database));
         let Self { bootstrap, readiness, stopping, tasks, .. } = self;
@@ -132,7 +132,7 @@ impl Joining {
         self.addresses.set_cluster(identity.founding.cluster_id);
         for founder in &identity.founding.nodes {
             if let Some(peer) = self.options.peers.iter().find(|peer| peer.name == founder.name) {
-                self.addresses.set(NodeId(founder.node_id), peer.address.clone());
+                self.addresses.set(founder.node_id, peer.address.clone());
             }
         }
     }
@@ -234,7 +234,7 @@ impl Joining {
         disk_size_bytes: Option<u64>,
     ) -> Result<Replication, StartError> {
         let options = ReplicationOptions {
-            node_id: NodeId(identity.node_id),
+            node_id: identity.node_id,
             groups: group_configs(identity),
             engine: Arc::clone(engine),
             data: Arc::new(GroupRanges),
@@ -306,7 +306,7 @@ async fn begin_groups(
     database: &Arc<Database>,
     tasks: &TaskOwner,
 ) -> Result<(), StartError> {
-    let (me, founder) = (identity.node_id, node_id_at(0).0);
+    let (me, founder) = (identity.node_id, node_id_at(0));
     if identity.complete && me == founder {
         let has_others = database.membership.own_place().is_some_and(|(_, has_others)| has_others);
         let is_alone = identity.founding.nodes.len() == 1 && !has_others;
@@ -380,18 +380,14 @@ async fn begin_group(replication: &Replication, group: GroupId) -> Result<(), St
 pub(crate) fn group_configs(identity: &VolumeIdentity) -> Vec<GroupConfig> {
     let founders = &identity.founding.nodes;
     let me = founders.iter().find(|founder| founder.name == identity.name);
-    let votes = |voters: &[u64]| me.is_some_and(|me| voters.contains(&me.node_id));
+    let votes = |voters: &[NodeId]| me.is_some_and(|me| voters.contains(&me.node_id));
     (0_u32..)
         .zip(&identity.founding.groups)
         .filter(|(id, voters)| *id == GroupId::META.0 || votes(voters))
         .map(|(id, voters)| {
             let all = founders.iter().map(|founder| founder.node_id);
             let others = all.filter(|node| id == GroupId::META.0 && !voters.contains(node));
-            GroupConfig {
-                id: GroupId(id),
-                voters: voters.iter().map(|node| NodeId(*node)).collect(),
-                learners: others.map(NodeId).collect(),
-            }
+            GroupConfig { id: GroupId(id), voters: voters.clone(), learners: others.collect() }
         })
         .collect()
 }
@@ -418,17 +414,25 @@ mod tests {
                     cluster_id: 1,
                     region: String::new(),
                     account_id: String::new(),
-                    nodes: vec![founder(1, "a"), founder(2, "b"), founder(3, "c")],
-                    groups: vec![vec![1, 2], vec![1, 2], vec![2, 3]],
+                    nodes: vec![
+                        founder(NodeId(1), "a"),
+                        founder(NodeId(2), "b"),
+                        founder(NodeId(3), "c"),
+                    ],
+                    groups: vec![
+                        vec![NodeId(1), NodeId(2)],
+                        vec![NodeId(1), NodeId(2)],
+                        vec![NodeId(2), NodeId(3)],
+                    ],
                 },
                 complete: true,
                 level: FormatLevel::NEWEST,
             };
             group_configs(&identity).iter().map(|group| group.id.0).collect::<Vec<_>>()
         };
-        assert_eq!(groups("a", 1), [0, 1]);
-        assert_eq!(groups("c", 3), [0, 2]);
-        assert_eq!(groups("d", 4), [0]);
-        assert_eq!(groups("b", 5), [0, 1, 2], "it has replaced a founder");
+        assert_eq!(groups("a", NodeId(1)), [0, 1]);
+        assert_eq!(groups("c", NodeId(3)), [0, 2]);
+        assert_eq!(groups("d", NodeId(4)), [0]);
+        assert_eq!(groups("b", NodeId(5)), [0, 1, 2], "it has replaced a founder");
     }
 }

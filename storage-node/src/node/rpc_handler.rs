@@ -100,7 +100,7 @@ impl RpcHandler for NodeRpc {
 /// answer of the one must never count as an answer of the other.
 fn is_meant(to: Option<NodeId>, identity: &VolumeIdentity) -> bool {
     // Release 008d308 names no node. It knows only nodes that have replaced nobody.
-    to.map_or(identity.incarnation == 1, |to| to.0 == identity.node_id)
+    to.map_or(identity.incarnation == 1, |to| to == identity.node_id)
 }
 
 #[cfg(test)]
@@ -125,7 +125,7 @@ mod tests {
             complete: true,
             level: FormatLevel::NEWEST,
         };
-        let (founder, new) = (identity(1, 1), identity(4, 2));
+        let (founder, new) = (identity(NodeId(1), 1), identity(NodeId(4), 2));
         assert!(is_meant(Some(NodeId(1)), &founder) && is_meant(None, &founder));
         assert!(is_meant(Some(NodeId(4)), &new));
         assert!(!is_meant(Some(NodeId(1)), &new) && !is_meant(None, &new));

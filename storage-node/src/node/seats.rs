@@ -12,7 +12,7 @@ use crate::cluster::Database;
 use crate::cluster::catalog::CatalogState;
 use crate::config::Peer;
 use crate::identity::Bootstrap;
-use crate::identity::bootstrap::{Seat, Seats, Tenure, has_left};
+use crate::identity::bootstrap::{Retirement, Seat, Seats, Tenure};
 use crate::rpc::{AddressBook, NodeId, Transport};
 
 /// The pause before other nodes are asked again whether this one still has its place. Right after a start of all nodes, none knows.
@@ -61,11 +61,12 @@ impl Follower {
         });
     }
 
-    fn leave(&self, reason: &str, owner: &TaskOwner) {
+    fn leave(&self, retirement: &Retirement, owner: &TaskOwner) {
+        let reason = retirement.reason.as_str();
         if let Err(problem) = self.bootstrap.retire(reason) {
             tracing::error!(%problem, "the next start has to ask the other nodes again");
         }
-        if reason == has_left(self.database.cluster.identity()) {
+        if retirement.is_removal {
             tracing::info!(reason, "this node has left its cluster");
             self.bootstrap.departure().cancel();
         } else {
@@ -75,12 +76,12 @@ impl Follower {
 
     /// Asks other nodes until one knows, and again whenever they may know more than this node: a node that has left hears nothing
     /// of that itself if it lags behind. Returns why this node takes no part any more.
-    async fn is_out_for_others(&self) -> String {
+    async fn is_out_for_others(&self) -> Retirement {
         let mut is_sure = false;
         loop {
             sleep(ASK_AGAIN_AFTER).await;
             let state = self.database.cluster.catalog().current();
-            let own = state.nodes.get(&NodeId(self.database.cluster.identity().node_id));
+            let own = state.nodes.get(&self.database.cluster.identity().node_id);
             let is_leaving = own.is_none_or(|row| row.extras.is_leaving);
             if is_sure && !is_leaving && self.database.status.obstacle().is_none() {
                 continue;
@@ -94,7 +95,7 @@ impl Follower {
     }
 
     /// Follows the catalog. Returns why this node takes no part any more.
-    async fn is_out(&self, first: Taken) -> String {
+    async fn is_out(&self, first: Taken) -> Retirement {
         let mut versions = self.database.cluster.catalog().versions();
         let mut taken = first;
         loop {
@@ -138,7 +139,7 @@ impl Follower {
             let address = node.extras.address.clone();
             match address.or_else(|| listed().map(|peer| peer.address.clone())) {
                 Some(address) => self.addresses.set(id, address),
-                None if id.0 == identity.node_id || self.addresses.get(id).is_some() => {}
+                None if id == identity.node_id || self.addresses.get(id).is_some() => {}
                 None => taken.not_found.push(id),
             }
         }
@@ -154,7 +155,7 @@ impl Follower {
 #[derive(Debug, Default)]
 struct Taken {
     /// Why this node takes no part any more, if that is so.
-    is_out: Option<String>,
+    is_out: Option<Retirement>,
     /// The nodes whose address is neither in the catalog nor in `--peers`.
     not_found: Vec<NodeId>,
 }
@@ -164,7 +165,7 @@ fn seats(state: &CatalogState) -> Seats {
     for node in state.nodes.values() {
         let row = state.replacements.get(&node.name).filter(|row| row.node_id == node.node_id);
         let seat = Seat {
-            node_id: node.node_id.0,
+            node_id: node.node_id,
             incarnation: node.incarnation,
             token: row.map(|row| row.token),
         };
@@ -205,8 +206,8 @@ mod tests {
             ..CatalogState::default()
         };
         let seats = seats(&state);
-        let expected = Seat { node_id: 5, incarnation: 2, token: Some(7) };
+        let expected = Seat { node_id: NodeId(5), incarnation: 2, token: Some(7) };
         assert_eq!(seats.by_name["a"], expected);
-        assert_eq!(seats.by_name["b"], Seat { node_id: 0, incarnation: 3, token: None });
+        assert_eq!(seats.by_name["b"], Seat { node_id: NodeId(0), incarnation: 3, token: None });
     }
 }

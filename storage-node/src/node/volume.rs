@@ -12,7 +12,7 @@ use crate::disk::{Disk, DiskMetrics};
 use crate::engine::{Engine, FjallEngine, FjallOptions, MemoryEngine};
 use crate::error::StartError;
 use crate::identity::volume::{ENGINE, LOG, has_started};
-use crate::replication::{self, DiskDirectory, LogDirectory, Timing};
+use crate::replication::{self, DiskDirectory, LogDirectory, NodeId, Timing};
 
 /// An open data directory. Another process may open it once this is dropped.
 pub(super) struct Volume {
@@ -65,7 +65,7 @@ impl Volume {
 
     /// Refuses an empty directory if the node has had a log. Otherwise a node without its engine and its log would vote like a new one.
     /// Also refuses a log that is older than the version of the volume.
-    pub(super) fn log(&self, node_id: u64) -> Result<Arc<dyn LogDirectory>, StartError> {
+    pub(super) fn log(&self, node_id: NodeId) -> Result<Arc<dyn LogDirectory>, StartError> {
         let path = self.path.join(LOG);
         let failed = |source| StartError::DataDir { path: path.clone(), source };
         let directory = DiskDirectory::open(&path).map_err(failed)?;

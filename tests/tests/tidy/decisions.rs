@@ -40,7 +40,6 @@ const ALLOWED: &[&str] = &[
     "ErrorCode::from_name(",
     "(BACKUP_FAILURE_SEPARATOR)",
     "(RESTORE_FAILURE_SEPARATOR)",
-    "(TLS_PROBLEM)",
 ];
 
 fn is_product(path: &str) -> bool {

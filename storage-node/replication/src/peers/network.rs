@@ -131,7 +131,7 @@ impl Peer {
         match answer {
             Ok(answer) => wire::decode(answer)
                 .map_err(|error| RPCError::Unreachable(Unreachable::new(&error))),
-            Err(error @ TransportError::NotSent { .. }) => {
+            Err(error @ (TransportError::NotSent { .. } | TransportError::Tls { .. })) => {
                 Err(RPCError::Unreachable(Unreachable::new(&error)))
             }
             Err(error) => Err(RPCError::Network(NetworkError::new(&error))),

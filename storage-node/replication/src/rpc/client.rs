@@ -28,8 +28,8 @@ use tonic::{Code, Status};
 
 use super::codec::RawCodec;
 use super::{
-    AddressBook, CLUSTER_HEADER, MESSAGE_SIZE_BYTES_MAX, NODE_HEADER, NodeId, Service, TLS_PROBLEM,
-    Transport, TransportError,
+    AddressBook, CLUSTER_HEADER, MESSAGE_SIZE_BYTES_MAX, NODE_HEADER, NodeId, Service, Transport,
+    TransportError,
 };
 
 /// The longest time to resolve a name, connect and shake hands.
@@ -130,12 +130,9 @@ impl Inner {
         if payload.len() > MESSAGE_SIZE_BYTES_MAX {
             return Err(not_sent(to, &"the message is too large"));
         }
-        let connected = tokio::time::timeout_at(deadline, self.connection(&address, service)).await;
-        let connection = match connected {
-            Ok(Ok(connection)) => connection,
-            Ok(Err(reason)) => return Err(not_sent(to, &reason)),
-            Err(_) => return Err(not_sent(to, &"deadline while connecting")),
-        };
+        let connected =
+            tokio::time::timeout_at(deadline, self.connection(to, &address, service)).await;
+        let connection = connected.map_err(|_| not_sent(to, &"deadline while connecting"))??;
         let origin = origin(self.tls.is_some());
         let mut grpc = tonic::client::Grpc::with_origin(Connection(connection), origin)
             .max_decoding_message_size(MESSAGE_SIZE_BYTES_MAX)
@@ -170,47 +167,57 @@ impl Inner {
 
     async fn connection(
         &self,
+        to: NodeId,
         address: &str,
         service: Service,
-    ) -> Result<http2::SendRequest<Body>, String> {
+    ) -> Result<http2::SendRequest<Body>, TransportError> {
         let key = (address.to_owned(), service == Service::Raft);
         let slot = self.slots.lock().entry(key).or_default().clone();
         let mut slot = slot.lock().await;
         if let Some(connection) = slot.as_ref().filter(|connection| !connection.is_closed()) {
             return Ok(connection.clone());
         }
-        let connect = tokio::time::timeout(CONNECT_TIMEOUT, self.connect(address)).await;
-        let connection = connect.map_err(|_| "connecting takes too long".to_owned())??;
+        let connect = tokio::time::timeout(CONNECT_TIMEOUT, self.connect(to, address)).await;
+        let connection = connect.map_err(|_| not_sent(to, &"connecting takes too long"))??;
         *slot = Some(connection.clone());
         Ok(connection)
     }
 
-    async fn connect(&self, address: &str) -> Result<http2::SendRequest<Body>, String> {
-        let stream = TcpStream::connect(address).await.map_err(|error| error.to_string())?;
-        stream.set_nodelay(true).map_err(|error| error.to_string())?;
+    async fn connect(
+        &self,
+        to: NodeId,
+        address: &str,
+    ) -> Result<http2::SendRequest<Body>, TransportError> {
+        let stream = TcpStream::connect(address).await.map_err(|error| not_sent(to, &error))?;
+        stream.set_nodelay(true).map_err(|error| not_sent(to, &error))?;
         let Some(tls) = &self.tls else {
-            return self.handshake(stream).await;
+            return self.handshake(stream).await.map_err(|error| not_sent(to, &error));
         };
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let host = host.trim_start_matches('[').trim_end_matches(']');
-        let name = ServerName::try_from(host.to_owned()).map_err(|error| error.to_string())?;
+        let name = ServerName::try_from(host.to_owned()).map_err(|error| not_sent(to, &error))?;
         let stream = tls.connector().connect(name, stream).await;
-        let stream = stream.map_err(|error| self.explain_tls_failure(address, &error))?;
+        let stream = stream.map_err(|error| self.explain_tls_failure(to, address, &error))?;
         self.tls_problems.lock().remove(address);
-        self.handshake(stream).await
+        self.handshake(stream).await.map_err(|error| not_sent(to, &error))
     }
 
     /// Logs a problem with a certificate or the protocol once. A dropped connection does not count as one.
-    fn explain_tls_failure(&self, address: &str, error: &std::io::Error) -> String {
+    fn explain_tls_failure(
+        &self,
+        to: NodeId,
+        address: &str,
+        error: &std::io::Error,
+    ) -> TransportError {
         if !error.get_ref().is_some_and(|cause| cause.is::<rustls::Error>()) {
-            return error.to_string();
+            return not_sent(to, error);
         }
         // The text about an expired certificate has the present time, so only the first problem is logged.
-        let problem = format!("{TLS_PROBLEM} with {address}: {error}");
+        let problem = format!("the TLS handshake fails with {address}: {error}");
         if self.tls_problems.lock().insert(address.to_owned()) {
             tracing::warn!(problem, "another node cannot be called; check the certificates");
         }
-        problem
+        TransportError::Tls { to, reason: problem }
     }
 
     async fn handshake<S>(&self, stream: S) -> Result<http2::SendRequest<Body>, String>

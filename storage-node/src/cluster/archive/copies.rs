@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use crate::cluster::catalog::rows::CopyId;
 use crate::cluster::message::archive::CopyAnswer;
 use crate::replication::PartitionId;
 
@@ -21,7 +22,7 @@ const KNOWN_MAX: usize = 1_024;
 const MADE_AT_ONCE: usize = 2;
 
 /// A partition and the job that wants its copy.
-pub(in crate::cluster) type CopyKey = (PartitionId, u128);
+pub(in crate::cluster) type CopyKey = (PartitionId, CopyId);
 
 pub(in crate::cluster) struct Copies {
     by_key: Mutex<BTreeMap<CopyKey, Arc<Copying>>>,
@@ -130,33 +131,33 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_copy_is_begun_once_and_again_by_the_next_leader() {
         let copies = Copies::default();
-        let Entered::First(first) = copies.enter((PartitionId(1), 7), 3) else {
+        let Entered::First(first) = copies.enter((PartitionId(1), CopyId(7)), 3) else {
             panic!("it is new")
         };
-        let Entered::Known(same) = copies.enter((PartitionId(1), 7), 3) else {
+        let Entered::Known(same) = copies.enter((PartitionId(1), CopyId(7)), 3) else {
             panic!("it has begun")
         };
         first.report_progress(CopyAnswer::Failed("full".to_owned()));
         let answer = same.answer(false, Instant::now() + WANTED_FOR).await;
         assert_eq!(answer, CopyAnswer::Failed("full".to_owned()));
-        let Entered::First(second) = copies.enter((PartitionId(1), 7), 4) else {
+        let Entered::First(second) = copies.enter((PartitionId(1), CopyId(7)), 4) else {
             panic!("a new term")
         };
         copies.forget(&first);
-        assert!(matches!(copies.enter((PartitionId(1), 7), 4), Entered::Known(_)));
+        assert!(matches!(copies.enter((PartitionId(1), CopyId(7)), 4), Entered::Known(_)));
         copies.forget(&second);
-        assert!(matches!(copies.enter((PartitionId(1), 7), 4), Entered::First(_)));
+        assert!(matches!(copies.enter((PartitionId(1), CopyId(7)), 4), Entered::First(_)));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_copy_is_wanted_as_long_as_somebody_asks() {
         let copies = Copies::default();
-        let Entered::First(copying) = copies.enter((PartitionId(1), 7), 3) else {
+        let Entered::First(copying) = copies.enter((PartitionId(1), CopyId(7)), 3) else {
             panic!("it is new")
         };
         let began = Instant::now();
         tokio::time::advance(WANTED_FOR / 2).await;
-        let _asked = copies.enter((PartitionId(1), 7), 3);
+        let _asked = copies.enter((PartitionId(1), CopyId(7)), 3);
         copying.unwanted().await;
         assert!(began.elapsed() >= WANTED_FOR + WANTED_FOR / 2);
         assert!(!copying.is_wanted());

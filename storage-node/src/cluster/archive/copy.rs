@@ -21,6 +21,7 @@ use super::Archive;
 use super::copier::Copier;
 use super::copies::Entered;
 use crate::backup_files::FileEntry;
+use crate::cluster::catalog::rows::CopyId;
 use crate::cluster::message::archive::{CopiedFile, CopyAnswer, CopyMessage, CopyPeriod};
 use crate::cluster::message::{Refusal, Route};
 use crate::types::Hlc;
@@ -37,7 +38,7 @@ pub struct CopyPartition {
     /// The folder in the store.
     pub folder: String,
     /// Identifies the copy across polls. Each job gets its own copy.
-    pub job: u128,
+    pub job: CopyId,
     /// Whether the leader holds the items, or reads them live.
     pub holds: bool,
     /// Whether the caller knows when the items were held.

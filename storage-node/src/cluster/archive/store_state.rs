@@ -39,6 +39,8 @@ pub(in crate::cluster) enum Outlook {
     Passing,
     /// An administrator has to intervene.
     Lasting,
+    /// The nodes have to be started with a store.
+    Unconfigured,
 }
 
 impl BackupsUnavailable {
@@ -65,7 +67,7 @@ impl BackupsUnavailable {
     pub(in crate::cluster) fn to_error(&self) -> ApiError {
         match self.outlook {
             Outlook::Settling | Outlook::Passing => ApiError::unavailable(self.reason.as_str()),
-            Outlook::Lasting => ApiError::validation(self.reason.as_str()),
+            Outlook::Lasting | Outlook::Unconfigured => ApiError::validation(self.reason.as_str()),
         }
     }
 }
@@ -97,7 +99,11 @@ impl StoreState {
             }
             (None, false) => NO_STORE.to_owned(),
         };
-        let outlook = if is_set { Outlook::Settling } else { Outlook::Lasting };
+        let outlook = match (&problem, is_set) {
+            (_, true) => Outlook::Settling,
+            (Some(_), false) => Outlook::Lasting,
+            (None, false) => Outlook::Unconfigured,
+        };
         let unavailable = BackupsUnavailable { reason, outlook };
         let is_set = is_set || problem.is_some();
         Self {
@@ -141,7 +147,7 @@ impl StoreState {
     /// configured.
     pub(in crate::cluster) fn status(&self, level: FormatLevel) -> Option<BackupStoreStatus> {
         let found = self.unavailable();
-        if found.as_ref().is_some_and(|found| found.reason == NO_STORE) {
+        if found.as_ref().is_some_and(|found| found.outlook == Outlook::Unconfigured) {
             return None;
         }
         let problem = if level < FormatLevel::BACKUPS {

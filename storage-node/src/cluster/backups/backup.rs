@@ -33,8 +33,8 @@ use crate::backup_files::manifest::BackupManifest;
 use crate::backup_files::{BackupStore, names};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{
-    BackupIdRow, BackupMakerRow, BackupRow, BackupStateRow, FilesRow, RecordingRow, Row as _,
-    SubjectRow, backup_key, files_key,
+    BackupIdRow, BackupMakerRow, BackupRow, BackupStateRow, CopyId, FilesRow, RecordingRow,
+    Row as _, SubjectRow, backup_key, files_key,
 };
 use crate::cluster::core::change::Change;
 use crate::cluster::core::routing::REQUEST_TIMEOUT;
@@ -57,8 +57,8 @@ impl From<BackupManifest> for Counted {
 }
 
 /// Identifies the copies for a backup to the leaders of the partitions.
-pub(super) fn job_of(id: BackupIdRow, span_millis: u64) -> u128 {
-    copy_job(span_millis, id.millis) ^ u128::from(id.random) << 96
+pub(super) fn job_of(id: BackupIdRow, span_millis: u64) -> CopyId {
+    CopyId(copy_job(span_millis, id.millis).0 ^ u128::from(id.random) << 96)
 }
 
 impl Backups {

@@ -18,8 +18,8 @@ use super::Backups;
 use super::driver::Done;
 use super::retry::{Failure, JobError, RetryBudget, RetryLater};
 use crate::cluster::catalog::rows::{
-    ComparisonRow, ContentsRow, CountersRow, JobRow, JobStateRow, PartitionRow, Row as _, TableId,
-    job_key,
+    ComparisonRow, ContentsRow, CountersRow, JobRow, JobStateRow, LoadId, PartitionRow, Row as _,
+    TableId, job_key,
 };
 use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::core::change::Change;
@@ -72,9 +72,9 @@ impl Backups {
     }
 
     /// Counts and checksums the items of a restored table, and records the result in the job's row.
-    pub(super) async fn compare_restored(&self, id: u128) -> Result<Done, RetryLater> {
+    pub(super) async fn compare_restored(&self, id: LoadId) -> Result<Done, RetryLater> {
         let state = self.cluster.catalog.current();
-        let found = state.table_by_id(TableId(id)).zip(state.jobs.get(&id));
+        let found = state.table_by_id(TableId(id.0)).zip(state.jobs.get(&id));
         let found = found.filter(|(table, _)| !table.row.is_handing_over());
         let Some((table, job)) = found else { return Ok(Done::default()) };
         let partitions = table.row.partitions.iter();
@@ -159,7 +159,7 @@ impl CatalogState {
     /// Returns the restore job of a table. If the table does not exist, returns the latest failed restore to that name.
     fn restore_of(&self, table_name: &str) -> Option<&JobRow> {
         if let Some(table) = self.tables.get(table_name) {
-            return self.jobs.get(&table.row.table_id.0).map(|job| &**job);
+            return self.jobs.get(&LoadId::of_restore(table.row.table_id)).map(|job| &**job);
         }
         let has_failed = |job: &&JobRow| {
             let is_it = job.restore().is_some_and(|restore| restore.table_name == table_name);
@@ -171,7 +171,7 @@ impl CatalogState {
 }
 
 /// Plans the change that moves a comparison from the state `from` to `to`. In any other state, the change is empty.
-fn compared(state: &CatalogState, job: u128, from: ComparisonRow, to: ComparisonRow) -> Change {
+fn compared(state: &CatalogState, job: LoadId, from: ComparisonRow, to: ComparisonRow) -> Change {
     let Some(held) = state.jobs.get(&job) else { return Change::default() };
     let since_millis = match held.state {
         JobStateRow::Done { since_millis, comparison } if comparison == from => since_millis,

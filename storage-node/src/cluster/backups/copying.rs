@@ -12,7 +12,7 @@ use super::retry::{Failure, RetryBudget};
 use crate::backup_files::manifest::PartitionFiles;
 use crate::cluster::archive::{CopyPartition, CopyProgress, PartitionCopy};
 use crate::cluster::catalog::Table;
-use crate::cluster::catalog::rows::PartitionRow;
+use crate::cluster::catalog::rows::{CopyId, PartitionRow};
 use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::message::archive::CopyPeriod;
 use crate::replication::PartitionId;
@@ -69,7 +69,7 @@ impl Backups {
         &self,
         table: &Arc<Table>,
         folder: &str,
-        job: u128,
+        job: CopyId,
         held: Option<&Held>,
     ) -> Result<Option<TableCopy>, Failure> {
         let copies = table.row.partitions.iter().map(|partition| {

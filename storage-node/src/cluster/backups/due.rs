@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::restore_cluster::TablesManifest;
 use super::transfers::due::due_transfers;
 use crate::cluster::catalog::rows::{
-    ArchiveRow, BackupIdRow, BackupStateRow, CopyRow, JobStateRow, RecordingRow, SourceRow,
+    ArchiveRow, BackupIdRow, BackupStateRow, CopyRow, JobStateRow, LoadId, RecordingRow, SourceRow,
     SpanRow, StoreFaultRow, SubjectRow, TableId, TableStatusRow, UnaskedRecoveryRow,
 };
 use crate::cluster::catalog::store::Files;
@@ -39,10 +39,10 @@ pub(super) enum Work {
     RemoveBackup(BackupIdRow),
     /// Copy a complete backup into the second store. The newest comes first.
     CopyBackup(Reverse<BackupIdRow>),
-    RunJob(u128),
+    RunJob(LoadId),
     /// Compare a restored table with its files.
-    CompareTable(u128),
-    ForgetJob(u128),
+    CompareTable(LoadId),
+    ForgetJob(LoadId),
     Export(BackupIdRow),
     Import(BackupIdRow),
     BulkPut(BackupIdRow),
@@ -278,7 +278,7 @@ const ENDED_JOB_MILLIS: u64 = FAILED_JOB_MILLIS;
 
 /// Returns the due work for a job. `tables` holds the ids of all tables. A restore job shares the id of the table that it loads.
 fn of_job(
-    id: u128,
+    id: LoadId,
     state: &JobStateRow,
     tables: &BTreeSet<TableId>,
     now_millis: u64,
@@ -290,7 +290,7 @@ fn of_job(
             is_over(*since_millis).then_some(Work::ForgetJob(id))
         }
         JobStateRow::Done { since_millis, .. }
-            if is_over(*since_millis) || !tables.contains(&TableId(id)) =>
+            if is_over(*since_millis) || !tables.contains(&TableId(id.0)) =>
         {
             Some(Work::ForgetJob(id))
         }

@@ -13,6 +13,7 @@
 mod begin;
 mod plan;
 mod requests;
+pub(super) mod suffix;
 
 use std::sync::Arc;
 use std::time::Duration;

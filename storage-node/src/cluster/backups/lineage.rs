@@ -19,7 +19,7 @@ use crate::backup_files::manifest::{
     GroupManifest, PartitionFiles, PartitionMark, SuccessorManifest, load, write,
 };
 use crate::backup_files::{BackupStore, FileEntry, StoreError, names};
-use crate::cluster::catalog::rows::{FormerRow, FormerStateRow, JobStateRow, ReshapeRow};
+use crate::cluster::catalog::rows::{FormerRow, FormerStateRow, JobStateRow, LoadId, ReshapeRow};
 use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::faults::{self, Fault};
@@ -179,7 +179,7 @@ impl CatalogState {
     pub(in crate::cluster) fn is_being_copied(&self, table: &Table) -> bool {
         let id = table.row.table_id;
         let span = self.archives.get(&id).and_then(|archive| archive.open_span());
-        let is_compared = self.jobs.get(&id.0).is_some_and(|job| {
+        let is_compared = self.jobs.get(&LoadId::of_restore(id)).is_some_and(|job| {
             matches!(job.state, JobStateRow::Done { comparison, .. } if comparison.is_running())
         });
         self.is_backed_up(id)

@@ -21,7 +21,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::Backups;
 use super::retry::{Failure, JobError, RetryBudget};
 use crate::cluster::catalog::Table;
-use crate::cluster::catalog::rows::{ContentsRow, PartitionRow, TableStatusRow};
+use crate::cluster::catalog::rows::{ContentsRow, LoadId, PartitionRow, TableStatusRow};
 use crate::cluster::core::routing::{REQUEST_TIMEOUT, RouteError};
 use crate::cluster::group::changes::Changes;
 use crate::cluster::group::leader::{Entry, Unconfirmed};
@@ -142,7 +142,7 @@ impl Backups {
     pub(in crate::cluster) async fn load(
         &self,
         table: &Table,
-        job: u128,
+        job: LoadId,
         mut batches: mpsc::Receiver<Batch>,
     ) -> Result<u64, Failure> {
         let (mut loading, mut busy) = (FuturesUnordered::new(), BTreeSet::new());
@@ -180,7 +180,7 @@ impl Backups {
     async fn load_batch(
         &self,
         table: &Table,
-        job: u128,
+        job: LoadId,
         batch: Batch,
     ) -> Result<(u64, u64), Failure> {
         let Batch { partition, items, .. } = batch;
@@ -203,7 +203,7 @@ impl Backups {
     pub(in crate::cluster) async fn until_indexed(
         &self,
         table: &Table,
-        job: u128,
+        job: LoadId,
     ) -> Result<(), Failure> {
         for partition in table.row.partitions.iter().filter(|_| !table.global_indexes.is_empty()) {
             let message = LoadMessage {

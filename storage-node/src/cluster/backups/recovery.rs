@@ -15,7 +15,7 @@ use super::retry::{JobError, RetryLater, retry};
 use crate::backup_files::check::{self, Depth};
 use crate::backup_files::manifest::{CopyManifest, load, write};
 use crate::backup_files::names;
-use crate::cluster::catalog::rows::{CopyRow, TableId};
+use crate::cluster::catalog::rows::{CopyId, CopyRow, TableId};
 
 /// Pause after a copy whose files did not arrive in the store.
 const COPY_AGAIN_AFTER: Duration = Duration::from_secs(60);
@@ -92,8 +92,8 @@ impl Backups {
 }
 
 /// Identifies a copy to the leaders of the partitions.
-pub(super) fn copy_job(span_millis: u64, name: u64) -> u128 {
-    u128::from(span_millis) << 64 | u128::from(name)
+pub(super) fn copy_job(span_millis: u64, name: u64) -> CopyId {
+    CopyId(u128::from(span_millis) << 64 | u128::from(name))
 }
 
 pub(super) fn copy_folder(span: &str, copy: &CopyRow) -> String {

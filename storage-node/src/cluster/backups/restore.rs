@@ -27,7 +27,7 @@ use super::source::Source;
 use crate::backup_files::manifest::PartitionFiles;
 use crate::backup_files::merge::{Merge, Row};
 use crate::cluster::catalog::Table;
-use crate::cluster::catalog::rows::{ContentsRow, JobRow, JobStateRow, Row as _, job_key};
+use crate::cluster::catalog::rows::{ContentsRow, JobRow, JobStateRow, LoadId, Row as _, job_key};
 use crate::cluster::core::change::Change;
 
 /// How many partitions of a table are restored concurrently. Each takes a thread, and memory for files and changes.
@@ -37,7 +37,7 @@ const BATCHES_AHEAD: usize = 4;
 
 impl Backups {
     /// Runs or resumes a restore job.
-    pub(super) async fn run_job(&self, id: u128) -> Result<Done, RetryLater> {
+    pub(super) async fn run_job(&self, id: LoadId) -> Result<Done, RetryLater> {
         let state = self.cluster.catalog.current();
         let Some(job) = state.jobs.get(&id) else { return Ok(Done::default()) };
         let Some(restore) = job.restore() else { return Ok(Done::default()) };
@@ -66,7 +66,7 @@ impl Backups {
     }
 
     /// Deletes the row of a job that has ended.
-    pub(super) async fn forget_job(&self, id: u128) -> Result<Done, RetryLater> {
+    pub(super) async fn forget_job(&self, id: LoadId) -> Result<Done, RetryLater> {
         self.change_for_backups(|_, _| Change::of_rows(vec![(job_key(id), None)], Vec::new()))
             .await?;
         Ok(Done::default())
@@ -97,7 +97,12 @@ impl Backups {
     }
 
     /// Notes that a unit of a job is done.
-    async fn note_unit(&self, job: u128, unit: u64, contents: ContentsRow) -> Result<(), JobError> {
+    async fn note_unit(
+        &self,
+        job: LoadId,
+        unit: u64,
+        contents: ContentsRow,
+    ) -> Result<(), JobError> {
         self.change_for_backups(|state, _| {
             let held = state.jobs.get(&job).filter(|row| row.state == JobStateRow::Running);
             let Some(held) = held.filter(|row| !row.units_done.contains(&unit)) else {
@@ -118,7 +123,7 @@ impl Backups {
         files: &PartitionFiles,
         keys: &KeySchema,
         table: &Arc<Table>,
-        job: u128,
+        job: LoadId,
     ) -> Result<ContentsRow, JobError> {
         let (batches, to_load) = mpsc::channel(BATCHES_AHEAD);
         let loader =

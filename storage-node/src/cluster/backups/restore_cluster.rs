@@ -38,7 +38,9 @@ use crate::backup_files::second::{TABLE_LIST, deleted_folders, table_list_path};
 use crate::backup_files::writers::{exists, successors};
 use crate::backup_files::{BackupStore, StoreError, names};
 use crate::cluster::catalog::CatalogState;
-use crate::cluster::catalog::rows::{LaterSettingsRow, RestoreRow, SourceRow, TableStatusRow};
+use crate::cluster::catalog::rows::{
+    LaterSettingsRow, LoadId, RestoreRow, SourceRow, TableStatusRow,
+};
 use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::tables::describe::seconds;
 use crate::types::Hlc;
@@ -357,7 +359,7 @@ impl Backups {
 /// Whether the table of this name is, or is being, restored from `source`.
 fn is_restored_from(state: &CatalogState, name: &str, source: &SourceRow) -> bool {
     let table = state.tables.get(name).filter(|table| table.row.status != TableStatusRow::Deleting);
-    let job = table.and_then(|table| state.jobs.get(&table.row.table_id.0));
+    let job = table.and_then(|table| state.jobs.get(&LoadId::of_restore(table.row.table_id)));
     job.and_then(|job| job.restore()).is_some_and(|restore| restore.source == *source)
 }
 

@@ -259,7 +259,10 @@ fn unavailable(nodes: &[(&str, StoreReport)], history: u32) -> Option<BackupsUna
     let lasting = |reason| Some(BackupsUnavailable { reason, outlook: Outlook::Lasting });
     let unset = names(&|report| !report.is_set);
     if nodes.iter().all(|(_, report)| !report.is_set) {
-        return lasting(NO_STORE.to_owned());
+        return Some(BackupsUnavailable {
+            reason: NO_STORE.to_owned(),
+            outlook: Outlook::Unconfigured,
+        });
     }
     if !unset.is_empty() {
         return lasting(format!(
@@ -330,7 +333,10 @@ mod tests {
         check(&[("a", report("1")), ("b", was_seen)], None);
         let new = StoreReport { is_set: true, ..StoreReport::default() };
         check(&[("a", report("1")), ("b", new)], Some(("b has not reached", Outlook::Settling)));
-        check(&[("a", StoreReport::default())], Some(("has no backup store", Outlook::Lasting)));
+        check(
+            &[("a", StoreReport::default())],
+            Some(("has no backup store", Outlook::Unconfigured)),
+        );
         check(
             &[("a", report("1")), ("b", StoreReport::default())],
             Some((": b", Outlook::Lasting)),

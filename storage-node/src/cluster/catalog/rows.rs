@@ -91,6 +91,24 @@ pub enum RowError {
 #[serde(transparent)]
 pub struct TableId(pub u128);
 
+/// The restore or import that loads a new table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct LoadId(pub u128);
+
+impl LoadId {
+    /// A restore has the id of the table that it creates.
+    #[must_use]
+    pub fn of_restore(table: TableId) -> Self {
+        Self(table.0)
+    }
+}
+
+/// One copy of a table. A request that repeats the id polls that copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct CopyId(pub u128);
+
 /// A kind of row.
 pub trait Row: Serialize + DeserializeOwned {
     const KIND: &'static str;

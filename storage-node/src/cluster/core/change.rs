@@ -159,20 +159,17 @@ impl Cluster {
             )];
             for node in &founding.nodes {
                 let row = NodeRow {
-                    node_id: NodeId(node.node_id),
+                    node_id: node.node_id,
                     name: node.name.clone(),
                     incarnation: 1,
                     rack: node.rack.clone(),
                     extras: NodeExtras::default(),
                 };
-                writes.push(catalog_write(node_key(NodeId(node.node_id)), &row));
-                counters.next_node_id = counters.next_node_id.max(NodeId(node.node_id + 1));
+                writes.push(catalog_write(node_key(node.node_id), &row));
+                counters.next_node_id = counters.next_node_id.max(NodeId(node.node_id.0 + 1));
             }
             for (group_id, voters) in (0_u32..).zip(&founding.groups) {
-                let row = GroupRow {
-                    group_id: GroupId(group_id),
-                    voters: voters.iter().copied().map(NodeId).collect(),
-                };
+                let row = GroupRow { group_id: GroupId(group_id), voters: voters.clone() };
                 writes.push(catalog_write(group_key(GroupId(group_id)), &row));
             }
             if level > FormatLevel::FIRST {

@@ -62,9 +62,7 @@ impl Cluster {
         let state = self.catalog.current();
         if state.groups.is_empty() {
             let founding = (0_u32..).zip(&self.identity.founding.groups);
-            return founding
-                .map(|(id, voters)| (GroupId(id), voters.iter().copied().map(NodeId).collect()))
-                .collect();
+            return founding.map(|(id, voters)| (GroupId(id), voters.clone())).collect();
         }
         state.groups.values().map(|row| (row.group_id, row.voters.clone())).collect()
     }
@@ -73,7 +71,7 @@ impl Cluster {
 fn nodes(state: &CatalogState, founding: &Founding) -> Vec<NodeRow> {
     if state.nodes.is_empty() {
         let founders = founding.nodes.iter().map(|founder| NodeRow {
-            node_id: NodeId(founder.node_id),
+            node_id: founder.node_id,
             name: founder.name.clone(),
             incarnation: 1,
             rack: founder.rack.clone(),
@@ -89,7 +87,7 @@ fn nodes(state: &CatalogState, founding: &Founding) -> Vec<NodeRow> {
 /// Whether `node` is another one. The founding plan has the predecessor of a node that has replaced another one, and a node that is
 /// alone may get another name.
 fn is_other(node: &NodeRow, me: &VolumeIdentity) -> bool {
-    node.name != me.name && node.node_id != NodeId(me.node_id)
+    node.name != me.name && node.node_id != me.node_id
 }
 
 fn name_of(state: &CatalogState, founding: &Founding, node: NodeId) -> Option<String> {
@@ -100,7 +98,7 @@ fn name_of(state: &CatalogState, founding: &Founding, node: NodeId) -> Option<St
     if let Some(row) = replacements.find(|row| row.replaced.contains(&node)) {
         return Some(row.name.clone());
     }
-    let founder = founding.nodes.iter().find(|founder| founder.node_id == node.0)?;
+    let founder = founding.nodes.iter().find(|founder| founder.node_id == node)?;
     Some(founder.name.clone())
 }
 
@@ -115,7 +113,7 @@ mod tests {
     #[test]
     fn a_node_that_was_replaced_keeps_its_name_and_is_no_node_any_more() {
         let founder = |id: u64, name: &str| FoundingNode {
-            node_id: id,
+            node_id: NodeId(id),
             name: name.to_owned(),
             rack: "r".to_owned(),
         };

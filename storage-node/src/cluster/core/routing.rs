@@ -208,7 +208,7 @@ impl Cluster {
             // The meta group is asked before this node has the catalog.
             None => {
                 let ids = self.identity.founding.groups.get(group.0 as usize)?;
-                founders = ids.iter().copied().map(NodeId).collect();
+                founders = ids.clone();
                 &founders
             }
         };
@@ -273,7 +273,7 @@ impl Cluster {
                 tracing::warn!(%problem, node = node.0, "unreadable answer");
                 Refusal::Unknown
             }),
-            Err(TransportError::NotSent { reason, .. }) => {
+            Err(TransportError::NotSent { reason, .. } | TransportError::Tls { reason, .. }) => {
                 // Perhaps the node cannot read the message. The reason then names its version.
                 tracing::debug!(reason, node = node.0, "a node did not take a message");
                 Err(Refusal::NotExecuted)

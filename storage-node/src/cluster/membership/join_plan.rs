@@ -50,7 +50,7 @@ pub(in crate::cluster) fn plan(
         extras: NodeExtras { address: Some(address), is_leaving: false },
     };
     counters.next_node_id.0 += 1;
-    let seat = Seat { node_id: node.node_id.0, incarnation: node.incarnation, token: Some(token) };
+    let seat = Seat { node_id: node.node_id, incarnation: node.incarnation, token: Some(token) };
     let node_id = node.node_id;
     let row = ReplacementRow { name, node_id, token, replaced, is_finished: true };
     writes.push(catalog_write(node_key(node_id), &node));
@@ -78,7 +78,7 @@ pub(in crate::cluster) fn seat_of(
         let row = state.replacements.get(name).filter(|row| row.node_id == node.node_id);
         if row.is_some_and(|row| row.token == *token) {
             let (node_id, incarnation) = (node.node_id, node.incarnation);
-            return Ok(Some(Seat { node_id: node_id.0, incarnation, token: Some(*token) }));
+            return Ok(Some(Seat { node_id, incarnation, token: Some(*token) }));
         }
         if node.extras.is_leaving {
             return Err(ApiError::validation(format!(
@@ -240,7 +240,7 @@ pub(super) mod tests {
             let seat: Seat = decode(&change.answer).unwrap();
             assert_eq!(seat.token, Some(applicant.token));
             take(&mut self.state, change);
-            Ok((seat.node_id, seat.incarnation))
+            Ok((seat.node_id.0, seat.incarnation))
         }
 
         fn refuses(&mut self, applicant: &Applicant, part: &str) {

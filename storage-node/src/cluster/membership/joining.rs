@@ -55,7 +55,7 @@ impl Membership {
         match joined.map(|answer| decode::<Seat>(&answer)) {
             Ok(Ok(seat)) => {
                 let Applicant { name, address, .. } = applicant;
-                tracing::info!(name, address, node_id = seat.node_id, "a new node joins the cluster");
+                tracing::info!(name, address, node_id = seat.node_id.0, "a new node joins the cluster");
                 self.grant(seat)
             }
             Ok(Err(problem)) => Admission::Later(format!("unreadable answer: {problem}")),

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Route, SetReadersMessage};
-use crate::cluster::catalog::rows::ArchiveReaderRow;
+use crate::cluster::catalog::rows::{ArchiveReaderRow, CopyId};
 use crate::replication::{GroupId, PartitionId};
 use crate::table::change_log::ChangePosition;
 
@@ -76,7 +76,7 @@ pub struct CopyMessage {
     /// The folder in the store.
     pub folder: String,
     /// Distinguishes copies of the same partition.
-    pub job: u128,
+    pub job: CopyId,
     /// Whether to copy the items as they are at one moment, soon after the first question.
     pub holds: bool,
     /// Whether the asker knows when that was. Otherwise it is the first answer.

@@ -4,13 +4,13 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::Route;
-use crate::cluster::catalog::rows::ContentsRow;
+use crate::cluster::catalog::rows::{ContentsRow, LoadId};
 
 /// Has the leader of the meta group begin a comparison, unless somebody has asked before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompareMessage {
     /// The restore.
-    pub job: u128,
+    pub job: LoadId,
     /// Time left for the request.
     pub deadline_millis: u32,
 }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::Route;
+use crate::cluster::catalog::rows::LoadId;
 
 /// Puts items into one partition of a table that is being filled. Without items it only asks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -12,7 +13,7 @@ pub struct LoadMessage {
     pub table: String,
     pub route: Route,
     /// The job that fills the table. Any other one is refused.
-    pub job: u128,
+    pub job: LoadId,
     pub items: Vec<LoadedItem>,
     /// Time left for the request.
     pub deadline_millis: u32,

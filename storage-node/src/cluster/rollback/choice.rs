@@ -96,12 +96,7 @@ impl Rollbacks {
                 .verdict
                 .is_some_and(|verdict| matches!(verdict.cause, Cause::Diverged { .. })),
             knowledge: record.knowledge,
-            nodes: self
-                .cluster
-                .nodes()
-                .into_iter()
-                .map(|node| (node.node_id.0, node.name))
-                .collect(),
+            nodes: self.cluster.nodes().into_iter().map(|node| (node.node_id, node.name)).collect(),
             groups: self.cluster.voters_of_groups().into_iter().map(|(group, _)| group.0).collect(),
             ..Survey::default()
         };
@@ -110,7 +105,10 @@ impl Rollbacks {
             // Sync first: this log's end may become the floor. If a crash then truncated the only
             // log that reaches it, no candidate could be elected.
             group.sync_log().await.ok()?;
-            survey.replicas.insert(group.id().0, Replica { last: end.last, voters: end.voters });
+            survey.replicas.insert(
+                group.id().0,
+                Replica { last: end.last, voters: end.voters.into_iter().map(NodeId).collect() },
+            );
         }
         Some(survey)
     }

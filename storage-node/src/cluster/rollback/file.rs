@@ -87,6 +87,7 @@ impl RecordStore for RecordFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::replication::NodeId;
 
     #[test]
     fn a_renamed_directory_is_the_original_and_a_copy_is_not() {
@@ -95,9 +96,9 @@ mod tests {
             ["a", "b", "c"].map(|name| RecordFile { directory: root.path().join(name) });
         fs::create_dir(&first.directory).unwrap();
         assert_eq!(first.read().unwrap(), None);
-        first.write(&Record::new(3)).unwrap();
+        first.write(&Record::new(NodeId(3))).unwrap();
         fs::rename(&first.directory, &renamed.directory).unwrap();
-        assert_eq!(renamed.read().unwrap(), Some(Record::new(3)));
+        assert_eq!(renamed.read().unwrap(), Some(Record::new(NodeId(3))));
 
         // File systems take creation times from a coarse clock.
         std::thread::sleep(Duration::from_millis(20));

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::file::{RecordFile, RecordStore};
 use super::record::{Knowledge, Record};
-use crate::replication::{Gate, SyncedBatch, TermAndIndex};
+use crate::replication::{Gate, NodeId, SyncedBatch, TermAndIndex};
 
 /// Decides whether this node takes part in Raft. It exists before the engine is open.
 pub struct RollbackGuard {
@@ -40,7 +40,7 @@ impl RollbackGuard {
     /// Any error of the file system.
     pub fn open(
         directory: &Path,
-        node_id: u64,
+        node_id: NodeId,
         run: u64,
         restart: CancellationToken,
     ) -> io::Result<Arc<Self>> {
@@ -49,7 +49,7 @@ impl RollbackGuard {
 
     pub(in crate::cluster) fn of(
         store: Arc<dyn RecordStore>,
-        node_id: u64,
+        node_id: NodeId,
         run: u64,
         restart: CancellationToken,
     ) -> io::Result<Arc<Self>> {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use stator_model::admin::{ChooseStateRequest, ChooseStateResponse};
 
 use super::record::{Choice, Knowledge};
-use crate::replication::{GroupId, TermAndIndex};
+use crate::replication::{GroupId, NodeId, TermAndIndex};
 
 /// What one node reports about its volume.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -18,7 +18,7 @@ pub(super) struct Survey {
     pub(super) has_diverged: bool,
     pub(super) knowledge: Knowledge,
     /// The nodes and the groups of its catalog.
-    pub(super) nodes: BTreeMap<u64, String>,
+    pub(super) nodes: BTreeMap<NodeId, String>,
     pub(super) groups: BTreeSet<u32>,
     /// By group. Empty replicas are left out.
     pub(super) replicas: BTreeMap<u32, Replica>,
@@ -28,11 +28,11 @@ pub(super) struct Survey {
 pub(super) struct Replica {
     pub(super) last: TermAndIndex,
     /// According to this replica's log.
-    pub(super) voters: BTreeSet<u64>,
+    pub(super) voters: BTreeSet<NodeId>,
 }
 
 impl Survey {
-    fn id(&self) -> u64 {
+    fn id(&self) -> NodeId {
         self.knowledge.node_id
     }
 
@@ -72,7 +72,7 @@ pub(super) fn plan(
     let catalog_of =
         |survey: &&&Survey| survey.replicas.get(&GroupId::META.0).map(|meta| meta.last);
     let catalog = kept.iter().max_by_key(catalog_of).ok_or("No node has data")?;
-    let answered: BTreeSet<u64> = surveys.iter().map(Survey::id).collect();
+    let answered: BTreeSet<NodeId> = surveys.iter().map(Survey::id).collect();
     let silent = catalog.nodes.iter().filter(|(node, _)| !answered.contains(node));
     let silent: Vec<String> = silent.map(|(_, name)| name.clone()).collect();
     for group in &catalog.groups {
@@ -83,7 +83,7 @@ pub(super) fn plan(
             ));
         }
     }
-    let kept_ids: BTreeSet<u64> = kept.iter().map(|survey| survey.id()).collect();
+    let kept_ids: BTreeSet<NodeId> = kept.iter().map(|survey| survey.id()).collect();
     let others: Vec<&Survey> =
         surveys.iter().filter(|survey| !kept_ids.contains(&survey.id())).collect();
     if !request.discard && !silent.is_empty() {
@@ -188,12 +188,12 @@ mod tests {
 
     /// Nodes `n1` to `n4`. The first three vote in groups 0 and 1, and the fourth follows group 0.
     fn surveys() -> Vec<Survey> {
-        let replica = |index| Replica { last: (1, index), voters: [1, 2, 3].into() };
+        let replica = |index| Replica { last: (1, index), voters: [1, 2, 3].map(NodeId).into() };
         let survey = |(node_id, ends): (u64, &[u64])| Survey {
             name: format!("n{node_id}"),
             stays_out: node_id == 1,
-            knowledge: Knowledge { node_id, ..Knowledge::default() },
-            nodes: (1..=4).map(|node| (node, format!("n{node}"))).collect(),
+            knowledge: Knowledge { node_id: NodeId(node_id), ..Knowledge::default() },
+            nodes: (1..=4).map(|node| (NodeId(node), format!("n{node}"))).collect(),
             groups: [0, 1].into(),
             replicas: (0..).zip(ends.iter().copied().map(replica)).collect(),
             has_diverged: false,
@@ -237,7 +237,7 @@ mod tests {
     fn two_histories_need_a_name_and_consent() {
         let mut surveys = surveys();
         for (survey, runs) in surveys.iter_mut().zip([&[1, 1][..], &[1, 2], &[1, 2, 2], &[1]]) {
-            survey.knowledge.lineages.insert(3, Lineage::of(runs));
+            survey.knowledge.lineages.insert(NodeId(3), Lineage::of(runs));
         }
         assert!(outcome(&surveys, None, true).contains("that of n1, and that of n2, n3"));
         assert!(outcome(&surveys, Some("n4"), true).contains("two histories"));

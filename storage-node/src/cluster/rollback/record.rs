@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::lineage::Lineage;
-use crate::replication::TermAndIndex;
+use crate::replication::{NodeId, TermAndIndex};
 
 /// Node ids are never reused, so the lineages of former nodes must eventually be evicted.
 const LINEAGES_MAX: usize = 512;
@@ -33,9 +33,9 @@ pub(in crate::cluster) struct Record {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(in crate::cluster) struct Knowledge {
-    pub(in crate::cluster) node_id: u64,
+    pub(in crate::cluster) node_id: NodeId,
     /// The latest known version of each volume since `choice`, by node id. Each was synced on its volume before anybody heard of it.
-    pub(in crate::cluster) lineages: BTreeMap<u64, Lineage>,
+    pub(in crate::cluster) lineages: BTreeMap<NodeId, Lineage>,
     pub(in crate::cluster) choice: Choice,
 }
 
@@ -48,9 +48,9 @@ pub(in crate::cluster) struct Choice {
     /// Random.
     pub(in crate::cluster) id: u64,
     /// All nodes that anybody knew of. Those that are neither kept nor discarded have missed the choice.
-    pub(in crate::cluster) known: BTreeSet<u64>,
-    pub(in crate::cluster) kept: BTreeSet<u64>,
-    pub(in crate::cluster) discarded: BTreeSet<u64>,
+    pub(in crate::cluster) known: BTreeSet<NodeId>,
+    pub(in crate::cluster) kept: BTreeSet<NodeId>,
+    pub(in crate::cluster) discarded: BTreeSet<NodeId>,
     /// By group: the end of its newest kept log, which a candidate has to reach.
     pub(in crate::cluster) floors: BTreeMap<u32, TermAndIndex>,
 }
@@ -68,13 +68,13 @@ pub(in crate::cluster) struct Verdict {
 #[serde(rename_all = "camelCase")]
 pub(in crate::cluster) enum Cause {
     /// `witness` knows a later state of this volume.
-    RolledBack { witness: u64 },
+    RolledBack { witness: NodeId },
     /// The cluster has continued from a state that was chosen without this volume.
     MissedChoice,
     /// This node and `peer` know different continuations of one state of the volume of `node`.
-    Forked { node: u64, peer: u64 },
+    Forked { node: NodeId, peer: NodeId },
     /// `leader` lacks entries of `group` that this node knows to be committed.
-    Diverged { group: u32, leader: u64 },
+    Diverged { group: u32, leader: NodeId },
 }
 
 impl Cause {
@@ -92,15 +92,15 @@ impl Choice {
 
 impl Knowledge {
     /// Returns a node whose lineage has forked between `self` and `other`.
-    pub(in crate::cluster) fn fork_with(&self, other: &Self) -> Option<u64> {
-        let is_forked = |(node, ours): &(&u64, &Lineage)| {
+    pub(in crate::cluster) fn fork_with(&self, other: &Self) -> Option<NodeId> {
+        let is_forked = |(node, ours): &(&NodeId, &Lineage)| {
             other.lineages.get(node).is_some_and(|theirs| ours.compare(theirs).is_none())
         };
         self.lineages.iter().find(is_forked).map(|(node, _)| *node)
     }
 
     /// Whether this has a later state of the volume of `node` than `other`.
-    pub(in crate::cluster) fn is_ahead_of(&self, other: &Self, node: u64) -> bool {
+    pub(in crate::cluster) fn is_ahead_of(&self, other: &Self, node: NodeId) -> bool {
         let none = Lineage::default();
         let [ours, theirs] = [self, other].map(|side| side.lineages.get(&node).unwrap_or(&none));
         ours.compare(theirs) == Some(Ordering::Greater)
@@ -108,7 +108,7 @@ impl Knowledge {
 }
 
 impl Record {
-    pub(in crate::cluster) fn new(node_id: u64) -> Self {
+    pub(in crate::cluster) fn new(node_id: NodeId) -> Self {
         Self { knowledge: Knowledge { node_id, ..Knowledge::default() }, ..Self::default() }
     }
 
@@ -193,8 +193,8 @@ mod tests {
 
     /// The record of `node`, which knows these runs of the volume of node 3.
     fn knows(node: u64, runs: &[u64]) -> Record {
-        let mut record = Record::new(node);
-        record.knowledge.lineages.insert(3, Lineage::of(runs));
+        let mut record = Record::new(NodeId(node));
+        record.knowledge.lineages.insert(NodeId(3), Lineage::of(runs));
         record
     }
 
@@ -209,25 +209,26 @@ mod tests {
         assert_eq!(cause(&old), None);
         assert!(follower.meet(&knows(1, &[1, 1]).knowledge, 0));
         assert!(!follower.meet(&old.knowledge, 0) && old.meet(&follower.knowledge, 0));
-        assert_eq!(cause(&old), Some(Cause::RolledBack { witness: 2 }));
+        assert_eq!(cause(&old), Some(Cause::RolledBack { witness: NodeId(2) }));
         assert_eq!((cause(&follower), old.knowledge), (None, knows(3, &[1]).knowledge));
     }
 
     #[test]
     fn a_fork_stops_both_sides_and_forbids_a_refill() {
         let (mut one, mut other) = (knows(1, &[1, 1, 1]), knows(2, &[1, 2]));
-        one.convict(Cause::RolledBack { witness: 4 }, 0);
+        one.convict(Cause::RolledBack { witness: NodeId(4) }, 0);
         assert!(!one.meet(&other.knowledge, 0) && !other.meet(&one.knowledge, 0));
-        one.convict(Cause::RolledBack { witness: 4 }, 0);
-        assert_eq!(cause(&one), Some(Cause::Forked { node: 3, peer: 2 }));
+        one.convict(Cause::RolledBack { witness: NodeId(4) }, 0);
+        assert_eq!(cause(&one), Some(Cause::Forked { node: NodeId(3), peer: NodeId(2) }));
         assert!(other.stays_out() && other.knowledge == knows(2, &[1, 2]).knowledge);
     }
 
     #[test]
     fn only_a_node_that_has_paused_for_a_choice_or_is_newer_adopts_it() {
-        let (known, kept, discarded) = ([1, 2, 3, 4].into(), [1, 3].into(), [2].into());
+        let (known, kept, discarded) =
+            ([1, 2, 3, 4].map(NodeId).into(), [1, 3].map(NodeId).into(), [NodeId(2)].into());
         let choice = Choice { number: 1, id: 7, known, kept, discarded, floors: BTreeMap::new() };
-        let peer = Knowledge { node_id: 1, choice, ..Knowledge::default() };
+        let peer = Knowledge { node_id: NodeId(1), choice, ..Knowledge::default() };
         let after = |node, paused_for| {
             let mut record = Record { paused_for, ..knows(node, &[1]) };
             record.meet(&peer, 0);

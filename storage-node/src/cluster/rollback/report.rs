@@ -5,7 +5,6 @@ use stator_model::admin::{NodeCause, Rollback};
 use super::Rollbacks;
 use super::record::Cause;
 use crate::cluster::core::obstacle::{Extent, Obstacle};
-use crate::replication::NodeId;
 
 impl Rollbacks {
     /// Why this node stays out because of a rollback, with a message for the operator.
@@ -53,7 +52,7 @@ impl Rollbacks {
     }
 
     pub(in crate::cluster) fn describe_rollback(&self, cause: Cause) -> String {
-        let name = |node| self.cluster.name_of(NodeId(node));
+        let name = |node| self.cluster.name_of(node);
         match cause {
             Cause::RolledBack { witness } => {
                 format!("this volume was rolled back: {} knows a later state of it", name(witness))

@@ -107,9 +107,8 @@ impl Scrubber {
         let state = self.cluster.catalog.current();
         // The process may have ended after its last request was granted, and before it wrote its new id.
         let row = state.replacements.get(name);
-        let is_begun =
-            row.is_some_and(|row| !row.is_finished && row.replaced.contains(&NodeId(*node_id)));
-        if !is_begun && state.nodes.get(&NodeId(*node_id)).is_none_or(|node| node.name != *name) {
+        let is_begun = row.is_some_and(|row| !row.is_finished && row.replaced.contains(node_id));
+        if !is_begun && state.nodes.get(node_id).is_none_or(|node| node.name != *name) {
             return Admission::Refused(format!(
                 "node {node_id} was replaced or has left, so its volume is not needed any more; wipe it"
             ));
@@ -129,7 +128,7 @@ impl Scrubber {
             Ok(Ok(ReplaceNodeResponse { node_id, incarnation })) => {
                 tracing::info!(name, node_id, "a node with damaged data was replaced");
                 Admission::Granted {
-                    seat: Seat { node_id, incarnation, token: Some(*token) },
+                    seat: Seat { node_id: NodeId(node_id), incarnation, token: Some(*token) },
                     level: self.cluster.demanded_level(),
                     founding: self.cluster.identity.founding.clone(),
                 }

@@ -38,7 +38,7 @@ impl Repair {
             return Ok(());
         };
         // If the ids differ, the previous process already wrote the new identity.
-        if found_by == node_id {
+        if found_by == node_id.0 {
             tracing::error!(description = damage.description, "the data of this node is damaged");
             let renewal =
                 self.bootstrap.renew(damage.found_at_millis, random.next_u128(), transport);
@@ -60,7 +60,7 @@ impl Repair {
         };
         let description = format!("the volume does not open: {loss}");
         let remedy = if self.is_possible() {
-            self.scrub.note_failed_start(node_id, &description, self.clock.now_unix_millis());
+            self.scrub.note_failed_start(node_id.0, &description, self.clock.now_unix_millis());
             "The node asks its peers for a repair"
         } else if self.bootstrap.has_peers() {
             "Put the file back, or start the node with --scrub-repair=true"
@@ -105,7 +105,7 @@ impl Repair {
 
     fn note(&self, description: String) {
         if let Some(node_id) = self.bootstrap.node_id() {
-            self.scrub.note_damage(node_id, description, None, self.clock.now_unix_millis());
+            self.scrub.note_damage(node_id.0, description, None, self.clock.now_unix_millis());
         }
     }
 }

@@ -218,7 +218,7 @@ impl TestNodes {
         loop {
             match self.any_node().await.membership.admit_node(&applicant).await {
                 Admission::Granted { seat, .. } => {
-                    let node = self.give_volume(name, rack, NodeId(seat.node_id), seat.incarnation);
+                    let node = self.give_volume(name, rack, seat.node_id, seat.incarnation);
                     return self.restart(node).await;
                 }
                 other => assert!(Instant::now() < deadline, "{name} cannot join: {other:?}"),
@@ -252,7 +252,7 @@ impl TestNodes {
     pub(super) async fn start_founders(&self) -> Vec<Arc<Database>> {
         let mut founders = Vec::new();
         for founder in &self.site.founding.nodes {
-            let node = self.give_volume(&founder.name, &founder.rack, NodeId(founder.node_id), 1);
+            let node = self.give_volume(&founder.name, &founder.rack, founder.node_id, 1);
             founders.push(self.open(node).await);
         }
         for group in [GroupId::META].into_iter().chain(GROUPS) {
@@ -272,7 +272,7 @@ impl TestNodes {
         let Site { founding, level, .. } = &self.site;
         let identity = VolumeIdentity {
             name: name.to_owned(),
-            node_id: node_id.0,
+            node_id,
             incarnation,
             founding: founding.clone(),
             complete: true,
@@ -298,7 +298,7 @@ impl TestNodes {
         let scrub = Scrub::open(directory.path(), self.site.upkeep.scrub, &mut Default::default());
         self.site.directories.lock().push(directory);
         let (run, restart) = (self.random.next_u64(), scrub.repair_is_due.clone());
-        let guard = RollbackGuard::of(machine.record.clone(), node.0, run, restart).unwrap();
+        let guard = RollbackGuard::of(machine.record.clone(), node, run, restart).unwrap();
         if guard.must_discard() {
             machine.engine = Arc::new(RecordingEngine::new(&self.written));
             machine.log = LossyDirectory::new();

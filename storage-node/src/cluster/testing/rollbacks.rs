@@ -73,7 +73,7 @@ impl TestNodes {
 
     /// Stops the node, and puts the snapshot in the place of its volume.
     pub(in crate::cluster) async fn roll_back(&self, snapshot: Snapshot) {
-        let node = NodeId(snapshot.0.identity.node_id);
+        let node = snapshot.0.identity.node_id;
         self.crash(&[node]).await;
         self.site.machines.lock().insert(node, snapshot.0);
     }
@@ -94,7 +94,7 @@ impl TestNodes {
         let renewal = Renewal {
             cluster_id: process.cluster.identity.founding.cluster_id,
             name: process.cluster.identity.name.clone(),
-            node_id: node.0,
+            node_id: node,
             token: self.random.next_u128(),
             found_at_millis: damage.found_at_millis,
         };
@@ -106,7 +106,7 @@ impl TestNodes {
                     let new = self.give_volume(
                         &renewal.name,
                         &process.membership.rack,
-                        NodeId(seat.node_id),
+                        seat.node_id,
                         seat.incarnation,
                     );
                     return Some(self.restart(new).await);

@@ -49,7 +49,7 @@ impl Bootstrap {
             .ok_or_else(|| format!("the plan does not name {}", self.options.name))?;
         check(&identity, &self.options).map_err(|e| e.to_string())?;
         volume::write(&self.options.data_dir, &identity).map_err(|e| e.to_string())?;
-        tracing::info!(cluster_id = %hex_id(plan.cluster_id), node_id = identity.node_id, "joined a new cluster");
+        tracing::info!(cluster_id = %hex_id(plan.cluster_id), node_id = identity.node_id.0, "joined a new cluster");
         *held = Some(identity);
         Ok(())
     }
@@ -135,7 +135,7 @@ impl Bootstrap {
             .iter()
             .enumerate()
             .map(|(at, report)| FoundingNode {
-                node_id: node_id_at(at).0,
+                node_id: node_id_at(at),
                 name: report.name.clone(),
                 rack: report.rack.clone(),
             })

@@ -171,7 +171,7 @@ impl Bootstrap {
         volume::write(&self.options.data_dir, &identity)?;
         tracing::info!(
             cluster_id = %hex_id(identity.founding.cluster_id),
-            node_id = identity.node_id,
+            node_id = identity.node_id.0,
             incarnation = identity.incarnation,
             "this node is a new member of the cluster"
         );

@@ -34,7 +34,7 @@ pub(super) enum Ask {
     /// Take me into your cluster, or tell why you don't.
     Join(Applicant),
     /// Tell where you reach the node with this id.
-    Address(u64),
+    Address(NodeId),
     /// Let me give up my damaged data and become a new node, or tell why not. Answered like `Join`.
     Renew(Renewal),
     /// A question about the versions of volumes, in JSON.
@@ -224,7 +224,8 @@ pub(super) async fn try_ask(
     let answer = transport.call(to, Service::Bootstrap, encode(question), deadline).await;
     let answer = answer.map_err(|problem: TransportError| {
         tracing::debug!(%problem, "peer not reached");
-        problem.tls_problem().map(str::to_owned)
+        let TransportError::Tls { reason, .. } = problem else { return None };
+        Some(reason)
     })?;
     decode(&answer).map_err(|_| None)
 }

@@ -20,6 +20,7 @@ use super::{ASK_EVERY, Bootstrap, BootstrapError, Outcome, volume};
 use crate::formats::FormatLevel;
 use crate::formats::message::decode;
 use crate::identity::volume::VolumeIdentity;
+use crate::replication::NodeId;
 use crate::rpc::Transport;
 
 /// How long a member may take to ask all nodes, and the catalog.
@@ -32,7 +33,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 pub struct Renewal {
     pub cluster_id: u128,
     pub name: String,
-    pub node_id: u64,
+    pub node_id: NodeId,
     /// See [`Seat::token`].
     pub token: u128,
     /// Milliseconds since 1970. The others have to have checked their data since.
@@ -49,7 +50,7 @@ pub fn renewal_in(payload: &[u8]) -> Option<Renewal> {
 
 impl Bootstrap {
     /// The id of the volume's node; `None` while the volume is empty.
-    pub fn node_id(&self) -> Option<u64> {
+    pub fn node_id(&self) -> Option<NodeId> {
         self.volume.lock().as_ref().map(|identity| identity.node_id)
     }
 
@@ -130,7 +131,7 @@ impl Bootstrap {
         level: FormatLevel,
     ) -> Result<(), BootstrapError> {
         let data_dir = &self.options.data_dir;
-        tracing::warn!(node_id = seat.node_id, "giving up the damaged data to become a new node");
+        tracing::warn!(node_id = seat.node_id.0, "giving up the damaged data to become a new node");
         self.retire("this node has begun to remove its damaged data; wipe the volume")?;
         volume::remove_data(data_dir)?;
         let (node_id, incarnation) = (seat.node_id, seat.incarnation);

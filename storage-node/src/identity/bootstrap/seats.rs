@@ -23,7 +23,7 @@ use crate::identity::volume::VolumeIdentity;
 use crate::rpc::{NodeId, Transport};
 
 /// The node id in the seat of a node that has left.
-const NOBODY: u64 = 0;
+const NOBODY: NodeId = NodeId(0);
 
 /// The seats of a cluster, as its catalog has them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub struct Seats {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seat {
     /// 0 if the node has left, and nobody has come in its place.
-    pub node_id: u64,
+    pub node_id: NodeId,
     /// Counts the nodes of this name from 1. If the seat is free, the number that its next node gets.
     pub incarnation: u64,
     /// The process that may become this node; `None` for a founder.
@@ -53,15 +53,23 @@ impl Seat {
 
     /// Why the node of this volume takes no part any more, if that is so.
     #[must_use]
-    pub fn is_over_for(&self, identity: &VolumeIdentity) -> Option<String> {
+    pub fn is_over_for(&self, identity: &VolumeIdentity) -> Option<Retirement> {
         if self.incarnation <= identity.incarnation {
             return None;
         }
         Some(match self.node_id {
-            NOBODY => has_left(identity),
-            successor => succeeded(identity, successor),
+            NOBODY => Retirement { reason: has_left(identity), is_removal: true },
+            successor => Retirement { reason: succeeded(identity, successor), is_removal: false },
         })
     }
+}
+
+/// Why a node is no longer a member.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Retirement {
+    pub reason: String,
+    /// False if the node was replaced.
+    pub is_removal: bool,
 }
 
 /// How a node stands in its cluster, as it says itself.
@@ -84,7 +92,7 @@ pub struct Standing {
 pub enum Tenure {
     Kept,
     /// The node was replaced or has left, and takes no part, for this reason.
-    Over(String),
+    Over(Retirement),
     /// No peer has said.
     Unknown,
 }
@@ -134,8 +142,8 @@ impl Bootstrap {
                 return Tenure::Kept;
             }
             // A peer that is behind may name a predecessor.
-            if let Some(reason) = seat.is_over_for(&identity) {
-                return Tenure::Over(reason);
+            if let Some(retirement) = seat.is_over_for(&identity) {
+                return Tenure::Over(retirement);
             }
         }
         Tenure::Unknown
@@ -143,7 +151,7 @@ impl Bootstrap {
 
     /// Asks the other nodes where they reach `node`; `None` if nobody knows.
     pub async fn address_of(&self, transport: &dyn Transport, node: NodeId) -> Option<String> {
-        let question = Ask::Address(node.0);
+        let question = Ask::Address(node);
         let mut answers: FuturesUnordered<_> =
             self.known().into_iter().map(|other| ask(transport, other, &question)).collect();
         while let Some(answer) = answers.next().await {
@@ -161,7 +169,7 @@ impl Bootstrap {
             |name: &String| *name == self.options.name || self.options.peers.contains(name);
         if let Some(seats) = &*self.seats.lock() {
             let more = seats.by_name.iter().filter(|(name, _)| !is_listed(name));
-            known.extend(more.map(|(_, seat)| NodeId(seat.node_id)).filter(|id| id.0 != NOBODY));
+            known.extend(more.map(|(_, seat)| seat.node_id).filter(|id| *id != NOBODY));
         }
         known
     }
@@ -198,7 +206,7 @@ impl Bootstrap {
 
     /// Tells a peer where this node reaches another one. Its own address may be one that only this machine can use.
     pub(super) fn answer_address(&self, node: NodeId) -> Answer {
-        let is_own = self.volume.lock().as_ref().is_some_and(|own| own.node_id == node.0);
+        let is_own = self.volume.lock().as_ref().is_some_and(|own| own.node_id == node);
         match self.options.addresses.get(node).filter(|_| !is_own) {
             Some(address) => Answer::Address(address),
             None => Answer::Refused(format!("{} does not reach node {node}", self.options.name)),
@@ -207,7 +215,7 @@ impl Bootstrap {
 }
 
 /// Why the volume of a node that was replaced takes no part any more.
-fn succeeded(identity: &VolumeIdentity, successor: u64) -> String {
+fn succeeded(identity: &VolumeIdentity, successor: NodeId) -> String {
     let VolumeIdentity { name, node_id, founding, .. } = identity;
     format!(
         "this volume is that of node {node_id} of cluster {}, which was replaced: {name} is node {successor} now. The volume is \
@@ -217,7 +225,7 @@ fn succeeded(identity: &VolumeIdentity, successor: u64) -> String {
 }
 
 /// Why the volume of a node that has left takes no part any more.
-pub fn has_left(identity: &VolumeIdentity) -> String {
+fn has_left(identity: &VolumeIdentity) -> String {
     let VolumeIdentity { name, node_id, founding, .. } = identity;
     format!(
         "this volume is that of {name}, node {node_id} of cluster {}, which has left the cluster. The volume is not needed any more. \

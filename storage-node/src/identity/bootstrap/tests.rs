@@ -129,12 +129,12 @@ async fn three_empty_volumes_become_one_cluster() {
     let (a, b, c) = (a.unwrap(), b.unwrap(), c.unwrap());
     assert_eq!(a.founding, b.founding);
     assert_eq!(a.founding, c.founding);
-    assert_eq!([a.node_id, b.node_id, c.node_id], [1, 2, 3]);
+    assert_eq!([a.node_id, b.node_id, c.node_id], [1, 2, 3].map(NodeId));
     assert!(a.complete);
     assert_eq!(a.founding.groups.len(), 4);
     // Data groups prefer different leaders.
-    assert_eq!(a.founding.groups[1][0], 1);
-    assert_eq!(a.founding.groups[2][0], 2);
+    assert_eq!(a.founding.groups[1][0], NodeId(1));
+    assert_eq!(a.founding.groups[2][0], NodeId(2));
     assert_eq!(fixture.levels(), [Some(FormatLevel::NEWEST); 3]);
 }
 
@@ -247,7 +247,7 @@ impl Fixture {
     fn admit(&self, member: &Bootstrap, token: u128, seat: (u64, u64)) {
         let (node_id, incarnation) = seat;
         let founding = member.volume.lock().as_ref().unwrap().founding.clone();
-        let seat = Seat { node_id, incarnation, token: Some(token) };
+        let seat = Seat { node_id: NodeId(node_id), incarnation, token: Some(token) };
         *self.net.admitted.lock() = Some((seat, founding));
     }
 }
@@ -273,7 +273,7 @@ async fn an_empty_volume_takes_the_place_that_was_given_to_its_process_and_no_ot
 
     fixture.step(&process).await;
     let identity = process.run(&fixture.net, &SeededRandom::new(1)).await.unwrap();
-    assert_eq!((identity.node_id, identity.incarnation, identity.complete), (4, 2, true));
+    assert_eq!((identity.node_id, identity.incarnation, identity.complete), (NodeId(4), 2, true));
     assert_eq!(fixture.levels(), [Some(FormatLevel::NEWEST); 3]);
     assert_eq!(process.standing().token, None, "its volume is not empty any more");
 }
@@ -292,7 +292,7 @@ async fn a_new_name_joins_and_keeps_its_id_whatever_its_peers_are_later() {
     fixture.admit(&member, token, (4, 1));
     let random = SeededRandom::new(1);
     let identity = node.run(&fixture.net, &random).await.unwrap();
-    assert_eq!((identity.name.as_str(), identity.node_id), ("d", 4));
+    assert_eq!((identity.name.as_str(), identity.node_id), ("d", NodeId(4)));
     for peers in [&["a", "b", "d"][..], &["d"], &["a"]] {
         assert_eq!(start(peers).run(&fixture.net, &random).await.unwrap(), identity);
     }
@@ -302,7 +302,7 @@ async fn a_new_name_joins_and_keeps_its_id_whatever_its_peers_are_later() {
 async fn the_old_volume_of_a_node_that_was_replaced_or_has_left_stays_out_for_ever() {
     for (seat, why) in [
         (
-            Seat { node_id: 4, incarnation: 2, token: Some(1) },
+            Seat { node_id: NodeId(4), incarnation: 2, token: Some(1) },
             "which was replaced: c is node 4 now",
         ),
         (Seat::free_after(1), "which has left the cluster"),
@@ -310,7 +310,7 @@ async fn the_old_volume_of_a_node_that_was_replaced_or_has_left_stays_out_for_ev
         let (fixture, member) = cluster().await;
         let random = SeededRandom::new(1);
         // Where no peer knows, the node starts.
-        assert_eq!(fixture.start(2).run(&fixture.net, &random).await.unwrap().node_id, 3);
+        assert_eq!(fixture.start(2).run(&fixture.net, &random).await.unwrap().node_id, NodeId(3));
         let by_name = [("c".to_owned(), seat)].into();
         member.note_seats(Seats { level: FormatLevel::NEWEST, by_name });
         for _ in 0..2 {
@@ -396,7 +396,7 @@ async fn a_node_that_was_founded_alone_can_get_another_name() {
     let (_, first) = start("dev").await;
     let recorded = || volume::read(dir.path(), FormatLevel::NEWEST).unwrap().unwrap();
     let (node, renamed) = start("x").await;
-    assert_eq!((renamed.name.as_str(), renamed.node_id), ("x", 1));
+    assert_eq!((renamed.name.as_str(), renamed.node_id), ("x", NodeId(1)));
     // Not before the catalog has it.
     assert_eq!(recorded(), first);
     node.record_name().unwrap();

@@ -12,7 +12,7 @@ use super::write;
 use crate::backup_files::manifest::{GroupManifest, PartitionMark, load};
 use crate::backup_files::{ChangeFile, names};
 use crate::cluster::catalog::Table;
-use crate::cluster::catalog::rows::{PartitionRow, TableStatusRow};
+use crate::cluster::catalog::rows::{CopyId, PartitionRow, TableStatusRow};
 use crate::cluster::options::Upkeep;
 use crate::cluster::testing::{GROUPS, Surroundings, TestNodes, simulate};
 use crate::engine::{Direction, Keyspace};
@@ -187,7 +187,7 @@ async fn copied(nodes: &TestNodes, table: &Table, partition: &PartitionRow) -> P
         table: table.row.name.clone(),
         route: table.route(partition),
         folder: "copy".to_owned(),
-        job: 7,
+        job: CopyId(7),
         holds: false,
         knows_period: false,
     };
@@ -277,7 +277,7 @@ fn a_copy_that_nobody_wants_is_removed() {
                 table: "orders".to_owned(),
                 route: table.route(partition),
                 folder: "other".to_owned(),
-                job: 8,
+                job: CopyId(8),
                 holds: false,
                 knows_period: false,
             };

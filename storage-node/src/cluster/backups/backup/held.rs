@@ -22,7 +22,7 @@ use crate::backup_files::{BackupStore, FileError, StoreError, names};
 use crate::cluster::backups::Backups;
 use crate::cluster::backups::copying::{Held, PARTITIONS_HELD_MAX, TableCopy};
 use crate::cluster::backups::retry::{Failure, JobError, retry};
-use crate::cluster::catalog::rows::{BackupRow, RecordingRow};
+use crate::cluster::catalog::rows::{BackupRow, CopyId, RecordingRow};
 use crate::cluster::message::archive::CopyPeriod;
 use crate::replication::PartitionId;
 use crate::types::Hlc;
@@ -78,7 +78,7 @@ impl Backups {
         }));
         // The job id includes the span: a hold from an earlier span is useless, because that span may have lost changes. The negation keeps
         // the id distinct from that of a live copy.
-        let job = !job_of(row.id, span_millis);
+        let job = CopyId(!job_of(row.id, span_millis).0);
         let copying = async {
             let items = names::within(path, "items");
             let copied = self.copy_table(&table, &items, job, Some(&held)).await;

@@ -172,7 +172,7 @@ fn restore(id: u128, source: SourceRow, state: JobStateRow) -> JobRow {
         later: LaterSettingsRow::default(),
     };
     JobRow {
-        id,
+        id: LoadId(id),
         began_millis: 1,
         work: JobWorkRow::Restore(restore),
         state,
@@ -188,15 +188,15 @@ fn a_restored_table_is_compared_when_somebody_asks_and_its_job_goes_with_it() {
     let check_done = |job: u128, since_millis, comparison, expected: &[Work]| {
         let source = SourceRow::Location { url: String::new(), cut: 5 };
         let done = JobStateRow::Done { since_millis, comparison };
-        let jobs = Arc::new(BTreeMap::from([(job, Arc::new(restore(job, source, done)))]));
+        let jobs = Arc::new(BTreeMap::from([(LoadId(job), Arc::new(restore(job, source, done)))]));
         check(&CatalogState { jobs, ..state(|_| ()) }, expected);
     };
     let (running, over) = (ComparisonRow::Running, NOW - ENDED_JOB_MILLIS - 1);
     check_done(id().0, NOW, ComparisonRow::Unasked, &[]);
-    check_done(id().0, NOW, running, &[Work::CompareTable(id().0)]);
+    check_done(id().0, NOW, running, &[Work::CompareTable(LoadId::of_restore(id()))]);
     check_done(id().0, NOW, ComparisonRow::Done(Default::default()), &[]);
-    check_done(id().0, over, running, &[Work::ForgetJob(id().0)]);
-    check_done(3, NOW, running, &[Work::ForgetJob(3)]);
+    check_done(id().0, over, running, &[Work::ForgetJob(LoadId::of_restore(id()))]);
+    check_done(3, NOW, running, &[Work::ForgetJob(LoadId(3))]);
 }
 
 #[test]
@@ -211,6 +211,6 @@ fn a_restore_holds_the_files_that_it_reads() {
         &with_archive(state(|_| ()), |row| row.spans.push(removed)),
         &[Work::RemoveSpan(id(), 9)],
     );
-    let jobs = Arc::new(BTreeMap::from([(3, Arc::new(job))]));
-    check(&CatalogState { jobs, ..archived }, &[Work::RunJob(3)]);
+    let jobs = Arc::new(BTreeMap::from([(LoadId(3), Arc::new(job))]));
+    check(&CatalogState { jobs, ..archived }, &[Work::RunJob(LoadId(3))]);
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::plan::{self, NewHistory};
+use super::suffix::history_suffix;
 use crate::backup_files::StoreError;
 use crate::backup_files::writers::{self, exists};
 use crate::cluster::archive::store_state::{OTHER_WRITER, STORE_LACKS_FILES};
@@ -76,7 +77,7 @@ impl Backups {
         let suffix = match (is_taken || may_share_second)
             && self.cluster.format_level() >= FormatLevel::HISTORIES
         {
-            true => format!(".{now_millis:014}-{:08x}", self.cluster.random.below(1 << 32)),
+            true => history_suffix(now_millis, self.cluster.random.below(1 << 32)),
             false => String::new(),
         };
         let folder = store.with_suffix(&suffix);

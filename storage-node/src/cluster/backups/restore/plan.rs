@@ -10,8 +10,8 @@ use crate::cluster::archive::store_state::Outlook;
 use crate::cluster::backups::describe::no_backup;
 use crate::cluster::catalog::rows::{
     BackupCopyRow, BackupIdRow, BackupStateRow, ClusterRow, ComparisonRow, ContentsRow,
-    CountersRow, IndexStatusRow, JobRow, JobStateRow, JobWorkRow, LaterSettingsRow, RestoreRow,
-    Row as _, SourceRow, TableRow, TableStatusRow, TtlRow, job_key, table_key,
+    CountersRow, IndexStatusRow, JobRow, JobStateRow, JobWorkRow, LaterSettingsRow, LoadId,
+    RestoreRow, Row as _, SourceRow, TableRow, TableStatusRow, TtlRow, job_key, table_key,
 };
 use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::core::change::Change;
@@ -49,7 +49,10 @@ impl Planner<'_> {
                 ApiError::internal(format!("a restore cannot be read: {problem}"))
             })?;
         // A restore writes nothing to the first store. So a restore from another location may proceed while that store is down.
-        let is_set_up = self.backups.err().is_none_or(|why| why.outlook != Outlook::Lasting);
+        let is_set_up = self
+            .backups
+            .err()
+            .is_none_or(|why| matches!(why.outlook, Outlook::Settling | Outlook::Passing));
         let has_fault = state.store_fault().is_some();
         if !(may_read_elsewhere(state, &restore) && (is_set_up || has_fault))
             || state.formats.level < FormatLevel::BACKUPS
@@ -70,7 +73,7 @@ impl Planner<'_> {
         let settings = request.settings.clone();
         let mut row = self.new_table(request, state, cluster, counters)?;
         let job = JobRow {
-            id: row.table_id.0,
+            id: LoadId::of_restore(row.table_id),
             began_millis: self.now_millis,
             work: JobWorkRow::Restore(restore),
             state: JobStateRow::Running,
@@ -172,7 +175,7 @@ impl CatalogState {
 /// after the change.
 pub(in crate::cluster) fn finished_restore(
     state: &CatalogState,
-    job: u128,
+    job: LoadId,
     now_millis: u64,
     version: u64,
 ) -> Change {
@@ -203,7 +206,7 @@ pub(in crate::cluster) fn finished_restore(
 /// Plans the change that fails a restore. The table is deleted, and the job's row keeps the reason.
 pub(in crate::cluster) fn failed_restore(
     state: &CatalogState,
-    job: u128,
+    job: LoadId,
     now_millis: u64,
     reason: String,
 ) -> Change {
@@ -218,7 +221,7 @@ pub(in crate::cluster) fn failed_restore(
     Change::of_rows(writes, Vec::new())
 }
 
-fn restored_table(state: &CatalogState, job: u128) -> Option<(&RestoreRow, &Table)> {
+fn restored_table(state: &CatalogState, job: LoadId) -> Option<(&RestoreRow, &Table)> {
     let restore = state.jobs.get(&job)?.restore()?;
     let table = state.tables.get(restore.table_name.as_str())?;
     (table.row.extras.loading == Some(job)).then_some((restore, &**table))

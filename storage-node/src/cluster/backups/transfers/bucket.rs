@@ -13,6 +13,7 @@ use stator_model::operations::S3SseAlgorithm;
 use crate::backup_files::store::FileEncryption;
 use crate::backup_files::{BackupStore, StoreError, StoredFile};
 use crate::cluster::backups::Backups;
+use crate::cluster::backups::history::suffix::is_history_suffix;
 use crate::cluster::backups::retry::{Failure, JobError, RetryBudget, retry};
 
 /// Why a transfer has failed: `FailureCode` and `FailureMessage`.
@@ -151,15 +152,6 @@ fn is_private(own: &str, url: &str) -> bool {
     first.split_at_checked(36).is_some_and(|(id, suffix)| {
         uuid::Uuid::parse_str(id).is_ok() && (suffix.is_empty() || is_history_suffix(suffix))
     })
-}
-
-/// Matches exactly what `history/begin.rs` appends, so that a user's file such as `UUID.json` stays visible.
-fn is_history_suffix(suffix: &str) -> bool {
-    let has = |text: &str, digits, radix| {
-        text.len() == digits && text.chars().all(|digit| digit.is_digit(radix))
-    };
-    let parts = suffix.strip_prefix('.').and_then(|rest| rest.split_once('-'));
-    parts.is_some_and(|(millis, random)| has(millis, 14, 10) && has(random, 8, 16))
 }
 
 impl Bucket {

@@ -34,7 +34,7 @@ use crate::cluster::backups::load::Batches;
 use crate::cluster::backups::retry::{RetryLater, retry};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{
-    BackupIdRow, TransferCountsRow, TransferKind, TransferProgressRow, TransferRow,
+    BackupIdRow, LoadId, TransferCountsRow, TransferKind, TransferProgressRow, TransferRow,
     TransferStateRow,
 };
 
@@ -52,7 +52,7 @@ const BATCHES_AHEAD: usize = 4;
 /// An import under way.
 struct Import {
     id: BackupIdRow,
-    job: u128,
+    job: LoadId,
     table: Arc<Table>,
     bucket: Bucket,
     options: ReadOptions,

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use stator_model::operations::JobId;
 
-use super::{ComparisonRow, ContentsRow, Row, StreamViewRow, TableId, prefixed};
+use super::{ComparisonRow, ContentsRow, LoadId, Row, StreamViewRow, TableId, prefixed};
 
 const BACKUP: u8 = 0x0b;
 const ARCHIVE: u8 = 0x0c;
@@ -180,7 +180,7 @@ pub struct CopyRow {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct JobRow {
     /// For a restore, the id of the new table.
-    pub id: u128,
+    pub id: LoadId,
     /// When it was requested, milliseconds since 1970.
     pub began_millis: u64,
     pub work: JobWorkRow,
@@ -319,8 +319,8 @@ pub fn archive_key(table_id: TableId) -> Bytes {
 }
 
 /// Key of a [`JobRow`].
-pub fn job_key(job: u128) -> Bytes {
-    prefixed(JOB, &job.to_be_bytes())
+pub fn job_key(job: LoadId) -> Bytes {
+    prefixed(JOB, &job.0.to_be_bytes())
 }
 
 impl JobRow {

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    BackupRow, Cuts, DroppedRow, IndexStatusRow, LayoutRow, NodeRow, PartitionStateRow,
+    BackupRow, Cuts, DroppedRow, IndexStatusRow, LayoutRow, LoadId, NodeRow, PartitionStateRow,
     RecordingRow, TableRow, TableStatusRow,
 };
 use crate::replication::PartitionId;
@@ -30,7 +30,7 @@ pub struct TableExtras {
     /// The table's changes go to the object store.
     pub archive: Option<ArchiveReaderRow>,
     /// The job that fills the table. The table is being created until the job is done.
-    pub loading: Option<u128>,
+    pub loading: Option<LoadId>,
     /// While partitions are told their readers: these differ from the readers before by the archive alone.
     pub tells_only_archive: bool,
     /// It follows the fields above, together with the cuts of all partitions, unless it is the default.
@@ -74,7 +74,7 @@ impl TableRow {
     }
 
     /// Notes that `job` has filled the table. Returns whether the table was waiting for it.
-    pub fn is_loaded_by(&mut self, job: u128) -> bool {
+    pub fn is_loaded_by(&mut self, job: LoadId) -> bool {
         let is_it = self.extras.loading == Some(job);
         if is_it {
             self.extras.loading = None;
@@ -287,11 +287,11 @@ mod tests {
         let mut row = orders(1).row;
         row.status = TableStatusRow::Creating;
         row.global_indexes[0].status = IndexStatusRow::Creating;
-        row.extras.loading = Some(7);
+        row.extras.loading = Some(LoadId(7));
         row.readers_are_settled();
         assert_eq!(row.status, TableStatusRow::Creating);
-        assert!(!row.is_loaded_by(8));
-        assert!(row.is_loaded_by(7));
+        assert!(!row.is_loaded_by(LoadId(8)));
+        assert!(row.is_loaded_by(LoadId(7)));
         assert_eq!(row.status, TableStatusRow::Active);
         assert_eq!(row.global_indexes[0].status, IndexStatusRow::Active);
         assert_eq!(row.extras, TableExtras::default());

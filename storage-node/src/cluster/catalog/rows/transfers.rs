@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{BackupIdRow, Row, TableId, prefixed};
+use super::{BackupIdRow, LoadId, Row, TableId, prefixed};
 
 const TRANSFER: u8 = 0x0e;
 
@@ -130,8 +130,8 @@ impl TransferRow {
 
     /// The job that fills the table of an import, as the table's row has it. Jobs of restores have random ids with 128 bits.
     #[must_use]
-    pub fn job(&self) -> u128 {
-        u128::from(self.id.millis) << 32 | u128::from(self.id.random)
+    pub fn job(&self) -> LoadId {
+        LoadId(u128::from(self.id.millis) << 32 | u128::from(self.id.random))
     }
 
     #[must_use]
