@@ -46,23 +46,23 @@ pub enum Command {
     /// Run a node of a cluster. A cluster begins with one node, or with three or more, and others join it later. The node verifies
     /// every signature.
     Serve(ServeArgs),
-    /// Let a running cluster, or a running `dev`, write newer formats. This cannot be undone: older programs refuse the volumes
+    /// Raise the format level of a running cluster or `dev`. This cannot be undone: older programs refuse the volumes
     /// afterwards.
     RaiseFormats(RaiseFormatsArgs),
-    /// Replace a node that has lost its volume. It must run with an empty one, and gets copies of all its data from the other
+    /// Replace a node that has lost its volume. The node must be running with an empty volume. It rebuilds its replicas from the other
     /// nodes.
     ReplaceNode(ReplaceNodeArgs),
-    /// Continue a cluster after several volumes were rolled back to snapshots or copies. All nodes restart.
+    /// Resume a cluster after several volumes were rolled back to snapshots or copies. All nodes restart.
     ChooseState(ChooseStateArgs),
-    /// Remove a node from its cluster. Its data goes to other nodes first. Waits until the node has left.
+    /// Remove a node from its cluster. Its replicas move to other nodes first. Waits until the node has left.
     RemoveNode(RemoveNodeArgs),
-    /// Let a node stay that is being removed.
+    /// Cancel the removal of a node.
     KeepNode(KeepNodeArgs),
-    /// Check the backup store of a running cluster, or go on after its loss.
+    /// Check the backup store of a running cluster, or recover from its loss.
     BackupStore(BackupStoreArgs),
-    /// Make a copy of a cluster's volumes a cluster of its own, such as staging from production. Run it before the copy first starts.
+    /// Turn a copy of a cluster's volumes into a separate cluster, such as staging from production. Run it before the copy first starts.
     AdoptCopy(AdoptCopyArgs),
-    /// Have all nodes verify their files and compare their replicas now. Waits, and ends with an error unless all data is whole.
+    /// Have all nodes verify their files and compare their replicas now. Waits, and fails unless all data is healthy.
     Scrub(ScrubArgs),
 }
 
@@ -145,7 +145,7 @@ pub struct ScrubArgs {
 /// Flags of `dev`.
 #[derive(Debug, Args)]
 pub struct DevArgs {
-    /// Directory of the data. Created when missing.
+    /// Data directory. Created when missing.
     #[arg(long, env = "STATOR_DATA_DIR", default_value = ".stator/dev")]
     pub data_dir: PathBuf,
     /// Address of the DynamoDB API. Must be loopback, unless there is a credentials file.
@@ -167,7 +167,7 @@ pub struct DevArgs {
     /// Credentials file. With it, `dev` verifies signatures as `serve` does.
     #[arg(long, env = "STATOR_CREDENTIALS_FILE")]
     pub credentials_file: Option<PathBuf>,
-    /// As with `serve`. A single node is a majority by itself, so nothing changes.
+    /// Accepted for compatibility with `serve`. It has no effect, because a single node is its own majority.
     #[arg(long, env = "STATOR_READ_LEASES")]
     pub read_leases: bool,
     /// Throughput limits to enforce. By default `dev` enforces none, so that it does not slow local programs down.
@@ -210,8 +210,8 @@ pub struct UpkeepArgs {
     /// Seconds for which a node may be unreachable before its replicas are rebuilt on nodes with enough disk space. Use the same on all nodes.
     #[arg(long, env = "STATOR_REBUILD_AFTER_SECONDS", default_value_t = 900, value_parser = clap::value_parser!(u64).range(10..=31_536_000))]
     pub rebuild_after_seconds: u64,
-    /// Seconds between two uploads of a table's changes, for point-in-time recovery. A lost cluster loses about this much, and each
-    /// upload costs requests.
+    /// Seconds between two uploads of a table's changes, for point-in-time recovery. If the cluster is lost, about this many
+    /// seconds of writes are lost. Each upload costs requests to the store.
     #[arg(long, env = "STATOR_ARCHIVE_SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     pub archive_seconds: u64,
     /// Bytes of items above which a partition is split. Use the same on all nodes.
@@ -258,7 +258,7 @@ impl UpkeepArgs {
 /// Flags of `serve`.
 #[derive(Debug, Args)]
 pub struct ServeArgs {
-    /// Directory of the data, on a volume that only this node uses. Created when missing.
+    /// Data directory, on a volume that only this node uses. Created when missing.
     #[arg(long, env = "STATOR_DATA_DIR")]
     pub data_dir: PathBuf,
     /// This node's name. It never changes, unless the node is alone. In Kubernetes, it is the pod's name.
@@ -310,8 +310,8 @@ pub struct ServeArgs {
     /// adds groups by itself when all are busy, up to two for each node.
     #[arg(long, env = "STATOR_GROUPS", value_parser = clap::value_parser!(u32).range(1..=256))]
     pub groups: Option<u32>,
-    /// Let a leader whose majority has answered within half a second answer strongly consistent reads at once. This rests on
-    /// machines whose clocks run at about the same speed. By default it asks a majority before each of these reads.
+    /// Serve strongly consistent reads under a leader lease of half a second. The nodes' clocks must run at about the same
+    /// speed. By default, the leader confirms its leadership with a majority before each such read.
     #[arg(long, env = "STATOR_READ_LEASES")]
     pub read_leases: bool,
     /// Throughput limits to enforce: none, those that tables set (provisioned units and OnDemandThroughput), or also
@@ -359,7 +359,7 @@ pub(crate) fn is_address(text: &str) -> bool {
 #[non_exhaustive]
 pub enum ConfigError {
     /// `dev` on an address that others can reach.
-    #[error("dev takes any caller and so listens on loopback only, not on {0}; use serve")]
+    #[error("dev accepts any caller, so it listens on loopback only, not on {0}; use serve")]
     NotLoopback(IpAddr),
     #[error("--peers names {0} twice")]
     PeerTwice(String),

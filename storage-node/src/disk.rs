@@ -80,10 +80,15 @@ impl DiskMetrics {
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
         let free = metrics.free.clone();
-        registry.register_with_unit("disk_free", "Free on the node's disk", Unit::Bytes, free);
+        registry.register_with_unit(
+            "disk_free",
+            "Free space on the node's disk",
+            Unit::Bytes,
+            free,
+        );
         registry.register_with_unit(
             "disk_reserved",
-            "What writes that add data leave free on the node's disk",
+            "Disk reserve, which writes that add data may not use",
             Unit::Bytes,
             metrics.reserved.clone(),
         );
@@ -136,7 +141,7 @@ impl Disk {
                 return Ok(());
             }
             waits(format!(
-                "the disk of {} is full: {} are free, and a start takes {}",
+                "the disk of {} is full: {} are free, and the node needs {} to start",
                 directory.display(),
                 mebibytes(free),
                 mebibytes(START_BYTES)

@@ -41,7 +41,7 @@ pub enum StartError {
     #[error(transparent)]
     Bootstrap(#[from] BootstrapError),
     /// A node of several that no other can reach, and so would only be in the way.
-    #[error("this node is one of several of its cluster, and cannot speak to the others: {0}")]
+    #[error("this node cannot communicate with the other nodes of its cluster: {0}")]
     CutOff(String),
     /// The node was given another name, and cannot have it.
     #[error("{0}")]

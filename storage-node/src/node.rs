@@ -215,7 +215,7 @@ impl Node {
         readiness.set_not_ready("shutting down".to_owned());
         if let Some(database) = database.get() {
             let moved = database.health.drain_leaders().await;
-            tracing::info!(moved, "leaderships handed away");
+            tracing::info!(moved, "leaderships handed over");
         }
         report("clients", tasks.clients.shutdown(DRAIN_TIMEOUT).await.overdue);
         report("node", tasks.node.shutdown(DRAIN_TIMEOUT).await.overdue);

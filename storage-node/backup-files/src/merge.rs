@@ -198,7 +198,10 @@ impl Merged {
             return Err(damaged(entry, &"its items are not in order"));
         }
         if hlc > self.since.unwrap_or(self.cut) {
-            return Err(damaged(entry, &"it has an item from after the moment that is wanted"));
+            return Err(damaged(
+                entry,
+                &"it has an item that is newer than the requested timestamp",
+            ));
         }
         self.copy.last_key.clone_from(&key);
         self.copy.next = Some((key, hlc, item));

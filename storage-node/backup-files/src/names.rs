@@ -162,7 +162,7 @@ impl FromStr for PositionText {
             (Some(epoch), Some(log_index), Some(number), None) => {
                 Ok(Self(ChangePosition { epoch, log_index, number }))
             }
-            _ => Err("a place in a change log is written as epoch.index.number"),
+            _ => Err("a position in a change log is written as epoch.index.number"),
         }
     }
 }

@@ -194,7 +194,7 @@ pub fn check(entry: &FileEntry, body: &[u8]) -> Result<(), FileError> {
     } else if sha256(body) == entry.sha256 {
         return Ok(());
     } else {
-        "its SHA-256 is not that of the manifest".to_owned()
+        "its SHA-256 does not match the manifest".to_owned()
     };
     Err(FileError::Damaged { path: entry.path.clone(), reason })
 }
@@ -316,7 +316,7 @@ mod tests {
         flipped[20] ^= 1;
         assert_eq!(
             refusal(&file.entry, Bytes::from(flipped)),
-            "items/1-000000.jsonl.gz is damaged: its SHA-256 is not that of the manifest"
+            "items/1-000000.jsonl.gz is damaged: its SHA-256 does not match the manifest"
         );
         let wrong = FileEntry { items: 2, ..file.entry };
         assert_eq!(

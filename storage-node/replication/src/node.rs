@@ -201,7 +201,7 @@ impl Replication {
     pub async fn shutdown(self) {
         for group in self.groups.handles() {
             if let Err(error) = group.raft().shutdown().await {
-                tracing::warn!(group = %group.id(), %error, "a group did not stop well");
+                tracing::warn!(group = %group.id(), %error, "a group did not stop cleanly");
             }
         }
         self.starter.keeper.close().await;

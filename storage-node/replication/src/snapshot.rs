@@ -317,7 +317,7 @@ impl SnapshotReader {
         self.file.read_at(self.offset, &mut prefix)?;
         let length = u64::from((&prefix[..]).get_u32()) + BLOCK_PREFIX as u64;
         if length > self.length - self.offset {
-            return Err(invalid("a block of the snapshot is cut"));
+            return Err(invalid("a block of the snapshot is truncated"));
         }
         let mut framed = vec![0; usize::try_from(length).map_err(io::Error::other)?];
         self.file.read_at(self.offset, &mut framed)?;

@@ -121,7 +121,7 @@ impl StateMachine {
     /// Waits for the end of an install.
     async fn settle(&mut self) -> io::Result<()> {
         if let Some(installing) = self.installing.take() {
-            let stopped = |_| io::Error::other("the install of a snapshot was broken off");
+            let stopped = |_| io::Error::other("the install of a snapshot was interrupted");
             self.state = installing.await.map_err(stopped)??;
         }
         Ok(())

@@ -19,7 +19,7 @@ use crate::identity::volume::{self, REGIONS};
 pub enum AdoptError {
     #[error("{0} is not the data directory of a node")]
     NoVolume(PathBuf),
-    #[error("{0} belongs to another cluster than the data directories before it")]
+    #[error("{0} belongs to another cluster than the preceding data directories")]
     OtherCluster(PathBuf),
     #[error(transparent)]
     Identity(#[from] volume::IdentityError),

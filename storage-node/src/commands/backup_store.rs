@@ -36,7 +36,7 @@ pub async fn run(
             admin.ask::<IgnoredAny>(Method::POST, "/v1/backup-store/begin-history").await?;
             let location = status(&admin).await?.location.unwrap_or_default();
             Ok(format!(
-                "backups now go to {location}; recovery windows open again when their new copies are complete"
+                "backups now go to {location}; recovery windows open again when their new snapshots are complete"
             ))
         }
         BackupStoreCommand::AbandonLastBackup { table, admin } => {
@@ -57,7 +57,7 @@ async fn check(
     let path = format!("/v1/backup-store/check?contents={contents}");
     let BackupCheckResponse { requested_at_millis } = admin.ask(Method::POST, &path).await?;
     tell(
-        "The cluster checks its backups and recovery windows. This continues if you stop this command",
+        "The cluster is checking its backups and recovery windows. This continues if you stop this command",
     );
     let mut usable_at = Instant::now();
     let warnings = loop {
@@ -66,7 +66,7 @@ async fn check(
         if status.checked_at_millis >= Some(requested_at_millis) {
             break Vec::from_iter(status.problem.into_iter().chain(status.warnings));
         }
-        let unknown = status.is_unknown.then(|| "the catalog has no leader".to_owned());
+        let unknown = status.is_unknown.then(|| "the meta group has no leader".to_owned());
         match status.problem.or(unknown) {
             None => usable_at = Instant::now(),
             Some(_) if usable_at.elapsed() < PROBLEM_MAX => {}

@@ -40,7 +40,7 @@ pub async fn run(args: RaiseFormatsArgs, clock: &dyn WallClock) -> Result<String
     } else {
         format!(
             "the cluster is being raised to level {demanded_format_level}; it writes level {format_level} until every node has \
-             recorded the new level, and waits for nodes that are away"
+             recorded the new level, and waits for unreachable nodes"
         )
     })
 }

@@ -102,7 +102,7 @@ pub async fn keep(args: KeepNodeArgs, clock: &dyn WallClock) -> Result<String, A
 fn check_name(name: &str) -> Result<(), AdminError> {
     match is_node_name(name) {
         true => Ok(()),
-        false => Err(AdminError::Refused(format!("{name:?} is no name of a node"))),
+        false => Err(AdminError::Refused(format!("{name:?} is not a valid node name"))),
     }
 }
 

@@ -44,7 +44,7 @@ pub async fn run(
     if no_wait {
         open.clear();
     } else {
-        tell("The nodes check their data. This continues if you stop this command");
+        tell("The nodes are checking their data. This continues if you stop this command");
     }
     while !open.is_empty() {
         sleep(LOOK_EVERY).await;
@@ -72,7 +72,7 @@ pub async fn run(
         return Err(AdminError::Refused(format!("not verified as healthy: {}", unwell.join(", "))));
     }
     Ok(match no_wait {
-        true => "The nodes check their data. `scrub` in `GET /v1/cluster` shows the results",
+        true => "The nodes are checking their data. `scrub` in `GET /v1/cluster` shows the results",
         false => "All data is healthy",
     }
     .to_owned())

@@ -18,11 +18,11 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// Flags for the second store.
 #[derive(Clone, Args)]
 pub struct BackupCopyArgs {
-    /// A second store, into which every backup is copied when it is complete. Its URL looks as that of `--backup-store`, and neither
-    /// place may lie in the other. All nodes of a cluster must use the same location.
+    /// URL of a second store, which receives a copy of every completed backup. It has the same form as `--backup-store`, and the two
+    /// must not overlap. All nodes of a cluster must use the same location.
     #[arg(long, env = "STATOR_BACKUP_COPY_STORE", value_name = "URL")]
     pub backup_copy_store: Option<String>,
-    /// As `--backup-option`, for the second store.
+    /// Like `--backup-option`, for the second store.
     #[arg(
         long = "backup-copy-option",
         env = "STATOR_BACKUP_COPY_OPTIONS",
@@ -32,10 +32,10 @@ pub struct BackupCopyArgs {
         hide_env_values = true
     )]
     pub backup_copy_options: Vec<(String, String)>,
-    /// As `--backup-secret`, for the second store.
+    /// Like `--backup-secret`, for the second store.
     #[arg(long, env = "STATOR_BACKUP_COPY_SECRET", value_name = "DIR")]
     pub backup_copy_secret: Option<PathBuf>,
-    /// As `--backup-ca`, for the second store.
+    /// Like `--backup-ca`, for the second store.
     #[arg(long, env = "STATOR_BACKUP_COPY_CA", value_name = "FILE")]
     pub backup_copy_ca: Option<PathBuf>,
     /// Days to retain a copy after its backup was deleted.

@@ -14,7 +14,7 @@ pub struct BackupStoreArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum BackupStoreCommand {
-    /// Check now that the store has every file that a restore would read. Waits, and ends with an error if there are warnings.
+    /// Check now that the store has every file that a restore would read. Waits, and fails if there are warnings.
     Check {
         /// Also download every file and compare its checksum.
         #[arg(long)]
@@ -27,9 +27,9 @@ pub enum BackupStoreCommand {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Give up the last backup of a deleted table, so that the nodes remove its data. The table is then lost for good.
+    /// Abandon the last backup of a deleted table, so that the nodes remove its data. The table is then permanently lost.
     AbandonLastBackup {
-        /// Name that the table had.
+        /// Name of the deleted table.
         table: String,
         #[command(flatten)]
         admin: AdminArgs,
@@ -38,7 +38,7 @@ pub enum BackupStoreCommand {
 
 #[derive(Debug, Args)]
 pub struct AdoptCopyArgs {
-    /// Name of the copy, such as `staging`. The new cluster id follows from it, so give the same name for every volume of the copy.
+    /// Name of the copy, such as `staging`. The new cluster id is derived from it, so give the same name for every volume of the copy.
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub name: String,
     /// Data directory of the copy. No node may be running on it. Repeatable.

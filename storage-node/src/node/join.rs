@@ -120,7 +120,7 @@ impl Joining {
             (self.seams.random.next_u64(), self.repair.scrub.repair_is_due.clone());
         let guard = RollbackGuard::open(path, identity.node_id, run, restart).map_err(unusable)?;
         if guard.must_discard() {
-            tracing::warn!("removing the data of this volume, which does not fit the chosen state");
+            tracing::warn!("removing this volume's data, which conflicts with the chosen state");
             self.bootstrap.discard_data()?;
             guard.note_discarded().map_err(unusable)?;
         }
@@ -162,13 +162,13 @@ impl Joining {
         {
             match database.membership.update_own_row(&self.options.own_address()).await {
                 Ok(_) => {
-                    tracing::info!(before = name, now = identity.name, "this node has another name")
+                    tracing::info!(before = name, now = identity.name, "this node was renamed")
                 }
                 Err(refused) if refused.code.http_status() < 500 => {
                     return Err(StartError::Name(refused.message.unwrap_or_default()));
                 }
                 Err(problem) => {
-                    self.readiness.set_not_ready(format!("taking another name: {problem}"));
+                    self.readiness.set_not_ready(format!("renaming this node: {problem}"));
                     sleep(UPDATE_AGAIN_AFTER).await;
                 }
             }

@@ -31,7 +31,7 @@ impl Listeners {
     ) -> Result<Self, StartError> {
         let rpc = match bind(options.rpc_listen.filter(|_| cut_off.is_none())).await {
             Err(problem) if options.is_alone() => {
-                tracing::warn!(%problem, "no other node can join this one; it serves all the same");
+                tracing::warn!(%problem, "no other node can join this one; it still serves requests");
                 *cut_off = Some(problem.to_string());
                 None
             }

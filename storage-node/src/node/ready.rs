@@ -100,7 +100,7 @@ pub(super) fn watch(
             if !recorded && database.cluster.catalog().current().cluster.is_some() {
                 match bootstrap.record_complete() {
                     Ok(()) => recorded = true,
-                    Err(problem) => tracing::error!(%problem, "completion cannot be recorded"),
+                    Err(problem) => tracing::error!(%problem, "cannot record the end of bootstrap"),
                 }
             }
             let demanded = database.cluster.demanded_level();

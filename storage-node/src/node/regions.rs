@@ -157,9 +157,9 @@ async fn raise(database: &Database, level: FormatLevel, deadline: Instant) {
     }
     let region = database.cluster.region();
     match database.formats.raise_formats(level, deadline).await {
-        Ok(_) => tracing::info!(region, %level, "the formats of another Region's database follow"),
+        Ok(_) => tracing::info!(region, %level, "raised another Region's format level"),
         Err(problem) => {
-            tracing::error!(region, %level, %problem, "the formats of another Region's database stay as they are");
+            tracing::error!(region, %level, %problem, "cannot raise another Region's format level");
         }
     }
 }
@@ -206,7 +206,7 @@ pub(super) fn keep_recorded(
     let apart = regions.is_dir();
     if !apart {
         tracing::info!(
-            "the data directory is older than the separation of Regions: all of them share its tables"
+            "the data directory predates per-Region tables: all Regions share its tables"
         );
     }
     Ok(apart)

@@ -85,7 +85,7 @@ impl RpcHandler for NodeRpc {
             return Box::pin(async move { Err(RpcError::Refused(reason)) });
         };
         if !is_meant(to, serving.database.cluster.identity()) {
-            let reason = "the call is meant for a node that was here before".to_owned();
+            let reason = "the call is meant for a previous node at this address".to_owned();
             return Box::pin(async move { Err(RpcError::Refused(reason)) });
         }
         match service {

@@ -64,7 +64,7 @@ impl Follower {
     fn leave(&self, retirement: &Retirement, owner: &TaskOwner) {
         let reason = retirement.reason.as_str();
         if let Err(problem) = self.bootstrap.retire(reason) {
-            tracing::error!(%problem, "the next start has to ask the other nodes again");
+            tracing::error!(%problem, "cannot mark the volume as retired; the next start asks the peers again");
         }
         if retirement.is_removal {
             tracing::info!(reason, "this node has left its cluster");

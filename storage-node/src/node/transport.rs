@@ -50,7 +50,7 @@ pub(super) fn ways(
         Security::Tls(dir) => match load(dir, tasks) {
             Ok((client, server)) => (Some(client), Some(server)),
             Err(problem) if options.is_alone() => {
-                tracing::warn!(%problem, "the certificates cannot be used, so no other node can join this one; it serves all the same");
+                tracing::warn!(%problem, "the certificates cannot be used, so no other node can join this one; it still serves requests");
                 return Ok(Ways::none(format!("certificates: {problem}")));
             }
             Err(problem) => return Err(StartError::Tls(Box::new(problem))),
@@ -87,7 +87,7 @@ impl Transport for Alone {
         _payload: Bytes,
         _deadline: Instant,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
-        let reason = "this node reaches no other".to_owned();
+        let reason = "this node cannot reach other nodes".to_owned();
         Box::pin(async move { Err(TransportError::NotSent { to, reason }) })
     }
 }

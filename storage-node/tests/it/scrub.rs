@@ -122,7 +122,7 @@ async fn a_flipped_bit_is_found_reported_and_repaired_while_clients_write() {
     let writers = Writers::start(&client, [cluster.nodes[0].api, cluster.nodes[1].api]);
 
     let (is_whole, said) = scrub(cluster.nodes[0].admin).await;
-    let found = format!("damaged: the file {} does not have its checksum", file.display());
+    let found = format!("damaged: the file {} does not match its checksum", file.display());
     assert!(!is_whole && said.contains(&found) && said.contains("node-1: healthy"), "{said}");
     wait_repaired(&client, &cluster, 2).await;
 

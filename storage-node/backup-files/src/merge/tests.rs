@@ -252,6 +252,6 @@ fn a_copy_that_does_not_fit_is_refused() {
     assert_eq!(refusal([1, 1], [high, low]), "items/1 is damaged: its items are not in order");
     assert_eq!(
         refusal([1, 6], [low, high]),
-        "items/1 is damaged: it has an item from after the moment that is wanted"
+        "items/1 is damaged: it has an item that is newer than the requested timestamp"
     );
 }

@@ -60,7 +60,7 @@ impl Connection {
         let Err(reason) = self.rebuild() else { return };
         let mut state = self.state.lock();
         if state.client.is_ok() {
-            tracing::warn!(store = %self.place, reason, "the Secret of the backup store cannot be used, going on with the old one");
+            tracing::warn!(store = %self.place, reason, "the Secret of the backup store cannot be used; keeping the old one");
         } else {
             state.client = Err(reason);
         }

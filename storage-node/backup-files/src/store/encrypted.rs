@@ -19,7 +19,7 @@ impl BackupStore {
     /// [`StoreError::Refused`] if the store does not speak S3.
     pub fn encrypted(&self, encryption: &FileEncryption) -> Result<Self, StoreError> {
         if self.bucket.place.service != Service::S3 {
-            let reason = "only a store that speaks S3 encrypts files as a request wants it";
+            let reason = "only S3-compatible stores support per-request encryption settings";
             return Err(refused(&self.to_string(), reason.to_owned()));
         }
         let (algorithm, key) = match encryption {

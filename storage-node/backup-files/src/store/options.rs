@@ -140,7 +140,7 @@ pub(super) fn of_flags(service: Service, flags: &[(String, String)]) -> Result<O
     for (name, value) in flags {
         let known = known(service, name).ok_or_else(|| unknown(service, shown(name)))?;
         if matches!(known.as_str(), "aws_bucket" | "google_bucket" | "azure_container_name") {
-            return Err(format!("{name}: the bucket belongs into the URL of the store"));
+            return Err(format!("{name}: the bucket belongs in the URL of the store"));
         }
         if known == "aws_s3_express" {
             return Err(format!(
@@ -297,7 +297,7 @@ fn unknown(service: Service, name: &str) -> String {
         Some((percent, name)) if percent < 33 => format!("; did you mean {name}?"),
         _ => String::new(),
     };
-    format!("{name} is no option of this store{hint}")
+    format!("{name} is not an option of this store{hint}")
 }
 
 fn useless(service: Service, secret: &[(String, String)]) -> String {
@@ -437,19 +437,15 @@ mod tests {
         check_refused(
             Service::S3,
             "aws_endpont",
-            "aws_endpont is no option of this store; did you mean aws_endpoint?",
+            "aws_endpont is not an option of this store; did you mean aws_endpoint?",
         );
         check_refused(
             Service::Azure,
             "azure_account_name",
-            "azure_account_name is no option of this store; did you mean azure_storage_account_name?",
+            "azure_account_name is not an option of this store; did you mean azure_storage_account_name?",
         );
-        check_refused(Service::Google, "colour", "colour is no option of this store");
-        check_refused(
-            Service::S3,
-            "bucket",
-            "bucket: the bucket belongs into the URL of the store",
-        );
+        check_refused(Service::Google, "colour", "colour is not an option of this store");
+        check_refused(Service::S3, "bucket", "bucket: the bucket belongs in the URL of the store");
         check_refused(Service::Directory, "aws_region", "aws_region: a folder has no options");
     }
 

@@ -33,7 +33,7 @@ impl StoreUrl {
         let Some((scheme, rest)) = url.split_once("://") else {
             let hint =
                 if url.starts_with('/') { "; for a folder, put file:// before it" } else { "" };
-            return Err(format!("{url:?} is no URL of a store, such as s3://bucket/prefix{hint}"));
+            return Err(format!("{url:?} is not a store URL, such as s3://bucket/prefix{hint}"));
         };
         let service = match scheme {
             "s3" => Service::S3,
@@ -45,7 +45,11 @@ impl StoreUrl {
                     "{url}: write s3://bucket/prefix, and give the server's address as the option aws_endpoint"
                 ));
             }
-            _ => return Err(format!("{url}: a store begins with s3://, gs://, az:// or file://")),
+            _ => {
+                return Err(format!(
+                    "{url}: a store URL begins with s3://, gs://, az:// or file://"
+                ));
+            }
         };
         let (bucket, folder) = rest.split_once('/').unwrap_or((rest, ""));
         Ok(Self { service, bucket: checked_bucket(bucket)?, folder: checked_folder(folder)? })
@@ -115,14 +119,14 @@ fn directory(url: &str, rest: &str) -> Result<StoreUrl, String> {
 fn checked_bucket(name: &str) -> Result<String, String> {
     let is_name = name.starts_with(|c: char| c.is_ascii_alphanumeric())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
-    if is_name { Ok(name.to_owned()) } else { Err(format!("{name:?} is no name of a bucket")) }
+    if is_name { Ok(name.to_owned()) } else { Err(format!("{name:?} is not a valid bucket name")) }
 }
 
 fn checked_folder(folder: &str) -> Result<String, String> {
     let folder = folder.trim_matches('/');
     let is_odd = |part: &str| matches!(part, "" | "." | "..");
     if !folder.is_empty() && folder.split('/').any(is_odd) {
-        return Err(format!("{folder:?} is no path in a store"));
+        return Err(format!("{folder:?} is not a valid path in a store"));
     }
     Ok(folder.to_owned())
 }
@@ -165,10 +169,10 @@ mod tests {
         check(
             "/mnt/backups",
             Err(
-                "\"/mnt/backups\" is no URL of a store, such as s3://bucket/prefix; for a folder, put file:// before it",
+                "\"/mnt/backups\" is not a store URL, such as s3://bucket/prefix; for a folder, put file:// before it",
             ),
         );
-        check("", Err("\"\" is no URL of a store, such as s3://bucket/prefix"));
+        check("", Err("\"\" is not a store URL, such as s3://bucket/prefix"));
         check(
             "file://backups",
             Err("file://backups: the URL of a folder has three slashes, file:///folder"),
@@ -179,10 +183,13 @@ mod tests {
                 "https://minio:9000/bucket: write s3://bucket/prefix, and give the server's address as the option aws_endpoint",
             ),
         );
-        check("ftp://a/b", Err("ftp://a/b: a store begins with s3://, gs://, az:// or file://"));
-        check("s3:///prefix", Err("\"\" is no name of a bucket"));
-        check("s3://bucket/a//b", Err("\"a//b\" is no path in a store"));
-        check("s3://bucket/../b", Err("\"../b\" is no path in a store"));
+        check(
+            "ftp://a/b",
+            Err("ftp://a/b: a store URL begins with s3://, gs://, az:// or file://"),
+        );
+        check("s3:///prefix", Err("\"\" is not a valid bucket name"));
+        check("s3://bucket/a//b", Err("\"a//b\" is not a valid path in a store"));
+        check("s3://bucket/../b", Err("\"../b\" is not a valid path in a store"));
     }
 
     #[test]

@@ -71,7 +71,7 @@ const REFUSALS: &[(&[&str], &str)] = &[
             "iat and exp values",
             "Request date header too old",
         ],
-        "the clock of this node is not that of the store; let NTP set it",
+        "the clock of this node differs from the store's; synchronize it with NTP",
     ),
     (
         &["InvalidAccessKeyId", "SignatureDoesNotMatch", "AuthenticationFailed", "invalid_grant"],
@@ -227,7 +227,7 @@ mod tests {
         };
         check(
             &answer("RequestTimeTooSkewed", "The difference is too large."),
-            "s3://bucket: the clock of this node is not that of the store; let NTP set it (RequestTimeTooSkewed: The difference is too large.)",
+            "s3://bucket: the clock of this node differs from the store's; synchronize it with NTP (RequestTimeTooSkewed: The difference is too large.)",
             false,
         );
         check(

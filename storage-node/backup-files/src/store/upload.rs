@@ -44,7 +44,7 @@ pub(super) async fn in_parts(
     if outcome.is_err() {
         let aborted = tokio::time::timeout(ABORT_TIME, upload.abort()).await;
         if !matches!(aborted, Ok(Ok(()))) {
-            tracing::warn!(%path, "parts of a failed upload stay in the backup store until its lifecycle removes them");
+            tracing::warn!(%path, "parts of a failed upload stay in the backup store until a lifecycle rule removes them");
         }
     }
     outcome

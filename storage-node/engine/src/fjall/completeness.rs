@@ -79,7 +79,7 @@ fn read_tree(folder: &Path, oldest_version: u64) -> Result<Tree, EngineError> {
     let bytes = fs::read(&path).map_err(unreadable(&path))?;
     let is_intact = xxhash_rust::xxh3::xxh3_128(&bytes) == checksum;
     let Some(tables) = is_intact.then(|| tree_files::tables(&bytes)).flatten() else {
-        return Err(incomplete(path, "does not have its checksum"));
+        return Err(incomplete(path, "does not match its checksum"));
     };
     let (cache, mut flushed) = (Arc::new(Cache::with_capacity_bytes(0)), None);
     for id in tables {

@@ -88,7 +88,7 @@ struct Recorder {
 impl Recorder {
     fn look(&mut self) {
         if let Err(error) = self.record() {
-            tracing::debug!(%error, "the engine's manifest is written later");
+            tracing::debug!(%error, "cannot write the engine's manifest; will retry");
         }
     }
 

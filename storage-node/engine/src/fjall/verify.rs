@@ -88,7 +88,7 @@ pub(super) fn verify(
     for _ in 0..2 {
         problem = match checksum_of(&table.path, pause) {
             Ok(found) if found == table.checksum().into_u128() => return Ok(FileState::Whole),
-            Ok(_) => "does not have its checksum".to_owned(),
+            Ok(_) => "does not match its checksum".to_owned(),
             Err(cause) if is_loss(&cause) => format!("cannot be read: {cause}"),
             Err(cause) => return Err(EngineError::Io(Box::new(cause))),
         };

@@ -53,13 +53,13 @@ pub(crate) fn admit(group: GroupId, raft: &Raft, learners: Vec<NodeId>, owner: &
                 };
                 match changed {
                     Ok(Ok(_)) => {
-                        tracing::info!(%group, count, "nodes follow the group without a vote");
+                        tracing::info!(%group, count, "added learners to the group");
                         continue;
                     }
                     Ok(Err(problem)) => {
-                        tracing::debug!(%group, %problem, "learners are added later");
+                        tracing::debug!(%group, %problem, "cannot add learners; will retry");
                     }
-                    Err(_) => tracing::debug!(%group, "adding learners takes too long"),
+                    Err(_) => tracing::debug!(%group, "adding learners timed out"),
                 }
                 Some(RETRY_PAUSE)
             };

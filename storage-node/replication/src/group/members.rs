@@ -69,8 +69,10 @@ impl GroupHandle {
         let change = self.inner.raft.change_membership_if(change, keeps_leavers, [condition]);
         match tokio::time::timeout(CHANGE_TIMEOUT, Box::pin(change)).await {
             Ok(Ok(_)) => {}
-            Ok(Err(problem)) => tracing::debug!(%group, %problem, "the members change later"),
-            Err(_) => tracing::debug!(%group, "changing the members takes too long"),
+            Ok(Err(problem)) => {
+                tracing::debug!(%group, %problem, "cannot change the members; will retry")
+            }
+            Err(_) => tracing::debug!(%group, "changing the members timed out"),
         }
     }
 
@@ -87,8 +89,10 @@ impl GroupHandle {
         let group = self.inner.group;
         match tokio::time::timeout(CHANGE_TIMEOUT, handed_over).await {
             Ok(Ok(())) => {}
-            Ok(Err(problem)) => tracing::debug!(%group, %problem, "the group is handed over later"),
-            Err(_) => tracing::debug!(%group, "handing the group over takes too long"),
+            Ok(Err(problem)) => {
+                tracing::debug!(%group, %problem, "leadership handover failed; will retry")
+            }
+            Err(_) => tracing::debug!(%group, "leadership handover timed out"),
         }
     }
 

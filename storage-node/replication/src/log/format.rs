@@ -40,7 +40,7 @@ pub(super) enum FormatError {
     #[error("format version {0}, this version reads up to {FORMAT_VERSION}")]
     Version(u16),
     /// The checksum is right, so a program wrote the record like that.
-    #[error("a record that only newer versions know")]
+    #[error("a record that only newer versions can read")]
     UnknownRecord,
     #[error("damaged")]
     Damaged,

@@ -68,7 +68,7 @@ pub(super) fn recover(directory: &dyn LogDirectory) -> io::Result<Recovered> {
     }
     let recovered = replay.finish()?;
     if let Some(segment) = unborn {
-        tracing::debug!(segment, "removing a log segment that was not begun");
+        tracing::debug!(segment, "removing an uninitialized log segment");
         directory.remove(&segment_name(segment))?;
         directory.sync()?;
     }

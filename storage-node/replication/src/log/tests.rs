@@ -500,7 +500,7 @@ fn a_record_of_a_newer_version_is_refused_and_never_cut() {
         directory.overwrite(&name, record + 4, &[&checksum[..], &changed].concat());
         let written = directory.contents(&name);
         let error = open(&directory).err().unwrap();
-        assert!(error.to_string().contains("only newer versions know"), "{error}");
+        assert!(error.to_string().contains("only newer versions can read"), "{error}");
         assert_eq!(directory.contents(&name), written, "the log is left as it was");
     });
 }

@@ -95,7 +95,7 @@ impl Inbox {
     fn write_block(&self, transfer: u64, offset: u64, block: &Bytes) -> io::Result<()> {
         let mut state = self.state.lock();
         if state.is_closed {
-            return Err(io::Error::other("the replica has ended"));
+            return Err(io::Error::other("the replica has stopped"));
         }
         let receiving = &mut state.receiving;
         if offset == 0 {

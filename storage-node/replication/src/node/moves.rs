@@ -86,7 +86,7 @@ impl Replication {
                 let _turn = replication.groups.turn(group).await;
                 // The group may have come back before this turn.
                 if let Err(error) = replication.clear_away(group).await {
-                    tracing::warn!(%group, %error, "the remains of a group stay for now");
+                    tracing::warn!(%group, %error, "cannot delete the leftover data of a removed replica");
                 }
             });
         }
@@ -116,7 +116,7 @@ impl Replication {
         resources.run_blocking("note group", id, note).await?;
         resources.checkpoint.add(id);
         let handle = self.start_replica(config, started).await?;
-        tracing::info!(group = %id, "the group has come to this node");
+        tracing::info!(group = %id, "added a replica to this node");
         Ok(handle)
     }
 
@@ -163,7 +163,7 @@ impl Replication {
         let (id, started) = (stopped.config.id, Instant::now());
         self.starter.keeper.group(id).sync().await.map_err(StartError::Log)?;
         let handle = self.start_replica(stopped.config.clone(), started).await?;
-        tracing::info!(group = %id, "the group stays on this node for now");
+        tracing::info!(group = %id, "restarted a stopped replica, which stays on this node");
         Ok(handle)
     }
 
@@ -180,7 +180,7 @@ impl Replication {
         let clear = move |resources: &Resources| clear(resources, id, &ranges);
         resources.run_blocking("remove group", id, clear).await?;
         self.groups.end(id);
-        tracing::info!(group = %id, "the group has left this node");
+        tracing::info!(group = %id, "removed a replica from this node");
         Ok(())
     }
 }
@@ -192,7 +192,7 @@ impl Group {
         progress.set_ended();
         self.server.inbox.close();
         if let Err(error) = self.handle.raft().shutdown().await {
-            tracing::warn!(group = %self.config.id, %error, "a group did not stop well");
+            tracing::warn!(group = %self.config.id, %error, "a group did not stop cleanly");
         }
         progress.writers_gone().await;
         self.handle.transfers().end_all();
@@ -233,7 +233,7 @@ impl Remains {
             return Ok(Self { ranges, applied });
         }
         if Installing::read(&*view, group).map_err(io::Error::other)?.is_some() {
-            return Err(io::Error::other("a snapshot was not installed to its end"));
+            return Err(io::Error::other("a snapshot was only partly installed"));
         }
         let ranges = ranges_of(&*view, &*resources.data, group).map_err(io::Error::other)?;
         drop(view);

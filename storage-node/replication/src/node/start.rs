@@ -204,7 +204,7 @@ fn check_reach(keeper: &Keeper, machine: &StateMachine, group: GroupId) -> Resul
         return Ok(());
     }
     let message = format!(
-        "the engine has applied the log up to {}, and the log begins behind {}: the engine has lost what it had \
+        "the engine has applied the log up to {}, and the log begins after {}: the engine has lost what it had \
          persisted",
         applied.map_or_else(|| "nothing".to_owned(), |index| index.to_string()),
         purged.unwrap_or_default(),

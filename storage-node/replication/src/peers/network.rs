@@ -91,7 +91,7 @@ fn unexpected(answer: &Answer) -> RPCError<Types> {
         // Raft waits before it tries an unreachable node again.
         Answer::Unavailable(reason) => RPCError::Unreachable(Unreachable::from_string(reason)),
         _ => RPCError::Unreachable(Unreachable::from_string(
-            "an answer that does not fit the question",
+            "the response does not match the request",
         )),
     }
 }
@@ -280,7 +280,7 @@ impl RaftNetworkV2<Types> for Peer {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let SnapshotData::View(view) = snapshot.snapshot else {
-            let error = ReplicationClosed::new("a received snapshot is not to be sent on");
+            let error = ReplicationClosed::new("a received snapshot cannot be forwarded");
             return Err(StreamingError::Closed(error));
         };
         let send = self.send_snapshot(&vote, &view);

@@ -122,7 +122,7 @@ pub(crate) enum Answer {
 pub(crate) enum WireError {
     #[error("message of format version {0}, this version reads {FORMAT_VERSION}")]
     Version(u8),
-    #[error("message damaged on the way")]
+    #[error("message damaged in transit")]
     Damaged,
 }
 

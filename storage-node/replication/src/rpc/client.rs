@@ -132,7 +132,8 @@ impl Inner {
         }
         let connected =
             tokio::time::timeout_at(deadline, self.connection(to, &address, service)).await;
-        let connection = connected.map_err(|_| not_sent(to, &"deadline while connecting"))??;
+        let connection =
+            connected.map_err(|_| not_sent(to, &"deadline exceeded while connecting"))??;
         let origin = origin(self.tls.is_some());
         let mut grpc = tonic::client::Grpc::with_origin(Connection(connection), origin)
             .max_decoding_message_size(MESSAGE_SIZE_BYTES_MAX)
@@ -178,7 +179,7 @@ impl Inner {
             return Ok(connection.clone());
         }
         let connect = tokio::time::timeout(CONNECT_TIMEOUT, self.connect(to, address)).await;
-        let connection = connect.map_err(|_| not_sent(to, &"connecting takes too long"))??;
+        let connection = connect.map_err(|_| not_sent(to, &"connecting timed out"))??;
         *slot = Some(connection.clone());
         Ok(connection)
     }

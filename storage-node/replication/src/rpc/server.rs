@@ -70,7 +70,7 @@ async fn accept(
         let stream = match accepted {
             Ok((stream, _)) => stream,
             Err(error) => {
-                tracing::warn!(%error, "cannot accept a connection of another node");
+                tracing::warn!(%error, "cannot accept a connection from another node");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
@@ -79,7 +79,7 @@ async fn accept(
         let memory = memory.clone();
         owner.spawn("rpc connection", async move {
             if let Err(error) = connection(stream, tls, handler, memory, tasks).await {
-                tracing::debug!(%error, "a connection of another node ended");
+                tracing::debug!(%error, "a connection from another node ended");
             }
             drop(permit);
         });

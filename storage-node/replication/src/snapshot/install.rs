@@ -48,7 +48,7 @@ impl Installer {
     pub(crate) async fn resume(&self) -> io::Result<()> {
         let installing = Installing::read(&*self.engine.snapshot(), self.group);
         if let Some(installing) = installing.map_err(io::Error::other)? {
-            tracing::warn!(group = %self.group, "taking up an interrupted install of a snapshot");
+            tracing::warn!(group = %self.group, "resuming an interrupted install of a snapshot");
             self.install(&installing).await?;
         }
         remove_received(&*self.directory, self.group)

@@ -97,7 +97,7 @@ pub(super) async fn restored(
 ) -> Response {
     let Some(database) = admin.database.get() else { return no_cluster() };
     match database.backups.restored(&table, compare, Instant::now() + REQUEST_TIMEOUT).await {
-        Ok(None) => plain(StatusCode::NOT_FOUND, "no table of this name was restored lately"),
+        Ok(None) => plain(StatusCode::NOT_FOUND, "no table of this name was restored recently"),
         found => answer(found),
     }
 }

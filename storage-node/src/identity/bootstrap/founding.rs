@@ -105,8 +105,7 @@ impl Bootstrap {
                         self.set_outcome(Outcome::NotVoting(reason));
                     }
                     Request::NotUnderstood => self.set_outcome(Outcome::Waiting(
-                        "the nodes of the cluster run a release that takes in no new nodes"
-                            .to_owned(),
+                        "the nodes of the cluster run a release that cannot add nodes".to_owned(),
                     )),
                 }
             }

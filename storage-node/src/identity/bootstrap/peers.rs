@@ -139,7 +139,7 @@ pub(super) fn next_step(mine: &Report, reports: &[Report], silent: &[String]) ->
     }
     if !mine.peers.contains(name) {
         return Step::Wait(format!(
-            "{} is in no cluster yet, and --peers does not name {name}, so {name} does not begin one",
+            "{} is in no cluster yet, and --peers does not name {name}, so {name} does not create one",
             mine.first_peer()
         ));
     }
@@ -259,7 +259,7 @@ mod tests {
         check(&mine, report("a", &["a", "d"], Some(7)), "is_listed: true");
         check(&mine, report("a", &["a"], None), "Wait(\"a is configured with other peers");
         check(&mine, report("a", &["a", "d"], None), "DoNotVote(\"--peers names 2 nodes");
-        check(&new(&["a"]), report("a", &["a"], None), "d does not begin one");
+        check(&new(&["a"]), report("a", &["a"], None), "d does not create one");
         let two = [report("a", &["a"], Some(7)), report("b", &["b"], Some(8))];
         let step = next_step(&new(&["a", "b", "d"]), &two, &[]);
         assert!(matches!(&step, Step::DoNotVote(why) if why.contains("two clusters")), "{step:?}");

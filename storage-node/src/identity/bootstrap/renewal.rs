@@ -120,7 +120,7 @@ impl Bootstrap {
     pub fn end_renewal(&self) -> Result<(), BootstrapError> {
         volume::reinstate(&self.options.data_dir)?;
         self.is_retired.store(false, Ordering::Relaxed);
-        self.set_outcome(Outcome::Waiting("the damaged data is removed".to_owned()));
+        self.set_outcome(Outcome::Waiting("the damaged data was removed".to_owned()));
         Ok(())
     }
 
@@ -131,7 +131,10 @@ impl Bootstrap {
         level: FormatLevel,
     ) -> Result<(), BootstrapError> {
         let data_dir = &self.options.data_dir;
-        tracing::warn!(node_id = seat.node_id.0, "giving up the damaged data to become a new node");
+        tracing::warn!(
+            node_id = seat.node_id.0,
+            "discarding the damaged data to rejoin as a new node"
+        );
         self.retire("this node has begun to remove its damaged data; wipe the volume")?;
         volume::remove_data(data_dir)?;
         let (node_id, incarnation) = (seat.node_id, seat.incarnation);
