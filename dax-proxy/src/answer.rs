@@ -82,7 +82,7 @@ impl Answer {
 impl Failure {
     /// The store's answer is not what the API describes.
     pub(crate) fn unreadable() -> Self {
-        tracing::warn!("an answer of the store cannot be read");
+        tracing::warn!("cannot parse the store's response");
         Self::Upstream(UpstreamError::Lost)
     }
 }

@@ -148,10 +148,10 @@ impl ListRegistry {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => {
                     // After a failed sync nobody knows what is in the file, so no client may get these ids.
-                    tracing::error!(%error, "attribute lists cannot be kept");
-                    return Err(ApiError::internal("Attribute lists cannot be kept."));
+                    tracing::error!(%error, "cannot persist attribute lists");
+                    return Err(ApiError::internal("The cache cannot persist attribute lists."));
                 }
-                Err(_) => return Err(ApiError::internal("The request was given up.")),
+                Err(_) => return Err(ApiError::internal("The request was cancelled.")),
             }
         }
         new.into_iter().for_each(|list| self.remember(list));
@@ -210,7 +210,7 @@ fn parse(bytes: &[u8]) -> Result<(Vec<AttributeList>, usize), &'static str> {
         return Err("not a file of attribute lists");
     }
     if version != FORMAT_VERSION.to_le_bytes() {
-        return Err("its format version is another one");
+        return Err("its format version is not supported");
     }
     let mut lists = Vec::new();
     let mut whole = HEADER_BYTES;
@@ -228,7 +228,7 @@ fn parse(bytes: &[u8]) -> Result<(Vec<AttributeList>, usize), &'static str> {
             }
             return Err("a record is damaged");
         }
-        lists.push(parse_payload(payload).ok_or("a record makes no sense")?);
+        lists.push(parse_payload(payload).ok_or("a record is malformed")?);
         whole += 8 + payload.len();
         rest = behind;
     }

@@ -42,8 +42,8 @@ pub enum Command {
     Dev(DevArgs),
     /// Runs a cache node: verifies every signature, and signs requests to the store with its own key.
     Serve(ServeArgs),
-    /// Runs in a pod, in front of a cache cluster: listens on loopback, serves hits to callers with its own key, and passes
-    /// all other requests on.
+    /// Runs in a pod, in front of a cache cluster: listens on loopback, serves hits to callers with its own key, and
+    /// forwards all other requests.
     Sidecar(SidecarArgs),
 }
 
@@ -63,7 +63,7 @@ pub struct UpstreamTlsArgs {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
-    #[error("{0}: not the http or https URL of an endpoint, which has no path")]
+    #[error("{0}: must be an http or https URL without a path")]
     Upstream(Uri),
     /// `dev` takes any caller, and a sidecar is for its own pod.
     #[error("{0} {1}: dev and sidecar listen on loopback addresses only")]
@@ -78,7 +78,7 @@ pub enum ConfigError {
     UnusedStreams,
     #[error("--peers needs --node-name, this node's name among them")]
     NoNodeName,
-    #[error("--node-name {0} is none of --peers")]
+    #[error("--node-name {0} is not in --peers")]
     NodeName(String),
     /// A name or an address that two peers have.
     #[error("--peers has {0} twice")]
@@ -87,12 +87,12 @@ pub enum ConfigError {
     UnusedLease,
     /// Clients would be sent to an unspecified address.
     #[error(
-        "--listen {0}: clients discover the nodes of a cluster, so --advertise must name this one's address"
+        "--listen {0}: clients cannot connect to this address, so --advertise must name one for discovery"
     )]
     Advertise(SocketAddr),
     /// Nodes believe what their peers say about callers.
     #[error(
-        "--peers needs --peer-tls-dir, or --insecure-peers if nobody else can reach the ports for peers"
+        "--peers needs --peer-tls-dir, or --insecure-peers if nobody else can reach the peer ports"
     )]
     PeersInTheClear,
     #[error("--account-id {0}: not 12 digits")]

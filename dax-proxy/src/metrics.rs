@@ -147,11 +147,7 @@ impl Metrics {
                 ThrottledRequestCount)",
                 &self.throttled,
             ),
-            (
-                "native_connections",
-                "Connections of the native protocol that began",
-                &self.native_connections,
-            ),
+            ("native_connections", "Native protocol connections opened", &self.native_connections),
         ]
     }
 
@@ -180,27 +176,27 @@ impl Metrics {
             ),
             (
                 "coherence_drops",
-                "Items that the coherent mode has dropped because somebody else changed them",
+                "Items that the coherent mode invalidated because another writer changed them",
                 &self.changes_dropped,
             ),
             (
                 "coherence_streams_lost",
-                "Times that a stream could not be read for longer than half a second, so that its table was dropped",
+                "Times that a table was invalidated because its stream was unreadable for over half a second",
                 &self.streams_lost,
             ),
             (
                 "followed",
-                "Questions of sidecars for what has changed, answered by this node",
+                "Polls for changes from sidecars that this node answered",
                 &self.feed_requests,
             ),
             (
                 "sidecar_changes",
-                "Changes that this sidecar was told of and has carried out; each twice",
+                "Invalidations that this sidecar applied; it applies each change twice",
                 &self.told_changes,
             ),
             (
                 "sidecar_passed",
-                "Requests that this sidecar passed on as their caller has signed them",
+                "Requests that this sidecar forwarded with the caller's signature",
                 &self.passed_signed,
             ),
         ]
@@ -311,7 +307,7 @@ impl Collector for UsageCollector {
         let evicted = ConstCounter::new(items.evicted_bytes.saturating_add(queries.evicted_bytes));
         let metric = encoder.encode_descriptor(
             "evicted",
-            "Bytes evicted for want of room (DAX: EvictedSize)",
+            "Bytes evicted to free memory (DAX: EvictedSize)",
             Some(&Unit::Bytes),
             <ConstCounter<u64> as EncodeMetric>::metric_type(&evicted),
         )?;

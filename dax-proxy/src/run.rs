@@ -62,7 +62,7 @@ pub enum StartError {
     Upstream(#[from] UpstreamStartError),
     #[error(transparent)]
     Lease(#[from] LeaseError),
-    #[error("{address} cannot be listened on: {source}")]
+    #[error("cannot listen on {address}: {source}")]
     Listen { address: SocketAddr, source: std::io::Error },
 }
 

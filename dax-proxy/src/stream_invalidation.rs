@@ -114,7 +114,7 @@ impl StreamInvalidation {
         let Some(arn) = &table.stream_arn else {
             // If there is a reader, it notices that it is not wanted any more.
             watched.remove(&id);
-            debug!(table = ?id, "the table has no stream: changes of others are seen when entries expire");
+            debug!(table = ?id, "the table has no stream: changes by other writers appear only when entries expire");
             return;
         };
         let used = Instant::now();
@@ -197,7 +197,7 @@ impl StreamReader {
                     match self.read_until_error().await {
                         StreamError::Gone => break,
                         error => {
-                            warn!(stream = self.arn, trouble = ?error, "the stream must be read from its end again")
+                            warn!(stream = self.arn, trouble = ?error, "reopening the stream at its latest position")
                         }
                     }
                 }
@@ -215,7 +215,7 @@ impl StreamReader {
         // If the store describes a stream but cannot find it, the proxy must not ask for it more often than for others.
         sleep(READ_EVERY).await;
         self.end();
-        info!(stream = self.arn, "the stream is not read any more");
+        info!(stream = self.arn, "stopped reading the stream");
     }
 
     /// From here on nobody reports changes. The entries were right until now.

@@ -60,7 +60,7 @@ pub enum ConvergeError {
     Kubernetes(#[from] kube::Error),
     /// Somebody else has created an object of that name.
     #[error(
-        "{kind} {name} is not the operator's and is left as it is; give it another name, or give one to this cluster"
+        "{kind} {name} is not managed by the operator, which leaves it unchanged; rename it or this cluster"
     )]
     NotOurs { kind: &'static str, name: String },
 }

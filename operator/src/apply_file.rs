@@ -45,7 +45,7 @@ pub enum ApplyError {
     #[error("table {table}: {message}")]
     Refused { table: String, message: String },
     /// The table did not match its manifest in time.
-    #[error("table {table} is not as wanted after {} s: {message}", PATIENCE.as_secs())]
+    #[error("table {table} does not match its manifest after {} s: {message}", PATIENCE.as_secs())]
     TooLate { table: String, message: String },
 }
 

@@ -96,7 +96,7 @@ where
         let lasts = self.leadership.as_ref().map(Leadership::remaining);
         let deadline = match lasts {
             Some(None) if !reads => {
-                return Box::pin(async { Err("this operator does not lead".into()) });
+                return Box::pin(async { Err("this operator is not the leader".into()) });
             }
             Some(Some(lasts)) if !reads => lasts.min(CALL_DEADLINE),
             _ => CALL_DEADLINE,

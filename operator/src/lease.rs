@@ -229,7 +229,7 @@ impl Elector {
     pub async fn release(&mut self) {
         self.leadership.end();
         if tokio::time::timeout(RELEASE, self.empty()).await.is_err() {
-            tracing::warn!("cannot give the lease back in time");
+            tracing::warn!("cannot release the lease in time");
         }
     }
 
@@ -244,7 +244,7 @@ impl Elector {
         spec.holder_identity = Some(String::new());
         spec.lease_duration_seconds = Some(1);
         if let Err(error) = self.api.replace(&self.name, &PostParams::default(), &lease).await {
-            tracing::warn!(%error, "cannot give the lease back");
+            tracing::warn!(%error, "cannot release the lease");
         }
     }
 }

@@ -112,7 +112,7 @@ impl Metrics {
         );
         registry.register_with_unit(
             LAST_GOOD_BACKUP,
-            "When the last good backup was made of the table of a schedule that has waited longest",
+            "Time of the last good backup; the oldest among the schedule's tables",
             Unit::Seconds,
             self.last_good_backups.clone(),
         );

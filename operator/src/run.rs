@@ -46,7 +46,8 @@ const DEFAULTS_BYTES_MAX: u64 = 1024 * 1024;
 /// Flags of `operator run`.
 #[derive(Args, Clone, Debug)]
 pub struct RunArgs {
-    /// File with the images of the nodes and the specs of the clusters `default`. The Helm chart writes it into a ConfigMap.
+    /// File with the node images and the specs of the clusters named `default`. The Helm chart writes it into a
+    /// ConfigMap.
     #[arg(long, env = "STATOR_DEFAULTS_FILE")]
     pub defaults_file: Option<PathBuf>,
     /// Name of the Lease that the leading operator holds.
@@ -58,7 +59,7 @@ pub struct RunArgs {
     /// Name of this pod, under which it holds the Lease and writes Events.
     #[arg(long, env = "STATOR_POD_NAME")]
     pub pod_name: Option<String>,
-    /// Seconds after which the operator checks an object again that needs no change; 1 to 3600.
+    /// Seconds between reconciles of an object that needs no change; 1 to 3600.
     #[arg(long, env = "STATOR_RESYNC_SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub resync_seconds: u64,
     /// Address of the ops port: liveness, readiness, metrics, log filter.
@@ -148,7 +149,7 @@ pub async fn run(args: RunArgs) -> anyhow::Result<()> {
     let grace = if result.is_ok() { GRACE } else { Duration::ZERO };
     let report = tasks.shutdown(grace).await;
     if !report.overdue.is_empty() {
-        tracing::warn!(overdue = ?report.overdue, "tasks were cut off");
+        tracing::warn!(overdue = ?report.overdue, "tasks were aborted");
     }
     elector.release().await;
     drop(ops_tasks.shutdown(GRACE).await);

@@ -303,7 +303,9 @@ impl Connection<'_> {
                 None => Err(ApiError::validation(format!("Attribute list {id} is not known"))),
             },
             // `next` has taken these requests already.
-            Ok(Request::Authorize(_)) => Err(ApiError::internal("An authorisation has no answer.")),
+            Ok(Request::Authorize(_)) => {
+                Err(ApiError::internal("Unexpected authorization request."))
+            }
         };
         match outcome {
             Ok(bytes) => bytes.into(),

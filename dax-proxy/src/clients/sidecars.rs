@@ -63,7 +63,7 @@ impl SidecarService {
             return Err(StatusCode::FORBIDDEN);
         }
         let request: FeedRequest = decode(&body).map_err(|error| {
-            debug!(%error, "a sidecar's question cannot be read");
+            debug!(%error, "cannot parse a sidecar's request");
             StatusCode::BAD_REQUEST
         })?;
         let proxy = &clients.proxy;

@@ -158,7 +158,7 @@ impl Candidate {
                 before.clone()
             }
             Err(_) => {
-                tracing::debug!("the lease does not answer in time");
+                tracing::debug!("the lease request timed out");
                 before.clone()
             }
         }
@@ -166,7 +166,7 @@ impl Candidate {
 
     async fn try_round(&mut self, in_sync: Vec<String>, stands: bool) -> Result<View, LeaseError> {
         let Electorate::Lease(store) = &self.electorate else {
-            return Err(LeaseError("there is none".to_owned()));
+            return Err(LeaseError("none is configured".to_owned()));
         };
         let read_at = Some(Instant::now());
         let read = store.read().await?;
@@ -231,7 +231,7 @@ impl Candidate {
             Ok::<(), LeaseError>(())
         });
         if let Ok(Err(error)) = released.await {
-            tracing::warn!(%error, "the lease cannot be given back");
+            tracing::warn!(%error, "cannot release the lease");
         }
     }
 }

@@ -25,7 +25,7 @@ impl HitsLog {
             }
         } else if !self.warned && self.last_served.elapsed() > GIVEN_UP_AFTER {
             self.warned = true;
-            warn!("in no session with a primary: reads go to the store, and nothing is a hit");
+            warn!("no session with a primary: all reads bypass the cache");
         }
     }
 }
@@ -45,7 +45,7 @@ impl Cluster {
                 // One of the replicas takes over once all leases that this node has granted are over.
                 self.resign(&mut candidate).await;
                 leading = false;
-                info!("this node lets a replica take over");
+                info!("this node steps down so that a replica can take over");
             }
             let stands = leading || !retiring;
             self.heard_of(&in_sync);

@@ -172,7 +172,7 @@ impl PeerServer {
 impl Cluster {
     async fn answer_join(self: &Arc<Self>, join: Join) -> Admission {
         let Some(peer) = self.peers.iter().find(|peer| peer.name == join.member.name) else {
-            warn!(name = join.member.name, "a node that is no peer was refused");
+            warn!(name = join.member.name, "refused a node that is not a peer");
             return Admission::NotPrimary;
         };
         if !self.is_primary() {

@@ -18,10 +18,11 @@ pub struct CacheArgs {
     /// without a stream are cached as usual. Needs consistent fills.
     #[arg(long, env = "STATOR_COHERENT", value_parser = BoolishValueParser::new())]
     coherent: bool,
-    /// Endpoint of the store's streams. By default it is the store's own; for Amazon's, with `streams.` before its name.
+    /// Endpoint of the store's streams. The default is the store's endpoint, with the prefix `streams.` for Amazon
+    /// DynamoDB.
     #[arg(long, env = "STATOR_STREAMS_UPSTREAM")]
     streams_upstream: Option<Uri>,
-    /// How a missing item is read from the store. `eventual` halves the cost of a miss. But a miss right after a write may then
+    /// Read consistency on a cache miss. `eventual` halves the cost of a miss. But a miss right after a write may then
     /// bring back the old item, for one TTL.
     #[arg(long, env = "STATOR_FILL_CONSISTENCY", default_value = "strong")]
     fill_consistency: FillConsistency,
@@ -30,7 +31,8 @@ pub struct CacheArgs {
 /// How much the caches hold, and how long.
 #[derive(Args, Clone, Debug)]
 pub struct SizeArgs {
-    /// Bytes that both caches may hold, including overhead: three quarters for items and one for pages.
+    /// Bytes that both caches may hold, including overhead: three quarters for items and one quarter for Query and Scan
+    /// pages.
     #[arg(long, env = "STATOR_CACHE_SIZE_BYTES", default_value_t = 256 * 1024 * 1024,
           value_parser = clap::value_parser!(u64).range(1024 * 1024..))]
     cache_size_bytes: u64,

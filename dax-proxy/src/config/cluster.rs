@@ -14,25 +14,25 @@ use crate::run::{ClusterOptions, PrimaryOptions};
 #[derive(Args, Clone, Debug)]
 pub struct ClusterArgs {
     /// All nodes of the cache cluster, including this one: NAME=HOST:PORT of their peer ports, separated by commas.
-    /// Without it this node is alone.
+    /// Without it, this node runs standalone.
     #[arg(long, env = "STATOR_PEERS", value_delimiter = ',')]
     peers: Vec<Peer>,
     /// This node's name among the peers.
     #[arg(long, env = "STATOR_NODE_NAME")]
     node_name: Option<String>,
-    /// The address that clients reach this node at. By default it is the one that the node listens on.
+    /// Address that this node advertises to clients. The default is the listen address.
     #[arg(long, env = "STATOR_ADVERTISE")]
     advertise: Option<IpAddr>,
-    /// Name of the Lease in the pod's namespace by which the nodes find their primary. Without it the first peer is always the
-    /// primary. While that one is away, the others read from the store, and take writes only if they can tell that it does not
-    /// run.
+    /// Name of the Lease in the pod's namespace that the nodes use to elect a primary. Without it, the first peer is
+    /// always the primary. While that peer is unreachable, the others read from the store. They accept writes only if
+    /// they can confirm that it is not running.
     #[arg(long, env = "STATOR_LEASE")]
     lease: Option<String>,
     /// Directory with ca.crt, tls.crt and tls.key of the nodes, for mutual TLS between them. They are read again when they
     /// change.
     #[arg(long, env = "STATOR_PEER_TLS_DIR")]
     peer_tls_dir: Option<PathBuf>,
-    /// Let nodes connect to each other without TLS. Then whoever reaches the port for peers may write as anybody.
+    /// Let nodes connect to each other without TLS. Anyone who can reach the peer port can then write as any caller.
     #[arg(long, env = "STATOR_INSECURE_PEERS", value_parser = BoolishValueParser::new())]
     insecure_peers: bool,
 }

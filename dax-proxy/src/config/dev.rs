@@ -23,7 +23,7 @@ pub struct DevArgs {
     /// Port for liveness, readiness, metrics and the log filter.
     #[arg(long, env = "STATOR_OPS_LISTEN", default_value = "127.0.0.1:9091")]
     ops_listen: SocketAddr,
-    /// Where clients connect under TLS, with --tls-dir; a loopback address.
+    /// Where clients connect over TLS, with --tls-dir; a loopback address.
     #[arg(long, env = "STATOR_TLS_LISTEN", default_value = "127.0.0.1:9111")]
     tls_listen: SocketAddr,
     /// Directory with tls.crt and tls.key for the TLS port. They are read again when they change. Without it there is no TLS

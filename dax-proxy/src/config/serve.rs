@@ -31,7 +31,7 @@ pub struct ServeArgs {
     /// Where clients connect.
     #[arg(long, env = "STATOR_LISTEN", default_value = "0.0.0.0:8111")]
     listen: SocketAddr,
-    /// Where clients connect under TLS, with --tls-dir.
+    /// Where clients connect over TLS, with --tls-dir.
     #[arg(long, env = "STATOR_TLS_LISTEN", default_value = "0.0.0.0:9111")]
     tls_listen: SocketAddr,
     /// Directory with tls.crt and tls.key for the TLS port. They are read again when they change. Without it there is no TLS

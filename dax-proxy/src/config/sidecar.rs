@@ -24,17 +24,18 @@ pub struct SidecarArgs {
         default_value = "/etc/ssl/certs/ca-certificates.crt"
     )]
     cluster_ca_file: PathBuf,
-    /// Region that callers sign for. By default the cluster names it.
+    /// Region that callers sign for. The default is the Region that the cluster reports.
     #[arg(long, env = "STATOR_REGION", value_parser = NonEmptyStringValueParser::new())]
     region: Option<String>,
     /// Where the programs of this pod connect; a loopback address.
     #[arg(long, env = "STATOR_LISTEN", default_value = "127.0.0.1:8111")]
     listen: SocketAddr,
-    /// Port for liveness, readiness, metrics and the log filter. The default is not that of a cache node, which the pod's own
-    /// programs may want.
+    /// Port for liveness, readiness, metrics and the log filter. The default differs from a cache node's, to avoid a
+    /// conflict with the pod's other containers.
     #[arg(long, env = "STATOR_OPS_LISTEN", default_value = "0.0.0.0:19091")]
     ops_listen: SocketAddr,
-    /// Where attribute lists are kept, for clients that run longer than this process. Without it they are lost when it ends.
+    /// Directory that persists attribute lists, for clients that outlive this process. Without it, a restart loses
+    /// them.
     #[arg(long, env = "STATOR_DATA_DIR")]
     data_dir: Option<PathBuf>,
     #[command(flatten)]

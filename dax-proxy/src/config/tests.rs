@@ -69,7 +69,7 @@ fn a_cluster_knows_which_node_is_which() {
     let named = |name| [&two[..], &["--node-name", name]].concat();
     assert_eq!(refused(&named("a")), None);
     assert!(refused(&two).is_some_and(|error| error.contains("needs --node-name")));
-    assert!(refused(&named("c")).is_some_and(|error| error.contains("c is none of")));
+    assert!(refused(&named("c")).is_some_and(|error| error.contains("c is not in")));
     for same in ["a=127.0.0.1:1,a=127.0.0.1:2", "a=127.0.0.1:1,b=127.0.0.1:1"] {
         let refused = refused(&["--peers", same, "--node-name", "a"]);
         assert!(refused.is_some_and(|error| error.contains("twice")), "{same}");

@@ -134,7 +134,7 @@ pub(crate) fn encode_answer(
     match written {
         Ok(bytes) => Encoded { bytes, new_lists: ids.new },
         Err(Unreadable) => {
-            tracing::warn!("an answer of the store cannot be read");
+            tracing::warn!("cannot parse the store's response");
             let error = ApiError::internal("The answer cannot be read.");
             Encoded { bytes: encode_error(&error), new_lists: Vec::new() }
         }

@@ -116,7 +116,7 @@ pub(super) fn print_path(path: &DocumentPath, placeholders: &mut Placeholders) -
 
 /// The elements of a path node whose opcode has been read.
 fn read_path(reader: &mut Reader<'_>, length: u64) -> Read<DocumentPath> {
-    let bad = || unreadable("a path begins with a name");
+    let bad = || unreadable("a path must begin with a name");
     let mut steps = (1..length).map(|_| {
         if reader.kind()? != Type::Tag {
             return Ok(PathElement::Attribute(reader.text()?.into_owned()));
@@ -277,7 +277,7 @@ impl Printer<'_> {
                 (Op::Remove, 2) => target,
                 (Op::Set, 3) => format!("{target}={}", self.node(reader, 1)?.1),
                 (Op::Add | Op::Delete, 3) => format!("{target} {}", self.node(reader, 1)?.1),
-                _ => return Err(unreadable("an update action of another length")),
+                _ => return Err(unreadable("an update action has the wrong length")),
             };
             match clauses.iter_mut().find(|(name, _)| *name == clause) {
                 Some((_, actions)) => actions.push(action),
@@ -309,7 +309,7 @@ impl Printer<'_> {
             (op, operands) => match (op.infix(), op.function()) {
                 (Some(word), _) if operands == 2 => self.infix(op, word, reader, depth)?,
                 (_, Some(name)) => self.call(name, operands, reader, depth)?,
-                _ => return Err(unreadable("an operator of another length")),
+                _ => return Err(unreadable("an operator has the wrong length")),
             },
         };
         Ok((op, text))

@@ -49,7 +49,7 @@ pub(super) fn read_tagged(tag: u64, reader: &mut Reader<'_>) -> Read<Number> {
         POSITIVE_BIG | NEGATIVE_BIG => number_of(&big(&reader.bytes()?, tag == NEGATIVE_BIG)?),
         DECIMAL_FRACTION => {
             if reader.array_of()? != 2 {
-                return Err(unreadable("a decimal fraction has two parts"));
+                return Err(unreadable("a decimal fraction must have two parts"));
             }
             let exponent = reader.integer()?;
             let mantissa = read_mantissa(reader)?;

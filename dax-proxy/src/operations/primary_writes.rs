@@ -48,8 +48,10 @@ impl Proxy {
                 None => break,
             }
         }
-        ApiError::unavailable("No cache node can be the primary, or be sure that there is none.")
-            .into()
+        ApiError::unavailable(
+            "No primary cache node is available, and this node cannot safely write without one.",
+        )
+        .into()
     }
 
     /// Sends a write to the primary. The inner error says that the primary has surely not executed it.
@@ -71,7 +73,7 @@ impl Proxy {
                 Err(ForwardError::Lost) => {
                     let changes = proxy.changes_of_unknown_write(&call).await;
                     if !cluster.settle(None, &changes).await {
-                        debug!("a write has no answer, and not all nodes could drop what it may have changed");
+                        debug!("a write's outcome is unknown, and not all nodes could invalidate its items");
                     }
                     Ok(ApiError::internal("The primary did not answer in time.").into())
                 }
@@ -107,7 +109,7 @@ impl Proxy {
             return answer;
         }
         // The write has happened, and some node may not know it. To a client, 500 leaves open whether a write has happened.
-        ApiError::internal("The write could not be made known to all cache nodes.").into()
+        ApiError::internal("The write could not be propagated to all cache nodes.").into()
     }
 
     /// Drops the table that now has the name of the written one, if that was deleted and recreated meanwhile: the write went

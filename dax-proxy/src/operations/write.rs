@@ -122,7 +122,7 @@ impl Proxy {
             result
         };
         let done = self.tasks.spawn_with_result(name, Trace::current().scope(task));
-        done.await.map_err(|_| ApiError::internal("The request was given up.").into())
+        done.await.map_err(|_| ApiError::internal("The request was cancelled.").into())
     }
 
     /// A write to a table that the store does not describe. Most likely there is no such table, and the store says so.

@@ -81,12 +81,12 @@ impl Outcome {
                 );
             }
             Self::Refused(status) => {
-                warn!(%status, "the endpoint refuses to report changes: every request is passed on");
+                warn!(%status, "the endpoint refuses to report changes: every request is forwarded");
             }
             Self::Unreadable(error) => {
-                warn!(%error, "the cluster's reports cannot be read: every request is passed on");
+                warn!(%error, "the cluster's reports cannot be read: every request is forwarded");
             }
-            Self::NoAnswer => info!("the cluster does not answer: every request is passed on"),
+            Self::NoAnswer => info!("the cluster does not answer: every request is forwarded"),
         }
     }
 }
@@ -151,7 +151,7 @@ impl FeedReader {
     fn heard(&self, heard: &mut Heard, told: FeedAnswer, sent: Instant, now: Instant) {
         let FeedAnswer { cursor, serving, whole, changes } = told;
         if !whole {
-            debug!("this sidecar has missed changes: it drops everything");
+            debug!("this sidecar has missed changes: it clears its cache");
             heard.settling.clear();
             heard.apply(self, Invalidation::Everything, now);
         }

@@ -118,9 +118,9 @@ pub(crate) enum FeedError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum UpstreamStartError {
-    #[error("the authorities that the store is verified against cannot be loaded")]
+    #[error("cannot load the CA certificates for the store")]
     Tls(#[from] TlsError),
-    #[error("the endpoint does not say which region it is in; --region says it")]
+    #[error("the endpoint does not report its region; set --region")]
     Region,
 }
 
@@ -245,7 +245,7 @@ impl Upstream {
             Ok((parts, body)) if parts.status == StatusCode::OK => Ok(body),
             Ok((parts, _)) => Err(FeedError::Refused(parts.status)),
             Err(error) => {
-                debug!(%error, "the cluster has not answered a question for changes");
+                debug!(%error, "the cluster did not answer a poll for changes");
                 Err(FeedError::NoAnswer)
             }
         }

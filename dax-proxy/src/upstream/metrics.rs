@@ -31,7 +31,7 @@ impl UpstreamMetrics {
         );
         registry.register_with_unit(
             "request",
-            "Time of a request to the store, from sending to the whole answer",
+            "Latency of a request to the store, until the response is complete",
             Unit::Seconds,
             metrics.seconds.clone(),
         );

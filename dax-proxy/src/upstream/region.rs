@@ -39,7 +39,7 @@ pub(crate) async fn region_of(
             Err(error) => debug!(%endpoint, %error, "the endpoint does not answer"),
         }
         if !std::mem::replace(&mut said, true) {
-            warn!(%endpoint, "waiting for the endpoint to name its region; --region would name it");
+            warn!(%endpoint, "waiting for the endpoint to name its region; set --region to skip this");
         }
         if Instant::now() >= deadline {
             return Err(UpstreamStartError::Region);

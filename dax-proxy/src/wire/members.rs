@@ -24,7 +24,7 @@ pub(crate) enum MembersError {
     #[error("not a JSON object with distinct members")]
     Malformed,
     /// A member has another JSON type than in the API.
-    #[error("member has another type")]
+    #[error("member has the wrong type")]
     WrongType,
 }
 
@@ -179,7 +179,7 @@ impl<'de: 'a, 'a> Deserialize<'de> for Members<'a> {
                         return Err(M::Error::custom("too many members"));
                     }
                     if members.iter().any(|(known, _)| *known == name.0) {
-                        return Err(M::Error::custom("a member came twice"));
+                        return Err(M::Error::custom("duplicate member"));
                     }
                     members.push((name.0, map.next_value()?));
                 }

@@ -79,7 +79,7 @@ async fn describe(
     let Some(cluster) =
         cluster.ok().filter(|cluster| table::cluster_state(cluster) == ClusterState::Available)
     else {
-        let message = format!("StorageCluster {} does not serve", names.cluster);
+        let message = format!("StorageCluster {} is not available", names.cluster);
         return waits("WaitingForStorageCluster", message);
     };
     let Some(key) = context.operator_key(&names).await? else {

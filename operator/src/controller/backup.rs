@@ -73,7 +73,7 @@ async fn converge(backup: Backup, context: &Context) -> Result<Action, Reconcile
         step => {
             let asked = match &database {
                 Some(database) => ask(step, &observed, database).await,
-                None => Err(ServiceError::Unreachable("no storage node serves".to_owned())),
+                None => Err(ServiceError::Unreachable("no storage node is available".to_owned())),
             };
             match asked {
                 Ok(Some(answer)) => plan = answer,
@@ -239,7 +239,7 @@ async fn look_at_copy(
     let id = arn.rsplit('/').next().unwrap_or_default();
     match database.admin(context).await?.backup_copy(id).await {
         Ok(copy) => observed.copy = CopyState::Found(copy),
-        Err(error) => tracing::debug!(%error, arn, "the copy of a backup is not known"),
+        Err(error) => tracing::debug!(%error, arn, "cannot get the status of a backup's copy"),
     }
     Ok(())
 }

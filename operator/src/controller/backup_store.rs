@@ -35,7 +35,7 @@ pub(super) async fn trouble(
     let field = "spec.backup.copyTo";
     if !are_apart(&store.destination, &copies.destination) {
         // The storage nodes would not start.
-        let message = format!("{field}.destination: must lie apart from {}", store.destination);
+        let message = format!("{field}.destination: must not overlap {}", store.destination);
         return Ok(Some(message));
     }
     trouble_of(&copies.as_store(), field, namespace, pods, context).await
@@ -58,7 +58,7 @@ async fn trouble_of(
     let has_comma = |(key, value): &(&String, &String)| key.contains(',') || value.contains(',');
     if let Some((key, _)) = store.options.iter().find(has_comma) {
         // The flag of the storage nodes takes a list, so they would not start.
-        return Ok(Some(format!("{field}.options: {key} must be without commas")));
+        return Ok(Some(format!("{field}.options: {key} must not contain commas")));
     }
     let kubernetes = &context.kubernetes;
     if let Some(name) = &store.secret_name

@@ -93,7 +93,7 @@ impl Certificates<'_> {
             secret = self.secret,
             namespace = self.namespace,
             ?step,
-            "a step of a certificate's renewal"
+            "renewing a certificate"
         );
         let now = Timestamp::try_from(now).unwrap_or(Timestamp::UNIX_EPOCH);
         let annotation = (CHANGED_ANNOTATION, now.to_string());

@@ -34,7 +34,7 @@ pub(super) async fn disrupt(
         RolloutStep::DrainLeaders { pod } => {
             match admin(cluster, pod, keys, context).drain_leaders(pod).await {
                 Ok(moved) => tracing::info!(pod, moved, "leaders moved away"),
-                Err(error) => plan.health.append(&format!(", but they cannot: {error}")),
+                Err(error) => plan.health.append(&format!(", but the handover failed: {error}")),
             }
             None
         }
@@ -45,7 +45,7 @@ pub(super) async fn disrupt(
                 Eviction::Accepted => None,
                 Eviction::Postponed => Some(" when the disruption budget allows it".to_owned()),
                 Eviction::Refused(why) => Some(format!(
-                    ", but Kubernetes refuses to evict it ({why}). While no kube node is drained, this restarts it: \
+                    ", but Kubernetes refuses to evict it ({why}). If no Kubernetes node is being drained, restart it with: \
                      kubectl delete pod {pod} --namespace={namespace}"
                 )),
             };
@@ -58,7 +58,7 @@ pub(super) async fn disrupt(
         }
     };
     if let Some(pod) = restarted {
-        let note = format!("{pod} restarts with the present template");
+        let note = format!("{pod} restarts with the current template");
         let event = EventDraft::normal("NodeRestart", note);
         kubernetes.publish(&cluster.object_ref(&()), &event).await;
     }
@@ -76,7 +76,7 @@ async fn fence(
     let event = match action {
         FenceAction::Ungate => return Ok(kubernetes.ungate_pod(namespace, pod, uid).await?),
         FenceAction::Stop => {
-            EventDraft::normal("NodeStopped", format!("{pod} stops for its fence"))
+            EventDraft::normal("NodeStopped", format!("{pod} stops because it is fenced"))
         }
         FenceAction::Release => EventDraft::normal("FenceLifted", format!("{pod} starts again")),
     };

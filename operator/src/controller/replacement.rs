@@ -32,7 +32,7 @@ pub(super) async fn replace(
         Ok(Some(volumes)) => {
             plan.status.replacement = Some(accepted(node, view, observed.now));
             let note = format!(
-                "storage node {node} has lost its volume. The others fill the new one, its number {volumes}"
+                "storage node {node} has lost its volume. It rebuilds its replicas on a new one (volume number {volumes})"
             );
             let event = EventDraft::normal("NodeReplaced", note);
             context.kubernetes.publish(&observed.object.object_ref(&()), &event).await;

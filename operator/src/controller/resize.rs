@@ -99,7 +99,7 @@ pub(super) async fn resize(
                     tell(observed, &EventDraft::normal("NodeStays", note), context).await;
                 }
                 // It may have left in this moment, and then starts anew.
-                Err(error) => tracing::info!(node, %error, "a node cannot be kept"),
+                Err(error) => tracing::info!(node, %error, "cannot cancel a node's removal"),
             }
         }
         ResizeStep::Clear(node) => {
@@ -164,7 +164,8 @@ async fn remove(
     match admin(&observed.object, member, keys, context).remove_node(node).await {
         Ok(()) => {
             plan.status.resize = Some(accepted(observed, node));
-            let note = format!("storage node {node} hands its data to the others, and then leaves");
+            let note =
+                format!("storage node {node} moves its replicas to other nodes, and then leaves");
             tell(observed, &EventDraft::normal("NodeLeaves", note), context).await;
         }
         Err(ServiceError::Refused { message, .. }) => {

@@ -257,7 +257,7 @@ async fn bring_back(
 ) {
     let time = restore.restore_date_time.as_deref().map(str::parse).transpose();
     let (Ok(time), Ok(view)) = (time, &observed.cluster) else {
-        let message = "spec.restore.restoreDateTime: is not a time".to_owned();
+        let message = "spec.restore.restoreDateTime: is not a valid timestamp".to_owned();
         plan.health = Health::Terminal { available: true, reason: "InvalidSpec", message };
         return;
     };
@@ -277,7 +277,7 @@ async fn bring_back(
             plan.status.backup_location = location(&observed.object, &view.cluster_id, Some(view));
             let lost = tables.iter().filter(|table| table.problem.is_some()).count();
             let (all, from) = (tables.len(), &restore.location);
-            let note = format!("{} of {all} tables come back from {from}", all - lost);
+            let note = format!("{} of {all} tables are being restored from {from}", all - lost);
             let event = match lost {
                 0 => EventDraft::normal("TablesReturn", note),
                 _ => EventDraft::warning(

@@ -193,7 +193,7 @@ async fn check_identity(
 ) -> Result<(), ReconcileError> {
     match database.is_known(cluster, context).await? {
         Ok(false) => {
-            let why = "its storage nodes belong to another cluster than before".to_owned();
+            let why = "the cluster ID of its storage nodes has changed".to_owned();
             observed.cluster = ClusterState::Degraded(why);
         }
         Ok(true) => (),
@@ -208,7 +208,7 @@ pub(super) fn cluster_state(cluster: &StorageCluster) -> ClusterState {
         return ClusterState::Hibernating(health);
     }
     if let Some(restore) = due_restore(cluster) {
-        let why = format!("its tables have to come back from {} first", restore.location);
+        let why = format!("its tables must be restored from {} first", restore.location);
         return ClusterState::NotAvailable(why);
     }
     let conditions =
@@ -271,7 +271,7 @@ async fn do_step(
         Ok(()) => Outcome::Done(event),
         Err(error) => Outcome::Refused(error),
     };
-    let silent = || ServiceError::Unreachable("the storage cluster does not serve".to_owned());
+    let silent = || ServiceError::Unreachable("the storage cluster is not available".to_owned());
     Ok(match &plan.step {
         // The finalizer is removed last, after the Events.
         TableStep::Report | TableStep::RemoveFinalizer => Outcome::Done(None),

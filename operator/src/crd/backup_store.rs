@@ -21,7 +21,7 @@ use super::backup_copies::BackupCopies;
 #[x_kube(validation = Rule::new(
     "!has(self.copyTo) || !((self.copyTo.destination + '/').startsWith(self.destination + '/') || \
      (self.destination + '/').startsWith(self.copyTo.destination + '/'))")
-    .message("copyTo.destination: must lie apart from destination").field_path(".copyTo"))]
+    .message("copyTo.destination: must not overlap destination").field_path(".copyTo"))]
 #[serde(rename_all = "camelCase")]
 pub struct BackupStore {
     /// `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX`, `az://CONTAINER/PREFIX`, or `file:///backups` for the volume that

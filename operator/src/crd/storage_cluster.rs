@@ -57,7 +57,7 @@ pub struct StorageClusterSpec {
     #[x_kube(validation = Rule::new("self.all(r, self.exists_one(o, o.name == r.name))")
         .message("two racks have the same name"))]
     #[x_kube(validation = Rule::new("self.size() != 2")
-        .message("two racks survive the loss of neither: use one, or three or more"))]
+        .message("two racks cannot survive the loss of either: use one, or three or more"))]
     pub racks: Vec<Rack>,
     /// Storage nodes in each rack. A cluster has one node, or three or more. New nodes join the cluster; those that are too many hand
     /// their data to the others first, and then their volumes are deleted.

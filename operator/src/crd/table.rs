@@ -457,7 +457,7 @@ pub struct TableStator {
 #[x_kube(validation = Rule::new("[has(self.backup), has(self.location), has(self.sourceTableName)].filter(f, f).size() == 1")
     .message("restore: exactly one of backup, location and sourceTableName must be given"))]
 #[x_kube(validation = Rule::new("!(has(self.backup) && has(self.restoreDateTime))")
-    .message("restoreDateTime: a backup has one moment only; use sourceTableName, or the location of a table's changes")
+    .message("restoreDateTime: a backup is a single point in time; use sourceTableName, or the location of a table's changes")
     .field_path(".restoreDateTime"))]
 #[serde(rename_all = "camelCase")]
 pub struct TableRestore {

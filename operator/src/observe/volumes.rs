@@ -75,7 +75,9 @@ async fn unreachable(
     }
     let places: Vec<String> = places.iter().map(ToString::to_string).collect();
     let places = places.join(" or ");
-    Ok(Some(format!("its volume {volume} needs a kube node with {places}, and none works")))
+    Ok(Some(format!(
+        "its volume {volume} needs a Kubernetes node with {places}, and none is ready"
+    )))
 }
 
 /// The labels of kube nodes that can reach a volume: one of the selectors has to match. Nothing if any node may do.

@@ -102,8 +102,8 @@ impl Remains {
         // The shell's quotes need this, and JSON allows it.
         let manifest = manifest.to_string().replace('\'', "\\u0027");
         format!(
-            "there is no StorageCluster {name}, and the operator never gives what is left of one to another: {}. \
-             This brings it back{unsure}: echo '{manifest}' | kubectl apply -f -",
+            "there is no StorageCluster {name}, and the operator never reuses its leftovers for a new cluster: {}. \
+             To recreate it{unsure}: echo '{manifest}' | kubectl apply -f -",
             found.join(", ")
         )
     }

@@ -209,7 +209,7 @@ pub fn home(name: &str, cluster: Option<&StorageCluster>) -> Home {
     match folder.filter(|_| serves.is_some_and(Condition::is_true)) {
         Some(folder) => Home::Ready { folder },
         None => {
-            let message = format!("StorageCluster {name} does not serve");
+            let message = format!("StorageCluster {name} is not available");
             not_ready("WaitingForStorageCluster", message)
         }
     }
@@ -288,7 +288,7 @@ fn request(observed: &BackupObservation) -> BackupPlan {
             recoverable("StorageUnreachable", why.clone()).again(LATER)
         }
         BackupState::Unknown => {
-            let message = "the database has not been asked yet".to_owned();
+            let message = "the operator has not queried the database yet".to_owned();
             recoverable("WaitingForStorageCluster", message).again(LATER)
         }
         BackupState::NoTable => {
@@ -299,17 +299,18 @@ fn request(observed: &BackupObservation) -> BackupPlan {
         }
         _ if observed.older_sibling.is_some() => {
             let older = observed.older_sibling.as_deref().unwrap_or_default();
-            let message = format!("the older Backup {older} has the same name, and comes first");
+            let message =
+                format!("the older Backup {older} has the same name, and takes precedence");
             report(creating(message)).again(SOON)
         }
         BackupState::Found(found) => described(observed, found),
         BackupState::Missing if is_in_flight(observed) => {
-            let message = "the request for the backup has no answer, and may still be carried out";
+            let message = "the backup request got no response, and may still take effect";
             report(creating(message.to_owned())).again(LATER)
         }
         BackupState::Missing if is_read_only(&observed.backup) => {
             let message =
-                format!("there is no backup, and {READ_ONLY_ANNOTATION} forbids to make it");
+                format!("there is no backup, and {READ_ONLY_ANNOTATION} forbids creating it");
             recoverable("ReadOnly", message)
         }
         BackupState::Missing => {
@@ -335,7 +336,7 @@ fn follow(observed: &BackupObservation) -> BackupPlan {
         BackupState::Unknown | BackupState::Unreachable(_) => {
             let message = match &observed.service {
                 BackupState::Unreachable(why) => why.clone(),
-                _ => format!("StorageCluster {} does not serve", observed.storage_cluster),
+                _ => format!("StorageCluster {} is not available", observed.storage_cluster),
             };
             let reason = "StorageUnreachable";
             let health = match &observed.home {

@@ -102,7 +102,7 @@ pub(super) fn unwell(pods: &[PodView], cluster: Result<&ClusterView, &str>) -> O
         return Some(format!("storage node {} is {}", node.name, node.state));
     }
     let behind = cluster.under_replicated_groups;
-    (behind > 0).then(|| format!("{behind} replica groups have a member behind"))
+    (behind > 0).then(|| format!("{behind} replica groups have a lagging replica"))
 }
 
 /// A broken pod must not hold up the drain of its kube node. But a pod that is not ready may still vote, so it goes only if it is the
@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn none_goes_while_a_ready_pod_is_behind() {
-        let why = "1 replica groups have a member behind";
+        let why = "1 replica groups have a lagging replica";
         check(|observed| fall_behind(observed, "b"), (3, true), why);
     }
 
@@ -165,7 +165,7 @@ mod tests {
         check(
             |observed| observed.cluster.as_mut().unwrap().under_replicated_groups = 1,
             (3, false),
-            "1 replica groups have a member behind",
+            "1 replica groups have a lagging replica",
         );
     }
 

@@ -59,7 +59,7 @@ pub fn plan(observed: &TableObservation) -> TablePlan {
     match &observed.service {
         ServiceState::Unknown | ServiceState::Unreachable(_) => recoverable(
             "StorageUnreachable",
-            format!("table {name} can be deleted only while its storage cluster serves"),
+            format!("table {name} can be deleted only while its storage cluster is available"),
         ),
         ServiceState::Missing => {
             release(EventDraft::normal("TableDeleted", format!("table {name} is deleted")))

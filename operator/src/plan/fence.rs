@@ -116,7 +116,7 @@ impl Fences {
         }
         let StorageNames { cluster, namespace } = StorageNames::of(&observed.object);
         let message = format!(
-            "{message}. Updates, repairs and drains wait. This ends the fence: \
+            "{message}. Updates, repairs and drains wait. To lift the fence: \
              kubectl annotate storagecluster {cluster} {FENCE_ANNOTATION}- --namespace={namespace}"
         );
         Some(Health::Recoverable { available, reason: FENCED, message })
@@ -153,7 +153,7 @@ fn obstacle(observed: &StorageObservation, node: &str, fenced: &[String]) -> Opt
     let instead = format!("{HIBERNATION_ANNOTATION}=on stops all nodes");
     let cluster = observed.cluster.as_ref().ok();
     let Some(cluster) = cluster.filter(|cluster| !cluster.groups.is_empty()) else {
-        return Some(format!("no storage node says whether a majority would be left; {instead}"));
+        return Some(format!("no storage node reports whether a majority would remain; {instead}"));
     };
     let loses_majority = |group: &&GroupView| {
         let stays = |voter: &&String| {

@@ -87,7 +87,7 @@ fn word(cluster: &StorageCluster) -> Option<&str> {
 fn hibernated(cluster: &StorageCluster) -> Health {
     let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
     let message = format!(
-        "StorageCluster {name} hibernates, and its volumes keep the data. This wakes it: \
+        "StorageCluster {name} hibernates, and its volumes keep the data. To wake it: \
          kubectl annotate storagecluster {name} {HIBERNATION_ANNOTATION}- --namespace={namespace}"
     );
     Health::Hibernated { message }

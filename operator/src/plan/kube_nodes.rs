@@ -23,8 +23,8 @@ pub(super) fn health(observed: &StorageObservation, available: bool) -> Option<H
     let message = observed.pods.iter().find_map(|pod| {
         let lost = pod.kube_node.as_ref().filter(|node| observed.lost_kube_nodes.contains(node))?;
         Some(format!(
-            "storage node {} is on the kube node {lost}, which has not been ready for {} minutes or more; if that machine is off for \
-             good, this lets the pod start elsewhere: kubectl delete node {lost}",
+            "storage node {} is on the Kubernetes node {lost}, which has not been ready for {} minutes or more; if that machine is permanently \
+             down, let the pod start elsewhere: kubectl delete node {lost}",
             pod.name,
             PATIENCE.as_mins()
         ))

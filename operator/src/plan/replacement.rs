@@ -50,7 +50,7 @@ pub(super) fn health(observed: &StorageObservation, available: bool) -> Option<H
         return Some(match obstacle(observed, name) {
             None => progress(format!("storage node {name} is being replaced: {why}")),
             Some(obstacle) => trouble(format!(
-                "storage node {name} has to be replaced ({why}), and that waits, because {obstacle}"
+                "storage node {name} has to be replaced ({why}), but the replacement waits because {obstacle}"
             )),
         });
     }
@@ -70,7 +70,7 @@ pub(super) fn health(observed: &StorageObservation, available: bool) -> Option<H
     );
     Some(match age(known, observed.now) >= DEADLINE {
         false => progress(message),
-        true => trouble(format!("{message}, and no further one for an hour")),
+        true => trouble(format!("{message}, with no progress for an hour")),
     })
 }
 
@@ -118,8 +118,8 @@ pub fn refused(
             format!("storage node {node} has to be replaced, and the others refuse: {why}")
         }
         (Some(why), _) => format!(
-            "storage node {node} has to be replaced, and the others refuse: {why}. They are asked again. If the node's volume holds \
-             nothing that you need, this gives it an empty one: {}",
+            "storage node {node} has to be replaced, and the others refuse: {why}. The operator retries. If the node's volume holds \
+             nothing that you need, replace it with an empty one: {}",
             new_volume(node, namespace)
         ),
         (None, Some(pod)) => format!(
@@ -144,8 +144,8 @@ fn advice(observed: &StorageObservation, pod: &StrandedPod) -> String {
     let namespace = observed.object.metadata.namespace.as_deref().unwrap_or_default();
     match obstacle(observed, name) {
         None => format!(
-            "storage node {name} cannot start, because {trouble}. If that volume never comes back, this gives the node an empty one, which the \
-             others fill: {}",
+            "storage node {name} cannot start, because {trouble}. If that volume is permanently lost, rebuild the node on an empty \
+             one: {}",
             new_volume(name, namespace)
         ),
         Some(obstacle) => format!(

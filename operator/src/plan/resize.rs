@@ -197,7 +197,7 @@ impl<'a> Change<'a> {
         let level = self.cluster.format_level;
         if level == 0 {
             return Some(Refusal::Level(
-                "the storage nodes run a release whose nodes cannot come and go: update spec.image"
+                "the storage nodes run a release that cannot add or remove nodes: update spec.image"
                     .to_owned(),
             ));
         }

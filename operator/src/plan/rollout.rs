@@ -240,7 +240,7 @@ mod tests {
                 all_outdated(world);
                 world.cluster.as_mut().unwrap().under_replicated_groups = 2;
             },
-            wait("2 replica groups have a member behind"),
+            wait("2 replica groups have a lagging replica"),
         );
     }
 

@@ -62,7 +62,7 @@ pub fn plan(observed: &ScheduleObservation) -> SchedulePlan {
             follow(observed, &timetable, &tables)
         }
         (Err(message), _) | (_, Err(message)) => refuse(observed, message),
-        _ => refuse(observed, "spec.schedule: that day never comes".to_owned()),
+        _ => refuse(observed, "spec.schedule: matches no future date".to_owned()),
     }
 }
 

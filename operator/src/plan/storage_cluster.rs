@@ -325,7 +325,7 @@ fn health(observed: &StorageObservation, rollout: &RolloutStep, unwell: &[Unwell
     } else if leaderless > 0 {
         ("NoLeader", format!("{leaderless} replica groups have no leader"))
     } else if behind > 0 {
-        ("UnderReplicated", format!("{behind} replica groups have a member behind"))
+        ("UnderReplicated", format!("{behind} replica groups have a lagging replica"))
     } else {
         return resize::pending(observed, rollout, available)
             .or_else(|| resize::copying(observed, available))
@@ -408,7 +408,7 @@ fn identity_changed(observed: &StorageObservation, cluster: &ClusterView) -> Opt
         return None;
     }
     Some(format!(
-        "the storage nodes belong to cluster {}, and to {known} before: their volumes were exchanged, and {}",
+        "the storage nodes belong to cluster {}, but belonged to {known} before: their volumes were replaced, and {}",
         cluster.cluster_id,
         store::way_back(&observed.object, known)
     ))

@@ -299,7 +299,7 @@ fn converge(observed: &TableObservation) -> TablePlan {
     match &observed.service {
         ServiceState::Unknown => TablePlan::new(
             TableStep::Report,
-            waiting("the database has not been asked yet".to_owned()),
+            waiting("the operator has not queried the database yet".to_owned()),
         )
         .again(SOON),
         ServiceState::Unreachable(why) => {
@@ -315,7 +315,7 @@ fn converge(observed: &TableObservation) -> TablePlan {
                 available: false,
                 reason: "TableNotFound",
                 message: format!(
-                    "there is no table {name}, and {READ_ONLY_ANNOTATION} forbids to create it"
+                    "there is no table {name}, and {READ_ONLY_ANNOTATION} forbids creating it"
                 ),
             };
             TablePlan::new(TableStep::Report, health)
@@ -369,7 +369,7 @@ fn change(observed: &TableObservation, table: &ServiceTable, read_only: bool) ->
                 available: true,
                 reason: "ReadOnly",
                 message: format!(
-                    "spec.{} differs, and {READ_ONLY_ANNOTATION} forbids to change it",
+                    "spec.{} differs, and {READ_ONLY_ANNOTATION} forbids changing it",
                     change.field()
                 ),
             };

@@ -50,7 +50,7 @@ fn check_indexes(found: &mut Vec<String>, spec: &TableSpec) {
         let field = "globalSecondaryIndexes";
         check_name(found, field, &index.index_name);
         if !names.insert(&index.index_name) {
-            found.push(format!("spec.{field}: {} is there twice", index.index_name));
+            found.push(format!("spec.{field}: {} is listed twice", index.index_name));
         }
         let hashes =
             index.key_schema.iter().take_while(|element| element.key_type == "HASH").count();
@@ -68,7 +68,7 @@ fn check_indexes(found: &mut Vec<String>, spec: &TableSpec) {
         let field = "localSecondaryIndexes";
         check_name(found, field, &index.index_name);
         if !names.insert(&index.index_name) {
-            found.push(format!("spec.{field}: {} is there twice", index.index_name));
+            found.push(format!("spec.{field}: {} is listed twice", index.index_name));
         }
         let hash = spec.key_schema.first().map(|key| &key.attribute_name);
         let is_right = matches!(index.key_schema.as_slice(), [first, second]

@@ -85,7 +85,9 @@ pub fn plan(
     VolumeGrowth {
         claims: Vec::new(),
         rack: outgrown.map(|set| set.rack.clone()),
-        health: progress(format!("all volumes have {size}, and new ones get it, too")),
+        health: progress(format!(
+            "all volumes have {size}, and the operator is updating the claim templates"
+        )),
     }
 }
 

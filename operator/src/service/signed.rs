@@ -124,7 +124,7 @@ impl SignedClient {
             None => DEADLINE,
             Some(leadership) => leadership
                 .remaining()
-                .ok_or_else(|| unreachable("this operator does not lead".to_owned()))?
+                .ok_or_else(|| unreachable("this operator is not the leader".to_owned()))?
                 .min(DEADLINE),
         };
         let answer = self

@@ -76,10 +76,7 @@ async fn register(names: &Names, kubernetes: &Kubernetes, trusted: &str) -> kube
         registrations
             .patch(&names.configuration, &as_ourselves(), &Patch::Strategic(patch))
             .await?;
-        tracing::info!(
-            name = names.configuration,
-            "the API server now trusts the webhook's authority"
-        );
+        tracing::info!(name = names.configuration, "the API server now trusts the webhook's CA");
     }
     Ok(())
 }

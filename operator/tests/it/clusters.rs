@@ -152,7 +152,10 @@ async fn a_service_of_somebody_else_is_left_alone_and_named() {
             "{degraded}"
         );
         let message = degraded["message"].as_str().unwrap();
-        assert!(message.starts_with("Service dynamodb is not the operator's"), "{message}");
+        assert!(
+            message.starts_with("Service dynamodb is not managed by the operator"),
+            "{message}"
+        );
     }
     // No pod starts that would connect to it.
     assert_eq!(world.api.paths("/statefulsets/"), Vec::<String>::new());

@@ -30,7 +30,7 @@ async fn a_drain_takes_no_second_pod_until_the_first_has_caught_up() {
     world.passes(2).await;
     assert!(!world.api.evict(&pod("b")));
     let obstacle = &world.api.get(STORAGE).unwrap()["status"]["drainObstacle"];
-    assert_eq!(obstacle, "1 replica groups have a member behind");
+    assert_eq!(obstacle, "1 replica groups have a lagging replica");
     world.database.change(|cluster| cluster.under_replicated_groups = 0);
     world.pass().await;
     assert!(world.api.evict(&pod("b")));

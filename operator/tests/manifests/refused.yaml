@@ -412,7 +412,7 @@ kind: StorageCluster
 metadata:
   name: two-racks
   annotations:
-    stator.dev/expected: "two racks survive the loss of neither"
+    stator.dev/expected: "two racks cannot survive the loss of either"
 spec:
   racks: [{name: a}, {name: b}]
 ---
@@ -467,7 +467,7 @@ kind: StorageCluster
 metadata:
   name: copies-in-the-store
   annotations:
-    stator.dev/expected: "must lie apart from destination"
+    stator.dev/expected: "must not overlap destination"
 spec:
   backup: {destination: "s3://bucket", copyTo: {destination: "s3://bucket/copies"}}
 ---

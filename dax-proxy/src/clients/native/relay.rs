@@ -101,7 +101,7 @@ impl Relay {
             Ok(Err(error)) => Some(error),
             Err(_) => None,
         };
-        debug!(error = ?failure, "the cluster has not answered a request that was passed on");
+        debug!(error = ?failure, "the cluster did not answer a forwarded request");
         Err(UpstreamError::Lost)
     }
 

@@ -195,7 +195,7 @@ impl ReplicaSession {
         let mut idle_since = Instant::now();
         loop {
             if self.has_ended() {
-                return "by the replica's word";
+                return "the replica ended it";
             }
             let (first, changes, since, overflown) = {
                 let queue = self.queue.lock();
@@ -211,7 +211,7 @@ impl ReplicaSession {
             if changes.is_empty() {
                 let lease_end = self.lease.lock().end;
                 if now >= lease_end.max(idle_since) + FORGOTTEN_AFTER && self.run_out(now) {
-                    return "it was not heard of";
+                    return "the replica stopped renewing its lease";
                 }
                 // Even without a change the loop looks again, to notice that the lease has run out.
                 drop(tokio::time::timeout(PAUSE * 10, self.wake.notified()).await);
@@ -238,7 +238,7 @@ impl ReplicaSession {
                     });
                     idle_since = now;
                 }
-                Ok(Applied::Ended) => return "the replica does not know it",
+                Ok(Applied::Ended) => return "the replica does not know the session",
                 Err(_) => tokio::time::sleep(PAUSE).await,
             }
         }

@@ -19,7 +19,7 @@ pub(super) fn batch_get_item(request: &DataRequest<'_>, known: &Known<'_>) -> Re
         let table = reader.text()?;
         let schema = known.schema(&table)?;
         if reader.array_of()? != 3 {
-            return Err(unreadable("a table of a batch has three parts"));
+            return Err(unreadable("a table of a batch must have three parts"));
         }
         let mut body = Body::new();
         body.flag("ConsistentRead", Some(reader.flag()?));

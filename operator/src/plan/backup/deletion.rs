@@ -23,7 +23,7 @@ pub(super) fn plan(observed: &BackupObservation) -> BackupPlan {
     }
     let scratch = verification::scratch_table(&status);
     let stays =
-        || release(EventDraft::normal("FilesRetained", retained(backup, "the backup stays")));
+        || release(EventDraft::normal("FilesRetained", retained(backup, "the backup is retained")));
     if scratch.is_none() && !deletes_files(backup) {
         return stays();
     }
@@ -34,7 +34,7 @@ pub(super) fn plan(observed: &BackupObservation) -> BackupPlan {
         }
         (Home::NotReady(health), _) => return report(health.clone()),
         (_, BackupState::Unknown | BackupState::Unreachable(_)) => {
-            let message = "the backup can be deleted only while its storage cluster serves";
+            let message = "the backup can be deleted only while its storage cluster is available";
             let (reason, message) = ("StorageUnreachable", message.to_owned());
             return report(Health::Recoverable { available: false, reason, message });
         }
@@ -42,7 +42,7 @@ pub(super) fn plan(observed: &BackupObservation) -> BackupPlan {
     }
     if let (Some(table), Some(_)) = (scratch, &observed.scratch) {
         let table = table.to_owned();
-        let message = "the table that the backup was restored into for a check is being deleted";
+        let message = "the temporary table for verifying the backup is being deleted";
         return step(BackupStep::DeleteTable { table }, message);
     }
     if !deletes_files(backup) {
@@ -53,11 +53,11 @@ pub(super) fn plan(observed: &BackupObservation) -> BackupPlan {
             step(BackupStep::Delete { arn: found.arn.clone() }, "the backup is being deleted")
         }
         BackupState::Missing if backup.arn().is_none() && is_in_flight(observed) => {
-            step(BackupStep::Report, "the request for the backup may still be carried out")
+            step(BackupStep::Report, "the backup request may still take effect")
         }
         BackupState::Missing if is_foreign(observed) => {
             let note =
-                "the backup is that of a former storage cluster, so nothing can be deleted there";
+                "the backup belongs to a former storage cluster, so nothing can be deleted there";
             release(EventDraft::warning("FilesRetained", retained(backup, note)))
         }
         _ => {
@@ -71,7 +71,8 @@ pub(super) fn plan(observed: &BackupObservation) -> BackupPlan {
 pub fn farewell(backup: &Backup) -> Option<EventDraft> {
     // With a finalizer the operator has published an Event before the object went.
     let is_told = backup.metadata.deletion_timestamp.is_some() || !backup.is_available();
-    (!is_told).then(|| EventDraft::normal("FilesRetained", retained(backup, "the backup stays")))
+    (!is_told)
+        .then(|| EventDraft::normal("FilesRetained", retained(backup, "the backup is retained")))
 }
 
 fn retained(backup: &Backup, why: &str) -> String {

@@ -71,7 +71,7 @@ fn no_fence_costs_a_majority() {
     check_refusal(behind, &[], no_majority);
     let mut silent = fencing(B);
     silent.cluster = Err("refused".to_owned());
-    check_refusal(silent, &[], "no storage node says");
+    check_refusal(silent, &[], "no storage node reports");
 }
 
 #[test]

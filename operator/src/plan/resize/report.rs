@@ -31,7 +31,7 @@ pub(in crate::plan) fn too_early(observed: &StorageObservation) -> Option<Health
     let is_same = wanted.len() == begun.len() && wanted.iter().all(|name| begun.contains(name));
     let message = || {
         format!(
-            "the cluster waits for the {} storage nodes with which it began. To begin with others, delete this object, which has no \
+            "the cluster waits for its {} initial storage nodes. To start with different nodes, delete this object, which has no \
              data yet, and apply it again: kubectl delete storagecluster {cluster} --namespace={}",
             begun.len(),
             names.namespace
@@ -71,8 +71,8 @@ pub(in crate::plan) fn under_way(
     {
         let namespace = &change.names.namespace;
         let message = format!(
-            "storage node {name} is no member: {}. If its volume holds nothing that you need, this gives it an empty one, and it joins: {}",
-            reason.as_deref().unwrap_or("its volume is of no use"),
+            "storage node {name} is not a member: {}. If its volume holds nothing that you need, let it join with an empty one: {}",
+            reason.as_deref().unwrap_or("its volume is unusable"),
             new_volume(name, namespace)
         );
         return Some(Health::Recoverable { available, reason: VOLUME_LOST, message });
@@ -106,7 +106,9 @@ pub(in crate::plan) fn pending(
     let message = match obstacle {
         None => format!("storage node {node} has to leave the cluster"),
         Some(why) => {
-            format!("storage node {node} has to leave the cluster, and that waits, because {why}")
+            format!(
+                "storage node {node} has to leave the cluster, but the removal waits because {why}"
+            )
         }
     };
     Some(Health::Progressing { available, reason: REMOVING, message })
@@ -160,7 +162,8 @@ pub fn accepted(observed: &StorageObservation, node: &str) -> Resize {
 
 /// The health after the cluster has refused to do without `node`.
 pub fn refused(node: &str, why: &str) -> Health {
-    let message = format!("storage node {node} has to leave the cluster, which refuses: {why}");
+    let message =
+        format!("storage node {node} has to leave the cluster, but the cluster refuses: {why}");
     Health::Recoverable { available: true, reason: REFUSED, message }
 }
 

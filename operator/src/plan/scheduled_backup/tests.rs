@@ -213,6 +213,6 @@ fn a_day_that_never_comes_is_refused() {
     observed.object.spec.schedule = "0 0 31 2 *".to_owned();
     assert_eq!(
         plan(&observed).health.words(),
-        ("InvalidSpec", "spec.schedule: that day never comes")
+        ("InvalidSpec", "spec.schedule: matches no future date")
     );
 }

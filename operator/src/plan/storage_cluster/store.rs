@@ -56,7 +56,7 @@ pub fn unfinished(tables: &[ReturningTable]) -> Option<String> {
         let problem = table.problem.as_ref()?;
         // Without a time there is nothing that it could return to.
         let is_final = table.time.is_none() || table.is_name_taken;
-        (!is_final).then(|| format!("table {} does not come back yet: {problem}", table.table_name))
+        (!is_final).then(|| format!("table {} cannot be restored yet: {problem}", table.table_name))
     })
 }
 
@@ -98,7 +98,7 @@ pub fn location(cluster: &StorageCluster, id: &str, view: Option<&ClusterView>) 
 /// The health of a cluster that is well otherwise.
 pub(super) fn health(observed: &StorageObservation) -> Health {
     if let Some(restore) = due_restore(&observed.object) {
-        let message = format!("the tables of {} are being brought back", restore.location);
+        let message = format!("the tables of {} are being restored", restore.location);
         return Health::Progressing { available: true, reason: "Restoring", message };
     }
     let said = observed.cluster.as_ref().ok().and_then(|cluster| cluster.store_problem.clone());
@@ -131,7 +131,7 @@ pub(super) fn way_back(cluster: &StorageCluster, lost: &str) -> String {
         Some(location) => {
             let patch = serde_json::json!({"spec": {"restore": {"location": location}}});
             format!(
-                "no table is created meanwhile. This brings the tables back: kubectl patch storagecluster {name} \
+                "no table is created meanwhile. To restore the tables: kubectl patch storagecluster {name} \
                  --namespace={namespace} --type=merge --patch='{patch}'; {anew}"
             )
         }

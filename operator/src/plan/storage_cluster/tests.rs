@@ -208,7 +208,7 @@ fn a_rolling_update_that_does_not_get_on_is_a_trouble() {
     observed.cluster.as_mut().unwrap().under_replicated_groups = 1;
     assert_eq!(later(&mut observed, 0).health.words().0, "RollingUpdate");
     let health = later(&mut observed, 600).health;
-    assert!(health.words().1.contains("member behind"), "{health:?}");
+    assert!(health.words().1.contains("lagging replica"), "{health:?}");
     assert_eq!(health.words().0, "ProgressDeadlineExceeded");
 }
 
