@@ -1,7 +1,7 @@
 //! The catalog as this node knows it: tables, partitions, groups and nodes.
 //!
-//! The rows of the meta group are the truth, and every node replicates them ([`rows`]). [`Catalog`] keeps a decoded copy, which
-//! readers share without waiting. It is rebuilt from the *applied* rows whenever the meta group has changed. The copy may be
+//! The rows of the meta group are the truth, and every node replicates them ([`rows`]). [`Catalog`] keeps a decoded cache, which
+//! readers share without waiting. It is rebuilt from the *applied* rows whenever the meta group has changed. The cache may be
 //! older than the leader's. So a request that misses a table first brings it up to date (`routing/barrier.rs`), and the leader
 //! of a data group checks each route by the group's own state.
 
@@ -80,11 +80,11 @@ pub struct CatalogState {
     pub files: Arc<BTreeMap<SubjectRow, Arc<FilesRow>>>,
 }
 
-/// The node's copy of the catalog.
+/// The node's cache of the catalog.
 pub struct Catalog {
     engine: Arc<dyn Engine>,
     current: RwLock<Arc<CatalogState>>,
-    /// Held while the copy is rebuilt, so that an older version never replaces a newer one.
+    /// Held while the cache is rebuilt, so that an older version never replaces a newer one.
     rebuilding: Mutex<()>,
     versions: watch::Sender<u64>,
     /// The leader of the meta group holds it while it changes the catalog.
@@ -140,7 +140,7 @@ impl Catalog {
     /// one if one table has.
     ///
     /// # Errors
-    /// [`CatalogError`]. The copy then stays as it was.
+    /// [`CatalogError`]. The cache then stays as it was.
     pub fn refresh(&self) -> Result<(), CatalogError> {
         let _alone = self.rebuilding.lock();
         let state = self.engine.snapshot();

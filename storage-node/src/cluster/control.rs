@@ -86,7 +86,7 @@ impl Planner<'_> {
         let cluster = state
             .cluster
             .as_deref()
-            .ok_or_else(|| ApiError::unavailable("The cluster is being founded"))?;
+            .ok_or_else(|| ApiError::unavailable("The cluster is being initialized"))?;
         match operation {
             ControlOperation::CreateTable => self.create(body, state, cluster, counters),
             ControlOperation::UpdateTable => self.update(body, state, cluster, counters),

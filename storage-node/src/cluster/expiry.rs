@@ -105,7 +105,7 @@ impl Expiry {
                 let deleted = self.expire_item(table, partition, key, attribute).await;
                 if let Err(refusal) = deleted {
                     // The next scan finds it again.
-                    tracing::debug!(?refusal, "an expired item stays for now");
+                    tracing::debug!(?refusal, "cannot delete an expired item; will retry");
                 }
             });
             futures::stream::iter(deletions)

@@ -9,7 +9,7 @@ pub(in crate::cluster) enum Fault {
     NothingHeld,
     /// A partition ends while a transaction has a lock in it.
     HandedOverLocked,
-    /// A copy serves without the writes that came just before the hand-over.
+    /// A migration target serves without the writes that came just before the hand-over.
     LastWritesNotCopied,
     /// A restore reads the changes of a partition, but not those of its successors.
     SuccessorsIgnored,

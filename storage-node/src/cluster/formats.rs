@@ -104,7 +104,7 @@ impl Formats {
             .map(|node| node.name.as_str())
             .collect();
         if !missing.is_empty() {
-            tracing::info!(%level, %demanded, ?missing, "the formats are raised when these nodes have taken it in");
+            tracing::info!(%level, %demanded, ?missing, "waiting for nodes to acknowledge the new format level");
             return;
         }
         let deadline = Instant::now() + REQUEST_TIMEOUT;
@@ -113,8 +113,8 @@ impl Formats {
             ..held
         });
         match raised.await {
-            Ok(()) => tracing::info!(level = %demanded, "the formats were raised"),
-            Err(refusal) => tracing::debug!(?refusal, "the formats are raised later"),
+            Ok(()) => tracing::info!(level = %demanded, "raised the format level"),
+            Err(refusal) => tracing::debug!(?refusal, "cannot raise the format level; will retry"),
         }
     }
 
@@ -145,7 +145,7 @@ impl Formats {
 fn may_raise(level: FormatLevel, newest: FormatLevel, nodes: &[NodeStatus]) -> Result<(), String> {
     if level > newest {
         return Err(format!(
-            "storage-node {} knows format levels up to {newest}, and so not level {level}",
+            "storage-node {} knows format levels up to {newest}, not level {level}",
             env!("CARGO_PKG_VERSION")
         ));
     }
@@ -167,7 +167,7 @@ fn may_raise(level: FormatLevel, newest: FormatLevel, nodes: &[NodeStatus]) -> R
         return Ok(());
     }
     Err(format!(
-        "the formats can be raised to level {level} only when every node is there and knows it: {}",
+        "the format level can be raised to {level} only when every node is reachable and knows it: {}",
         obstacles.join("; ")
     ))
 }
@@ -199,7 +199,7 @@ mod tests {
         ]);
         assert_eq!(
             refused.unwrap_err(),
-            "the formats can be raised to level 2 only when every node is there and knows it: \
+            "the format level can be raised to 2 only when every node is reachable and knows it: \
              b does not answer; c runs storage-node 0.1.0, which knows levels up to 1"
         );
         assert!(may_raise(second, FormatLevel::FIRST, &[ready]).is_err());

@@ -73,7 +73,7 @@ pub(super) struct LocalGroup {
     pub(super) tasks: GroupTasks,
     /// Held while partitions are told their readers.
     pub(super) telling_readers: Mutex<()>,
-    /// Held while the leader copies or ends partitions.
+    /// Held while the leader migrates or ends partitions.
     pub(super) reshaping: Arc<Mutex<Option<Copier>>>,
     pub(super) watch: Watch,
     fenced: Fenced,

@@ -225,7 +225,7 @@ pub struct Route {
     pub storage_id: StorageId,
     pub partition_id: PartitionId,
     pub group_id: GroupId,
-    /// Of the partition. It grows when the items are copied to a successor.
+    /// Of the partition. It grows when the items migrate to a successor.
     pub epoch: Epoch,
 }
 

@@ -83,7 +83,7 @@ impl StoreTiming {
 pub struct ScrubOptions {
     /// From the beginning of one pass to that of the next. With zero, passes begin on request only.
     pub period: Duration,
-    /// Whether a damaged node gives up its data, and takes copies from the others.
+    /// Whether a damaged node discards its data, and rebuilds its replicas from the others.
     pub repairs: bool,
 }
 

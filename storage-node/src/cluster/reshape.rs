@@ -1,18 +1,18 @@
 //! Partitions split, move and merge while clients read and write (ADR 0032).
 //!
 //! All three are one operation, a *reshape*: one or two *sources* end, and *successors* with new ids take their keys. Successors in
-//! the same group and epoch find the items where they lie. Otherwise there is one, and it gets a copy under its own prefix.
+//! the same group and epoch find the items where they lie. Otherwise there is one, and the items migrate to its own prefix.
 //!
 //! The leader of the meta group decides ([`survey`]) and goes through the steps in the table's row ([`drive`]):
 //!
-//! 1. *Preparing.* The leader of the sources copies the items, and sends again what clients write meanwhile ([`source`]).
+//! 1. *Preparing.* The leader of the sources migrates the items, and sends again what clients write meanwhile ([`source`]).
 //! 2. *Handing over.* That leader stops new writes, and waits until no transaction has a lock and no change waits for an index.
 //!    It sends the rest, and logs that the sources have ended. **That entry decides.** Writes wait meanwhile.
-//! 3. The leader of a copy logs that it serves ([`target`]). Successors in place do so from the deciding entry on.
+//! 3. The leader of a migration target logs that it serves ([`target`]). Successors in place do so from the deciding entry on.
 //! 4. The catalog names the successors. Routers that the sources have refused find them there.
 //!
 //! If step 2 takes too long, the catalog *withdraws* the permission, and the leader of the sources says whether they have ended.
-//! `reshape/ended_partitions.rs` tends what is left of the sources, and `tables/leftovers.rs` removes items that were copied.
+//! `reshape/ended_partitions.rs` tends what is left of the sources, and `tables/leftovers.rs` removes items that were migrated.
 //!
 //! Invariant: at most one partition takes writes of a key, and it has every earlier one.
 

@@ -319,7 +319,9 @@ impl Rollbacks {
         match self.cluster.tasks.spawn_blocking("save lineage", move || guard.save(advances)).await
         {
             Ok(Ok(())) => return true,
-            Ok(Err(problem)) => tracing::debug!(%problem, "the file `lineage` is saved later"),
+            Ok(Err(problem)) => {
+                tracing::debug!(%problem, "cannot save the file `lineage`; will retry")
+            }
             Err(_) => {}
         }
         false

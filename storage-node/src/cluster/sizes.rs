@@ -74,7 +74,7 @@ impl SizeCounter {
         let (counted, by_partition) = match self.count_items().await {
             Ok(counted) => counted,
             Err(refusal) => {
-                tracing::warn!(?refusal, "the sizes of tables stay as they are");
+                tracing::warn!(?refusal, "cannot measure table sizes; will retry");
                 return sleep(self.upkeep.table_sizes).await;
             }
         };

@@ -11,7 +11,7 @@
 //! 3. When everything is locked, the coordinator logs a *record*. That is the decision. An attempt without a record in the
 //!    group's applied state, and not running in the memory of the leader who applied that state, never happens. Nobody else
 //!    can log its record, because a command is applied only in the term in which it was evaluated.
-//! 4. Each participant writes the new items, all with the stamp of the record, and frees the locks.
+//! 4. Each participant writes the new items, all with the timestamp of the record, and frees the locks.
 //!
 //! A leader whose group has old locks asks the coordinator for the decision and carries it out (`recover.rs`). If all items
 //! lie in the coordinator's group, the transaction is one command. Reads look twice and write nothing (`read.rs`).

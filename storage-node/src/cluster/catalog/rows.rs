@@ -392,7 +392,7 @@ pub struct PartitionRow {
     /// Last hash, inclusive.
     pub last_hash: u64,
     pub group_id: GroupId,
-    /// 1, or greater for a partition that was copied and for its parts. It is in the prefix of its keys.
+    /// 1, or greater for a partition that was migrated and for its parts. It is in the prefix of its keys.
     pub epoch: Epoch,
     /// Since format level 2. They are stored apart (`extras.rs`), and messages do not have them.
     #[serde(skip)]
@@ -502,7 +502,7 @@ pub struct PartitionStateRow {
     pub first_hash: u64,
     /// Last hash, inclusive.
     pub last_hash: u64,
-    /// Part of the prefix of its keys. A copy of the items gets a greater one; a split in place keeps it.
+    /// Part of the prefix of its keys. A migration assigns a greater one; a split in place keeps it.
     pub epoch: Epoch,
     /// Prefixes of the keys of the table's local indexes, whose entries lie in the same hash range.
     pub local_indexes: Vec<StorageId>,

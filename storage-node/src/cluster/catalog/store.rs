@@ -98,7 +98,7 @@ impl CatalogState {
         self.history_of(subject).is_none_or(|history| history.number == self.history_number())
     }
 
-    /// Whether the subject belongs to the cluster that this one is a copy of.
+    /// Whether the subject belongs to the cluster that this one is a clone of.
     #[must_use]
     pub fn is_inherited(&self, subject: SubjectRow) -> bool {
         let both = self.store.as_ref().zip(self.history_of(subject));

@@ -179,7 +179,7 @@ impl Cluster {
             Ok(Change { writes, last_change: LastChange::All, answer: Bytes::new() })
         })
         .await
-        .map(|_| tracing::info!("wrote the first rows of the catalog"))
+        .map(|_| tracing::info!("initialized the catalog"))
     }
 }
 

@@ -101,8 +101,8 @@ impl Clocks {
                 (reason, Extent::Final)
             }
             Verdict::SuspectLater | Verdict::SuspectEarliest => {
-                let reason = "the clocks of the nodes are apart and no majority agrees on the time; nothing is deleted \
-                              by its age until they are set right";
+                let reason = "the clocks of the nodes differ and no majority agrees on the time; deletion by age \
+                    is paused until they are synchronized";
                 (reason.to_owned(), Extent::Part)
             }
         };

@@ -78,7 +78,7 @@ impl Cluster {
 
 fn disk_space_error(node: &str, disk: &DiskStatus) -> ApiError {
     ApiError::unavailable(format!(
-        "Writes that add data are refused: {}. Reads, deletions and DeleteTable go on",
+        "Writes that add data are refused: {}. Reads, deletions and DeleteTable still work",
         shortage_text(node, disk)
     ))
 }
@@ -100,7 +100,7 @@ mod tests {
         assert_eq!(
             error.message.unwrap(),
             "Writes that add data are refused: the disk of storage node node-1 is low on space: 96 MiB of 2048 MiB \
-             are free, and 228 MiB are kept for deletions. Reads, deletions and DeleteTable go on"
+             are free, and 228 MiB are kept for deletions. Reads, deletions and DeleteTable still work"
         );
     }
 }

@@ -114,7 +114,7 @@ impl TableMetrics {
         for (name, family) in THROTTLED.into_iter().zip(&self.throttled) {
             registry.register(
                 name,
-                "Requests that found no capacity (ReadThrottleEvents, WriteThrottleEvents)",
+                "Throttled requests (ReadThrottleEvents, WriteThrottleEvents)",
                 family.clone(),
             );
         }
@@ -162,7 +162,7 @@ impl TableMetrics {
         of(&self.consumed, usage).get_or_create(&label).inc_by(units);
     }
 
-    /// Counts a request that found no capacity. `index` is empty for the table's own.
+    /// Counts a throttled request. `index` is empty for the table's own.
     pub(in crate::cluster) fn throttled(
         &self,
         table: &Table,

@@ -52,7 +52,7 @@ impl From<RouteError> for ApiError {
     fn from(error: RouteError) -> Self {
         match error {
             RouteError::Api(error) => error,
-            RouteError::Stale => Self::internal("the partition is not where it was"),
+            RouteError::Stale => Self::internal("the route to the partition is stale"),
         }
     }
 }
@@ -275,7 +275,7 @@ impl Cluster {
             }),
             Err(TransportError::NotSent { reason, .. } | TransportError::Tls { reason, .. }) => {
                 // Perhaps the node cannot read the message. The reason then names its version.
-                tracing::debug!(reason, node = node.0, "a node did not take a message");
+                tracing::debug!(reason, node = node.0, "cannot deliver a message");
                 Err(Refusal::NotExecuted)
             }
             Err(_) => Err(Refusal::Unknown),

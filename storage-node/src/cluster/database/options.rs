@@ -38,7 +38,7 @@ pub struct DatabaseOptions {
     /// The groups that live on this node.
     pub replication: Replication,
     pub transport: Arc<dyn Transport>,
-    /// The clock that the groups take their stamps from.
+    /// The clock that the groups take their timestamps from.
     pub clock: Arc<CheckedClock>,
     /// For ids and jitter.
     pub random: Arc<dyn RandomSource>,

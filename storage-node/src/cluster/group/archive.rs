@@ -9,7 +9,7 @@ use crate::types::Hlc;
 
 #[derive(Default)]
 pub(in crate::cluster) struct GroupArchive {
-    /// The latest stamp that somebody waits for.
+    /// The latest timestamp that somebody waits for.
     pub(in crate::cluster) wanted: watch::Sender<Hlc>,
     pub(in crate::cluster) reached: watch::Sender<Reached>,
     /// Commands that remove records hold it for reading until their outcome is settled. Whoever reads anew what is left, or closes a

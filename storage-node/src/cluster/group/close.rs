@@ -1,35 +1,38 @@
-//! Closing times: the leader of a group finds a stamp at or below which nothing will be applied to the group's items any more.
+//! Closing times: the leader of a group finds a timestamp at or below which nothing will be applied to the group's items any more.
 //!
-//! Backups and recovery end at one stamp for all groups (ADR 0025). They may use it when every group has closed it. The leader
+//! Backups and recovery end at one timestamp for all groups (ADR 0025). They may use it when every group has closed it. The leader
 //! takes these steps:
 //!
 //! 1. It takes `top` from the group's clock.
 //! 2. It waits until each latch was free once.
-//! 3. It looks for the oldest lock of a transaction. The closed stamp is just below that lock, or `top` if that is lower.
-//! 4. It logs an entry in the same term. When that is applied, the stamp is closed.
+//! 3. It looks for the oldest lock of a transaction. The closed timestamp is just below that lock, or `top` if that is lower.
+//! 4. It logs an entry in the same term. When that is applied, the timestamp is closed.
 //!
-//! # Why nothing at or below the closed stamp follows
+//! # Why nothing at or below the closed timestamp follows
 //!
-//! Stamps of items come from two places:
+//! Timestamps of items come from two places:
 //!
-//! - *The group's clock, under the item's latch.* That holds for single writes, expiry, and transactions whose items all lie in
-//!   this group. Whoever took such a stamp before step 1 held the latch then, and the log keeps the latch until the entry is
-//!   applied or never will be. So after step 2 the change is applied, or never will be. Whoever takes a stamp after step 1 gets one
-//!   above `top`.
-//! - *The coordinator of a transaction over several groups.* This stamp is not below that of any lock of the transaction
-//!   (`commit_hlc`), and a lock has a stamp of the first kind. If the lock was stamped after step 1, the changes have stamps above
-//!   `top`. Otherwise step 2 has waited for it. In step 3 it is either still there, and then the closed stamp is below it; or it
-//!   was removed, and then the changes were applied in the same entry, or the transaction was aborted. A lock of an older attempt
-//!   may be replaced by one with a newer stamp; the older attempt never happens.
+//! - *The group's clock, under the item's latch.* That holds for single writes, expiry, and
+//!   transactions whose items all lie in this group. Whoever took such a timestamp before step 1
+//!   held the latch then, and the log keeps the latch until the entry is applied or never will be.
+//!   So after step 2 the change is applied, or never will be. Whoever takes a timestamp after step
+//!   1 gets one above `top`.
+//! - *The coordinator of a transaction over several groups.* This timestamp is not below that of
+//!   any lock of the transaction (`commit_hlc`), and a lock has a timestamp of the first kind. If
+//!   the lock was timestamped after step 1, the changes have timestamps above `top`. Otherwise step
+//!   2 has waited for it. In step 3 it is either still there, and then the closed timestamp is
+//!   below it; or it was removed, and then the changes were applied in the same entry, or the
+//!   transaction was aborted. A lock of an older attempt may be replaced by one with a newer
+//!   timestamp; the older attempt never happens.
 //!
-//! Entries of indexes have the stamps of their items and come later. They are not archived, and a restore makes them anew.
+//! Entries of indexes have the timestamps of their items and come later. They are not archived, and a restore makes them anew.
 //!
 //! Another leader may have been elected meanwhile, with a clock that is behind. Step 4 rules that out, because an entry is applied
 //! only in the term in which it was evaluated. So no entry of a later leader comes before it. A later leader applies this entry
-//! before it gives out stamps, and the entry has a stamp above `top`. Entries of earlier leaders were applied before this leader
+//! before it gives out timestamps, and the entry has a timestamp above `top`. Entries of earlier leaders were applied before this leader
 //! evaluated anything. Two leaders never log in the same term.
 //!
-//! So whoever writes items in a new way has to take their stamps from [`Replica::next_hlc`](super::replica::Replica::next_hlc) under
+//! So whoever writes items in a new way has to take their timestamps from [`Replica::next_hlc`](super::replica::Replica::next_hlc) under
 //! their latches, and to hand the latches to the log.
 
 use std::time::Duration;
@@ -42,10 +45,10 @@ use crate::cluster::faults;
 use crate::cluster::message::Refusal;
 use crate::types::Hlc;
 
-/// Pause before the leader looks again whether the transactions have ended that keep a stamp from being closed.
+/// Pause before the leader looks again whether the transactions have ended that keep a timestamp from being closed.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
-/// A stamp that will be closed when an entry of the same term is applied.
+/// A timestamp that will be closed when an entry of the same term is applied.
 #[derive(Debug, Clone, Copy)]
 #[must_use]
 pub(in crate::cluster) struct Closing {
@@ -120,11 +123,11 @@ impl Leader {
         }
     }
 
-    /// Takes the last step: logs what `changes` makes of the stamp, which is closed when this returns. `held` is dropped when the
+    /// Takes the last step: logs what `changes` makes of the timestamp, which is closed when this returns. `held` is dropped when the
     /// outcome is settled.
     ///
     /// # Errors
-    /// The stamp is not closed.
+    /// The timestamp is not closed.
     pub(in crate::cluster) async fn close<G: Send + 'static>(
         &self,
         closing: Closing,

@@ -1,7 +1,7 @@
-//! What the leader of a group still has to send, while it copies the items of partitions that clients go on writing.
+//! What the leader of a group still has to send, while it migrates the items of partitions that clients go on writing.
 //!
 //! It scans the items once. A key that is written after the scan has passed it is sent again, with the value that it has then.
-//! All this is in memory: another leader cannot go on with the copy.
+//! All this is in memory: another leader cannot continue the migration.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::{Bound, RangeBounds};
@@ -17,13 +17,13 @@ use crate::table::keys::{KeyRange, borrowed};
 /// Keys and bytes of one parcel. Its entry is applied within milliseconds, so the writes of clients need not wait for it.
 const PARCEL_KEYS_MAX: usize = 1_024;
 const PARCEL_SIZE_BYTES_MAX: usize = 512 << 10;
-/// Bytes of the keys that wait to be sent again. Beyond it, clients write faster than the copy can follow.
+/// Bytes of the keys that wait to be sent again. Beyond it, clients write faster than the migration can follow.
 const WRITTEN_SIZE_BYTES_MAX: usize = 32 << 20;
 
 /// Keys with their values. `None` for a key that was removed.
 pub(in crate::cluster) type Entries = Vec<(Bytes, Option<Bytes>)>;
 
-/// The copy that the log of a group reports its writes to, while there is one.
+/// The migration that the log of a group reports its writes to, while there is one.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Watch(RwLock<Weak<Written>>);
 
@@ -47,7 +47,7 @@ pub(super) struct Noting {
     keys: Vec<Bytes>,
 }
 
-/// One copy.
+/// One migration.
 #[derive(Debug)]
 pub(in crate::cluster) struct Copying {
     written: Arc<Written>,
@@ -57,7 +57,7 @@ pub(in crate::cluster) struct Copying {
     in_flight: Vec<Bytes>,
 }
 
-/// A copy with what its parcels say of it.
+/// A migration with what its parcels say of it.
 #[derive(Debug)]
 pub(in crate::cluster) struct Copier {
     /// See `ReshapeRow::id`.
@@ -77,7 +77,7 @@ impl Copier {
 }
 
 impl Watch {
-    /// Begins a copy of `ranges`. It misses writes that are under way, so wait for those before the first parcel.
+    /// Begins a migration of `ranges`. It misses writes that are under way, so wait for those before the first parcel.
     pub(in crate::cluster) fn begin(&self, ranges: Vec<KeyRange>) -> Copying {
         let unread = ranges.iter().cloned().collect();
         let written = Arc::new(Written { ranges, keys: Mutex::default() });
@@ -89,7 +89,7 @@ impl Watch {
         let written = self.0.read().upgrade()?;
         let items = writes.iter().filter(|write| write.keyspace == Keyspace::Items);
         let keys = items.filter(|write| is_in(&written.ranges, &write.key));
-        // Copies, because a key may share its allocation with a large value.
+        // Copy the bytes, because a key may share its allocation with a large value.
         let keys = keys.map(|write| Bytes::copy_from_slice(&write.key)).collect();
         Some(Noting { written, keys })
     }
@@ -118,7 +118,7 @@ impl Keys {
 }
 
 impl Copying {
-    /// Whether writes were missed. The copy is of no use then.
+    /// Whether writes were missed. The migration is of no use then.
     pub(in crate::cluster) fn has_overflowed(&self) -> bool {
         self.written.keys.lock().has_overflowed
     }

@@ -37,12 +37,12 @@ pub(in crate::cluster) enum Known {
     New,
     /// It holds the partition.
     Open {
-        /// Of the partition. It grows when the items are copied to a successor.
+        /// Of the partition. It grows when the items migrate to a successor.
         epoch: Epoch,
         /// Who reads the partition's changes.
         readers: Arc<ReadersRow>,
     },
-    /// Its successors have had its keys since this stamp. Its readers may still get its last changes.
+    /// Its successors have had its keys since this timestamp. Its readers may still get its last changes.
     Ended(Hlc),
     /// Closed for ever.
     Retired,

@@ -85,9 +85,9 @@ pub(in crate::cluster) struct Entry {
     pub(in crate::cluster) changes: Changes,
     /// The client's request, whose answer the group remembers. `None` for work that nobody repeats.
     pub(in crate::cluster) request_id: Option<RequestId>,
-    /// `None` for a new stamp of the group.
+    /// `None` for a new timestamp of the group.
     pub(in crate::cluster) hlc: Option<Hlc>,
-    /// Stamp of the item's previous change, if the item was there.
+    /// Timestamp of the item's previous change, if the item was there.
     pub(in crate::cluster) previous_hlc: Option<Hlc>,
     pub(in crate::cluster) change: ChangeKind,
     pub(in crate::cluster) cause: Cause,
@@ -214,7 +214,7 @@ impl Leader {
         entry.changes.check_not_ended(|partition_id| self.known(partition_id))?;
         let opened = std::mem::take(&mut entry.changes.opened);
         entry.changes.writes.extend(opened.iter().map(|opened| opened.row.clone()));
-        // In this order a copy knows of the keys before their latches are free.
+        // In this order a migration knows of the keys before their latches are free.
         let held = (self.local.watch.noting(&entry.changes.writes), held);
         let command = self.command(entry, answer.0.remember());
         let applied = self.local.replica.handle.propose_holding(command, deadline, held).await?;

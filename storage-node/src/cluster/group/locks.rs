@@ -1,9 +1,9 @@
-//! The leader's copy of the locks that transactions have on items of its group. Thanks to it a write of one item need
+//! The leader's cache of the locks that transactions have on items of its group. Thanks to it a write of one item need
 //! not ask the engine.
 //!
-//! The leader reads the copy once in each term. Whoever changes locks holds the latches of their items and hands them to
+//! The leader fills the cache once in each term. Whoever changes locks holds the latches of their items and hands them to
 //! the log in a [`LockGuard`]. The guard reads the changed locks from the engine before it frees the latches, so under an
-//! item's latch the copy is right.
+//! item's latch the cache is current.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,7 +45,7 @@ pub(in crate::cluster) struct Holder {
     pub(in crate::cluster) attempt: Attempt,
     /// The group that knows the outcome.
     pub(in crate::cluster) coordinator: GroupId,
-    /// The stamp that it was locked with.
+    /// The timestamp that it was locked with.
     pub(in crate::cluster) hlc: u64,
     /// When this node saw the item being locked. `None` for a lock that is older than its leadership. A wrong wall clock
     /// does not matter here.
@@ -94,7 +94,7 @@ impl Leader {
         Ok(living)
     }
 
-    /// The stamp of the oldest lock in the group. Locks in partitions that are closed for ever are left out.
+    /// The timestamp of the oldest lock in the group. Locks in partitions that are closed for ever are left out.
     ///
     /// # Errors
     /// Also if a lock could not be read in this term.

@@ -77,7 +77,7 @@ fn decode<T: DeserializeOwned>(remembered: &[u8]) -> Result<T, Refusal> {
     let outcome = body.and_then(|body| postcard::from_bytes(body).ok());
     outcome.ok_or_else(|| {
         let version = remembered.first();
-        tracing::error!(version, "the remembered outcome of a repeated request cannot be read");
+        tracing::error!(version, "the stored outcome of a retried request cannot be read");
         Refusal::Unknown
     })
 }

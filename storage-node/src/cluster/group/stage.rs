@@ -20,7 +20,7 @@ pub(in crate::cluster) struct StageRow {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::cluster) enum Stage {
-    /// It gets a copy of the items of its sources.
+    /// The items of its sources are migrating to it.
     Filling {
         /// Names the one leader of the sources that may send items.
         copier: u64,
@@ -30,7 +30,7 @@ pub(in crate::cluster) enum Stage {
     Serving,
     /// Its successors have its keys. Its group keeps its changes for their readers.
     Ended {
-        /// Later than the stamps of all its changes.
+        /// Later than the timestamps of all its changes.
         hlc: u64,
     },
 }

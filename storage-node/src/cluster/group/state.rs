@@ -13,7 +13,7 @@
 //! `transaction_rows.rs` has the keys between. A partition row comes with the first write to the partition. A retirement has a
 //! key of its own, so that a first write that is logged after it cannot undo it. It is kept for ever.
 //!
-//! A *deletion mark* holds the stamp of the newest deletion among the items of one partition that share a latch. An absent item
+//! A *deletion mark* holds the timestamp of the newest deletion among the items of one partition that share a latch. An absent item
 //! was deleted at or before its mark. That is all that a transaction needs to know about it, and no item leaves a tombstone. A
 //! mark is written under the latch that names it, so it never runs backwards.
 //!

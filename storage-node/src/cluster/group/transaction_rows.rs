@@ -33,7 +33,7 @@ pub struct LockRow {
     pub attempt: Attempt,
     /// The group that decides.
     pub coordinator: GroupId,
-    /// Stamp of the lock.
+    /// Timestamp of the lock.
     pub hlc: u64,
     /// The table's name, for the catalog.
     pub table: String,
@@ -62,7 +62,7 @@ pub struct RecordRow {
     pub request_id: RequestId,
     /// Hash of the parameters.
     pub fingerprint: u128,
-    /// Stamp of all changes.
+    /// Timestamp of all changes.
     pub hlc: u64,
     /// The groups that held locks.
     pub participants: Vec<GroupId>,
@@ -237,7 +237,7 @@ fn big_endian(bytes: &[u8]) -> u128 {
     bytes.iter().fold(0, |acc, &b| acc << 8 | u128::from(b))
 }
 
-/// The stamp of a transaction: that of its last lock, or that of the coordinator if it is later.
+/// The timestamp of a transaction: that of its last lock, or that of the coordinator if it is later.
 pub fn commit_hlc(prepared: impl Iterator<Item = u64>, coordinator: Hlc) -> Hlc {
     prepared.map(Hlc).fold(coordinator, Hlc::max)
 }

@@ -143,7 +143,7 @@ impl Health {
             None => tracing::info!(
                 ahead_millis = judged.ahead_millis,
                 compared = judged.verdict == Verdict::Sound,
-                "the clock of this node is believed"
+                "the clock of this node is trusted"
             ),
         }
     }

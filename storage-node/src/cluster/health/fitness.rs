@@ -84,7 +84,7 @@ impl Health {
         }
         match trouble {
             _ if trouble == before => {}
-            Some(trouble) => tracing::warn!(cause = trouble.text(), "this node lets others lead"),
+            Some(trouble) => tracing::warn!(cause = trouble.text(), "this node avoids leadership"),
             None => tracing::info!("this node is fit to lead again"),
         }
     }

@@ -76,7 +76,7 @@ impl Health {
                 let ask = DataRequest::YieldLeader { group: *id, to: self.cluster.node_id() };
                 let deadline = Instant::now() + HANDOVER_TIMEOUT;
                 if let Err(refusal) = self.cluster.call(leader, &ask, deadline).await {
-                    tracing::debug!(?refusal, group = id.0, "leadership not handed over");
+                    tracing::debug!(?refusal, group = id.0, "leadership handover failed");
                 }
             }
         }
@@ -126,7 +126,7 @@ impl Health {
         if close && local.replica.leads() {
             tracing::info!(group = group.0, to = to.0, "handing leadership to the preferred node");
             if let Err(problem) = local.replica.transfer_leader(to).await {
-                tracing::debug!(%problem, group = group.0, "leadership not handed over");
+                tracing::debug!(%problem, group = group.0, "leadership handover failed");
             }
         }
     }
@@ -189,7 +189,7 @@ impl Health {
             };
             tried += 1;
             if let Err(problem) = group.transfer_leader(next.node).await {
-                tracing::debug!(%problem, group = group.id().0, "leadership not handed over");
+                tracing::debug!(%problem, group = group.id().0, "leadership handover failed");
             }
             let asked = Instant::now();
             while !is_gone() && asked.elapsed() < HANDOVER_TIMEOUT / 4 {

@@ -35,7 +35,7 @@ impl HealthMetrics {
         );
         registry.register(
             UNFIT_TO_LEAD,
-            "1 while this node lets others lead because of its disk, the network or a pause",
+            "1 while this node avoids leadership because of its disk, the network or a pause",
             metrics.unfit.clone(),
         );
         metrics

@@ -37,7 +37,7 @@ fn obstacle_of(groups: &[Standing], has_catalog: bool, hears_others: bool) -> Op
         .collect();
     let reason = match leaderless.as_slice() {
         [] if has_catalog => return None,
-        [] => "the catalog has not arrived".to_owned(),
+        [] => "this node has not received the catalog yet".to_owned(),
         [one] => format!("replica group {one} has no leader"),
         many => format!("replica groups {} have no leader", many.join(", ")),
     };
@@ -87,7 +87,7 @@ impl Health {
     fn hanging_disk(&self) -> Option<Obstacle> {
         let waiting = self.cluster.replication.sync_times().waiting()?;
         (waiting > HANGS_AFTER).then(|| Obstacle {
-            reason: "the disk of this node does not finish a write".to_owned(),
+            reason: "a write to the disk of this node hangs".to_owned(),
             cause: stator_model::admin::NodeCause::Other,
             extent: Extent::Whole,
         })
@@ -122,7 +122,7 @@ mod tests {
         check(&[false, true, false], true, Some((two, Extent::Part)));
         let all = "replica groups 0, 1 have no leader";
         check(&[false, false], true, Some((all, Extent::Whole)));
-        let none = "the catalog has not arrived";
+        let none = "this node has not received the catalog yet";
         check(&[true, true], false, Some((none, Extent::Whole)));
         check(&[true, false], false, Some((one, Extent::Whole)));
     }

@@ -40,7 +40,7 @@ impl Indexes {
         }
     }
 
-    /// Notes in the metrics how long the entries of a delivered parcel took. Each has the stamp of its write; a removal has none.
+    /// Notes in the metrics how long the entries of a delivered parcel took. Each has the timestamp of its write; a removal has none.
     pub(super) fn time_delivery(&self, parcel: &Parcel) {
         let table = self.cluster.catalog.table(&parcel.table).filter(|table| table.is_active());
         let storage_id = parcel.route.storage_id;

@@ -76,7 +76,7 @@ impl Indexes {
                 _ => self.fill_index(table, index).await,
             };
             if let Err(refusal) = ended {
-                tracing::debug!(index = index.name, ?refusal, "work on an index is repeated");
+                tracing::debug!(index = index.name, ?refusal, "an index change failed; will retry");
             }
         });
         join_all(rounds).await;
@@ -116,7 +116,7 @@ impl Indexes {
         })
         .await?;
         let (table, index) = (&table.row.name, &index.name);
-        tracing::info!(table, index, "a new index is filled and active");
+        tracing::info!(table, index, "a new index is backfilled and active");
         Ok(())
     }
 

@@ -17,7 +17,7 @@ pub(in crate::cluster) struct IndexMetrics {
 struct DeliveryTimes(Histogram);
 
 impl Default for DeliveryTimes {
-    /// Stamps have whole milliseconds. After a minute the gauge of the lag says more.
+    /// Timestamps have whole milliseconds. After a minute the gauge of the lag says more.
     fn default() -> Self {
         Self(Histogram::new([0.002, 0.005, 0.01, 0.025, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 60.0]))
     }

@@ -165,7 +165,7 @@ impl Indexes {
                 Some((partition, ended)) = running.next() => {
                     due.running.remove(&partition);
                     if let Err(refusal) = ended {
-                        tracing::debug!(partition = partition.0, ?refusal, "changes wait for their index");
+                        tracing::debug!(partition = partition.0, ?refusal, "cannot deliver changes to an index; will retry");
                         due.add(partition, Instant::now() + RETRY_AFTER);
                     }
                 }

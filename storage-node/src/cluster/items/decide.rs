@@ -51,7 +51,7 @@ pub(in crate::cluster) trait Knowledge {
     fn item(&self) -> Result<Option<StoredItem>, Refusal>;
     /// Whether the disks have room for more data.
     fn check_space(&self, led: &LedPartition) -> Result<(), ApiError>;
-    /// The stamp of the change.
+    /// The timestamp of the change.
     fn next_hlc(&self) -> Hlc;
     /// Whether the global indexes have capacity for their part of the write.
     fn index_capacity(&self, led: &LedPartition, units: &[IndexUnits]) -> Result<(), ApiError>;

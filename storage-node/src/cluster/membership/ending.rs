@@ -37,14 +37,14 @@ impl Membership {
                 Ok(())
             };
         if let Err(refusal) = done {
-            tracing::debug!(?refusal, "a group ends later");
+            tracing::debug!(?refusal, "cannot remove a group; will retry");
         }
     }
 
     async fn begin_ending(&self, state: &CatalogState, group_id: GroupId) -> Result<(), Refusal> {
         let rows = vec![(ending_key(group_id), Some(EndingRow { group_id }.encode()))];
         if self.change_placement(state, Change::of_rows(rows, Vec::new())).await? {
-            tracing::info!(group = group_id.0, "the cluster has too many groups, and empties one");
+            tracing::info!(group = group_id.0, "draining a group: the cluster has too many");
         }
         Ok(())
     }
@@ -64,7 +64,7 @@ impl Membership {
         try_join_all(others.map(|other| needs_it_no_more(*other))).await?;
         let rows = vec![(group_key(group), None)];
         if self.change_placement(state, Change::of_rows(rows, Vec::new())).await? {
-            tracing::info!(group = group.0, "a group has ended");
+            tracing::info!(group = group.0, "removed a drained group");
         }
         Ok(())
     }

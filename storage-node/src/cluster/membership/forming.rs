@@ -49,11 +49,7 @@ impl Membership {
         if self.change_placement(state, Change::of_rows(rows, Vec::new())).await? {
             let names: Vec<String> =
                 group.voters.iter().map(|id| self.cluster.name_of(*id)).collect();
-            tracing::info!(
-                group = group_id.0,
-                voters = names.join(", "),
-                "the cluster gets another group"
-            );
+            tracing::info!(group = group_id.0, voters = names.join(", "), "adding a replica group");
         }
         Ok(())
     }

@@ -99,7 +99,7 @@ impl Membership {
             Ok(()) => return,
             Err(Refusal::StorageFailed) => FAILED,
             Err(refusal) => {
-                tracing::debug!(%group, ?next, ?refusal, "a replica comes or goes later");
+                tracing::debug!(%group, ?next, ?refusal, "cannot add or remove a replica; will retry");
                 NOT_YET
             }
         };
@@ -110,7 +110,7 @@ impl Membership {
         // The group was initialized elsewhere, and its leader sends the membership.
         let config = GroupConfig { id: group, voters: Vec::new(), learners: Vec::new() };
         let opened = self.cluster.replication.open_group(config).await.map_err(|problem| {
-            tracing::error!(%group, %problem, "this node cannot take a replica of a group");
+            tracing::error!(%group, %problem, "cannot open a new replica");
             Refusal::StorageFailed
         });
         self.take_part(opened?);
@@ -148,7 +148,7 @@ impl Membership {
         // Keep the replica if the check fails.
         let is_left_out = Box::pin(async move { node.is_left_out(group).await.unwrap_or(false) });
         let closed = self.cluster.replication.close_group(group, is_left_out).await.map_err(|problem| {
-            tracing::error!(%group, %problem, "the replica of a group that has left this node stays for now");
+            tracing::error!(%group, %problem, "cannot remove an unassigned replica; will retry");
             Refusal::StorageFailed
         });
         match closed? {

@@ -96,13 +96,13 @@ pub(in crate::cluster) fn seat_of(
     let demanded = state.formats.demanded;
     if *newest_level < demanded {
         return Err(ApiError::validation(format!(
-            "the cluster writes formats of level {demanded}, and the program of {name} knows levels up to {newest_level}: run a \
+            "the cluster writes formats of level {demanded}, but {name} knows levels up to {newest_level}: run a \
              newer storage-node"
         )));
     }
     if !is_node_name(name) {
         return Err(ApiError::validation(format!(
-            "{name:?} cannot join: the name of a node has letters, digits, dashes, dots and underscores"
+            "{name:?} cannot join: a node name may contain only letters, digits, dashes, dots and underscores"
         )));
     }
     check_address(state, name, address)?;
@@ -123,7 +123,7 @@ pub(super) fn check_address(
     let mut others = state.nodes.values().filter(|node| node.name != name);
     match others.find(|node| node.extras.address.as_deref() == Some(address)) {
         Some(other) => Err(ApiError::validation(format!(
-            "{address} is the address of {}, and cannot be that of {name}",
+            "{address} is the address of {}, so {name} cannot use it",
             other.name
         ))),
         None => Ok(()),
@@ -293,7 +293,7 @@ pub(super) mod tests {
         let old = Applicant { newest_level: FormatLevel::FIRST, ..d() };
         fixture.refuses(&old, "run a newer storage-node");
         fixture.refuses(&Applicant { address: "d".to_owned(), ..d() }, "must be host:port");
-        fixture.refuses(&applicant("d/e", 1), "the name of a node has letters");
+        fixture.refuses(&applicant("d/e", 1), "a node name may contain only letters");
         fixture.join(&d()).unwrap();
         let same_address = Applicant { address: "d:7000".to_owned(), ..applicant("e", 2) };
         fixture.refuses(&same_address, "d:7000 is the address of d");

@@ -63,7 +63,7 @@ impl Membership {
                 Admission::Refused(in_words(refused))
             }
             Err(_) => Admission::Later(
-                "the cluster takes in no node now, because its catalog has no leader; waiting for a majority of its nodes"
+                "no node can join while the meta group has no leader; waiting for a majority of its nodes"
                     .to_owned(),
             ),
         }

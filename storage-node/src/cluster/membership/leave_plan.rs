@@ -31,7 +31,7 @@ pub(in crate::cluster) struct LeaveOrder {
 /// Sets or clears a node's leaving mark.
 pub(in crate::cluster) fn plan(body: &[u8], state: &CatalogState) -> Result<Change, ApiError> {
     let LeaveOrder { name, is_leaving } = decode(body).map_err(|problem| {
-        ApiError::internal(format!("the order to remove a node cannot be read: {problem}"))
+        ApiError::internal(format!("the request to remove a node cannot be read: {problem}"))
     })?;
     let level = state.formats.level;
     if level < FormatLevel::MEMBERS {
@@ -70,7 +70,7 @@ fn may_leave(state: &CatalogState, node: &NodeRow) -> Result<(), ApiError> {
     let left = state.nodes.values().filter(stays).count();
     if left == 0 {
         return Err(ApiError::validation(format!(
-            "{name} is the only node that would stay, so there is no other for its data"
+            "{name} is the only remaining node, so no other node can take its replicas"
         )));
     }
     if left + 1 >= NODES_MIN && left < NODES_MIN {
@@ -162,7 +162,7 @@ mod tests {
         refuses(&mut state, "d", "only 2 nodes would stay");
         state.nodes = Arc::new([(NodeId(1), node(1, "a")), (NodeId(4), node(4, "d"))].into());
         set(&mut state, "a", true).unwrap();
-        refuses(&mut state, "d", "the only node that would stay");
+        refuses(&mut state, "d", "the only remaining node");
     }
 
     #[test]

@@ -54,10 +54,10 @@ impl Membership {
         let order = LeaveOrder { name: name.to_owned(), is_leaving };
         let answer =
             self.cluster.control(ControlOperation::SetLeaving, encode(&order), deadline).await?;
-        tracing::info!(name, is_leaving, "the catalog notes whether a node is to leave");
+        tracing::info!(name, is_leaving, "recorded whether a node is leaving");
         // So that this node shows the new state at once.
         if self.cluster.barrier(deadline).await.is_err() {
-            tracing::debug!("this node learns of it later");
+            tracing::debug!("the local catalog does not show the change yet");
         }
         serde_json::from_slice(&answer)
             .map_err(|problem| ApiError::internal(format!("unreadable answer: {problem}")))
@@ -84,8 +84,8 @@ fn check_copies(status: &ClusterStatus, name: &str) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "{name} does not run, and these replica groups have no majority without it: {}. Start it, or the other nodes that are away, \
-         and remove it then",
+        "{name} is down, and these replica groups have no majority without it: {}. Start it or the other nodes that are down, \
+             then remove it",
         groups.join(", ")
     ))
 }

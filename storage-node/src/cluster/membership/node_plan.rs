@@ -24,7 +24,7 @@ pub(in crate::cluster) struct NodeOrder {
 
 pub(in crate::cluster) fn plan(body: &[u8], state: &CatalogState) -> Result<Change, ApiError> {
     let NodeOrder { node_id, name, rack, address } = decode(body).map_err(|problem| {
-        ApiError::internal(format!("the order to change a node cannot be read: {problem}"))
+        ApiError::internal(format!("the request to change a node cannot be read: {problem}"))
     })?;
     let Some(held) = state.nodes.get(&node_id) else {
         return Err(ApiError::validation(format!("This cluster has no node {node_id}")));
@@ -50,13 +50,13 @@ pub(in crate::cluster) fn plan(body: &[u8], state: &CatalogState) -> Result<Chan
 fn check_name(state: &CatalogState, held: &NodeRow, name: &str) -> Result<(), ApiError> {
     if state.nodes.len() > 1 {
         return Err(ApiError::validation(format!(
-            "the volume is that of {}, whose cluster has other nodes, so it cannot become {name}",
+            "the volume belongs to {}, whose cluster has other nodes, so it cannot be renamed to {name}",
             held.name
         )));
     }
     if state.replacements.contains_key(name) {
         return Err(ApiError::validation(format!(
-            "{name} was another node of this cluster; choose a name that is new"
+            "{name} was another node of this cluster; choose a new name"
         )));
     }
     Ok(())
@@ -100,7 +100,7 @@ mod tests {
         );
         assert!(plan(&encode(&order("a", Some("new:7000"))), &state).unwrap().writes.is_empty());
         let refused = change(&mut state, &order("x", None)).unwrap_err();
-        assert!(refused.contains("the volume is that of a"), "{refused}");
+        assert!(refused.contains("the volume belongs to a"), "{refused}");
         let refused = change(&mut state, &order("a", Some("new"))).unwrap_err();
         assert!(refused.contains("must be host:port"), "{refused}");
     }

@@ -42,7 +42,7 @@ impl Membership {
         let is_even = next_assignment(&state, &Observed::at_best(&state, lost)).is_none();
         if is_even && leavers.clone().next().is_none() {
             if let Err(refusal) = self.add_group_if_wanted(&state).await {
-                tracing::debug!(?refusal, "a group is added later");
+                tracing::debug!(?refusal, "cannot add a group; will retry");
             }
             return;
         }
@@ -55,7 +55,7 @@ impl Membership {
             Ok(())
         };
         if let Err(refusal) = done {
-            tracing::debug!(?refusal, "the voters of groups change later");
+            tracing::debug!(?refusal, "cannot change replica placement; will retry");
         }
     }
 
@@ -92,7 +92,7 @@ impl Membership {
                 group = group.0,
                 voters = names.join(", "),
                 reason,
-                "a group gets other voters"
+                "changing the voters of a group"
             );
         }
         Ok(())

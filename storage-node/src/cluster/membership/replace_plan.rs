@@ -33,7 +33,7 @@ pub(in crate::cluster) fn plan(
     counters: &mut CountersRow,
 ) -> Result<Change, ApiError> {
     let ReplaceOrder { name, token } = decode(body).map_err(|problem| {
-        ApiError::internal(format!("the order to replace a node cannot be read: {problem}"))
+        ApiError::internal(format!("the request to replace a node cannot be read: {problem}"))
     })?;
     let level = state.formats.level;
     if level < FormatLevel::REPLACEMENTS {

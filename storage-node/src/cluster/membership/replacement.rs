@@ -69,7 +69,7 @@ impl Membership {
         tracing::info!(name, node_id = answer.node_id, "a node with an empty volume was replaced");
         // So that this node shows the new state at once.
         if self.cluster.barrier(deadline).await.is_err() {
-            tracing::debug!("this node learns of the new one later");
+            tracing::debug!("the local catalog does not show the new node yet");
         }
         Ok(answer)
     }
@@ -133,10 +133,10 @@ fn votes_everywhere(
 /// # Errors
 /// Why the node cannot be replaced.
 fn token_of(name: &str, standing: Option<Option<Standing>>) -> Result<u128, String> {
-    let is_there = || format!("{name} is there with its volume, so there is nothing to replace");
+    let is_there = || format!("{name} still has its volume, so there is nothing to replace");
     let standing = standing.ok_or_else(is_there)?.ok_or_else(|| {
         format!(
-            "{name} does not answer. Start it with an empty volume first: the new node begins there"
+            "{name} does not answer. Start it with an empty volume first: its replacement uses that volume"
         )
     })?;
     match (standing.token, standing.reason) {
@@ -165,8 +165,8 @@ fn check_copies(status: &ClusterStatus, unfinished: Option<&str>) -> Result<(), 
     }
     Err(format!(
         "A majority of the volumes of these replica groups is lost: {}. The remaining replica may be missing writes, so no node is \
-         replaced. If one of the volumes still exists, start its node with it. Otherwise bring the tables back from the backup \
-         store, into a new cluster: `stator recover`",
+         replaced. If one of the volumes still exists, start its node with it. Otherwise restore the \
+         tables from the backup store into a new cluster: `stator recover`",
         lost.join(", ")
     ))
 }
@@ -198,8 +198,8 @@ mod tests {
             let refused = token(standing).unwrap_err();
             assert!(refused.contains(part), "{refused}");
         };
-        refused(None, "is there with its volume");
-        refused(Some(Some(standing(None, None))), "is there with its volume");
+        refused(None, "still has its volume");
+        refused(Some(Some(standing(None, None))), "still has its volume");
         refused(Some(None), "does not answer. Start it");
         refused(Some(Some(standing(None, Some("waits for b")))), "waits for b");
     }

@@ -16,7 +16,7 @@ pub enum ArchiveRequest {
     Progress(ProgressMessage),
     /// Copy the items of a partition into the store, and tell how far that is.
     Copy(CopyMessage),
-    /// Tell a stamp above those of all writes that the group has acknowledged.
+    /// Tell a timestamp above those of all writes that the group has acknowledged.
     Clock(ClockMessage),
 }
 
@@ -43,7 +43,7 @@ pub struct ClockMessage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProgressMessage {
     pub group: GroupId,
-    /// Answer when the changes up to this stamp are there, or when the time is over.
+    /// Answer when the changes up to this timestamp are there, or when the time is over.
     pub through: u64,
     /// Time left for the request.
     pub deadline_millis: u32,
@@ -52,7 +52,7 @@ pub struct ProgressMessage {
 /// Until when the changes of a group's partitions are in the store.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupProgress {
-    /// Every change at or before this stamp is there, except for what `gaps` says. Nothing with such a stamp will follow.
+    /// Every change at or before this timestamp is there, except for what `gaps` says. Nothing with such a timestamp will follow.
     pub through: u64,
     /// Partitions that have lost changes.
     pub gaps: Vec<Gap>,
@@ -63,7 +63,7 @@ pub struct GroupProgress {
 pub struct Gap {
     pub partition_id: PartitionId,
     pub span_millis: u64,
-    /// The changes at or before this stamp are in the store. Of later ones, some or all are missing.
+    /// The changes at or before this timestamp are in the store. Of later ones, some or all are missing.
     pub after: u64,
 }
 
@@ -112,9 +112,9 @@ pub enum CopyAnswer {
 pub struct CopyPeriod {
     /// Every change up to this place in the partition's change log is in the copy.
     pub from: ChangePosition,
-    /// Every change at or before this stamp is in the copy.
+    /// Every change at or before this timestamp is in the copy.
     pub began: u64,
-    /// Nothing that happened after this stamp is in the copy: no put, and no removal. So a restore can end here or later.
+    /// Nothing that happened after this timestamp is in the copy: no put, and no removal. So a restore can end here or later.
     pub ended: u64,
 }
 

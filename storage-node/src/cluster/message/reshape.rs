@@ -17,17 +17,17 @@ pub struct ReshapeMessage {
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum ReshapeAsk {
-    /// Report size and load of the group's partitions.
+    /// Report size and traffic of the group's partitions.
     Measure,
-    /// To the group of the sources: copy for a while, if there is something to copy.
+    /// To the group of the sources: migrate items for a while, if there are any.
     Prepare(ReshapeName),
     /// To the same: end the sources.
     HandOver(ReshapeName),
     /// To the same: tell whether they have ended. The catalog no longer allows it.
     Withdraw(ReshapeName),
-    /// To the group of the successor that gets a copy.
+    /// To the group of the successor that the items migrate to.
     Fill(ReshapeName, ItemParcel),
-    /// To the same: serve. The sources have ended at this stamp.
+    /// To the same: serve. The sources have ended at this timestamp.
     Open(ReshapeName, u64),
     /// To any data group: tell whether a transaction that this other group coordinates runs there, or has a lock there.
     AwaitsCoordinator(GroupId),
@@ -41,7 +41,7 @@ pub struct ReshapeName {
     pub id: PartitionId,
 }
 
-/// A part of a copy.
+/// A part of a migration.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ItemParcel {
     /// Random. A successor takes parcels of one copier only.
@@ -64,9 +64,9 @@ pub enum ReshapeAnswer {
     Ready,
     /// To `Prepare`, `HandOver` and `Withdraw`: the sources go on serving. To `AwaitsCoordinator`: there is such a transaction.
     NotYet,
-    /// To `Prepare`: the copy cannot be finished.
+    /// To `Prepare`: the migration cannot be finished.
     Lost,
-    /// To `HandOver` and `Withdraw`: the sources have ended at this stamp.
+    /// To `HandOver` and `Withdraw`: the sources have ended at this timestamp.
     Ended(u64),
     /// To `Fill` and `Open`. To `AwaitsCoordinator`: there is none.
     Done,

@@ -16,7 +16,7 @@ pub struct Attempt {
     pub record: u128,
     /// Term of the coordinator that runs it.
     pub term: u64,
-    /// A stamp of the coordinator's group. Later attempts in the term have later stamps.
+    /// A timestamp of the coordinator's group. Later attempts in the term have later timestamps.
     pub number: u64,
 }
 
@@ -32,7 +32,7 @@ pub enum TransactionRequest {
     Outcome(OutcomeMessage),
     /// Read items with their versions.
     Read(ReadVersionsMessage),
-    /// Tell the stamp of a group's oldest lock.
+    /// Tell the timestamp of a group's oldest lock.
     OldestLock {
         group: GroupId,
         /// Time left for the request.
@@ -99,7 +99,7 @@ pub struct PrepareMessage {
 pub enum Prepared {
     /// Every action may happen. The items are locked until the decision.
     Locked {
-        /// Stamp of the locks.
+        /// Timestamp of the locks.
         hlc: u64,
         /// For each action.
         charges: Vec<Charge>,
@@ -163,7 +163,7 @@ pub enum Outcome {
     Pending,
     /// All actions happen.
     Committed {
-        /// Stamp of all its changes.
+        /// Timestamp of all its changes.
         hlc: u64,
     },
     /// No action ever happens.
@@ -209,7 +209,7 @@ pub struct Version {
     /// The stored item, if it exists and was asked for.
     pub item: Option<Bytes>,
     pub exists: bool,
-    /// Stamp of the last write. For an absent item, that of the newest deletion that may have removed it.
+    /// Timestamp of the last write. For an absent item, that of the newest deletion that may have removed it.
     pub hlc: u64,
     /// A transaction has locked it.
     pub is_locked: bool,

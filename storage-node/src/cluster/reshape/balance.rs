@@ -2,7 +2,7 @@
 //!
 //! [`wishes`] asks these rules in turn, and gives each table one wish at most:
 //!
-//! 1. A partition that is too large or too hot is split in its group, which copies nothing. So is the widest one of a table that
+//! 1. A partition that is too large or too hot is split in its group, which migrates nothing. So is the widest one of a table that
 //!    has too few for its `WarmThroughput`.
 //! 2. A partition of a group that is ending moves to the lightest one.
 //! 3. Two small and quiet neighbours merge, long after the last split of their table. One moves to the other first if necessary.
@@ -65,7 +65,7 @@ struct Part<'a> {
     warm: usize,
 }
 
-/// What to begin. Only tables for which `is_free` holds are considered. One partition of the cluster is copied at a time.
+/// What to begin. Only tables for which `is_free` holds are considered. One partition of the cluster migrates at a time.
 pub(in crate::cluster) fn wishes<'a>(
     state: &'a CatalogState,
     seen: Seen<'_>,
@@ -154,7 +154,7 @@ impl Seen<'_> {
         });
         let ((are_apart, _), low, high) = light.min_by_key(|(order, ..)| *order)?;
         Some(match are_apart {
-            true => part.wish(high, Shape::Move(low.group_id), "it is to merge with its neighbour"),
+            true => part.wish(high, Shape::Move(low.group_id), "it will merge with its neighbour"),
             false => part.wish(low, Shape::Merge, "it is small and quiet, and so is its neighbour"),
         })
     }
@@ -177,7 +177,7 @@ impl Seen<'_> {
         let weights = self.group_weights(state);
         let open = weights.iter().filter(|(group, _)| self.open_groups.contains(group));
         let (lightest, _) = open.min_by_key(|(group, weight)| (**weight, counts.get(group)))?;
-        Some((part.table, part.wish(row, Shape::Move(*lightest), "its group is to end")))
+        Some((part.table, part.wish(row, Shape::Move(*lightest), "its group is being drained")))
     }
 
     /// The move that takes weight from the heaviest group that can give some.
@@ -198,7 +198,7 @@ impl Seen<'_> {
             helps.then_some(((std::cmp::Reverse(gap), weight.abs_diff(gap / 2)), part, row))
         });
         let (_, part, row) = helpful.min_by_key(|(order, ..)| *order)?;
-        Some((part.table, part.wish(row, Shape::Move(*lightest), "another group has less to do")))
+        Some((part.table, part.wish(row, Shape::Move(*lightest), "another group is less utilized")))
     }
 
     /// Of the groups that are not ending.

@@ -152,7 +152,7 @@ impl Reshaper {
         }
         let (table, kind) = (&table.name, reshape.row.kind());
         self.metrics.reshaped(kind, "ok");
-        tracing::info!(table, kind, successor = id.0, "a change of partitions is complete");
+        tracing::info!(table, kind, successor = id.0, "completed a reshape");
         Ok(Stepped::Ended(End::Finished))
     }
 

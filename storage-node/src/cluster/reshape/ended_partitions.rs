@@ -20,7 +20,7 @@ impl Reshaper {
                         table,
                         partition = partition.0,
                         ?refusal,
-                        "a former partition stays for now"
+                        "cannot clean up a former partition; will retry"
                     );
                     // The table's other ended partitions would probably fail for the same reason.
                     break;

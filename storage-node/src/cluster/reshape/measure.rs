@@ -77,7 +77,7 @@ impl Reshaper {
                 sleep(self.limits.look_every()).await;
                 self.forget_what_is_over();
                 if let Err(refusal) = self.count_changed_partitions().await {
-                    tracing::warn!(?refusal, "the sizes of partitions stay as they are");
+                    tracing::warn!(?refusal, "cannot measure partition sizes; will retry");
                 }
             }
         };

@@ -74,7 +74,7 @@ pub(in crate::cluster) fn begun(
         }
     };
     if successors.iter().any(|successor| successor.epoch == new_epoch) {
-        // Also if the copy is given up: nodes remove what it leaves behind, whenever they get to it.
+        // Also if the migration is aborted: nodes remove what it leaves behind, whenever they get to it.
         row.extras.layout.epoch = Some(new_epoch).filter(|epoch| *epoch <= Epoch(EPOCH_MAX))?;
     }
     for successor in &mut successors {
@@ -220,7 +220,7 @@ mod tests {
         assert!(row.is_handing_over() && finished(&row, id, 1).is_some());
         let row = given_up(&withdrawn(&row, id).unwrap(), id).unwrap();
         assert_eq!(row.partitions, orders(1).row.partitions);
-        // The next copy must not meet the items of this one.
+        // The next migration must not meet the items of this one.
         assert_eq!(places(&reshaped(&row, 0, Shape::Move(GroupId(2)))), [(2, 3)]);
     }
 

@@ -1,4 +1,4 @@
-//! What the leader of the sources does: it copies their items, and ends them.
+//! What the leader of the sources does: it migrates their items, and ends them.
 //!
 //! It does one thing at a time, in its *turn*. It reads the catalog's permission to end the sources within the turn, and the log
 //! keeps the turn until that entry is settled. So whoever gets the turn after the permission was withdrawn knows the outcome.
@@ -24,7 +24,7 @@ use crate::replication::PartitionId;
 use crate::table::change_log::ChangePosition;
 use crate::types::Hlc;
 
-/// How long one request copies. A router asks again after a second and a half.
+/// How long one request migrates items. A router asks again after a second and a half.
 const COPY_FOR: Duration = Duration::from_millis(500);
 /// How long writes are stopped at most before the hand-over is tried another time.
 const FENCED_MAX: Duration = Duration::from_millis(700);
@@ -180,7 +180,7 @@ impl Reshaper {
         Ok(ReshapeAnswer::Ended(hlc.0))
     }
 
-    /// Waits until nothing changes in the fenced sources any more, and completes the copy. Returns their delivery marks.
+    /// Waits until nothing changes in the fenced sources any more, and completes the migration. Returns their delivery marks.
     async fn empty_sources(
         &self,
         leader: &Leader,

@@ -168,7 +168,7 @@ impl Reshaper {
         let has_begun = self.cluster.change_table(&table.row, plan).await?;
         if has_begun {
             let (table, partition, reason) = (&table.row.name, wish.partition_id, wish.reason);
-            tracing::info!(table, partition = partition.0, reason, "a change of partitions begins");
+            tracing::info!(table, partition = partition.0, reason, "starting a reshape");
         }
         Ok(has_begun)
     }

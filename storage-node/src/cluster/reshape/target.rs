@@ -1,4 +1,4 @@
-//! What the leader of a successor does that gets a copy: it takes parcels, and then it serves.
+//! What the leader of a migration target does: it takes parcels, and then it serves.
 
 use tokio::time::Instant;
 

@@ -66,7 +66,7 @@ impl RecordStore for RecordFile {
                 Ok(Some(record))
             }
             Err(problem) => {
-                tracing::warn!(%problem, "the file `lineage` is damaged; peers will take this volume for an old one");
+                tracing::warn!(%problem, "the file `lineage` is damaged; peers will treat this volume as outdated");
                 Ok(None)
             }
         }

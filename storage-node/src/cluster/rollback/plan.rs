@@ -94,7 +94,7 @@ pub(super) fn plan(
     }
     if !request.discard && !others.is_empty() {
         return Err(format!(
-            "The data of {} does not fit the state of {}. Copy those volumes if you need them, and add --discard to erase them",
+            "The data of {} conflicts with the state of {}. Copy those volumes if you need them, and add --discard to erase them",
             names(&others).join(", "),
             names(&kept).join(", ")
         ));
@@ -146,7 +146,7 @@ fn one_history<'s>(surveys: &'s [Survey], chosen: Option<&str>) -> Result<Vec<&'
             let rest: Vec<&Survey> =
                 kept.iter().copied().filter(|other| !other.shares_history_with(first)).collect();
             return Err(format!(
-                "The cluster has two histories: that of {}, and that of {}. Name a node of the one that continues",
+                "The cluster has two histories: that of {}, and that of {}. Name a node of the history to keep",
                 names(&rest).join(", "),
                 names(&others).join(", ")
             ));
@@ -241,7 +241,7 @@ mod tests {
         }
         assert!(outcome(&surveys, None, true).contains("that of n1, and that of n2, n3"));
         assert!(outcome(&surveys, Some("n4"), true).contains("two histories"));
-        assert!(outcome(&surveys, Some("n2"), false).contains("The data of n1 does not fit"));
+        assert!(outcome(&surveys, Some("n2"), false).contains("The data of n1 conflicts"));
         assert_eq!(outcome(&surveys, Some("n2"), true), r#"[(1, 7), (1, 30)] ["n1"]"#);
         assert_eq!(outcome(&surveys, Some("n1"), true), r#"[(1, 5), (1, 10)] ["n2", "n3", "n4"]"#);
         surveys[0].replicas.remove(&1);

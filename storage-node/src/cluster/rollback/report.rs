@@ -17,12 +17,11 @@ impl Rollbacks {
         let waits_for = guard.waits_for.lock().clone();
         Some(match cause {
             _ if is_paused => {
-                let reason =
-                    "`choose-state` has paused this node; if this stays, run the command again";
+                let reason = "`choose-state` has paused this node; if it stays paused, run the command again";
                 (Rollback::Paused, reason.to_owned())
             }
             Some(cause) if cause.allows_refill() => {
-                let waits = waits_for.map(|why| format!("; its refill waits: {why}"));
+                let waits = waits_for.map(|why| format!("; its refill is blocked: {why}"));
                 (Rollback::Outdated, self.describe_rollback(cause) + &waits.unwrap_or_default())
             }
             Some(cause) => {

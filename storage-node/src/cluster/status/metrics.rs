@@ -103,7 +103,7 @@ impl Survey {
             ("led_groups", "Replica groups that this node leads", led),
             (
                 "under_replicated_groups",
-                "Replica groups that this node leads and that lack a current copy",
+                "Replica groups that this node leads and that lack an up-to-date replica",
                 under_replicated,
             ),
             (
@@ -115,7 +115,8 @@ impl Survey {
         for (name, help, count) in counts {
             gauge(encoder, name, help, count)?;
         }
-        let help = "1 if this node stays out because a volume was rolled back, or may have been";
+        let help =
+            "1 if this node is out of service because a volume was rolled back, or may have been";
         gauge(encoder, "volume_rolled_back", help, i64::from(self.is_rolled_back))?;
         let help = "The longest time for which this node has heard no leader in one of its groups";
         gauge(encoder, "leaderless_seconds", help, leaderless_for.as_secs_f64())
@@ -182,7 +183,7 @@ impl Survey {
         gauges(
             encoder,
             "index_backfill_ratio",
-            "Part of a table that a new index has passed in the partitions that this node leads (OnlineIndexPercentageProgress)",
+            "Backfill progress of a new index in the partitions that this node leads (OnlineIndexPercentageProgress)",
             self.backfills.iter().map(|((table, index), part)| {
                 ([("table", &**table), ("index", index.as_str())], *part)
             }),
@@ -194,10 +195,13 @@ impl Survey {
 const LIMITS: [(&str, &str); 4] = [
     ("provisioned_read_capacity_units", "Provisioned read units (ProvisionedReadCapacityUnits)"),
     ("provisioned_write_capacity_units", "Provisioned write units (ProvisionedWriteCapacityUnits)"),
-    ("on_demand_max_read_request_units", "Most read units a second (OnDemandMaxReadRequestUnits)"),
+    (
+        "on_demand_max_read_request_units",
+        "Maximum read units per second (OnDemandMaxReadRequestUnits)",
+    ),
     (
         "on_demand_max_write_request_units",
-        "Most write units a second (OnDemandMaxWriteRequestUnits)",
+        "Maximum write units per second (OnDemandMaxWriteRequestUnits)",
     ),
 ];
 

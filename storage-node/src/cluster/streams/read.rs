@@ -183,5 +183,5 @@ fn message(
 }
 
 fn unexpected() -> ApiError {
-    ApiError::internal("another node answered something else than it was asked")
+    ApiError::internal("another node sent an unexpected type of answer")
 }

@@ -44,7 +44,7 @@ impl Streams {
             for (group, local) in &*self.cluster.groups.all() {
                 let Ok(leader) = local.lead() else { continue };
                 if let Err(refusal) = self.tend_group(*group, &leader).await {
-                    tracing::debug!(%group, ?refusal, "upkeep of change logs is repeated later");
+                    tracing::debug!(%group, ?refusal, "change log maintenance failed; will retry");
                 }
             }
         }

@@ -2,7 +2,7 @@
 //!
 //! Once a partition is closed for ever, nobody reads or writes its items, and no snapshot of its group carries them
 //! (`group/state.rs`). So a node removes them without the log. The engine drops the files that hold only such rows, and the
-//! rows in other files are deleted one by one. The time and the load do not grow with the table, and it works on a full disk.
+//! rows in other files are deleted one by one. The time and the I/O do not grow with the table, and it works on a full disk.
 //!
 //! A row is a leftover if no open partition on this node has its storage id. One engine snapshot
 //! decides this, because the row that opens a partition is written with its first item. Storage ids
@@ -98,13 +98,13 @@ impl Tables {
                 tracing::info!(
                     storage_id,
                     epoch,
-                    "the items of a deleted table or a moved partition are removed"
+                    "removed the items of a deleted table or a moved partition"
                 );
             }
             Ok::<_, EngineError>(())
         });
         if let Ok(Err(problem)) = removed.await {
-            tracing::warn!(%problem, "items of deleted tables stay for now");
+            tracing::warn!(%problem, "cannot remove the items of deleted tables; will retry");
         }
     }
 }
@@ -113,7 +113,7 @@ impl Tables {
 #[derive(Debug, Default)]
 struct Living(BTreeMap<StorageId, Option<Copied>>);
 
-/// A table or index of a table in which a reshape has copied data.
+/// A table or index of a table in which a reshape has migrated data.
 #[derive(Debug)]
 struct Copied {
     /// The greatest epoch that the catalog knows.
@@ -168,8 +168,8 @@ impl Living {
     }
 }
 
-/// Returns a fingerprint that changes when a copy begins or ends, and when the catalog forgets an
-/// abandoned copy.
+/// Returns a fingerprint that changes when a migration begins or ends, and when the catalog
+/// forgets an aborted migration.
 fn copies(state: &CatalogState) -> BTreeSet<(StorageId, Epoch, bool, usize)> {
     let rows = state.tables.values().map(|table| (table.row.storage_id, &table.row.extras.layout));
     let of = |(id, layout): (StorageId, &LayoutRow)| {
@@ -312,7 +312,7 @@ mod tests {
             part(PartitionId(3), 5, u64::MAX, Epoch(3)),
         );
         write(&engine, [partition_opened(&left, StorageId(7), Vec::new(), &ReadersRow::default())]);
-        // The copy of epoch 2 was given up, and this node's catalog has not heard of epoch 4.
+        // The migration to epoch 2 was aborted, and this node's catalog has not heard of epoch 4.
         for epoch in 1..=4 {
             let rows = items(StorageId(7).in_epoch(epoch), 10);
             write(&engine, rows.skip(if epoch == 1 { 0 } else { 5 }));

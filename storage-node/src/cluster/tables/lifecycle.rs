@@ -28,7 +28,7 @@ impl Tables {
         let state = self.cluster.catalog.current();
         if state.cluster.is_none() {
             if let Err(refusal) = self.cluster.found().await {
-                tracing::debug!(?refusal, "the first rows are written later");
+                tracing::debug!(?refusal, "cannot initialize the catalog; will retry");
             }
             return;
         }
@@ -72,7 +72,11 @@ impl Tables {
         let state = self.cluster.catalog.current();
         for dropped in state.dropped.values() {
             if let Err(refusal) = self.remove_data(dropped).await {
-                tracing::debug!(?refusal, table = dropped.name, "its data is removed later");
+                tracing::debug!(
+                    ?refusal,
+                    table = dropped.name,
+                    "cannot remove deleted data; will retry"
+                );
             }
         }
     }

@@ -26,7 +26,7 @@ use crate::cluster::core::change::{Change, change_of};
 use crate::replication::{Epoch, GroupId};
 use crate::table::keys::FIRST_EPOCH;
 
-/// Partitions of a new table. Four spread a table's load over four groups and cost four rows.
+/// Partitions of a new table. Four spread a table's traffic over four groups and cost four rows.
 pub const PARTITIONS_DEFAULT: u32 = 4;
 
 /// Everything that a plan needs besides the catalog.
@@ -156,7 +156,7 @@ impl Planner<'_> {
         let groups = self.groups.len().max(1) as u64;
         let count = match billing_mode {
             // Some programs read only the first shard of a stream, and a small table of DynamoDB has only one. In a cluster
-            // of several nodes a table begins with more partitions, so that its first load is spread.
+            // of several nodes a table begins with more partitions, so that its initial traffic is spread.
             BillingMode::Provisioned if self.is_alone => 1,
             _ => PARTITIONS_DEFAULT,
         };

@@ -146,7 +146,7 @@ impl Tables {
             table = dropped.name,
             storage_id = storage_id.0,
             keep_streams,
-            "the data of a deleted table is removed"
+            "removed the data of a deleted table"
         );
         Ok(())
     }

@@ -191,7 +191,7 @@ impl<'a> Churn<'a> {
         self.seen.lock().successor.is_none_or(is_whole)
     }
 
-    /// Asks for another group, or ends one that was added. The real rules would need far more load and time for that.
+    /// Asks for another group, or ends one that was added. The real rules would need far more traffic and time for that.
     async fn change_groups(&self, deadline: Instant) -> Option<&'static str> {
         let meta = self.nodes.leader_of(GroupId::META)?;
         let state = meta.cluster.catalog.current();

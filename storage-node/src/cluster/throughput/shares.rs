@@ -59,7 +59,11 @@ impl Throughput {
                 self.throttle.accept(&message.requests, &shares, asked_at, now);
             }
             Err(problem) => {
-                tracing::debug!(?problem, group = message.group_id.0, "no share of throughput");
+                tracing::debug!(
+                    ?problem,
+                    group = message.group_id.0,
+                    "cannot get a throughput share"
+                );
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Size and load of the partitions of this node, as far as it has seen them. The leader of each group reports them.
+//! Size and traffic of the partitions of this node, as far as it has seen them. The leader of each group reports them.
 
 pub(in crate::cluster) mod samples;
 

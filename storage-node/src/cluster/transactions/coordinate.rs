@@ -270,7 +270,9 @@ impl Transactions {
         let deadline = Instant::now() + ABORT_WITHIN;
         let groups: Vec<GroupId> = groups.keys().copied().collect();
         if self.finish(&groups, attempt, Outcome::Aborted, deadline).await.is_err() {
-            tracing::debug!("some locks of an aborted transaction are freed later");
+            tracing::debug!(
+                "cannot release all locks of an aborted transaction; recovery will retry"
+            );
         }
     }
 

@@ -153,13 +153,13 @@ impl Transactions {
         }))
     }
 
-    /// All that these actions write, with one stamp.
+    /// All that these actions write, with one timestamp.
     pub(super) fn changes(&self, decided: &[Decided], hlc: Hlc) -> Result<Changes, Refusal> {
         let state = self.cluster.engine.snapshot();
         let mut changes = Changes::default();
         for one in decided {
             let mut written = one.changes(hlc)?;
-            // The group has given out stamps since the item was locked, and a deletion mark must not run backwards.
+            // The group has given out timestamps since the item was locked, and a deletion mark must not run backwards.
             if one.change == LockedChange::Remove {
                 let partition_id = one.led.partition().partition_id;
                 if deletion_mark_of(&*state, partition_id, &one.key)? >= hlc {

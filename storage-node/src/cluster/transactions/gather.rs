@@ -21,7 +21,7 @@ pub(super) fn by_group(actions: &[ActionMessage]) -> ByGroup {
     groups
 }
 
-/// The stamps of all locks, and the charges in the client's order.
+/// The timestamps of all locks, and the charges in the client's order.
 ///
 /// # Errors
 /// Why the transaction does not happen. A stale route comes first, because it is looked up again. Then comes the first

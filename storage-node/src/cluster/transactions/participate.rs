@@ -105,7 +105,7 @@ impl Transactions {
         self.finish_locked(&leader, locked, hlc, latches, deadline).await
     }
 
-    /// Frees locks, and with a `commit` stamp writes the changes that they stand for.
+    /// Frees locks, and with a `commit` timestamp writes the changes that they stand for.
     async fn finish_locked(
         &self,
         leader: &Leader,
@@ -138,7 +138,7 @@ impl Transactions {
         }
         chunks.push(chunk);
         for chunk in chunks.into_iter().filter(|chunk| !chunk.is_empty()) {
-            // The items have the commit's stamp. The entry has a new one, because a participant may carry out a decision
+            // The items have the commit's timestamp. The entry has a new one, because a participant may carry out a decision
             // long after it was taken, and the log's times must not run back by more than a minute (`remembered.rs`).
             let entry = Entry::new(place, chunk);
             leader.log(entry, Unconfirmed::new(()), Arc::clone(&guard), deadline).await?;

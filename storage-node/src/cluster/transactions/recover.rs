@@ -85,7 +85,7 @@ impl Transactions {
                         Err(refusal) => {
                             tracing::debug!(
                                 ?refusal,
-                                "old records of transactions are removed later"
+                                "cannot remove old transaction records; will retry"
                             );
                             break;
                         }
@@ -177,7 +177,7 @@ impl Transactions {
         Ok(record.filter(|row| row.expires_millis == due.millis))
     }
 
-    /// The stamp of the oldest lock of each participant. Participants that do not answer are missing.
+    /// The timestamp of the oldest lock of each participant. Participants that do not answer are missing.
     async fn oldest_locks(
         &self,
         expired: &[(Due, Option<RecordRow>)],
@@ -202,7 +202,7 @@ impl Transactions {
             .collect()
     }
 
-    /// Tells the stamp of the oldest lock of a group, as its leader.
+    /// Tells the timestamp of the oldest lock of a group, as its leader.
     pub(super) async fn oldest_lock_as_leader(
         &self,
         group: GroupId,

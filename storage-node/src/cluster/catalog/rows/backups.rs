@@ -157,7 +157,7 @@ pub struct SpanRow {
     pub copies: Vec<CopyRow>,
     /// The copy that is being made. The next leader continues it under the same name.
     pub copying_millis: Option<u64>,
-    /// The last stamp to which it can be restored. `None` while it goes on.
+    /// The last timestamp to which it can be restored. `None` while it goes on.
     pub ended: Option<u64>,
     /// Hash of the settings in its `table.json`. 0 before there is one, and while it is being replaced.
     pub told: u64,
@@ -170,7 +170,7 @@ pub struct SpanRow {
 pub struct CopyRow {
     /// When it was begun, milliseconds since 1970. That names its folder.
     pub began_millis: u64,
-    /// The first stamp to which it can be restored.
+    /// The first timestamp to which it can be restored.
     pub ended: u64,
     /// Bytes of its files.
     pub size_bytes: u64,
@@ -234,7 +234,7 @@ pub struct RestoreRow {
 pub enum SourceRow {
     /// A backup of this cluster. It cannot be deleted meanwhile.
     Backup(BackupIdRow),
-    /// A table of this cluster, as it was at a stamp.
+    /// A table of this cluster, as it was at a timestamp.
     Table { table_id: TableId, cut: u64 },
     /// The folder of a backup, or of a span of a table's archive, anywhere.
     Location { url: String, cut: u64 },

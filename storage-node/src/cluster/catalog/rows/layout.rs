@@ -36,7 +36,7 @@ pub struct Cuts {
 /// The history of the partitions of a table and of its global indexes. The default stands for none.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LayoutRow {
-    /// The greatest epoch that was given to a copy. Zero before the first one.
+    /// The greatest epoch that was given to a migration. Zero before the first one.
     pub epoch: Epoch,
     /// When a partition was last split, milliseconds since 1970.
     pub split_millis: u64,
@@ -51,7 +51,7 @@ pub struct ReshapeRow {
     pub storage_id: StorageId,
     /// One partition, or two neighbours in one group.
     pub sources: Vec<PartitionRow>,
-    /// One partition or two, in one group. With another epoch than the sources, there is one, and it gets a copy of their items.
+    /// One partition or two, in one group. With another epoch than the sources, there is one, and their items migrate to it.
     pub successors: Vec<PartitionRow>,
     pub step: StepRow,
     /// Known from the first [`StepRow::HandingOver`] on.
@@ -60,7 +60,7 @@ pub struct ReshapeRow {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StepRow {
-    /// The sources serve. Their items may be copied.
+    /// The sources serve. Their items may be migrating.
     Preparing,
     /// The leader of the sources may end them.
     HandingOver,
@@ -82,9 +82,9 @@ pub struct HeritageRow {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerRow {
     pub partition: PartitionRow,
-    /// The partitions that took its keys. None if it was a copy that never served.
+    /// The partitions that took its keys. None if it was a migration target that never served.
     pub successors: Vec<PartitionId>,
-    /// All its changes have earlier stamps, and all those of its successors later ones.
+    /// All its changes have earlier timestamps, and all those of its successors later ones.
     pub ended: u64,
     /// The span of the archive that gets its last changes.
     pub span_millis: Option<u64>,
@@ -137,7 +137,7 @@ impl ReshapeRow {
         self.sources.first().map_or(GroupId(0), |source| source.group_id)
     }
 
-    /// The successor, if it gets a copy. Otherwise the items stay where they are.
+    /// The successor, if the items migrate to it. Otherwise they stay where they are.
     #[must_use]
     pub fn copy(&self) -> Option<&PartitionRow> {
         let successor = self.successors.first()?;

@@ -20,7 +20,7 @@ pub const FILES_PREFIX: &[u8] = &[FILES];
 /// A cluster has this row from its first write to the backup store on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreRow {
-    /// The id of the cluster that wrote this row. `adopt-copy` gives a copy another id.
+    /// The id of the cluster that wrote this row. `adopt-copy` gives a clone another id.
     pub cluster_id: u128,
     /// URL of the cluster's folder in the store that had the confirmed marker. `None` before the first one.
     pub location: Option<String>,
@@ -35,7 +35,7 @@ pub struct StoreRow {
     pub fault: Option<StoreFaultRow>,
     /// The files of histories with lower numbers were missing once. They count only after a check.
     pub unverified_before: u32,
-    /// Histories with lower numbers belong to the cluster that this one is a copy of.
+    /// Histories with lower numbers belong to the cluster that this one is a clone of.
     pub inherited_before: u32,
 }
 

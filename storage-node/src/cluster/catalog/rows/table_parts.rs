@@ -223,7 +223,7 @@ pub struct InsightsRow {
 
 /// The readers of a partition's changes.
 ///
-/// They are part of the partition's own replicated state, because the leader's copy of the catalog may be old. A leader that does
+/// They are part of the partition's own replicated state, because the leader's cached catalog may be stale. A leader that does
 /// not know of a new index must not acknowledge a write that the index never sees.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadersRow {

@@ -28,7 +28,7 @@ impl ThrottleReasons {
 impl Collector for ThrottleReasons {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let counts = self.0.lock().clone();
-        let help = "Requests that found no capacity, by the ThrottlingReason of their error";
+        let help = "Throttled requests, by the ThrottlingReason of their error";
         let mut family =
             encoder.encode_descriptor("throttle_events", help, None, MetricType::Counter)?;
         for ([table, index, reason], count) in counts {

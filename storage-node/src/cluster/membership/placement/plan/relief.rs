@@ -1,15 +1,15 @@
-//! Finds what to move so that a load is spread more evenly.
+//! Finds what to move so that work is spread more evenly.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::replication::NodeId;
 
-/// The steps by which a node can hand one piece of its load to another: from, to, step.
+/// The steps by which a node can hand one unit of its work to another: from, to, step.
 pub(super) type Ways<S> = BTreeMap<NodeId, BTreeMap<NodeId, S>>;
 
 /// Returns the first step of the shortest path from a node to one with at least two fewer units of
-/// load. The greatest difference breaks ties. Each intermediate node receives one unit and passes
+/// work. The greatest difference breaks ties. Each intermediate node receives one unit and passes
 /// one on.
 ///
 /// `None` if no path of at most `steps_max` steps improves the balance.
