@@ -3,9 +3,9 @@
 //! An environment variable, mostly `STATOR_*`, can stand in for each flag. The program validates everything before it binds a
 //! port.
 
-mod backup_copies;
 mod backup_store;
 mod backups;
+mod mirrors;
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -17,9 +17,9 @@ use stator_kit::sigv4::AccessKeyArgs;
 use stator_kit::telemetry::TelemetryArgs;
 use stator_model::wording::Wording;
 
-pub use self::backup_copies::BackupCopyArgs;
 pub use self::backup_store::{AdoptCopyArgs, BackupStoreArgs, BackupStoreCommand};
 pub use self::backups::BackupArgs;
+pub use self::mirrors::MirrorArgs;
 use crate::cluster::{PartitionLimits, ScrubOptions, Upkeep};
 use crate::throttle::Throttling;
 
@@ -375,7 +375,7 @@ pub enum ConfigError {
     #[error(
         "--backup-copy-store {0} and --backup-store {1} overlap; choose another bucket or folder, even if the servers differ"
     )]
-    CopiesInStore(String, String),
+    MirrorInStore(String, String),
     #[error("--backup-copy-store copies the backups in --backup-store, which is not given")]
     CopiesOfNothing,
 }
@@ -387,7 +387,7 @@ impl DevArgs {
         if !self.listen.ip().is_loopback() && self.credentials_file.is_none() {
             return Err(ConfigError::NotLoopback(self.listen.ip()));
         }
-        self.backups.copies.check(self.backups.store().as_ref())?;
+        self.backups.mirror.check(self.backups.store().as_ref())?;
         check_place(&self.region, &self.account_id)
     }
 }
@@ -412,10 +412,10 @@ impl ServeArgs {
         }
         check_place(&self.region, &self.account_id)?;
         let store = self.backups.store();
-        if store.is_none() && self.backups.copies.copies().is_some() {
+        if store.is_none() && self.backups.mirror.mirror().is_some() {
             return Err(ConfigError::CopiesOfNothing);
         }
-        self.backups.copies.check(store.as_ref())?;
+        self.backups.mirror.check(store.as_ref())?;
         Ok(peers)
     }
 

@@ -161,7 +161,7 @@ fn dev(args: DevArgs) -> anyhow::Result<NodeOptions> {
         (None, DataDir::Disk(path)) => BackupPlace::Folder(path.join(BACKUPS)),
         (None, DataDir::Memory) => BackupPlace::Memory,
     };
-    let backup_place = backup_place.copied_to(backups.copies.copies());
+    let backup_place = backup_place.mirrored_to(backups.mirror.mirror());
     tracing::info!(?data, %listen, %ops_listen, region, account_id, "effective configuration");
     let name = "dev".to_owned();
     Ok(NodeOptions {
@@ -259,7 +259,7 @@ fn serve(args: ServeArgs) -> anyhow::Result<NodeOptions> {
         backups: backups
             .store()
             .map_or(BackupPlace::None, BackupPlace::Store)
-            .copied_to(backups.copies.copies()),
+            .mirrored_to(backups.mirror.mirror()),
         recovery_days: backups.recovery_days,
         newest_level: FormatLevel::NEWEST,
     })

@@ -28,7 +28,7 @@ use stator_kit::ops::Readiness;
 use stator_kit::task::{TaskFailure, TaskOwner};
 use tokio_util::sync::CancellationToken;
 
-pub use self::backups::{BackupCopies, BackupPlace};
+pub use self::backups::{BackupPlace, MirrorSettings};
 use self::join::Joining;
 #[cfg(test)]
 pub(crate) use self::join::group_configs;
@@ -295,7 +295,7 @@ fn bootstrap_options(
     nodes: &AddressBook,
 ) -> BootstrapOptions {
     let newest_level = options.newest_level;
-    let OwnAddress { told, listed } = options.own_address();
+    let OwnAddress { advertised, listed } = options.own_address();
     BootstrapOptions {
         data_dir: volume.path().to_owned(),
         name: options.name.clone(),

@@ -17,10 +17,10 @@ pub struct FileEntry {
     pub sha256: String,
     /// Number of items or changes.
     pub items: u64,
-    /// The smallest stamp in the file. Zero if it is empty.
+    /// The smallest timestamp in the file. Zero if it is empty.
     #[serde(with = "stamp")]
     pub first: Hlc,
-    /// The greatest stamp in the file.
+    /// The greatest timestamp in the file.
     #[serde(with = "stamp")]
     pub last: Hlc,
 }
@@ -47,7 +47,7 @@ pub fn sha256(body: &[u8]) -> String {
     digest(&SHA256, body).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Stamps in JSON: decimal digits in a string. As a JSON number, most readers would round them, because stamps are greater than
+/// Stamps in JSON: decimal digits in a string. As a JSON number, most readers would round them, because timestamps are greater than
 /// 2^53.
 pub mod stamp {
     use std::fmt;
@@ -56,7 +56,7 @@ pub mod stamp {
     use serde::{Deserializer, Serializer};
     use stator_types::Hlc;
 
-    /// Writes a stamp.
+    /// Writes a timestamp.
     ///
     /// # Errors
     /// Those of the serializer.
@@ -64,7 +64,7 @@ pub mod stamp {
         serializer.collect_str(&stamp.0)
     }
 
-    /// Reads a stamp.
+    /// Reads a timestamp.
     ///
     /// # Errors
     /// The value is not a string of digits.

@@ -91,10 +91,10 @@ pub struct PartitionFiles {
     /// Where its change log stood when the copy began. Changes behind this place are needed beside the copy.
     #[serde(with = "place")]
     pub from: ChangePosition,
-    /// The copy has every change at or before this stamp.
+    /// The copy has every change at or before this timestamp.
     #[serde(with = "stamp")]
     pub began: Hlc,
-    /// Nothing that happened after this stamp is in the copy: no put, and no removal. It can be restored to this time and later ones.
+    /// Nothing that happened after this timestamp is in the copy: no put, and no removal. It can be restored to this time and later ones.
     #[serde(with = "stamp")]
     pub ended: Hlc,
     /// In the order of their items.
@@ -130,7 +130,7 @@ pub struct BackupManifest {
     pub backup_type: String,
     pub created_millis: u64,
     pub table: TableRecord,
-    /// The moment: everything at or before this stamp, and nothing later.
+    /// The moment: everything at or before this timestamp, and nothing later.
     #[serde(with = "stamp")]
     pub cut: Hlc,
     /// Of all items by DynamoDB's measure, when they were copied.
@@ -159,7 +159,7 @@ pub struct TableManifest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GroupManifest {
-    /// Every change at or before this stamp is in the store.
+    /// Every change at or before this timestamp is in the store.
     #[serde(with = "stamp")]
     pub closed: Hlc,
     pub partitions: Vec<PartitionMark>,

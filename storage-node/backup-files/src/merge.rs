@@ -1,6 +1,6 @@
 //! Merges a copy of items with the changes that were made since: the items as they were at a moment.
 //!
-//! A copy is made while clients write, so its items are of different moments. But every item has the stamp of its last write, and
+//! A copy is made while clients write, so its items are of different moments. But every item has the timestamp of its last write, and
 //! every later change is in the files of changes. So the newest version at or before the moment is the right one for each key.
 //!
 //! First come all changes, in any order and as often as you like. They are sorted by key, on disk if they are many. Then come the files

@@ -5,7 +5,7 @@
 //! after                       through                     first              last               changes
 //! ```
 //! The file has every change of its partition behind the place `after` in the change log, up to `through`. A place is an epoch, an
-//! index in the group's log, and a number. `first` and `last` are the smallest and the greatest stamp. So a listing of a folder
+//! index in the group's log, and a number. `first` and `last` are the smallest and the greatest timestamp. So a listing of a folder
 //! tells which files a restore needs and whether one is missing, without opening any.
 
 use std::fmt;

@@ -37,7 +37,7 @@ pub enum FileError {
     Scratch(#[from] std::io::Error),
 }
 
-/// The items of a file, each with the stamp of its last write.
+/// The items of a file, each with the timestamp of its last write.
 pub struct ItemLines(Lines);
 
 impl ItemLines {

@@ -37,7 +37,7 @@ pub fn copy_for(copies: &[ArchivedCopy], moment: Hlc) -> Option<&ArchivedCopy> {
 pub fn is_in_copy(copy: &CopyManifest, partition: u64, file: &ChangeFile) -> bool {
     let partitions = &copy.partitions;
     match partitions.iter().find(|copied| copied.partition == partition) {
-        // The place decides and not the stamps: without this file, the next one would seem to follow a gap.
+        // The place decides and not the timestamps: without this file, the next one would seem to follow a gap.
         Some(copied) => file.through <= copied.from,
         // The partition had ended, or has begun since.
         None => partitions.iter().all(|copied| file.entry.last <= copied.began),
@@ -58,7 +58,7 @@ mod tests {
         ChangePosition { epoch: 1, log_index, number: 0 }
     }
 
-    /// A copy of partition 1 that began at a place in the log, and so at the stamp of the same number.
+    /// A copy of partition 1 that began at a place in the log, and so at the timestamp of the same number.
     fn copy(began: u64, ended: u64) -> ArchivedCopy {
         let files = PartitionFiles {
             partition: 1,

@@ -1,6 +1,6 @@
-//! What a second store has: copies of backups, and notes of those that were deleted.
+//! What a second store has: mirrors of backups, and notes of those that were deleted.
 //!
-//! The folder of a cluster looks there as in the first store, so whoever reads backups also reads copies. A copy outlives its backup for
+//! The folder of a cluster looks there as in the first store, so whoever reads backups also reads mirrors. A mirror outlives its backup for
 //! some days. Until then `deleted/` has a note of the deletion. The name of a note begins with the time, so those that are due come first.
 //!
 //! The key of a second store may lack the rights to delete and to replace files. So every write here can be repeated without either.
@@ -29,9 +29,9 @@ const NOTES: &str = "deleted";
 /// Notes that are read together.
 const NOTES_AT_ONCE: usize = 1_000;
 
-/// Why a backup is not copied.
+/// Why a backup is not mirrored.
 #[derive(Debug, thiserror::Error)]
-pub enum CopyError {
+pub enum MirrorError {
     /// The first store does not give it out as it was written.
     #[error(transparent)]
     Source(FileError),
@@ -40,20 +40,20 @@ pub enum CopyError {
     Target(StoreError),
 }
 
-/// Copies a complete backup into the same folder of another store. It skips files that are there with the right checksum. The manifest comes last, so
-/// a folder without it has no copy.
+/// Mirrors a complete backup into the same folder of another store. It skips files that are there with the right checksum. The manifest comes last, so
+/// a folder without it has no mirror.
 ///
 /// # Errors
-/// [`CopyError`]. The next call goes on with the files that are missing.
-pub async fn copy_backup(
+/// [`MirrorError`]. The next call goes on with the files that are missing.
+pub async fn mirror_backup(
     from: &BackupStore,
     to: &BackupStore,
     folder: &str,
-) -> Result<(), CopyError> {
+) -> Result<(), MirrorError> {
     let path = names::within(folder, "backup.json");
-    let text = from.get(&path).await.map_err(|problem| CopyError::Source(problem.into()))?;
-    let backup: BackupManifest = read(&path, &text).map_err(CopyError::Source)?;
-    let there = to.list(folder).await.map_err(CopyError::Target)?;
+    let text = from.get(&path).await.map_err(|problem| MirrorError::Source(problem.into()))?;
+    let backup: BackupManifest = read(&path, &text).map_err(MirrorError::Source)?;
+    let there = to.list(folder).await.map_err(MirrorError::Target)?;
     let there: BTreeMap<String, u64> =
         there.into_iter().map(|file| (file.path, file.size_bytes)).collect();
     let files = backup.partitions.iter().flat_map(|part| part.items.iter().chain(&part.changes));
@@ -63,7 +63,7 @@ pub async fn copy_backup(
         let is_listed = |file: &FileEntry| there.get(&file.path) == Some(&file.size_bytes);
         try_join_all(files.iter().map(|file| copy_file(from, to, file, is_listed(file)))).await?;
     }
-    put_unless_equal(to, &path, text).await.map_err(CopyError::Target)
+    put_unless_equal(to, &path, text).await.map_err(MirrorError::Target)
 }
 
 async fn put_unless_equal(store: &BackupStore, path: &str, body: Bytes) -> Result<(), StoreError> {
@@ -120,16 +120,16 @@ async fn copy_file(
     to: &BackupStore,
     file: &FileEntry,
     is_listed: bool,
-) -> Result<(), CopyError> {
+) -> Result<(), MirrorError> {
     if is_listed {
         match get_verified(to, file).await {
             Ok(_) => return Ok(()),
-            Err(FileError::Store(problem)) => return Err(CopyError::Target(problem)),
+            Err(FileError::Store(problem)) => return Err(MirrorError::Target(problem)),
             Err(damage) => tracing::warn!(%damage, "replacing a file in the second store"),
         }
     }
-    let body = get_verified(from, file).await.map_err(CopyError::Source)?;
-    to.put(&file.path, body).await.map_err(CopyError::Target)
+    let body = get_verified(from, file).await.map_err(MirrorError::Source)?;
+    to.put(&file.path, body).await.map_err(MirrorError::Target)
 }
 
 async fn get_verified(store: &BackupStore, file: &FileEntry) -> Result<Bytes, FileError> {
@@ -142,7 +142,7 @@ async fn get_verified(store: &BackupStore, file: &FileEntry) -> Result<Bytes, Fi
     })?
 }
 
-/// `deleted/<time>-<id>.json`: the note of a backup that was deleted and whose copy is still there.
+/// `deleted/<time>-<id>.json`: the note of a backup that was deleted and whose mirror is still there.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DeletionManifest {
@@ -175,7 +175,7 @@ fn parse_note(path: &str) -> Option<(u64, JobId)> {
     Some((millis.parse().ok()?, JobId::parse(id)?))
 }
 
-/// The folders of the copies whose backups were deleted.
+/// The folders of the mirrors whose backups were deleted.
 ///
 /// # Errors
 /// [`StoreError`].
@@ -185,7 +185,7 @@ pub async fn deleted_folders(store: &BackupStore) -> Result<BTreeSet<String>, St
     Ok(ids.map(|(_, id)| names::backup(&id.to_string())).collect())
 }
 
-/// Removes the copies of backups that were deleted at `until_millis` or before. Returns their number.
+/// Removes the mirrors of backups that were deleted at `until_millis` or before. Returns their number.
 ///
 /// # Errors
 /// [`StoreError`]. Those that are left have their notes, so the next call removes them.
@@ -240,19 +240,19 @@ mod tests {
     #[tokio::test]
     async fn a_copy_has_the_same_files() {
         let (_root, first, second) = stores().await;
-        copy_backup(&first, &second, FOLDER).await.unwrap();
+        mirror_backup(&first, &second, FOLDER).await.unwrap();
         assert_eq!(files(&second).await, files(&first).await);
     }
 
     #[tokio::test]
     async fn a_copied_file_with_a_flipped_bit_is_replaced() {
         let (_root, first, second) = stores().await;
-        copy_backup(&first, &second, FOLDER).await.unwrap();
+        mirror_backup(&first, &second, FOLDER).await.unwrap();
         let path = format!("{FOLDER}/items/1.jsonl.gz");
         let mut body = second.get(&path).await.unwrap().to_vec();
         body[20] ^= 1;
         second.put(&path, Bytes::from(body)).await.unwrap();
-        copy_backup(&first, &second, FOLDER).await.unwrap();
+        mirror_backup(&first, &second, FOLDER).await.unwrap();
         assert_eq!(files(&second).await, files(&first).await);
     }
 
@@ -267,7 +267,7 @@ mod tests {
         for list in ["a", "a", "b", "b", "a"] {
             put_table_list(&second, Bytes::from_static(list.as_bytes())).await.unwrap();
             assert_eq!(second.get(&table_list_path(&second).await.unwrap()).await.unwrap(), list);
-            copy_backup(&first, &second, FOLDER).await.unwrap();
+            mirror_backup(&first, &second, FOLDER).await.unwrap();
             note_deletion(&second, id, &note).await.unwrap();
         }
         assert_eq!(second.list(TABLE_LISTS).await.unwrap().len(), 2);
@@ -290,7 +290,7 @@ mod tests {
         let mut body = whole.to_vec();
         body[20] ^= 1;
         first.put(&damaged, Bytes::from(body)).await.unwrap();
-        let refused = copy_backup(&first, &second, FOLDER).await.unwrap_err();
+        let refused = mirror_backup(&first, &second, FOLDER).await.unwrap_err();
         assert!(refused.to_string().starts_with(&format!("{damaged} is damaged")), "{refused}");
         let manifest = format!("{FOLDER}/backup.json");
         assert!(second.get(&manifest).await.is_err(), "no manifest, no copy");
@@ -300,14 +300,14 @@ mod tests {
         let copied = format!("{FOLDER}/items/1.jsonl.gz");
         second.put(&copied, first.get(&copied).await.unwrap()).await.unwrap();
         first.delete(&[copied]).await.unwrap();
-        copy_backup(&first, &second, FOLDER).await.unwrap();
+        mirror_backup(&first, &second, FOLDER).await.unwrap();
         assert!(second.get(&manifest).await.is_ok());
     }
 
     #[tokio::test]
     async fn a_copy_outlives_its_backup_until_its_time_is_over() {
         let (_root, first, second) = stores().await;
-        copy_backup(&first, &second, FOLDER).await.unwrap();
+        mirror_backup(&first, &second, FOLDER).await.unwrap();
         let (later, id) =
             ("backups/01489602797150-00000001/backup.json", FOLDER.rsplit('/').next());
         second.put(later, Bytes::from_static(b"{}")).await.unwrap();

@@ -54,7 +54,7 @@ pub fn complete(
 }
 
 /// Leaves out the files that have no change behind `began`, up to `cut`. They must be complete ([`complete`]): the order of the log is
-/// not that of the stamps, because a transaction may have an older stamp than a write before it.
+/// not that of the timestamps, because a transaction may have an older timestamp than a write before it.
 #[must_use]
 pub fn between(files: Vec<&ChangeFile>, began: Hlc, cut: Hlc) -> Vec<&ChangeFile> {
     let is_needed =

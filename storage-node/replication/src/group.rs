@@ -38,7 +38,7 @@ use crate::metrics::ReplicationMetrics;
 use crate::raft::from_log_id;
 use crate::read_lease::Lease;
 use crate::resources::Resources;
-use crate::snapshot::transfers::Transfers;
+use crate::snapshot::outbox::Outbox;
 use crate::state::index_snapshots::Meetings;
 use crate::state::progress::Progress;
 use crate::state::remembered::outcome_at;
@@ -67,7 +67,7 @@ struct Inner {
     meetings: Arc<Meetings>,
     progress: Arc<Progress>,
     log: GroupLogStorage,
-    transfers: Arc<Transfers>,
+    outbox: Arc<Outbox>,
     read_index: ReadIndex,
     lease: Arc<Lease>,
     gate: Arc<Gate>,
@@ -93,7 +93,7 @@ impl GroupHandle {
         raft: Raft,
         log: GroupLogStorage,
         progress: Arc<Progress>,
-        (transfers, meetings): (Arc<Transfers>, Arc<Meetings>),
+        (outbox, meetings): (Arc<Outbox>, Arc<Meetings>),
         lease: Arc<Lease>,
         resources: &Resources,
     ) -> Self {
@@ -108,7 +108,7 @@ impl GroupHandle {
             meetings,
             progress,
             log,
-            transfers,
+            outbox,
             lease,
             gate: resources.gate.clone(),
             clock: resources.clock.clone(),
@@ -253,11 +253,11 @@ impl GroupHandle {
             return Err(ReadError::NotLeader { hint: None });
         }
         if self.leads_alone() {
-            return self.apply_what_was_told(deadline).await;
+            return self.apply_announced(deadline).await;
         }
         if self.holds_lease() {
             self.inner.metrics.reads_by_lease.inc();
-            return self.apply_what_was_told(deadline).await;
+            return self.apply_announced(deadline).await;
         }
         self.inner.metrics.reads_by_round.inc();
         match tokio::time::timeout_at(deadline, self.inner.read_index.confirm(deadline)).await {
@@ -284,7 +284,7 @@ impl GroupHandle {
 
     /// Waits until this node has applied everything that it has told others is committed. They may have applied it earlier, and
     /// shown it to somebody who now reads here.
-    async fn apply_what_was_told(&self, deadline: Instant) -> Result<(), ReadError> {
+    async fn apply_announced(&self, deadline: Instant) -> Result<(), ReadError> {
         let told = self.inner.lease.told();
         if self.inner.progress.position().map_or(0, |applied| applied.log_index) >= told {
             return Ok(());

@@ -86,7 +86,7 @@ impl Lease {
             return false;
         }
         let elapsed = || RaftInstant::now().saturating_duration_since(self.began);
-        // In this order: a transfer that was not asked for yet was not asked for when the lease began to be checked, and a sleep
+        // In this order: a handover that was not asked for yet was not asked for when the lease began to be checked, and a sleep
         // before `now` is part of `slept`.
         let now = elapsed();
         let Some(slept) = self.execution.slept() else {

@@ -7,7 +7,7 @@
 //! Byte format in `docs/internals/formats.md`, section "Snapshots".
 
 pub(crate) mod install;
-pub(crate) mod transfers;
+pub(crate) mod outbox;
 
 use std::io;
 use std::ops::Bound;
@@ -225,7 +225,7 @@ pub(crate) fn is_snapshot_file(name: &str) -> bool {
 /// A snapshot that is arriving, block by block.
 pub(crate) struct Receiving {
     /// The sender's number of this transfer.
-    pub(crate) transfer: u64,
+    pub(crate) snapshot_id: u64,
     pub(crate) name: String,
     file: Arc<dyn LogFile>,
     /// Bytes written so far. The next block must begin here.
@@ -243,11 +243,11 @@ impl Receiving {
     pub(crate) fn start(
         directory: &dyn LogDirectory,
         group: GroupId,
-        transfer: u64,
+        snapshot_id: u64,
     ) -> io::Result<Self> {
-        let name = format!("{:010}-{transfer:020}.snapshot", group.0);
+        let name = format!("{:010}-{snapshot_id:020}.snapshot", group.0);
         let file = directory.create(&name, 0)?;
-        Ok(Self { transfer, name, file, offset: 0, header: None, pairs: 0, ended: false })
+        Ok(Self { snapshot_id, name, file, offset: 0, header: None, pairs: 0, ended: false })
     }
 
     /// Takes the next block.

@@ -27,7 +27,7 @@ use crate::raft::{
 };
 use crate::resources::Resources;
 use crate::snapshot::install::Installer;
-use crate::snapshot::transfers::Transfers;
+use crate::snapshot::outbox::Outbox;
 use crate::snapshot::{SnapshotData, SnapshotView};
 use crate::state::checkpoint::Checkpoint;
 use crate::state::index_snapshots::Meetings;
@@ -47,7 +47,7 @@ pub(crate) struct StateMachine {
     resources: Resources,
     installer: Installer,
     progress: Arc<Progress>,
-    transfers: Arc<Transfers>,
+    outbox: Arc<Outbox>,
     pub(crate) meetings: Arc<Meetings>,
     state: AppliedState,
     /// The state that an install leads to, while one goes on. The state machine applies and reads nothing before its end.
@@ -78,7 +78,7 @@ impl StateMachine {
         group: GroupId,
         resources: &Resources,
         progress: Arc<Progress>,
-        transfers: Arc<Transfers>,
+        outbox: Arc<Outbox>,
     ) -> io::Result<Self> {
         let installer = Installer {
             group,
@@ -94,7 +94,7 @@ impl StateMachine {
             resources,
             installer,
             progress,
-            transfers,
+            outbox,
             meetings: Arc::default(),
             state,
             installing: None,
@@ -355,7 +355,7 @@ impl RaftStateMachine<Types> for StateMachine {
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<RaftSnapshot>> {
         self.settle().await?;
-        let view = match self.transfers.view() {
+        let view = match self.outbox.view() {
             // A transfer that broke off goes on with the same view.
             Some(view) => Some(view),
             None => {

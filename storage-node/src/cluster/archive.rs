@@ -28,10 +28,9 @@
 
 mod clock;
 mod copier;
-mod copies;
-mod copy;
 pub(super) mod metrics;
 mod overflow;
+mod partition_copy;
 mod permit;
 mod progress;
 mod quiet;
@@ -39,10 +38,11 @@ mod read;
 mod recorder;
 mod round;
 mod rows;
+mod running_copies;
 pub(super) mod store_state;
 mod uploads;
 
-pub use self::copy::{CopyPartition, CopyProgress, PartitionCopy};
+pub use self::partition_copy::{CopyPartition, CopyProgress, PartitionCopy};
 pub use self::progress::TableArchived;
 
 use std::collections::BTreeMap;
@@ -51,8 +51,8 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use self::copies::Copies;
 use self::metrics::ArchiveMetrics;
+use self::running_copies::RunningCopies;
 use self::store_state::StoreState;
 use self::uploads::Waiting;
 use crate::backup_files::BackupStore;
@@ -75,7 +75,7 @@ pub struct Archive {
     waiting: Mutex<BTreeMap<GroupId, Waiting>>,
     /// A permit for each file of changes in memory.
     files: Semaphore,
-    pub(super) copies: Copies,
+    pub(super) copies: RunningCopies,
     pub(super) metrics: ArchiveMetrics,
     /// For tasks that outlive their request.
     this: Weak<Self>,
@@ -115,7 +115,7 @@ impl Archive {
             store_state,
             waiting: Mutex::default(),
             files: Semaphore::new(FILES_AT_ONCE),
-            copies: Copies::default(),
+            copies: RunningCopies::default(),
             metrics,
             this: Weak::clone(this),
             #[cfg(test)]

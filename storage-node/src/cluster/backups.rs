@@ -3,12 +3,12 @@
 //! The catalog holds the desired state: backups, archives and jobs. The leader of the meta group does the work.
 //!
 //! CreateBackup goes from `control.rs` to `backup/plan.rs`, which plans the backup's row. [`due`] finds that row, [`driver`] starts a
-//! task, and [`backup`] writes the files. The leaders of the partitions copy the items (`archive/copy.rs`).
+//! task, and [`backup`] writes the files. The leaders of the partitions copy the items (`archive/partition_copy.rs`).
 //!
 //! | file | job |
 //! |---|---|
 //! | [`due`], `driver` | derive the pending work from the catalog, and run it as tasks |
-//! | `backup`, `copying` | make a backup |
+//! | `backup`, `table_copy` | make a backup |
 //! | `archives`, `recovery` | keep the archives of tables: spans and copies |
 //! | `history` | keep the cluster the only writer of its folder in the store |
 //! | `check`, `warnings` | find and report missing files |
@@ -22,7 +22,7 @@
 //! | `request`, `describe` | handle client requests, and describe backups |
 //! | `restore_cluster` | restore all tables of a lost cluster |
 //! | `stores` | whether all nodes see the same object store |
-//! | `second_store` | copies of backups in another store |
+//! | `second_store` | mirror backups into another store |
 //! | `transfers` | exports, imports and bulk puts |
 //! | `retry.rs` | when a job retries, and when it fails |
 
@@ -31,7 +31,6 @@ mod backup;
 mod changes;
 mod check;
 mod comparison;
-mod copying;
 mod describe;
 mod driver;
 mod due;
@@ -50,6 +49,7 @@ pub(super) mod second_store;
 pub(in crate::cluster) mod source;
 mod store_work;
 mod stores;
+mod table_copy;
 mod transfers;
 mod warnings;
 mod window;

@@ -10,7 +10,7 @@ pub(in crate::cluster) enum Fault {
     /// A partition ends while a transaction has a lock in it.
     HandedOverLocked,
     /// A migration target serves without the writes that came just before the hand-over.
-    LastWritesNotCopied,
+    LastWritesNotMigrated,
     /// A restore reads the changes of a partition, but not those of its successors.
     SuccessorsIgnored,
     /// A node removes a replica as soon as the catalog wants it elsewhere.

@@ -12,18 +12,18 @@
 //! - [`archive`], [`tasks`]: how far the group's archive is, and the background work that ends with the group.
 //! - [`state`], [`transaction_rows`], [`outcome`], [`purge`]: what the group keeps on disk beside items, and its removal.
 //!
-//! [`stage`], [`fence`] and [`copying`] are what the leader needs to hand a partition to its successors (`reshape.rs`).
+//! [`stage`], [`fence`] and [`unsent`] are what the leader needs to hand a partition to its successors (`reshape.rs`).
 
 pub(in crate::cluster) mod archive;
 pub(in crate::cluster) mod backlog;
 pub(in crate::cluster) mod changes;
 pub(in crate::cluster) mod close;
-pub(in crate::cluster) mod copying;
 pub(in crate::cluster) mod fence;
 pub(in crate::cluster) mod guard;
 pub mod latch;
 pub(in crate::cluster) mod leader;
 pub(in crate::cluster) mod locks;
+pub(in crate::cluster) mod migration;
 pub(in crate::cluster) mod outcome;
 pub(in crate::cluster) mod partition;
 pub(in crate::cluster) mod purge;
@@ -42,11 +42,11 @@ use tokio::time::Instant;
 
 use self::archive::GroupArchive;
 use self::backlog::Backlog;
-use self::copying::{Copier, Watch};
 use self::fence::Fenced;
 use self::guard::GroupGuard;
 use self::latch::{Latch, Latches};
 use self::locks::GroupLocks;
+use self::migration::{Migration, Watch};
 use self::purge::Purges;
 use self::replica::Replica;
 use self::tasks::GroupTasks;
@@ -72,9 +72,9 @@ pub(super) struct LocalGroup {
     pub(super) archive: GroupArchive,
     pub(super) tasks: GroupTasks,
     /// Held while partitions are told their readers.
-    pub(super) telling_readers: Mutex<()>,
+    pub(super) updating_readers: Mutex<()>,
     /// Held while the leader migrates or ends partitions.
-    pub(super) reshaping: Arc<Mutex<Option<Copier>>>,
+    pub(super) reshaping: Arc<Mutex<Option<Migration>>>,
     pub(super) watch: Watch,
     fenced: Fenced,
 }
@@ -98,7 +98,7 @@ impl LocalGroup {
             purges: Purges::default(),
             archive: GroupArchive::default(),
             tasks: GroupTasks::default(),
-            telling_readers: Mutex::default(),
+            updating_readers: Mutex::default(),
             reshaping: Arc::default(),
             watch: Watch::default(),
             fenced: Fenced::default(),

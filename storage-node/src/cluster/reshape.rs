@@ -126,10 +126,10 @@ impl Reshaper {
                 ReshapeAsk::HandOver(name) => self.end_sources(&leader, name, deadline).await,
                 ReshapeAsk::Withdraw(name) => self.report_sources(&leader, name, deadline).await,
                 ReshapeAsk::Fill(name, parcel) => {
-                    self.fill_copy(&leader, name, parcel, deadline).await
+                    self.fill_target(&leader, name, parcel, deadline).await
                 }
                 ReshapeAsk::Open(name, ended) => {
-                    self.open_copy(&leader, name, Hlc(*ended), deadline).await
+                    self.open_target(&leader, name, Hlc(*ended), deadline).await
                 }
                 ReshapeAsk::AwaitsCoordinator(group) => {
                     // That fails if a lock cannot be read.

@@ -5,7 +5,7 @@
 //! [`machines`] lets nodes crash, join and lose their volumes, [`rollbacks`] gives them old ones, and [`churn`] does all that at random.
 
 pub(in crate::cluster) mod churn;
-mod copies;
+mod clones;
 mod machines;
 mod rollbacks;
 mod simulation;

@@ -36,7 +36,7 @@ pub fn run(args: &AdoptCopyArgs) -> Result<String, AdoptError> {
     for dir in &args.data_dirs {
         let identity = volume::read(dir, FormatLevel::NEWEST)?;
         let identity = identity.ok_or_else(|| AdoptError::NoVolume(dir.clone()))?;
-        let id = id_of_copy(identity.founding.cluster_id, &args.name);
+        let id = id_of_clone(identity.founding.cluster_id, &args.name);
         if *new_id.get_or_insert(id) != id {
             return Err(AdoptError::OtherCluster(dir.clone()));
         }
@@ -49,7 +49,8 @@ pub fn run(args: &AdoptCopyArgs) -> Result<String, AdoptError> {
             regions.map(|region| region.path()).filter(|path| path.is_dir()).chain([dir.clone()])
         {
             if let Some(mut identity) = volume::read(&dir, FormatLevel::NEWEST)? {
-                identity.founding.cluster_id = id_of_copy(identity.founding.cluster_id, &args.name);
+                identity.founding.cluster_id =
+                    id_of_clone(identity.founding.cluster_id, &args.name);
                 volume::write(&dir, &identity)?;
             }
         }
@@ -61,7 +62,7 @@ pub fn run(args: &AdoptCopyArgs) -> Result<String, AdoptError> {
 }
 
 /// The low half of the id stays, so the same name gives the same id however often it is applied.
-fn id_of_copy(cluster_id: u128, name: &str) -> u128 {
+fn id_of_clone(cluster_id: u128, name: &str) -> u128 {
     let low = cluster_id & u128::from(u64::MAX);
     let high = xxh3_64_with_seed(name.as_bytes(), u64::try_from(low).unwrap_or_default());
     u128::from(high) << 64 | low
@@ -84,8 +85,8 @@ mod tests {
     #[test]
     fn a_name_gives_one_id_however_often_it_is_applied() {
         let original = 0x0123_4567_89ab_cdef_0123_4567_89ab_cdef;
-        let staging = id_of_copy(original, "staging");
-        assert_eq!(id_of_copy(staging, "staging"), staging);
-        assert!(![original, id_of_copy(original, "test")].contains(&staging));
+        let staging = id_of_clone(original, "staging");
+        assert_eq!(id_of_clone(staging, "staging"), staging);
+        assert!(![original, id_of_clone(original, "test")].contains(&staging));
     }
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::backup_copies::{BackupCopyArgs, OptionParser};
+use super::mirrors::{MirrorArgs, OptionParser};
 use crate::backup_files::store::StoreSettings;
 
 /// Flags for backups and recovery.
@@ -43,7 +43,7 @@ pub struct BackupArgs {
     )]
     pub recovery_days: Option<u32>,
     #[command(flatten)]
-    pub copies: BackupCopyArgs,
+    pub mirror: MirrorArgs,
 }
 
 impl BackupArgs {
@@ -66,7 +66,7 @@ impl fmt::Debug for BackupArgs {
         f.debug_struct("BackupArgs")
             .field("store", &self.store())
             .field("recovery_days", &self.recovery_days)
-            .field("copies", &self.copies)
+            .field("mirror", &self.mirror)
             .finish()
     }
 }

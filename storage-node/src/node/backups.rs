@@ -17,23 +17,23 @@ pub enum BackupPlace {
     /// They are lost when the process ends.
     Memory,
     /// Into the first place, and from there into a second store.
-    Copied(Box<BackupPlace>, BackupCopies),
+    Mirrored(Box<BackupPlace>, MirrorSettings),
 }
 
 /// The second store.
 #[derive(Debug, Clone)]
-pub struct BackupCopies {
+pub struct MirrorSettings {
     pub store: StoreSettings,
-    /// How long a copy stays after its backup was deleted.
+    /// How long a mirror stays after its backup was deleted.
     pub keep_deleted: Duration,
 }
 
 impl BackupPlace {
-    /// The same place, whose backups are also copied, if a second store is given.
+    /// The same place, whose backups are also mirrored, if a second store is given.
     #[must_use]
-    pub fn copied_to(self, copies: Option<BackupCopies>) -> Self {
-        match copies {
-            Some(copies) => Self::Copied(Box::new(self), copies),
+    pub fn mirrored_to(self, mirror: Option<MirrorSettings>) -> Self {
+        match mirror {
+            Some(mirror) => Self::Mirrored(Box::new(self), mirror),
             None => self,
         }
     }
@@ -46,18 +46,18 @@ impl BackupPlace {
             Self::Store(settings) => BackupStore::open(settings, &folder)?,
             Self::Folder(path) => BackupStore::in_directory(path)?.folder(&folder)?,
             Self::Memory => BackupStore::in_memory().folder(&folder)?,
-            Self::Copied(place, _) => return place.open(cluster_id),
+            Self::Mirrored(place, _) => return place.open(cluster_id),
         }))
     }
 
     /// The folder of one cluster in the second store. If that cannot be used, the node serves all the same.
     pub(super) fn open_second(&self, cluster_id: u128) -> SecondStoreOptions {
-        let Self::Copied(_, copies) = self else { return SecondStoreOptions::default() };
-        let opened = BackupStore::open(&copies.store, &folder_of(cluster_id));
+        let Self::Mirrored(_, mirror) = self else { return SecondStoreOptions::default() };
+        let opened = BackupStore::open(&mirror.store, &folder_of(cluster_id));
         if let Err(problem) = &opened {
             tracing::error!(%problem, "the second backup store cannot be used; restart the node when that is repaired");
         }
-        SecondStoreOptions { store: Some(opened), keep_deleted: copies.keep_deleted }
+        SecondStoreOptions { store: Some(opened), keep_deleted: mirror.keep_deleted }
     }
 }
 

@@ -92,7 +92,10 @@ impl NodeOptions {
     /// Where other nodes reach this one.
     pub(super) fn own_address(&self) -> OwnAddress {
         let listed = self.peers.iter().find(|peer| peer.name == self.name);
-        OwnAddress { told: self.address.clone(), listed: listed.map(|peer| peer.address.clone()) }
+        OwnAddress {
+            advertised: self.address.clone(),
+            listed: listed.map(|peer| peer.address.clone()),
+        }
     }
 }
 

@@ -4,8 +4,8 @@
 //! bytes  field
 //! 1      version, 1
 //! 1      flags: 1 there was an item before, 2 there is one after, 4 the images are whole, 8 part of a transaction
-//! 8      stamp of the change
-//! 8      stamp of the item's previous change, 0 for none
+//! 8      timestamp of the change
+//! 8      timestamp of the item's previous change, 0 for none
 //! 2      number of the Region in which the change was made, 0 for this one
 //! 1      cause: 0 client, 1 expiry, 2 replication, 3 restore or import
 //! 4      number of the key that encrypts the rest, 0 for none

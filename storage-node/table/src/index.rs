@@ -6,7 +6,7 @@
 //!         | partition key of the table | sort key of the table
 //! ```
 //! All attributes are memcomparable. Index keys are not unique, so the key of an entry ends with the table's key, which also
-//! orders entries with the same index key. The value is a stored item with the projected attributes and the stamp of the change
+//! orders entries with the same index key. The value is a stored item with the projected attributes and the timestamp of the change
 //! that wrote it. An item that lacks a key attribute of the index has no entry (a sparse index).
 
 use std::collections::BTreeSet;

@@ -1,7 +1,7 @@
 //! Hybrid logical clocks: timestamps that follow the wall clock and never run backwards.
 //!
-//! A stamp is 48 bits of milliseconds since 1970 and a 16-bit counter, so stamps compare as integers. A group keeps the greatest
-//! stamp that it has applied, and its leader issues `max(now, applied + 1, issued + 1)`. So stamps ascend across restarts,
+//! A timestamp is 48 bits of milliseconds since 1970 and a 16-bit counter, so timestamps compare as integers. A group keeps the greatest
+//! timestamp that it has applied, and its leader issues `max(now, applied + 1, issued + 1)`. So timestamps ascend across restarts,
 //! changes of leader and clocks that are set back.
 //! Source: Kulkarni and others, "Logical Physical Clocks", 2014, section 3.
 
@@ -15,10 +15,10 @@ const COUNTER_BITS: u32 = 16;
 pub struct Hlc(pub u64);
 
 impl Hlc {
-    /// Before every stamp that a clock gives.
+    /// Before every timestamp that a clock gives.
     pub const ZERO: Self = Self(0);
 
-    /// The first stamp of a moment. Times before 1970 give [`Hlc::ZERO`].
+    /// The first timestamp of a moment. Times before 1970 give [`Hlc::ZERO`].
     #[must_use]
     pub fn at(time: SystemTime) -> Self {
         let millis = time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis());
@@ -27,13 +27,13 @@ impl Hlc {
         Self(millis << COUNTER_BITS)
     }
 
-    /// The smallest stamp after this one. A full counter carries into the milliseconds.
+    /// The smallest timestamp after this one. A full counter carries into the milliseconds.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
     }
 
-    /// The milliseconds since 1970 of this stamp.
+    /// The milliseconds since 1970 of this timestamp.
     #[must_use]
     pub const fn millis(self) -> u64 {
         self.0 >> COUNTER_BITS

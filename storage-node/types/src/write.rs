@@ -17,7 +17,7 @@ pub struct EngineWrite {
 /// A record that gets its place when its command is applied.
 ///
 /// Its key is `prefix`, the log index of its entry (u64) and its number within the command (u16), both big-endian. So the
-/// records under one prefix lie in commit order. No stamp that is given out before the log could promise that.
+/// records under one prefix lie in commit order. No timestamp that is given out before the log could promise that.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Append {
     pub keyspace: Keyspace,

@@ -26,6 +26,12 @@ const RETIRED: &[(&str, &str, &str)] = &[
     ("storage-node/src", "fn copies_min", "replicas_min"),
     ("storage-node/src", "fn answer_of_the_past", "deduplicated_outcome"),
     ("storage-node/src", "fn copy_is_left_to_itself", "tombstone_in_second_store"),
+    ("storage-node/src", "enum BackupCopyRow", "MirrorRow"),
+    ("storage-node/src", "fn stamp_", "timestamp"),
+    ("storage-node/src/cluster/group", "struct Copier", "Migration"),
+    ("storage-node/src/cluster/reshape", "fn copy_", "migrate"),
+    ("storage-node/src/cluster/membership", "fn check_copies", "check_replicas"),
+    ("storage-node/replication", "struct Transfers", "Outbox"),
 ];
 
 /// A `declaration` that ends in `_` matches every name with that prefix.

@@ -195,7 +195,7 @@ pub(super) fn next_key<I: Iterator<Item = io::Result<Version>>>(
     Ok(found)
 }
 
-/// Writes versions one after another: length of the key (u32), key, stamp (u64), length of the item (u32, all ones for none), item.
+/// Writes versions one after another: length of the key (u32), key, timestamp (u64), length of the item (u32, all ones for none), item.
 /// Integers are big-endian.
 fn write_run(
     directory: &Path,

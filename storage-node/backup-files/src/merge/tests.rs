@@ -29,7 +29,7 @@ enum Mistake {
 /// Writes of a table, and how they came into files.
 #[derive(Debug, Clone)]
 struct History {
-    /// Key, and the value that was put; `None` for a removal. The place in the list gives the stamp.
+    /// Key, and the value that was put; `None` for a removal. The place in the list gives the timestamp.
     writes: Vec<(u8, Option<u8>)>,
     /// When the copy began and ended, and the two moments that are wanted. Ascending.
     moments: [u64; 4],

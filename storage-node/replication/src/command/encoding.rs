@@ -30,7 +30,7 @@ impl LogCommand {
         out.put_u64(self.epoch);
         out.put_u64(self.evaluation_term);
         out.put_u64(self.hlc.0);
-        // Zero is before every stamp, so it stands for "none".
+        // Zero is before every timestamp, so it stands for "none".
         out.put_u64(self.previous_hlc.unwrap_or(Hlc::ZERO).0);
         out.put_u8(match self.change {
             ChangeKind::None => 0,

@@ -152,7 +152,7 @@ impl Inner {
         match forward.reason {
             // A new leader waits for a majority before it accepts, a cut-off one for ever.
             ForwardReason::LeaseExpired if still_leads => Attempt::Refused,
-            // A transfer that fails gives the leadership back.
+            // A handover that fails gives the leadership back.
             ForwardReason::LeadershipTransfer if still_leads => Attempt::Refused,
             _ => {
                 let hint = forward.leader_id.filter(|leader| *leader != self.node.0).map(NodeId);

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep_until};
 use super::{GroupHandle, last_in};
 use crate::gate::LogEnd;
 use crate::ids::NodeId;
-use crate::snapshot::transfers::Transfers;
+use crate::snapshot::outbox::Outbox;
 
 /// Another member of a group, as its leader sees it.
 pub(crate) struct Member {
@@ -51,14 +51,14 @@ impl GroupHandle {
         let member = |node| Member {
             silent: heard.and_then(|heard| heard.get(&node)?.map(|heard| heard.elapsed())),
             matched: matched.and_then(|matched| Some(matched.get(&node)?.as_ref()?.index)),
-            receives: self.inner.transfers.last_index(NodeId(node)),
+            receives: self.inner.outbox.last_index(NodeId(node)),
             node: NodeId(node),
         };
         others.map(member).collect()
     }
 
-    pub(crate) fn transfers(&self) -> &Transfers {
-        &self.inner.transfers
+    pub(crate) fn outbox(&self) -> &Outbox {
+        &self.inner.outbox
     }
 
     pub(crate) fn stand_for_election_if_free(&self) {
@@ -133,7 +133,7 @@ impl GroupHandle {
         }
         drop(trigger.purge_log(upto).await);
         if is_forced {
-            self.inner.transfers.cut_off(upto);
+            self.inner.outbox.cut_off(upto);
         }
     }
 }

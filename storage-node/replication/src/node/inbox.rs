@@ -49,7 +49,7 @@ struct State {
 }
 
 struct Install {
-    transfer: u64,
+    snapshot_id: u64,
     length: u64,
     outcome: Shared<BoxFuture<'static, Result<RaftVote, String>>>,
 }
@@ -78,11 +78,11 @@ impl Inbox {
     /// A block that is damaged or does not continue the transfer, or any error of the file system.
     pub(crate) async fn take_block(
         &self,
-        transfer: u64,
+        snapshot_id: u64,
         offset: u64,
         block: Bytes,
     ) -> io::Result<()> {
-        let take = move |inbox: &Self| inbox.write_block(transfer, offset, &block);
+        let take = move |inbox: &Self| inbox.write_block(snapshot_id, offset, &block);
         self.run_blocking("write snapshot", take).await
     }
 
@@ -92,7 +92,7 @@ impl Inbox {
         (state.is_closed, state.receiving) = (true, None);
     }
 
-    fn write_block(&self, transfer: u64, offset: u64, block: &Bytes) -> io::Result<()> {
+    fn write_block(&self, snapshot_id: u64, offset: u64, block: &Bytes) -> io::Result<()> {
         let mut state = self.state.lock();
         if state.is_closed {
             return Err(io::Error::other("the replica has stopped"));
@@ -102,12 +102,12 @@ impl Inbox {
             if let Some(abandoned) = receiving.take() {
                 self.directory.remove(&abandoned.name)?;
             }
-            *receiving = Some(Receiving::start(&*self.directory, self.group, transfer)?);
-            let abandoned = self.clone().remove_abandoned(transfer);
+            *receiving = Some(Receiving::start(&*self.directory, self.group, snapshot_id)?);
+            let abandoned = self.clone().remove_abandoned(snapshot_id);
             self.owner.spawn("abandoned snapshot", abandoned);
         }
         match receiving.as_mut() {
-            Some(current) if current.transfer == transfer && current.offset == offset => {
+            Some(current) if current.snapshot_id == snapshot_id && current.offset == offset => {
                 let taken = current.block(self.group, block);
                 let is_full = |error: &io::Error| error.kind() == io::ErrorKind::StorageFull;
                 if taken.as_ref().is_err_and(is_full)
@@ -120,7 +120,7 @@ impl Inbox {
             }
             // The leader repeats the block because the answer was lost.
             Some(current)
-                if current.transfer == transfer
+                if current.snapshot_id == snapshot_id
                     && current.offset == offset + block.len() as u64 =>
             {
                 Ok(())
@@ -131,7 +131,7 @@ impl Inbox {
 
     /// Removes the received part of a transfer that does not go on. Nobody tells this node when the leader has changed, or
     /// when it can serve this node from its log after all.
-    async fn remove_abandoned(self, transfer: u64) {
+    async fn remove_abandoned(self, snapshot_id: u64) {
         let token = self.owner.token();
         let mut seen = 0;
         loop {
@@ -141,7 +141,8 @@ impl Inbox {
                 () = tokio::time::sleep(ABANDONED_AFTER) => {}
             }
             let receiving = &mut self.state.lock().receiving;
-            let Some(current) = receiving.take_if(|current| current.transfer == transfer) else {
+            let Some(current) = receiving.take_if(|current| current.snapshot_id == snapshot_id)
+            else {
                 return;
             };
             if current.offset == seen {
@@ -163,18 +164,18 @@ impl Inbox {
     pub(crate) async fn install(
         &self,
         vote: RaftVote,
-        transfer: u64,
+        snapshot_id: u64,
         length: u64,
     ) -> Result<RaftVote, String> {
         let outcome = {
             let mut state = self.state.lock();
             match &state.installing {
-                Some(known) if (known.transfer, known.length) == (transfer, length) => {
+                Some(known) if (known.snapshot_id, known.length) == (snapshot_id, length) => {
                     known.outcome.clone()
                 }
                 _ => {
                     let is_it = |received: &Receiving| {
-                        received.transfer == transfer && received.offset == length
+                        received.snapshot_id == snapshot_id && received.offset == length
                     };
                     let received = state.receiving.take_if(|received| is_it(received));
                     let received = received.ok_or("the end of an unknown snapshot")?;
@@ -183,7 +184,8 @@ impl Inbox {
                     let stopped = || Err("the node is stopping".to_owned());
                     let outcome = installed.map(move |result| result.unwrap_or_else(|_| stopped()));
                     let outcome = outcome.boxed().shared();
-                    state.installing = Some(Install { transfer, length, outcome: outcome.clone() });
+                    state.installing =
+                        Some(Install { snapshot_id, length, outcome: outcome.clone() });
                     outcome
                 }
             }

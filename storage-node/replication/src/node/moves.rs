@@ -195,7 +195,7 @@ impl Group {
             tracing::warn!(group = %self.config.id, %error, "a group did not stop cleanly");
         }
         progress.writers_gone().await;
-        self.handle.transfers().end_all();
+        self.handle.outbox().end_all();
     }
 }
 

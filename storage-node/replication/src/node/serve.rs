@@ -61,11 +61,11 @@ impl GroupServer {
                 )
                 .await
             }
-            Ask::Vote { vote, last, transfer } => {
-                self.vote(vote_request(vote, last, transfer), false).await
+            Ask::Vote { vote, last, is_handover } => {
+                self.vote(vote_request(vote, last, is_handover), false).await
             }
-            Ask::PreVote { vote, last, transfer } => {
-                self.vote(vote_request(vote, last, transfer), true).await
+            Ask::PreVote { vote, last, is_handover } => {
+                self.vote(vote_request(vote, last, is_handover), true).await
             }
             Ask::TransferLeader { to, .. } if to == *self.raft.node_id() && !self.may_stand() => {
                 Err("the node lacks entries that it had".to_owned())
@@ -93,12 +93,12 @@ impl GroupServer {
                     Err(error) => fatal(&error),
                 };
             }
-            Ask::SnapshotBlock { transfer, offset, block } => {
-                let taken = self.inbox.take_block(transfer, offset, block).await;
+            Ask::SnapshotBlock { snapshot_id, offset, block } => {
+                let taken = self.inbox.take_block(snapshot_id, offset, block).await;
                 taken.map(|()| Answer::BlockTaken).map_err(|error| error.to_string())
             }
-            Ask::SnapshotEnd { vote, transfer, length } => {
-                self.install(raft_vote(vote), transfer, length).await
+            Ask::SnapshotEnd { vote, snapshot_id, length } => {
+                self.install(raft_vote(vote), snapshot_id, length).await
             }
         };
         answered.unwrap_or_else(Answer::Unavailable)
@@ -160,7 +160,7 @@ impl GroupServer {
         if !is_candidacy(from_vote(&request.vote), self.node()) {
             return Err("no candidate sends such a vote".to_owned());
         }
-        // The leader itself has asked for a transfer, and has given up its lease before.
+        // The leader itself has asked for a handover, and has given up its lease before.
         let is_free =
             request.leadership_transfer || self.lease.promise.allows(candidate, Instant::now());
         let last = request.last_log_id.as_ref().map(from_log_id);
@@ -185,8 +185,13 @@ impl GroupServer {
     ///
     /// The leader may ask again because an answer was lost. It takes the answer as proof that this node follows it *now*, and not
     /// when the snapshot was installed. So this node looks at its vote once more, as for a heartbeat.
-    async fn install(&self, vote: RaftVote, transfer: u64, length: u64) -> Result<Answer, String> {
-        let installed = self.inbox.install(vote, transfer, length).await?;
+    async fn install(
+        &self,
+        vote: RaftVote,
+        snapshot_id: u64,
+        length: u64,
+    ) -> Result<Answer, String> {
+        let installed = self.inbox.install(vote, snapshot_id, length).await?;
         let vote = match self.append(from_vote(&vote), None, Vec::new(), None).await? {
             Answer::HigherVote(higher) => higher,
             _ => from_vote(&installed).into(),
@@ -223,10 +228,10 @@ fn append_answer(response: AppendEntriesResponse<Types>) -> Answer {
 fn vote_request(
     vote: WireVote,
     last: Option<crate::peers::wire::WirePosition>,
-    transfer: bool,
+    is_handover: bool,
 ) -> VoteRequest<Types> {
     let mut request = VoteRequest::new(raft_vote(vote), raft_log_id(last));
-    request.leadership_transfer = transfer;
+    request.leadership_transfer = is_handover;
     request
 }
 

@@ -24,7 +24,7 @@ use crate::peers::screen::Screen;
 use crate::read_lease::{Lease, Promise};
 use crate::resources::Resources;
 use crate::runtime::supervise;
-use crate::snapshot::transfers::Transfers;
+use crate::snapshot::outbox::Outbox;
 use crate::state::presence::{Presence, groups_here};
 use crate::state::progress::Progress;
 use crate::state_machine::{Raft, StateMachine};
@@ -66,8 +66,8 @@ impl Replication {
         resources.checkpoint.persist()?;
         let keeper = recover_log(&resources, seed)?;
 
-        let transfer_numbers = Arc::new(AtomicU64::new(seed));
-        let starter = Starter { resources, raft_config, transfer_numbers, keeper };
+        let snapshot_ids = Arc::new(AtomicU64::new(seed));
+        let starter = Starter { resources, raft_config, snapshot_ids, keeper };
         let mut open = BTreeMap::new();
         for config in configs {
             let id = config.id;
@@ -97,18 +97,17 @@ impl Replication {
 pub(crate) struct GroupState {
     machine: StateMachine,
     progress: Arc<Progress>,
-    transfers: Arc<Transfers>,
+    outbox: Arc<Outbox>,
 }
 
 impl GroupState {
     /// Reads the state of a group, and ends an install that a crash interrupted.
     pub(crate) async fn open(resources: &Resources, group: GroupId) -> Result<Self, StartError> {
         let progress = Arc::new(Progress::new());
-        let transfers = Arc::new(Transfers::default());
-        let machine =
-            StateMachine::open(group, resources, progress.clone(), transfers.clone()).await;
+        let outbox = Arc::new(Outbox::default());
+        let machine = StateMachine::open(group, resources, progress.clone(), outbox.clone()).await;
         let machine = machine.map_err(|source| StartError::State { group, source })?;
-        Ok(Self { machine, progress, transfers })
+        Ok(Self { machine, progress, outbox })
     }
 }
 
@@ -133,7 +132,7 @@ pub(crate) struct Starter {
     pub(crate) keeper: Keeper,
     raft_config: Arc<Config>,
     /// See [`Network`].
-    transfer_numbers: Arc<AtomicU64>,
+    snapshot_ids: Arc<AtomicU64>,
 }
 
 impl Starter {
@@ -146,7 +145,7 @@ impl Starter {
     ) -> Result<Group, StartError> {
         let (id, resources) = (config.id, &self.resources);
         check_reach(&self.keeper, &state.machine, id)?;
-        let GroupState { machine, progress, transfers } = state;
+        let GroupState { machine, progress, outbox } = state;
         let meetings = machine.meetings.clone();
         let log = self.keeper.group(id);
         let promise = Promise::new(resources.node, log.vote(), started, &resources.timing);
@@ -155,8 +154,8 @@ impl Starter {
             group: id,
             transport: resources.transport.clone(),
             gate: resources.gate.clone(),
-            transfer_numbers: self.transfer_numbers.clone(),
-            transfers: transfers.clone(),
+            snapshot_ids: self.snapshot_ids.clone(),
+            outbox: outbox.clone(),
             lease: lease.clone(),
             metrics: resources.metrics.clone(),
             execution: resources.execution,
@@ -190,7 +189,7 @@ impl Starter {
             log: log.clone(),
         };
         let handle =
-            GroupHandle::new(id, raft, log, progress, (transfers, meetings), lease, resources);
+            GroupHandle::new(id, raft, log, progress, (outbox, meetings), lease, resources);
         handle.keep_promise();
         handle.watch_for_succession(&resources.timing);
         Ok(Group { config, handle, server })

@@ -95,7 +95,7 @@ impl Upkeep {
             }
             for group in self.groups.handles() {
                 debug_assert!(group.has_places_in_order(), "{}: {:?}", group.id(), group.status());
-                group.transfers().expire();
+                group.outbox().expire();
                 group.stand_for_election_if_free();
             }
             self.cut().await;
@@ -200,14 +200,14 @@ impl Upkeep {
             let known = led_before.get(&id).filter(|(known, _)| *known == term);
             let since = known.map_or_else(Instant::now, |(_, since)| *since);
             self.leading.insert(id, (term, since));
-            let (persisted, transfers) = (self.checkpoint.persisted(id), group.transfers());
+            let (persisted, outbox) = (self.checkpoint.persisted(id), group.outbox());
             let served = group.members().into_iter().filter_map(|member| {
                 let silent = member.silent.unwrap_or_else(|| since.elapsed());
                 let is_there = silent < ABSENCE_MAX;
                 if !is_there || member.receives.is_none() && member.matched >= persisted {
-                    transfers.forget_sent(member.node);
+                    outbox.forget_sent(member.node);
                 }
-                sent_bytes = sent_bytes.max(transfers.sent_bytes(member.node));
+                sent_bytes = sent_bytes.max(outbox.sent_bytes(member.node));
                 let has = member.matched.unwrap_or(0);
                 member.receives.or_else(|| is_there.then_some(has))
             });

@@ -30,7 +30,7 @@ use crate::raft::{
 };
 use crate::read_lease::Lease;
 use crate::rpc::{Service, Transport, TransportError};
-use crate::snapshot::transfers::Transfers;
+use crate::snapshot::outbox::Outbox;
 use crate::snapshot::{SnapshotData, SnapshotView};
 
 /// How long a follower may take to write and sync entries. Openraft would allow the heartbeat interval, which is too short
@@ -48,8 +48,8 @@ pub(crate) struct Network {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) gate: Arc<Gate>,
     /// Numbers the transfers of snapshots from this process, from a random number on.
-    pub(crate) transfer_numbers: Arc<AtomicU64>,
-    pub(crate) transfers: Arc<Transfers>,
+    pub(crate) snapshot_ids: Arc<AtomicU64>,
+    pub(crate) outbox: Arc<Outbox>,
     pub(crate) lease: Arc<Lease>,
     pub(crate) metrics: ReplicationMetrics,
     pub(crate) execution: Execution,
@@ -146,11 +146,11 @@ impl Peer {
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let vote = wire_vote(&request.vote);
         let last = wire_position(request.last_log_id.as_ref());
-        let transfer = request.leadership_transfer;
+        let is_handover = request.leadership_transfer;
         let ask = if pre {
-            Ask::PreVote { vote, last, transfer }
+            Ask::PreVote { vote, last, is_handover }
         } else {
-            Ask::Vote { vote, last, transfer }
+            Ask::Vote { vote, last, is_handover }
         };
         match self.ask(ask, timeout).await? {
             Answer::Vote { vote, granted, last } => {
@@ -168,11 +168,11 @@ impl Peer {
         vote: &RaftVote,
         snapshot: &Arc<SnapshotView>,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let (transfers, to) = (&self.network.transfers, self.target);
+        let (outbox, to) = (&self.network.outbox, self.target);
         let Network { execution, owner, metrics, .. } = &self.network;
-        let number = self.network.transfer_numbers.fetch_add(1, Ordering::Relaxed);
-        let mut outgoing = transfers.begin(to, snapshot, number);
-        let transfer = outgoing.number;
+        let number = self.network.snapshot_ids.fetch_add(1, Ordering::Relaxed);
+        let mut outgoing = outbox.begin(to, snapshot, number);
+        let snapshot_id = outgoing.number;
         loop {
             let (snapshot, mut next) = (snapshot.clone(), outgoing.cursor.clone());
             let read = move || (snapshot.block(&mut next), next);
@@ -189,24 +189,24 @@ impl Peer {
             })?;
             let Some(block) = block else { break };
             let (offset, length) = (outgoing.offset, block.len() as u64);
-            let ask = Ask::SnapshotBlock { transfer, offset, block };
+            let ask = Ask::SnapshotBlock { snapshot_id, offset, block };
             match self.ask(ask, BLOCK_TIMEOUT).await? {
                 Answer::BlockTaken => outgoing.taken(next, length),
                 other => {
                     // The member has lost the blocks before, for example by a restart.
-                    transfers.end(to);
+                    outbox.end(to);
                     return Err(unexpected(&other).into());
                 }
             }
             if offset == 0 {
-                tracing::info!(group = %self.network.group, %to, transfer, "sending a snapshot");
+                tracing::info!(group = %self.network.group, %to, snapshot_id, "sending a snapshot");
                 metrics.snapshots_sent.inc();
             }
-            transfers.note(to, &outgoing);
+            outbox.note(to, &outgoing);
         }
-        let ask = Ask::SnapshotEnd { vote: wire_vote(vote), transfer, length: outgoing.offset };
+        let ask = Ask::SnapshotEnd { vote: wire_vote(vote), snapshot_id, length: outgoing.offset };
         let answer = self.ask(ask, INSTALL_TIMEOUT).await?;
-        transfers.end(to);
+        outbox.end(to);
         match answer {
             Answer::Installed { vote: theirs } => {
                 Ok(SnapshotResponse::new(self.screened(theirs, from_vote(vote))?))
@@ -225,7 +225,7 @@ impl RaftNetworkV2<Types> for Peer {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
         let has = request.prev_log_id.as_ref().map_or(0, |last| last.index);
-        if !request.entries.is_empty() && !self.network.transfers.reaches(has) {
+        if !request.entries.is_empty() && !self.network.outbox.reaches(has) {
             // Raft purges no entries that it is sending to a member. After this error it does, and sends a snapshot.
             let reason = "the member is too far behind for the log";
             return Err(RPCError::Unreachable(Unreachable::from_string(reason)));

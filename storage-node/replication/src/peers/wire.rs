@@ -49,12 +49,12 @@ pub(crate) enum Ask {
     Vote {
         vote: WireVote,
         last: Option<WirePosition>,
-        transfer: bool,
+        is_handover: bool,
     },
     PreVote {
         vote: WireVote,
         last: Option<WirePosition>,
-        transfer: bool,
+        is_handover: bool,
     },
     TransferLeader {
         from: WireVote,
@@ -63,14 +63,14 @@ pub(crate) enum Ask {
     },
     /// One block of a snapshot, which begins `offset` bytes into the transfer.
     SnapshotBlock {
-        transfer: u64,
+        snapshot_id: u64,
         offset: u64,
         block: Bytes,
     },
     /// All blocks were sent: install the snapshot.
     SnapshotEnd {
         vote: WireVote,
-        transfer: u64,
+        snapshot_id: u64,
         length: u64,
     },
 }

@@ -13,7 +13,7 @@ use crate::types::Hlc;
 
 impl Archive {
     /// A timestamp above that of every write that these groups have acknowledged.
-    pub(in crate::cluster) async fn stamp_after_writes(
+    pub(in crate::cluster) async fn timestamp_after_writes(
         &self,
         groups: &[GroupId],
     ) -> Result<Hlc, Refusal> {

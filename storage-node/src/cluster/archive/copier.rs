@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::Archive;
-use super::copies::Copying;
 use super::quiet::{FILE_SIZE_BYTES_MAX, FileOfItems, ItemScan, Priority, next_file};
+use super::running_copies::Copying;
 use crate::backup_files::{FileEntry, names};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::PartitionRow;

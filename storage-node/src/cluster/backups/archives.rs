@@ -88,10 +88,12 @@ impl Backups {
         let Some(table) = state.table_by_id(table_id) else { return Ok(()) };
         let hash = settings_hash(table, &state);
         self.change_archive(table_id, |row| {
-            for span in
-                row.spans.iter_mut().filter(|span| span.ended.is_none() && span.told != hash)
+            for span in row
+                .spans
+                .iter_mut()
+                .filter(|span| span.ended.is_none() && span.settings_hash != hash)
             {
-                span.told = 0;
+                span.settings_hash = 0;
             }
         })
         .await
@@ -104,7 +106,7 @@ impl Backups {
         let found = (state.table_by_id(table_id), state.archives.get(&table_id));
         let (Some(table), Some(archive)) = found else { return Ok(Done::default()) };
         let hash = settings_hash(table, &state);
-        let outdated = |span: &&SpanRow| span.removed_millis.is_none() && span.told == 0;
+        let outdated = |span: &&SpanRow| span.removed_millis.is_none() && span.settings_hash == 0;
         let outdated: Vec<SpanRow> = archive.spans.iter().filter(outdated).cloned().collect();
         let groups = table.groups_for_store();
         self.await_new_group(table).await.map_err(JobError::from)?;
@@ -136,7 +138,7 @@ impl Backups {
             for span in &mut row.spans {
                 // If the span has ended meanwhile, its file must be written again.
                 if told.get(&span.began_millis) == Some(&span.ended) {
-                    span.told = hash;
+                    span.settings_hash = hash;
                 }
             }
         })
@@ -161,7 +163,7 @@ impl Backups {
                 if let Some(span) = row.open_span_mut()
                     && span.began_millis == span_millis
                 {
-                    (span.ended, span.copying_millis, span.told) = (Some(after), None, 0);
+                    (span.ended, span.copying_millis, span.settings_hash) = (Some(after), None, 0);
                 }
             })
             .await?;

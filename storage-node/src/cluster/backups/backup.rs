@@ -24,10 +24,10 @@ use tokio::time::timeout;
 
 use self::assemble::{Folder, find_manifest, finish};
 use super::Backups;
-use super::copying::TableCopy;
 use super::driver::Done;
 use super::recovery::copy_job;
 use super::retry::{Failure, JobError, RetryBudget, RetryLater, retry};
+use super::table_copy::TableCopy;
 use crate::backup_files::check::{self, Depth};
 use crate::backup_files::manifest::BackupManifest;
 use crate::backup_files::{BackupStore, names};
@@ -204,7 +204,7 @@ impl Backups {
                 // The archive's copy may be old. The changes after it must reach the table's last write.
                 Some(copy) => {
                     let groups = Vec::from_iter(table.groups_for_store());
-                    (Some(copy), retry(|| self.archive.stamp_after_writes(&groups)).await?)
+                    (Some(copy), retry(|| self.archive.timestamp_after_writes(&groups)).await?)
                 }
                 None => {
                     let (items, job) = (names::within(path, "items"), job_of(row.id, span_millis));

@@ -177,7 +177,7 @@ impl Backups {
             self.note_finding(subject, state.history_number(), defect).await?;
         }
         match subject {
-            SubjectRow::Backup(id) => self.check_second_copy(id, depth).await,
+            SubjectRow::Backup(id) => self.check_mirror(id, depth).await,
             SubjectRow::Span { table_id, began_millis } => {
                 self.expire_span(table_id, began_millis).await
             }

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::Backups;
-use super::due::copies::uncopied_since;
+use super::due::mirrors::unmirrored_since;
 use super::due::{Memory, Terms, Work, due};
 use super::restore_cluster::TablesManifest;
 use super::retry::RetryLater;
@@ -93,10 +93,10 @@ impl Backups {
                 driver.memory.grown.append(&mut self.store_work.grown.lock());
                 wanted = due(&state, now, terms, &mut driver.memory);
                 let waits =
-                    uncopied_since(&state, terms.second_store).filter(|_| self.second.is_set());
-                self.metrics.uncopied(waits.map_or(0, |since| now.saturating_sub(since)));
+                    unmirrored_since(&state, terms.second_store).filter(|_| self.second.is_set());
+                self.metrics.unmirrored(waits.map_or(0, |since| now.saturating_sub(since)));
             } else {
-                self.metrics.uncopied(0);
+                self.metrics.unmirrored(0);
                 driver.memory = Memory::default();
                 *self.store_work.checked.lock() = CheckTimes::default();
             }
@@ -260,13 +260,13 @@ impl Backups {
         }
         let done: BoxFuture<'_, Result<Done, RetryLater>> = match work {
             Work::SwitchArchive(table_id) => Box::pin(self.switch_archive(table_id)),
-            Work::TellSettings(table_id) => Box::pin(self.write_settings_file(table_id)),
+            Work::WriteSettings(table_id) => Box::pin(self.write_settings_file(table_id)),
             Work::CopyTable(table_id) => Box::pin(self.copy_for_recovery(table_id)),
             Work::RemoveSpan(table_id, began) => Box::pin(self.remove_span(table_id, began)),
             Work::ForgetArchive(table_id) => Box::pin(self.forget_archive(table_id)),
             Work::MakeBackup(id) => Box::pin(self.make_backup(id)),
             Work::RemoveBackup(id) => Box::pin(self.remove_backup(id)),
-            Work::CopyBackup(Reverse(id)) => Box::pin(self.copy_backup(id)),
+            Work::MirrorBackup(Reverse(id)) => Box::pin(self.mirror_backup(id)),
             Work::TendSecondStore => Box::pin(self.tend_second_store()),
             Work::RunJob(id) => Box::pin(self.run_job(id)),
             Work::CompareTable(id) => Box::pin(self.compare_restored(id)),

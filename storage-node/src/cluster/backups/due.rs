@@ -1,6 +1,6 @@
 //! Derives the pending backup work from the catalog. Pure.
 
-pub(super) mod copies;
+pub(super) mod mirrors;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,7 +28,7 @@ pub(super) enum Work {
     /// Begin a table's archive, a new span of it, or end it.
     SwitchArchive(TableId),
     /// Write the table's settings into the store.
-    TellSettings(TableId),
+    WriteSettings(TableId),
     /// Make a copy for recovery.
     CopyTable(TableId),
     /// Mark all spans of a table as removed.
@@ -38,7 +38,7 @@ pub(super) enum Work {
     MakeBackup(BackupIdRow),
     RemoveBackup(BackupIdRow),
     /// Copy a complete backup into the second store. The newest comes first.
-    CopyBackup(Reverse<BackupIdRow>),
+    MirrorBackup(Reverse<BackupIdRow>),
     RunJob(LoadId),
     /// Compare a restored table with its files.
     CompareTable(LoadId),
@@ -72,7 +72,7 @@ impl Work {
             Work::CopyTable(_) | Work::MakeBackup(_) | Work::RunJob(_) | Work::CompareTable(_) => 4,
             Work::Export(_) | Work::Import(_) => 4,
             // Mirroring is not urgent, and clients need the bandwidth.
-            Work::CopyBackup(_) => 2,
+            Work::MirrorBackup(_) => 2,
             _ => 16,
         }
     }
@@ -85,14 +85,14 @@ impl Work {
     pub(super) fn has_same_rows(self, planned: &CatalogState, now: &CatalogState) -> bool {
         match self {
             Work::SwitchArchive(id)
-            | Work::TellSettings(id)
+            | Work::WriteSettings(id)
             | Work::CopyTable(id)
             | Work::ForgetArchive(id)
             | Work::RemoveSpan(id, _) => {
                 let row = |state| CatalogState::table_by_id(state, id).map(|table| &table.row);
                 planned.archives.get(&id) == now.archives.get(&id) && row(planned) == row(now)
             }
-            Work::MakeBackup(id) | Work::RemoveBackup(id) | Work::CopyBackup(Reverse(id)) => {
+            Work::MakeBackup(id) | Work::RemoveBackup(id) | Work::MirrorBackup(Reverse(id)) => {
                 planned.backups.get(&id) == now.backups.get(&id)
             }
             Work::RunJob(id) | Work::CompareTable(id) | Work::ForgetJob(id) => {
@@ -223,10 +223,10 @@ pub(super) fn due(
             BackupStateRow::Removed { .. } => works.insert(Work::RemoveBackup(*id)),
             BackupStateRow::Available if is_over => works.insert(Work::RemoveBackup(*id)),
             BackupStateRow::Available
-                if copies::is_due(&backup.copy, terms.second_store, now_millis)
+                if mirrors::is_due(&backup.mirror, terms.second_store, now_millis)
                     && state.files_of(SubjectRow::Backup(*id)) == Files::Complete =>
             {
-                works.insert(Work::CopyBackup(Reverse(*id)))
+                works.insert(Work::MirrorBackup(Reverse(*id)))
             }
             _ => false,
         };
@@ -249,12 +249,14 @@ fn of_table(
     if archive_is_as_needed(table, archive.map(|row| &**row), is_needed) {
         let Some(span) = archive.and_then(|row| row.open_span()) else { return Vec::new() };
         let mut works = Vec::new();
-        let is_told = span.told == memory.settings_of(table, state);
-        let untold = archive.into_iter().flat_map(|row| &row.spans);
-        if !is_told
-            || untold.into_iter().any(|span| span.told == 0 && span.removed_millis.is_none())
+        let is_written = span.settings_hash == memory.settings_of(table, state);
+        let spans = archive.into_iter().flat_map(|row| &row.spans);
+        if !is_written
+            || spans
+                .into_iter()
+                .any(|span| span.settings_hash == 0 && span.removed_millis.is_none())
         {
-            works.push(Work::TellSettings(id));
+            works.push(Work::WriteSettings(id));
         }
         let recovery = state.recovery_of(table).filter(|_| table.is_active());
         if let Some((_, since_millis)) = recovery

@@ -190,7 +190,7 @@ impl CatalogState {
     /// Whether `table.json` names the groups that the table has now, if it is archived.
     pub(in crate::cluster) fn store_knows_groups(&self, table: &Table) -> bool {
         let span = self.archives.get(&table.row.table_id).and_then(|archive| archive.open_span());
-        span.is_none_or(|span| span.told == settings_hash(table, self))
+        span.is_none_or(|span| span.settings_hash == settings_hash(table, self))
     }
 }
 
@@ -224,7 +224,7 @@ impl Backups {
     pub(super) async fn await_new_group(&self, table: &Table) -> Result<(), Refusal> {
         let reshape = table.row.extras.layout.reshape.as_ref();
         let reshape = reshape.filter(|reshape| reshape.storage_id == table.row.storage_id);
-        let Some((reshape, copy)) = reshape.and_then(|row| Some((row, row.copy()?))) else {
+        let Some((reshape, copy)) = reshape.and_then(|row| Some((row, row.target()?))) else {
             return Ok(());
         };
         let deadline = Instant::now() + REQUEST_TIMEOUT;
@@ -239,7 +239,7 @@ impl Backups {
     /// pass on.
     pub(super) async fn publish_again(&self, groups: &[GroupId]) -> JobError {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        if let Ok(stamp) = self.archive.stamp_after_writes(groups).await {
+        if let Ok(stamp) = self.archive.timestamp_after_writes(groups).await {
             let asked =
                 groups.iter().map(|group| self.archive.archive_progress(*group, stamp, deadline));
             futures::future::join_all(Vec::from_iter(asked)).await;

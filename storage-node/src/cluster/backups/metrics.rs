@@ -20,8 +20,8 @@ const UNCOPIED_AGE: &str = "backup_uncopied_age";
 #[derive(Clone, Default)]
 pub(in crate::cluster) struct BackupMetrics {
     backups: Family<OfResult, Counter>,
-    backup_copies: Family<OfResult, Counter>,
-    uncopied_age: Gauge<f64, AtomicU64>,
+    mirrors: Family<OfResult, Counter>,
+    unmirrored_age: Gauge<f64, AtomicU64>,
     pub(in crate::cluster) transfers: TransferMetrics,
 }
 
@@ -41,13 +41,13 @@ impl BackupMetrics {
         registry.register(
             BACKUP_COPIES,
             "Attempts to copy a backup into the second store",
-            metrics.backup_copies.clone(),
+            metrics.mirrors.clone(),
         );
         registry.register_with_unit(
             UNCOPIED_AGE,
             "Time since the oldest backup was requested that is complete and not in the second store",
             Unit::Seconds,
-            metrics.uncopied_age.clone(),
+            metrics.unmirrored_age.clone(),
         );
         metrics
     }
@@ -58,12 +58,12 @@ impl BackupMetrics {
     }
 
     /// Counts an attempt to copy a backup.
-    pub(super) fn backup_copied(&self, result: &'static str) {
-        self.backup_copies.get_or_create(&OfResult { result }).inc();
+    pub(super) fn backup_mirrored(&self, result: &'static str) {
+        self.mirrors.get_or_create(&OfResult { result }).inc();
     }
 
-    pub(super) fn uncopied(&self, age_millis: u64) {
+    pub(super) fn unmirrored(&self, age_millis: u64) {
         // There is no lossless conversion from u64 to f64, and a u32 of seconds is enough for a century.
-        self.uncopied_age.set(f64::from(u32::try_from(age_millis / 1_000).unwrap_or(u32::MAX)));
+        self.unmirrored_age.set(f64::from(u32::try_from(age_millis / 1_000).unwrap_or(u32::MAX)));
     }
 }

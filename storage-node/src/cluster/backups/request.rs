@@ -231,7 +231,7 @@ impl Backups {
             ))
         };
         let span = span_with(&state, table_id, since, cut).ok_or_else(not_archived)?;
-        if span.told == 0 {
+        if span.settings_hash == 0 {
             return Err(JobError::Transient("table.json is being written".to_owned()));
         }
         let store = self

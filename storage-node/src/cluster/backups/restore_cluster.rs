@@ -26,7 +26,7 @@ use super::describe::{table_uuid, uuid_text};
 use super::driver::Done;
 use super::request::into_api_error;
 use super::retry::{JobError, RetryLater};
-use super::source::{ClosedStamps, GroupFiles, Span, last_of, spans, unless_damaged};
+use super::source::{ClosedTimestamps, GroupFiles, Span, last_of, spans, unless_damaged};
 use super::window::second_at;
 use crate::backup_files::check::{self, Depth};
 use crate::backup_files::manifest::{
@@ -498,7 +498,7 @@ async fn find_archives(
     ids: Vec<String>,
     warnings: &mut Vec<String>,
 ) -> Result<Vec<(String, Found)>, JobError> {
-    let closed = &ClosedStamps::default();
+    let closed = &ClosedTimestamps::default();
     let archives = ids
         .into_iter()
         .map(|id| async move { spans(store, &id, closed).await.map(|spans| (id, spans)) });

@@ -23,13 +23,13 @@ use crate::backup_files::check::{self, Depth};
 use crate::backup_files::claim::claim;
 use crate::backup_files::manifest::write;
 use crate::backup_files::second::{
-    CopyError, DeletionManifest, copy_backup, note_deletion, put_table_list, remove_deleted,
+    DeletionManifest, MirrorError, mirror_backup, note_deletion, put_table_list, remove_deleted,
 };
 use crate::backup_files::store::Rights;
 use crate::backup_files::{BackupStore, StoreError, names};
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{
-    BackupCopyRow, BackupIdRow, BackupRow, BackupStateRow, Row as _, SubjectRow, backup_key,
+    BackupIdRow, BackupRow, BackupStateRow, MirrorRow, Row as _, SubjectRow, backup_key,
 };
 use crate::cluster::core::change::Change;
 use crate::cluster::tables::describe::seconds;
@@ -41,7 +41,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(60);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// Pause while this node has not seen the first store yet, and between two writes of the list of tables.
 const SOON: Duration = Duration::from_secs(1);
-/// How often the leader looks for expired copies.
+/// How often the leader looks for expired mirrors.
 const TEND_EVERY: Duration = Duration::from_secs(600);
 
 impl Backups {
@@ -105,8 +105,8 @@ impl Backups {
         Ok(xxhash_rust::xxh3::xxh3_64(found.token.as_bytes()))
     }
 
-    /// Copies a complete backup.
-    pub(super) async fn copy_backup(&self, id: BackupIdRow) -> Result<Done, RetryLater> {
+    /// Mirrors a complete backup.
+    pub(super) async fn mirror_backup(&self, id: BackupIdRow) -> Result<Done, RetryLater> {
         // An emptied store needs a new `cluster.json`, which changes its mark.
         self.look_at_second_store().await;
         let state = self.cluster.catalog.current();
@@ -114,46 +114,46 @@ impl Backups {
             return Ok(Done::default());
         };
         let second = &self.second_history().map_err(JobError::from)?;
-        let copied = self.try_to_copy(id, second).await;
+        let copied = self.try_to_mirror(id, second).await;
         let (since_millis, mut refused) = (self.cluster.now_millis(), None);
-        let copy = match copied {
-            Ok(()) => BackupCopyRow::Complete { since_millis, store: mark },
-            Err(CopyError::Source(problem)) => match JobError::from(problem) {
+        let mirror = match copied {
+            Ok(()) => MirrorRow::Complete { since_millis, store: mark },
+            Err(MirrorError::Source(problem)) => match JobError::from(problem) {
                 // The first store is unavailable, which is reported elsewhere.
                 JobError::Transient(reason) => return Err(RetryLater(reason)),
-                JobError::Permanent(reason) => BackupCopyRow::Failed { reason, since_millis },
+                JobError::Permanent(reason) => MirrorRow::Failed { reason, since_millis },
             },
-            Err(CopyError::Target(problem)) => {
+            Err(MirrorError::Target(problem)) => {
                 refused = Some(problem.to_string());
-                BackupCopyRow::Failed { reason: problem.to_string(), since_millis }
+                MirrorRow::Failed { reason: problem.to_string(), since_millis }
             }
         };
         let (table, backup) = (&row.table_name, &row.name);
-        match &copy {
-            BackupCopyRow::Failed { reason, .. } if refused.is_some() => {
+        match &mirror {
+            MirrorRow::Failed { reason, .. } if refused.is_some() => {
                 tracing::warn!(table, backup, reason, "a backup is copied later");
             }
-            BackupCopyRow::Failed { reason, .. } => {
+            MirrorRow::Failed { reason, .. } => {
                 tracing::error!(table, backup, reason, "a backup is damaged, and was not copied");
             }
             _ => tracing::info!(table, backup, "a backup is in the second store, too"),
         }
-        let is_complete = matches!(copy, BackupCopyRow::Complete { .. });
-        self.metrics.backup_copied(if is_complete { "ok" } else { "failed" });
-        let noted = self.note_copy(id, copy).await;
+        let is_complete = matches!(mirror, MirrorRow::Complete { .. });
+        self.metrics.backup_mirrored(if is_complete { "ok" } else { "failed" });
+        let noted = self.note_mirror(id, mirror).await;
         if let Some(reason) = refused {
-            // This comes last: once the store is marked unusable, no copy is due, and the driver cancels this task too.
+            // This comes last: once the store is marked unusable, no mirror is due, and the driver cancels this task too.
             self.second.note(Err(reason));
         }
         noted?;
         Ok(Done::default())
     }
 
-    async fn note_copy(&self, id: BackupIdRow, copy: BackupCopyRow) -> Result<(), JobError> {
+    async fn note_mirror(&self, id: BackupIdRow, mirror: MirrorRow) -> Result<(), JobError> {
         self.change_for_backups(|state, _| {
             let held = state.backups.get(&id).filter(|row| row.state == BackupStateRow::Available);
             let Some(held) = held else { return Change::default() };
-            let row = BackupRow { copy, ..(**held).clone() };
+            let row = BackupRow { mirror, ..(**held).clone() };
             Change::of_rows(vec![(backup_key(id), Some(row.encode()))], Vec::new())
         })
         .await
@@ -186,15 +186,11 @@ impl Backups {
         Ok(())
     }
 
-    /// Checks the copy of a backup. A copy with missing files is invalidated and made again.
-    pub(super) async fn check_second_copy(
-        &self,
-        id: BackupIdRow,
-        depth: Depth,
-    ) -> Result<(), JobError> {
+    /// Checks the mirror of a backup. A mirror with missing files is invalidated and made again.
+    pub(super) async fn check_mirror(&self, id: BackupIdRow, depth: Depth) -> Result<(), JobError> {
         let (state, subject) = (self.cluster.catalog.current(), SubjectRow::Backup(id));
         let row = state.backups.get(&id).filter(|row| row.state == BackupStateRow::Available);
-        let Some(row) = row.filter(|row| matches!(row.copy, BackupCopyRow::Complete { .. })) else {
+        let Some(row) = row.filter(|row| matches!(row.mirror, MirrorRow::Complete { .. })) else {
             return Ok(());
         };
         let folder = names::backup(&JobId::from(id).to_string());
@@ -211,10 +207,10 @@ impl Backups {
             reason,
             "the second store lacks its copy of a backup"
         );
-        self.note_copy(id, BackupCopyRow::Missing).await
+        self.note_mirror(id, MirrorRow::Missing).await
     }
 
-    /// Returns the folders of the second store that may hold a backup's copy: those of the current history and of the backup's history.
+    /// Returns the folders of the second store that may hold a backup's mirror: those of the current history and of the backup's history.
     pub(super) fn second_stores_of(
         &self,
         state: &CatalogState,
@@ -229,18 +225,22 @@ impl Backups {
         suffixes.into_iter().filter_map(|suffix| Some(second?.with_suffix(suffix))).collect()
     }
 
-    async fn try_to_copy(&self, id: BackupIdRow, second: &BackupStore) -> Result<(), CopyError> {
+    async fn try_to_mirror(
+        &self,
+        id: BackupIdRow,
+        second: &BackupStore,
+    ) -> Result<(), MirrorError> {
         let first = async {
             self.archive.standing_permit().await?;
             self.archive.store_of(&self.cluster.catalog.current(), SubjectRow::Backup(id))
         };
-        let first = &first.await.map_err(|problem| CopyError::Source(problem.into()))?;
-        // Without its table in the list, the copy would not be found after the loss of the cluster.
-        self.list_tables_in(second).await.map_err(CopyError::Target)?;
-        copy_backup(first, second, &names::backup(&JobId::from(id).to_string())).await
+        let first = &first.await.map_err(|problem| MirrorError::Source(problem.into()))?;
+        // Without its table in the list, the mirror would not be found after the loss of the cluster.
+        self.list_tables_in(second).await.map_err(MirrorError::Target)?;
+        mirror_backup(first, second, &names::backup(&JobId::from(id).to_string())).await
     }
 
-    /// Updates the table list in the second store, and removes expired copies. Then waits until either is due again.
+    /// Updates the table list in the second store, and removes expired mirrors. Then waits until either is due again.
     pub(super) async fn tend_second_store(&self) -> Result<Done, RetryLater> {
         if self.cluster.catalog.current().store_fault().is_some() {
             return Ok(Done::for_now(RETRY_AFTER));
@@ -314,15 +314,15 @@ impl Backups {
         }
     }
 
-    /// Returns the state of a backup's copy in the second store, from this node's catalog. `None` if there is no such backup.
+    /// Returns the state of a backup's mirror in the second store, from this node's catalog. `None` if there is no such backup.
     pub fn backup_copy(&self, id: JobId) -> Option<BackupCopyResponse> {
         let state = self.cluster.catalog.current();
         let row = state.backups.get(&id.into()).filter(|row| row.is_visible())?;
         let mark = self.second.mark();
         let waiting = |problem| BackupCopyResponse { problem, ..BackupCopyResponse::default() };
-        Some(match (&row.copy, self.second_history()) {
+        Some(match (&row.mirror, self.second_history()) {
             (_, Err(problem)) => waiting(Some(problem.to_string())),
-            (BackupCopyRow::Complete { since_millis, store }, Ok(second))
+            (MirrorRow::Complete { since_millis, store }, Ok(second))
                 if mark.is_none_or(|mark| mark == *store) =>
             {
                 BackupCopyResponse {
@@ -331,7 +331,7 @@ impl Backups {
                     problem: None,
                 }
             }
-            (BackupCopyRow::Failed { reason, .. }, Ok(_)) => waiting(Some(reason.clone())),
+            (MirrorRow::Failed { reason, .. }, Ok(_)) => waiting(Some(reason.clone())),
             (_, Ok(_)) => waiting(self.second.problem()),
         })
     }

@@ -68,7 +68,7 @@ impl Source {
         table_id: &str,
         cut: Option<Hlc>,
     ) -> Result<Self, JobError> {
-        let (spans, damaged) = spans(cluster, table_id, &ClosedStamps::default()).await?;
+        let (spans, damaged) = spans(cluster, table_id, &ClosedTimestamps::default()).await?;
         if let (None, Some(damage)) = (cut, damaged.first()) {
             return Err(JobError::Permanent(format!(
                 "{damage}. So the latest restorable time is unknown; name a time"
@@ -99,7 +99,7 @@ impl Source {
         since: Hlc,
         cut: Hlc,
     ) -> Result<Option<Self>, JobError> {
-        let reached = reach(cluster, &folder, &ClosedStamps::default()).await?;
+        let reached = reach(cluster, &folder, &ClosedTimestamps::default()).await?;
         let Some((manifest, through)) = reached.filter(|(_, through)| cut <= *through) else {
             return Ok(None);
         };
@@ -203,14 +203,14 @@ impl GroupFiles {
 /// A cache of each group's closed timestamp, as first read. A group's manifest lists all its partitions, so a search through many tables
 /// reads it only once.
 #[derive(Debug, Default)]
-pub(super) struct ClosedStamps(Mutex<BTreeMap<GroupId, Hlc>>);
+pub(super) struct ClosedTimestamps(Mutex<BTreeMap<GroupId, Hlc>>);
 
 /// All spans of a table in the folder of a cluster, oldest first. Skips spans and copies with a damaged manifest, and returns
 /// that damage too.
 pub(super) async fn spans(
     cluster: &BackupStore,
     table_id: &str,
-    closed: &ClosedStamps,
+    closed: &ClosedTimestamps,
 ) -> Result<(Vec<Span>, Vec<FileError>), JobError> {
     let root = names::table(table_id);
     let (mut spans, mut damaged) = (Vec::new(), Vec::new());
@@ -237,7 +237,7 @@ pub(super) async fn spans(
 async fn reach(
     cluster: &BackupStore,
     span: &str,
-    closed: &ClosedStamps,
+    closed: &ClosedTimestamps,
 ) -> Result<Option<(TableManifest, Hlc)>, FileError> {
     loop {
         // Only timestamps that were read before the manifest count: a partition may have moved to another group since.

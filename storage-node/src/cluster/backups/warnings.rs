@@ -11,13 +11,13 @@ use crate::cluster::catalog::rows::{BackupStateRow, HistoryCauseRow, StoreFaultR
 use crate::cluster::catalog::store::Files;
 
 /// How long the status keeps a warning about a resolved problem. It outlasts a weekend.
-const TOLD_FOR_MILLIS: u64 = 3 * 24 * 60 * 60 * 1_000;
+const SHOWN_FOR_MILLIS: u64 = 3 * 24 * 60 * 60 * 1_000;
 /// The last backup of a small table takes seconds, and needs no warning.
 const LAST_BACKUP_MILLIS: u64 = 10_000;
 
 const CHECK_OVERDUE_MILLIS: u64 = 6 * 60 * 60 * 1_000;
 /// The status lists at most this many warnings, and counts the rest.
-const TOLD_MAX: usize = 10;
+const SHOWN_MAX: usize = 10;
 
 struct Warning {
     kind: WarningKind,
@@ -47,8 +47,8 @@ impl Backups {
         }
         kinds.extend(found.iter().map(|warning| warning.kind));
         self.archive.metrics.warned(&kinds);
-        let more = found.len().checked_sub(TOLD_MAX).filter(|more| *more > 0);
-        let told = found.into_iter().take(TOLD_MAX).map(|warning| warning.text);
+        let more = found.len().checked_sub(SHOWN_MAX).filter(|more| *more > 0);
+        let told = found.into_iter().take(SHOWN_MAX).map(|warning| warning.text);
         let more = more
             .map(|more| format!("There are {more} more warnings about backups; the log has them"));
         *self.store_work.warnings.lock() = told.chain(more).collect();
@@ -83,7 +83,7 @@ fn warnings(
     location: impl Fn(&str) -> String,
     now_millis: u64,
 ) -> Vec<Warning> {
-    let is_recent = |millis: u64| now_millis < millis.saturating_add(TOLD_FOR_MILLIS);
+    let is_recent = |millis: u64| now_millis < millis.saturating_add(SHOWN_FOR_MILLIS);
     let mut found = Vec::new();
     let mut warn = |kind, text| found.push(Warning { kind, text });
     if let Some(history) = state.store.as_ref().map(|store| &store.history)

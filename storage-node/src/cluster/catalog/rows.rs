@@ -39,10 +39,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 pub use self::backups::{
-    ARCHIVE_PREFIX, ArchiveRow, BACKUP_PREFIX, BackupCopyRow, BackupIdRow, BackupMakerRow,
-    BackupRow, BackupStateRow, CopyRow, JOB_PREFIX, JobRow, JobStateRow, JobWorkRow,
-    LaterSettingsRow, RecordingRow, RestoreRow, SourceRow, SpanRow, UnaskedRecoveryRow,
-    archive_key, backup_key, job_key,
+    ARCHIVE_PREFIX, ArchiveRow, BACKUP_PREFIX, BackupIdRow, BackupMakerRow, BackupRow,
+    BackupStateRow, CopyRow, JOB_PREFIX, JobRow, JobStateRow, JobWorkRow, LaterSettingsRow,
+    MirrorRow, RecordingRow, RestoreRow, SourceRow, SpanRow, UnaskedRecoveryRow, archive_key,
+    backup_key, job_key,
 };
 pub use self::contents::{ComparisonRow, ContentsRow};
 pub use self::extras::{ArchiveReaderRow, NodeExtras, TableExtras};

@@ -2,8 +2,8 @@
 
 use super::CatalogState;
 use super::rows::{
-    BackupCopyRow, BackupRow, BackupStateRow, CopyRow, DefectRow, HistoryRow, SpanRow,
-    StoreFaultRow, StoreRow, SubjectRow, TableId,
+    BackupRow, BackupStateRow, CopyRow, DefectRow, HistoryRow, MirrorRow, SpanRow, StoreFaultRow,
+    StoreRow, SubjectRow, TableId,
 };
 
 impl StoreRow {
@@ -140,10 +140,10 @@ impl CatalogState {
     #[must_use]
     pub fn loss_of(&self, backup: &BackupRow) -> Option<&str> {
         let subject = SubjectRow::Backup(backup.id);
-        let has_copy =
-            matches!(backup.copy, BackupCopyRow::Complete { .. }) && !self.is_inherited(subject);
+        let is_mirrored =
+            matches!(backup.mirror, MirrorRow::Complete { .. }) && !self.is_inherited(subject);
         match self.files_of(subject) {
-            _ if backup.state != BackupStateRow::Available || has_copy => None,
+            _ if backup.state != BackupStateRow::Available || is_mirrored => None,
             Files::Complete => None,
             Files::Defective(defect) => Some(&defect.reason),
             Files::Unverified => Some("the backup store lacks the files of this cluster"),

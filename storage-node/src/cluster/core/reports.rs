@@ -17,7 +17,7 @@ use crate::replication::{GroupId, NodeId};
 /// How long another node may take to report.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 /// The replicas that placement gives to each group, once the cluster has as many nodes.
-const COPIES: usize = 3;
+const REPLICAS: usize = 3;
 
 /// What a node without a report says of itself. If it does not answer at all: what is wrong with TLS, if anything.
 type Unreported = Result<Standing, Option<String>>;
@@ -26,7 +26,7 @@ impl Cluster {
     /// A group with fewer voters is under-replicated. A growing cluster adds replicas to one group at a time.
     pub(in crate::cluster) fn replicas_min(&self) -> usize {
         let staying = self.nodes().iter().filter(|node| !node.extras.is_leaving).count();
-        if staying >= COPIES { COPIES } else { 1 }
+        if staying >= REPLICAS { REPLICAS } else { 1 }
     }
 
     /// The cluster's status, put together from the reports of all nodes. A group without a leader counts as

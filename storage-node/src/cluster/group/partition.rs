@@ -139,7 +139,7 @@ impl Checked {
     }
 
     /// Writes what another partition has, whose readers know of it.
-    pub(in crate::cluster) fn copied(&self, entries: &[(Bytes, Option<Bytes>)]) -> Changes {
+    pub(in crate::cluster) fn migrated(&self, entries: &[(Bytes, Option<Bytes>)]) -> Changes {
         let write = |(key, value): &(Bytes, Option<Bytes>)| EngineWrite {
             keyspace: Keyspace::Items,
             key: in_epoch(key.clone(), self.partition.epoch.0),

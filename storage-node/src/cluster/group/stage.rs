@@ -23,7 +23,7 @@ pub(in crate::cluster) enum Stage {
     /// The items of its sources are migrating to it.
     Filling {
         /// Names the one leader of the sources that may send items.
-        copier: u64,
+        migration: u64,
         /// The last parcel that was taken.
         number: u64,
     },
@@ -118,7 +118,7 @@ mod tests {
         assert_eq!(check(None, Epoch(1)), Ok(()));
         assert_eq!(check(Some(Stage::Serving), Epoch(2)), Ok(()));
         assert_eq!(check(None, Epoch(2)), Err(Refusal::NotExecuted));
-        let filling = Stage::Filling { copier: 1, number: 1 };
+        let filling = Stage::Filling { migration: 1, number: 1 };
         assert_eq!(check(Some(filling), Epoch(2)), Err(Refusal::NotExecuted));
         assert_eq!(check(Some(Stage::Ended { hlc: 5 }), Epoch(1)), Err(Refusal::StaleRoute));
     }

@@ -23,7 +23,7 @@ use crate::identity::bootstrap::{Admission, Applicant, Seat};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OwnAddress {
     /// The explicitly advertised address.
-    pub told: Option<String>,
+    pub advertised: Option<String>,
     /// Its own entry in `--peers`. It may be one that only this machine can use, so it counts only for a node that has joined with it.
     pub listed: Option<String>,
 }
@@ -32,7 +32,7 @@ impl OwnAddress {
     /// Returns the address to store in the catalog. `held` is the one stored now.
     fn wanted(&self, held: Option<&String>) -> Option<String> {
         let listed = self.listed.as_ref().filter(|_| held.is_some());
-        self.told.as_ref().or(listed).or(held).cloned()
+        self.advertised.as_ref().or(listed).or(held).cloned()
     }
 }
 
@@ -119,8 +119,8 @@ mod tests {
 
     #[test]
     fn an_entry_in_the_peers_counts_only_for_a_node_that_has_joined() {
-        let address = |told: Option<&str>, listed: Option<&str>| OwnAddress {
-            told: told.map(str::to_owned),
+        let address = |advertised: Option<&str>, listed: Option<&str>| OwnAddress {
+            advertised: advertised.map(str::to_owned),
             listed: listed.map(str::to_owned),
         };
         let check = |own: OwnAddress, held: Option<&str>, expected: Option<&str>| {

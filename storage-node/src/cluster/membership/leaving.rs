@@ -29,7 +29,7 @@ impl Membership {
         if self.cluster.node_named(name).is_none() {
             return Err(unknown(name));
         }
-        check_copies(&self.cluster.cluster_status().await, name).map_err(ApiError::validation)?;
+        check_replicas(&self.cluster.cluster_status().await, name).map_err(ApiError::validation)?;
         self.set_leaving(name, true, deadline).await
     }
 
@@ -66,7 +66,7 @@ impl Membership {
 
 /// Refuses to remove a node that is down if a group has no majority without it. Such a group cannot
 /// add a replica, and the node may have data that the others lack.
-fn check_copies(status: &ClusterStatus, name: &str) -> Result<(), String> {
+fn check_replicas(status: &ClusterStatus, name: &str) -> Result<(), String> {
     let is_away = |name: &str| {
         let node = status.nodes.iter().find(|node| node.name == name);
         node.is_none_or(|node| matches!(node.state, NodeState::Unreachable | NodeState::NotVoting))
@@ -114,7 +114,7 @@ mod tests {
             }],
             ..ClusterStatus::default()
         };
-        let checked = check_copies(&status, "a");
+        let checked = check_replicas(&status, "a");
         assert_eq!(checked.is_ok(), expected, "{voters:?} {away:?}: {checked:?}");
     }
 

@@ -60,7 +60,7 @@ impl Membership {
         let token = token_of(name, standing).map_err(ApiError::validation)?;
         let status = self.cluster.cluster_status().await;
         let unfinished = unfinished(&self.cluster.catalog.current()).map(|(_, name)| name);
-        check_copies(&status, unfinished.as_deref()).map_err(ApiError::validation)?;
+        check_replicas(&status, unfinished.as_deref()).map_err(ApiError::validation)?;
         let order = ReplaceOrder { name: name.to_owned(), token };
         let answer =
             self.cluster.control(ControlOperation::ReplaceNode, encode(&order), deadline).await?;
@@ -148,15 +148,15 @@ fn token_of(name: &str, standing: Option<Option<Standing>>) -> Result<u128, Stri
 
 /// Refuses if a group has lost a majority of its volumes: no new member can help it then. `unfinished` is a new node that has not
 /// got all its replicas yet.
-fn check_copies(status: &ClusterStatus, unfinished: Option<&str>) -> Result<(), String> {
-    let has_copy = |name: &str| {
+fn check_replicas(status: &ClusterStatus, unfinished: Option<&str>) -> Result<(), String> {
+    let has_replica = |name: &str| {
         let node = status.nodes.iter().find(|node| node.name == name);
         let is_out = node.is_some_and(|node| node.state == NodeState::NotVoting);
         !is_out && unfinished != Some(name)
     };
     let is_lost = |group: &&GroupStatus| {
-        let copies = group.voters.iter().filter(|voter| has_copy(&voter.name)).count();
-        group.leader.is_none() && copies <= group.voters.len() / 2
+        let replicas = group.voters.iter().filter(|voter| has_replica(&voter.name)).count();
+        group.leader.is_none() && replicas <= group.voters.len() / 2
     };
     let lost: Vec<String> =
         status.groups.iter().filter(is_lost).map(|group| group.group_id.to_string()).collect();
@@ -225,7 +225,7 @@ mod tests {
             groups: vec![group],
             ..ClusterStatus::default()
         };
-        let checked = check_copies(&status, unfinished);
+        let checked = check_replicas(&status, unfinished);
         assert_eq!(checked.is_err(), is_lost, "{out:?} {leader:?} {unfinished:?}: {checked:?}");
     }
 

@@ -45,7 +45,7 @@ pub struct ReshapeName {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ItemParcel {
     /// Random. A successor takes parcels of one copier only.
-    pub copier: u64,
+    pub migration: u64,
     /// From 1. A parcel that arrives after a later one is dropped: the later one has its keys, or they follow.
     pub number: u64,
     /// Keys as the sources have them, with stored items. `None` for a key that was removed.

@@ -85,7 +85,7 @@ pub(in crate::cluster) fn wishes<'a>(
     }
     let mut running =
         state.tables.values().filter_map(|table| table.row.extras.layout.reshape.as_ref());
-    if running.all(|reshape| reshape.copy().is_none()) {
+    if running.all(|reshape| reshape.target().is_none()) {
         let merge = || others.iter().find_map(|part| Some((part.table, seen.merge(*part)?)));
         let relief = || seen.relief(state, &others).filter(|_| has_company);
         wishes.extend(seen.evacuation(state, &others).or_else(merge).or_else(relief));

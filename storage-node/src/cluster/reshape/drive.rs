@@ -138,9 +138,9 @@ impl Reshaper {
     }
 
     async fn finish_reshape(&self, reshape: &Reshape, ended: u64) -> Result<Stepped, Refusal> {
-        if let Some(copy) = reshape.row.copy() {
+        if let Some(target) = reshape.row.target() {
             let open = ReshapeAsk::Open(reshape.name(), ended);
-            self.ask_group(copy.group_id, open, Instant::now() + REQUEST_TIMEOUT).await?;
+            self.ask_group(target.group_id, open, Instant::now() + REQUEST_TIMEOUT).await?;
         }
         let (table, id) = (&reshape.table.row, reshape.row.id());
         if !self

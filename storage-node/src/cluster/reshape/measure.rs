@@ -91,11 +91,11 @@ impl Reshaper {
         self.throughput.traffic.retain(|partition| living.contains(&partition));
         for local in self.cluster.groups.all().values() {
             let Ok(mut turn) = local.reshaping.try_lock() else { continue };
-            // Read within the turn, so that it is not older than the catalog of the copier.
-            turn.take_if(|copier| {
+            // Read within the turn, so that it is not older than the catalog of the migration.
+            turn.take_if(|migration| {
                 let state = self.cluster.catalog.current();
                 let rows = state.tables.values().map(|table| &table.row.extras.layout.reshape);
-                rows.flatten().all(|row| row.id() != copier.reshape)
+                rows.flatten().all(|row| row.id() != migration.reshape)
             });
         }
     }

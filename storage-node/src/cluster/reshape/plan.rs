@@ -116,8 +116,8 @@ pub(in crate::cluster) fn withdrawn(row: &TableRow, id: PartitionId) -> Option<T
 
 pub(in crate::cluster) fn given_up(row: &TableRow, id: PartitionId) -> Option<TableRow> {
     let (mut row, reshape) = taken(row, id, &[StepRow::Preparing])?;
-    row.extras.layout.former.extend(reshape.copy().map(|copy| FormerRow {
-        partition: without_cuts(copy),
+    row.extras.layout.former.extend(reshape.target().map(|target| FormerRow {
+        partition: without_cuts(target),
         successors: Vec::new(),
         ended: 0,
         span_millis: None,

@@ -13,9 +13,9 @@ use super::{Reshape, Reshaper};
 use crate::cluster::catalog::rows::{PartitionRow, StepRow};
 use crate::cluster::faults::{self, Fault};
 use crate::cluster::group::changes::Changes;
-use crate::cluster::group::copying::Copier;
 use crate::cluster::group::guard::Known;
 use crate::cluster::group::leader::{Entry, Leader, LogTarget, Unconfirmed};
+use crate::cluster::group::migration::Migration;
 use crate::cluster::group::stage::Stage;
 use crate::cluster::group::state::{delivery_mark, delivery_marks_of};
 use crate::cluster::message::Refusal;
@@ -25,7 +25,7 @@ use crate::table::change_log::ChangePosition;
 use crate::types::Hlc;
 
 /// How long one request migrates items. A router asks again after a second and a half.
-const COPY_FOR: Duration = Duration::from_millis(500);
+const MIGRATE_FOR: Duration = Duration::from_millis(500);
 /// How long writes are stopped at most before the hand-over is tried another time.
 const FENCED_MAX: Duration = Duration::from_millis(700);
 /// With more changes on their way to indexes, a hand-over would take too long.
@@ -33,7 +33,7 @@ const WAITING_MAX: u64 = 2_000;
 /// Pause before the leader looks again whether transactions and indexes are done with the sources.
 const LOOK_AGAIN: Duration = Duration::from_millis(2);
 
-type Turn = OwnedMutexGuard<Option<Copier>>;
+type Turn = OwnedMutexGuard<Option<Migration>>;
 
 impl Reshaper {
     pub(super) async fn prepare_sources(
@@ -44,12 +44,12 @@ impl Reshaper {
     ) -> Result<ReshapeAnswer, Refusal> {
         let mut turn = turn(leader, deadline).await?;
         let reshape = self.find_reshape(name, deadline).await?;
-        if let Some(copy) = reshape.row.copy() {
-            if !turn.as_ref().is_some_and(|copier| copier.is_for(name.id, leader.term())) {
-                *turn = Some(self.begin_copy(leader, &reshape, deadline).await?);
+        if let Some(target) = reshape.row.target() {
+            if !turn.as_ref().is_some_and(|migration| migration.is_for(name.id, leader.term())) {
+                *turn = Some(self.begin_migration(leader, &reshape, deadline).await?);
             }
-            let copier = turn.as_mut().ok_or(Refusal::NotExecuted)?;
-            match self.copy_for_a_while(&reshape, copy, copier, deadline).await? {
+            let migration = turn.as_mut().ok_or(Refusal::NotExecuted)?;
+            match self.migrate_for_a_while(&reshape, target, migration, deadline).await? {
                 ReshapeAnswer::Ready => {}
                 unfinished => return Ok(unfinished),
             }
@@ -59,47 +59,48 @@ impl Reshaper {
         Ok(if is_ready { ReshapeAnswer::Ready } else { ReshapeAnswer::NotYet })
     }
 
-    async fn begin_copy(
+    async fn begin_migration(
         &self,
         leader: &Leader,
         reshape: &Reshape,
         deadline: Instant,
-    ) -> Result<Copier, Refusal> {
+    ) -> Result<Migration, Refusal> {
         let mut ranges = Vec::new();
         for storage in [reshape.row.storage_id].into_iter().chain(reshape.local_indexes()) {
             let sources = reshape.row.sources.iter();
             ranges.extend(sources.map(|source| source.stored_range(storage)));
         }
-        let copying = leader.local.watch.begin(ranges);
+        let unsent = leader.local.watch.begin(ranges);
         leader.local.settle_writes(deadline).await?;
         let (reshape, term, id) =
             (reshape.row.id(), leader.term(), self.cluster.random.below(u64::MAX));
-        Ok(Copier { reshape, term, id, parcels: 0, copying })
+        Ok(Migration { reshape, term, id, parcels: 0, unsent })
     }
 
-    async fn copy_for_a_while(
+    async fn migrate_for_a_while(
         &self,
         reshape: &Reshape,
-        copy: &PartitionRow,
-        copier: &mut Copier,
+        target: &PartitionRow,
+        migration: &mut Migration,
         deadline: Instant,
     ) -> Result<ReshapeAnswer, Refusal> {
-        let until = Instant::now() + COPY_FOR;
+        let until = Instant::now() + MIGRATE_FOR;
         loop {
-            let room =
-                self.cluster.check_disk_space_in(&self.cluster.catalog.current(), [copy.group_id]);
-            if copier.copying.has_overflowed() || room.is_err() {
+            let room = self
+                .cluster
+                .check_disk_space_in(&self.cluster.catalog.current(), [target.group_id]);
+            if migration.unsent.has_overflowed() || room.is_err() {
                 return Ok(ReshapeAnswer::Lost);
             }
-            let (started, was_scanning) = (Instant::now(), copier.copying.left().is_none());
+            let (started, was_scanning) = (Instant::now(), migration.unsent.left().is_none());
             // An entry without items would say nothing new.
-            if copier.copying.left() != Some(0) {
-                match self.send_items(reshape, copy, copier, Vec::new(), deadline).await {
+            if migration.unsent.left() != Some(0) {
+                match self.send_items(reshape, target, migration, Vec::new(), deadline).await {
                     Err(Refusal::StaleRoute) => return Ok(ReshapeAnswer::Lost),
                     sent => sent?,
                 }
             }
-            if copier.copying.is_nearly_done() {
+            if migration.unsent.is_nearly_done() {
                 return Ok(ReshapeAnswer::Ready);
             }
             if Instant::now() >= until {
@@ -111,7 +112,7 @@ impl Reshaper {
             }
             // The scan takes half of the other group's time at most. Catching up with clients cannot rest.
             if was_scanning {
-                sleep(started.elapsed().min(COPY_FOR)).await;
+                sleep(started.elapsed().min(MIGRATE_FOR)).await;
             }
         }
     }
@@ -119,16 +120,17 @@ impl Reshaper {
     async fn send_items(
         &self,
         reshape: &Reshape,
-        copy: &PartitionRow,
-        copier: &mut Copier,
+        target: &PartitionRow,
+        migration: &mut Migration,
         marks: Vec<(PartitionId, ChangePosition)>,
         deadline: Instant,
     ) -> Result<(), Refusal> {
-        let entries = copier.copying.next(&*self.cluster.engine)?;
-        copier.parcels += 1;
-        let parcel = ItemParcel { copier: copier.id, number: copier.parcels, entries, marks };
-        self.ask_group(copy.group_id, ReshapeAsk::Fill(reshape.name(), parcel), deadline).await?;
-        copier.copying.arrived();
+        let entries = migration.unsent.next(&*self.cluster.engine)?;
+        migration.parcels += 1;
+        let parcel =
+            ItemParcel { migration: migration.id, number: migration.parcels, entries, marks };
+        self.ask_group(target.group_id, ReshapeAsk::Fill(reshape.name(), parcel), deadline).await?;
+        migration.unsent.arrived();
         Ok(())
     }
 
@@ -144,15 +146,15 @@ impl Reshaper {
             return Ok(ReshapeAnswer::Ended(ended.0));
         }
         let row = &reshape.row;
-        let copier = turn.as_mut().filter(|copier| copier.is_for(name.id, leader.term()));
+        let migration = turn.as_mut().filter(|migration| migration.is_for(name.id, leader.term()));
         let may_end = row.step == StepRow::HandingOver && row.covers_sources();
-        if !may_end || (row.copy().is_some() && copier.is_none()) {
+        if !may_end || (row.target().is_some() && migration.is_none()) {
             return Ok(ReshapeAnswer::NotYet);
         }
-        let in_place = row.successors.iter().filter(|_| row.copy().is_none());
+        let in_place = row.successors.iter().filter(|_| row.target().is_none());
         let fence = leader.fence(row.sources.iter().chain(in_place.clone()));
         let until = deadline.min(Instant::now() + FENCED_MAX);
-        let marks = match self.empty_sources(leader, &reshape, copier, until).await {
+        let marks = match self.empty_sources(leader, &reshape, migration, until).await {
             Ok(marks) => marks,
             // Another attempt at once would stop the writes again.
             Err(refusal) => {
@@ -185,7 +187,7 @@ impl Reshaper {
         &self,
         leader: &Leader,
         reshape: &Reshape,
-        copier: Option<&mut Copier>,
+        migration: Option<&mut Migration>,
         until: Instant,
     ) -> Result<Vec<(PartitionId, ChangePosition)>, Refusal> {
         let (local, sources) = (&leader.local, &reshape.row.sources);
@@ -204,16 +206,18 @@ impl Reshaper {
                 .await?;
             marks.extend(delivery_marks_of(&*self.cluster.engine, id)?);
         }
-        let Some((copy, copier)) = reshape.row.copy().zip(copier) else { return Ok(marks) };
-        if faults::has(Fault::LastWritesNotCopied) {
+        let Some((target, migration)) = reshape.row.target().zip(migration) else {
+            return Ok(marks);
+        };
+        if faults::has(Fault::LastWritesNotMigrated) {
             return Ok(marks);
         }
         loop {
-            self.send_items(reshape, copy, copier, marks.clone(), until).await?;
-            if copier.copying.has_overflowed() {
+            self.send_items(reshape, target, migration, marks.clone(), until).await?;
+            if migration.unsent.has_overflowed() {
                 return Err(Refusal::NotExecuted);
             }
-            if copier.copying.left() == Some(0) {
+            if migration.unsent.left() == Some(0) {
                 return Ok(marks);
             }
         }

@@ -14,8 +14,8 @@ use crate::types::Hlc;
 
 impl Reshaper {
     /// # Errors
-    /// [`Refusal::StaleRoute`] if the successor has begun with another copier, or is gone.
-    pub(super) async fn fill_copy(
+    /// [`Refusal::StaleRoute`] if the successor has begun with another migration, or is gone.
+    pub(super) async fn fill_target(
         &self,
         leader: &Leader,
         name: &ReshapeName,
@@ -23,27 +23,27 @@ impl Reshaper {
         deadline: Instant,
     ) -> Result<ReshapeAnswer, Refusal> {
         let reshape = self.find_reshape(name, deadline).await?;
-        let (copy, stage, latch) = self.latched_copy(leader, &reshape, deadline).await?;
-        let checked = leader.check(copy)?;
+        let (target, stage, latch) = self.latched_target(leader, &reshape, deadline).await?;
+        let checked = leader.check(target)?;
         let taken = match stage {
             None => 0,
-            Some(Stage::Filling { copier, number }) if copier == parcel.copier => number,
+            Some(Stage::Filling { migration, number }) if migration == parcel.migration => number,
             Some(_) => return Err(Refusal::StaleRoute),
         };
         if taken >= parcel.number {
             return Ok(ReshapeAnswer::Done);
         }
-        let mut changes = checked.copied(&parcel.entries);
-        let stage = Stage::Filling { copier: parcel.copier, number: parcel.number };
-        changes.extend(reshape.staged(copy, stage, Hlc::ZERO));
+        let mut changes = checked.migrated(&parcel.entries);
+        let stage = Stage::Filling { migration: parcel.migration, number: parcel.number };
+        changes.extend(reshape.staged(target, stage, Hlc::ZERO));
         for (source, position) in &parcel.marks {
-            changes.add_row(delivery_mark(copy.partition_id, *source, *position));
+            changes.add_row(delivery_mark(target.partition_id, *source, *position));
         }
-        leader.log(Entry::new(copy, changes), Unconfirmed::new(()), latch, deadline).await?;
+        leader.log(Entry::new(target, changes), Unconfirmed::new(()), latch, deadline).await?;
         Ok(ReshapeAnswer::Done)
     }
 
-    pub(super) async fn open_copy(
+    pub(super) async fn open_target(
         &self,
         leader: &Leader,
         name: &ReshapeName,
@@ -52,7 +52,7 @@ impl Reshaper {
     ) -> Result<ReshapeAnswer, Refusal> {
         // An older catalog may lack the readers.
         let reshape = self.newest_reshape(name, deadline).await?;
-        let (copy, stage, latch) = self.latched_copy(leader, &reshape, deadline).await?;
+        let (target, stage, latch) = self.latched_target(leader, &reshape, deadline).await?;
         match stage {
             Some(Stage::Filling { .. }) => {}
             Some(Stage::Serving | Stage::Ended { .. }) => return Ok(ReshapeAnswer::Done),
@@ -61,24 +61,24 @@ impl Reshaper {
         }
         // The entry gets a later timestamp, and so do all changes of the items, whoever leads.
         leader.local.replica.observe_hlc(ended);
-        let entry = Entry::new(copy, reshape.staged(copy, Stage::Serving, ended));
-        leader.log(entry, Unconfirmed::new(()), (leader.fence([copy]), latch), deadline).await?;
+        let entry = Entry::new(target, reshape.staged(target, Stage::Serving, ended));
+        leader.log(entry, Unconfirmed::new(()), (leader.fence([target]), latch), deadline).await?;
         // The latch is free when the leader knows the new stage.
-        self.latched_copy(leader, &reshape, deadline).await?;
+        self.latched_target(leader, &reshape, deadline).await?;
         Ok(ReshapeAnswer::Done)
     }
 
     /// The successor with its stage, which nobody changes while the latch is held.
-    async fn latched_copy<'a>(
+    async fn latched_target<'a>(
         &self,
         leader: &Leader,
         reshape: &'a Reshape,
         deadline: Instant,
     ) -> Result<(&'a PartitionRow, Option<Stage>, Latch), Refusal> {
         let group = leader.local.replica.id();
-        let copy = reshape.row.copy().filter(|copy| copy.group_id == group);
-        let copy = copy.ok_or(Refusal::StaleRoute)?;
-        let latch = leader.local.latch(&copy.partition_id.0.to_be_bytes(), deadline).await?;
-        Ok((copy, stage_of(&*self.cluster.engine.snapshot(), group, copy.partition_id)?, latch))
+        let target = reshape.row.target().filter(|target| target.group_id == group);
+        let target = target.ok_or(Refusal::StaleRoute)?;
+        let latch = leader.local.latch(&target.partition_id.0.to_be_bytes(), deadline).await?;
+        Ok((target, stage_of(&*self.cluster.engine.snapshot(), group, target.partition_id)?, latch))
     }
 }

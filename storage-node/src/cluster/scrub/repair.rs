@@ -28,7 +28,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The minimum uptime before a node restarts again for a repair that its last start did not
 /// achieve.
 pub(in crate::cluster) const RUNS_FOR_MIN: Duration = Duration::from_secs(30);
-const NO_COPY: &str = "restore its tables from a backup";
+const NO_REPLICA: &str = "restore its tables from a backup";
 
 /// Why a node may not discard its data yet.
 #[derive(Debug, PartialEq, Eq)]
@@ -65,7 +65,7 @@ impl Scrubber {
                 self.health.drain_leaders().await;
             }
             let reason = if self.cluster.is_alone() {
-                format!("no other node has a replica: {NO_COPY}")
+                format!("no other node has a replica: {NO_REPLICA}")
             } else if !scrub.options.repairs {
                 "the node runs with --scrub-repair=false".to_owned()
             } else if !has_peers {
@@ -206,7 +206,7 @@ fn witnesses<'s>(
             continue;
         }
         if votes && voters.len() < 3 {
-            return Err(format!("replica group {id} has too few other replicas: {NO_COPY}"));
+            return Err(format!("replica group {id} has too few other replicas: {NO_REPLICA}"));
         }
         if group.leader.is_none() {
             return Err(format!("replica group {id} has no leader"));

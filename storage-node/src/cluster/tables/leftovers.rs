@@ -45,17 +45,17 @@ impl Tables {
     pub(in crate::cluster) async fn remove_leftovers(&self) {
         let token = self.cluster.tasks.token();
         let mut versions = self.cluster.catalog.paced_versions();
-        let (mut known, mut copied) = (BTreeSet::new(), BTreeSet::new());
+        let (mut known, mut migrated) = (BTreeSet::new(), BTreeSet::new());
         let (mut due, mut pause) = (Instant::now(), LOOK_AGAIN_MIN);
         loop {
             let state = self.cluster.catalog.current();
             let living: BTreeSet<StorageId> =
                 state.parts().map(|(storage_id, _)| storage_id).collect();
-            let copies = copies(&state);
-            if !known.is_subset(&living) || copies != copied {
+            let migrations = migrations(&state);
+            if !known.is_subset(&living) || migrations != migrated {
                 (due, pause) = (Instant::now(), LOOK_AGAIN_MIN);
             }
-            (known, copied) = (living, copies);
+            (known, migrated) = (living, migrations);
             if Instant::now() >= due {
                 // An old catalog would take a new table for a deleted one, once its only partition here has moved away.
                 let is_newest = token
@@ -111,11 +111,11 @@ impl Tables {
 
 /// What the catalog wants kept, by storage id.
 #[derive(Debug, Default)]
-struct Living(BTreeMap<StorageId, Option<Copied>>);
+struct Living(BTreeMap<StorageId, Option<Migrated>>);
 
 /// A table or index of a table in which a reshape has migrated data.
 #[derive(Debug)]
-struct Copied {
+struct Migrated {
     /// The greatest epoch that the catalog knows.
     epoch: Epoch,
     /// Includes the successors of a reshape in progress.
@@ -140,7 +140,7 @@ impl Living {
                     table.partitions(index).iter().chain(reshape.flat_map(|row| &row.successors));
                 living.insert(
                     id(index),
-                    Some(Copied { epoch: layout.epoch, partitions: all.cloned().collect() }),
+                    Some(Migrated { epoch: layout.epoch, partitions: all.cloned().collect() }),
                 );
             }
         }
@@ -150,12 +150,12 @@ impl Living {
     /// The ranges under `prefix` that nobody needs. `held` are those of this node's replicas.
     fn unneeded(&self, prefix: StorageId, held: &[KeyRange]) -> Vec<KeyRange> {
         let all = hash_range(prefix, 0, u64::MAX);
-        let copied = match self.0.get(&prefix.in_epoch(FIRST_EPOCH)) {
+        let migrated = match self.0.get(&prefix.in_epoch(FIRST_EPOCH)) {
             None if held.is_empty() => return vec![all],
-            Some(Some(copied)) if prefix.epoch() <= copied.epoch.0 => copied,
+            Some(Some(migrated)) if prefix.epoch() <= migrated.epoch.0 => migrated,
             _ => return Vec::new(),
         };
-        let wanted = copied.partitions.iter().filter(|row| row.epoch == Epoch(prefix.epoch()));
+        let wanted = migrated.partitions.iter().filter(|row| row.epoch == Epoch(prefix.epoch()));
         let mut unneeded = vec![all];
         for (lower, upper) in wanted.map(|row| row.range(prefix)).chain(held.iter().cloned()) {
             let sides = [(Bound::Unbounded, beyond(lower)), (beyond(upper), Bound::Unbounded)];
@@ -170,12 +170,12 @@ impl Living {
 
 /// Returns a fingerprint that changes when a migration begins or ends, and when the catalog
 /// forgets an aborted migration.
-fn copies(state: &CatalogState) -> BTreeSet<(StorageId, Epoch, bool, usize)> {
+fn migrations(state: &CatalogState) -> BTreeSet<(StorageId, Epoch, bool, usize)> {
     let rows = state.tables.values().map(|table| (table.row.storage_id, &table.row.extras.layout));
     let of = |(id, layout): (StorageId, &LayoutRow)| {
-        let is_copying = layout.reshape.as_ref().is_some_and(|row| row.copy().is_some());
+        let is_migrating = layout.reshape.as_ref().is_some_and(|row| row.target().is_some());
         let given_up = layout.former.iter().filter(|former| former.successors.is_empty());
-        (id, layout.epoch, is_copying, given_up.count())
+        (id, layout.epoch, is_migrating, given_up.count())
     };
     rows.filter(|(_, layout)| layout.epoch > Epoch(0)).map(of).collect()
 }
@@ -306,7 +306,7 @@ mod tests {
             epoch,
             ..partition(id)
         };
-        let (stays, left, copy) = (
+        let (stays, left, target) = (
             part(PartitionId(1), 0, 4, Epoch(1)),
             part(PartitionId(2), 5, u64::MAX, Epoch(1)),
             part(PartitionId(3), 5, u64::MAX, Epoch(3)),
@@ -318,7 +318,7 @@ mod tests {
             write(&engine, rows.skip(if epoch == 1 { 0 } else { 5 }));
         }
         let living = Living(
-            [(StorageId(7), Some(Copied { epoch: Epoch(3), partitions: vec![stays, copy] }))]
+            [(StorageId(7), Some(Migrated { epoch: Epoch(3), partitions: vec![stays, target] }))]
                 .into(),
         );
         let found = || leftovers(&*engine.snapshot(), &[GROUP], &living).unwrap();

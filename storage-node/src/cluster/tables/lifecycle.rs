@@ -19,7 +19,7 @@ enum TableStep {
     /// It is deleted, and its data stays until its backups are complete.
     Hide,
     /// Tell its partitions who reads their changes.
-    Tell,
+    SettleReaders,
 }
 
 impl Tables {
@@ -45,7 +45,7 @@ impl Tables {
                 Some(TableStep::Hide)
             } else {
                 // Successors begin with the readers that their sources had when the hand-over began. They are told afterwards.
-                (!row.readers_settled && !row.is_handing_over()).then_some(TableStep::Tell)
+                (!row.readers_settled && !row.is_handing_over()).then_some(TableStep::SettleReaders)
             }
         };
         let tables = state.tables.values();
@@ -55,7 +55,7 @@ impl Tables {
             let ended = match step {
                 TableStep::Close => self.close_table(&table.row).await,
                 TableStep::Hide => self.hide_table(&table.row).await,
-                TableStep::Tell => self.settle_readers(&table).await,
+                TableStep::SettleReaders => self.settle_readers(&table).await,
             };
             if let Err(refusal) = ended {
                 tracing::debug!(

@@ -200,7 +200,7 @@ impl Planner<'_> {
             check_not_changing(&table.row)?;
         }
         let before = table.settings();
-        let told_before = table.description(self.now_millis, self.sizes);
+        let described_before = table.description(self.now_millis, self.sizes);
         let settings = request.apply(&before)?;
         // A table that is older than the quotas, and exceeds them, may still be changed.
         if check_quotas(&before, &cluster.region).is_ok() {
@@ -214,12 +214,12 @@ impl Planner<'_> {
         if stream_changed || indexes_changed {
             row.readers_version = counters.version + 1;
             row.readers_settled = false;
-            row.extras.tells_only_archive = false;
+            row.extras.only_archive_is_unsettled = false;
             row.status = TableStatusRow::Updating;
         }
         let table = Table::new(row, cluster);
         let mut description = table.description(self.now_millis, self.sizes);
-        describe_as_updating(&mut description, &request, &told_before);
+        describe_as_updating(&mut description, &request, &described_before);
         let answer = UpdateTableResponse { table_description: description }.to_json();
         Ok(change_of(&table.row, answer))
     }

@@ -88,7 +88,7 @@ impl Tables {
         };
         let local = self.cluster.local_group(first.group_id)?;
         // One at a time: the message may be repeated, and another one may bring later readers.
-        let _alone = timeout_at(deadline, local.telling_readers.lock())
+        let _alone = timeout_at(deadline, local.updating_readers.lock())
             .await
             .map_err(|_| Refusal::NotExecuted)?;
         let table = self.table_with_readers(message, deadline).await?;

@@ -251,11 +251,11 @@ async fn votes(
     replication: &Replication,
     candidate: u64,
     last: (u64, u64),
-    transfer: bool,
+    is_handover: bool,
 ) -> bool {
     let vote = Vote { term: 60 + candidate, node: NodeId(candidate), committed: false };
     let last = Some(LogPosition { term: last.0, log_index: last.1 }.into());
-    let ask = Ask::Vote { vote: vote.into(), last, transfer };
+    let ask = Ask::Vote { vote: vote.into(), last, is_handover };
     matches!(answer(replication, ask).await, Answer::Vote { granted: true, .. })
 }
 
@@ -283,8 +283,8 @@ fn a_replica_that_comes_back_keeps_what_the_node_has_promised() {
         replication.open_group(config).await.unwrap();
         let (short, long) = ((1, 2), (51, 2));
         assert!(!votes(&replication, 3, long, false).await, "node 2 may have a lease");
-        for transfer in [false, true] {
-            assert!(!votes(&replication, 2, short, transfer).await, "its log is too short");
+        for is_handover in [false, true] {
+            assert!(!votes(&replication, 2, short, is_handover).await, "its log is too short");
         }
         tokio::time::sleep(Timing::default().promise_after_start).await;
         assert!(!votes(&replication, 3, short, false).await, "its log is too short");

@@ -72,10 +72,10 @@ impl Peers {
     }
 
     fn ask(&self, term: u64, end: (u64, u64)) -> Ask {
-        let (last, transfer) = (self.position(end).map(Into::into), self.one_in(2));
+        let (last, is_handover) = (self.position(end).map(Into::into), self.one_in(2));
         match self.0.below(12) {
-            0 => Ask::Vote { vote: self.vote(term, false).into(), last, transfer },
-            1 => Ask::PreVote { vote: self.vote(term, false).into(), last, transfer },
+            0 => Ask::Vote { vote: self.vote(term, false).into(), last, is_handover },
+            1 => Ask::PreVote { vote: self.vote(term, false).into(), last, is_handover },
             2 => Ask::TransferLeader { from: self.vote(term, true).into(), to: 1, last },
             _ => {
                 let vote = self.vote(term, true);
@@ -260,7 +260,7 @@ async fn only_an_admitted_candidate_that_reaches_the_floor_gets_a_vote() {
     replication.gate().open();
     for (node, last, expected) in [(2, (2, 4), false), (3, (2, 5), false), (2, (2, 5), true)] {
         let vote = Vote { term: 3, node: NodeId(node), committed: false }.into();
-        let ask = Ask::Vote { vote, last: Some(at(last).into()), transfer: false };
+        let ask = Ask::Vote { vote, last: Some(at(last).into()), is_handover: false };
         let answer = send(&replication, ask).await;
         assert_eq!(matches!(answer, Answer::Vote { granted: true, .. }), expected, "{answer:?}");
     }

@@ -12,8 +12,8 @@ use stator_model::table::table_name_of;
 use crate::cluster::archive::store_state::BackupsUnavailable;
 use crate::cluster::backups::describe::no_backup;
 use crate::cluster::catalog::rows::{
-    BackupCopyRow, BackupIdRow, BackupMakerRow, BackupRow, BackupStateRow, ClusterRow,
-    RecordingRow, Row as _, backup_key,
+    BackupIdRow, BackupMakerRow, BackupRow, BackupStateRow, ClusterRow, MirrorRow, RecordingRow,
+    Row as _, backup_key,
 };
 use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::core::change::Change;
@@ -117,7 +117,7 @@ impl Planner<'_> {
             size_bytes: size.bytes,
             item_count: size.items,
             expires_millis: None,
-            copy: BackupCopyRow::Missing,
+            mirror: MirrorRow::Missing,
             recording: match made_by {
                 BackupMakerRow::User => RecordingRow::Briefly,
                 // A last backup reuses a copy from the archive, plus the changes since that copy.

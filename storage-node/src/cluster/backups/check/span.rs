@@ -32,7 +32,7 @@ impl Backups {
     ) -> Result<Option<DefectRow>, JobError> {
         let span = state.span(table_id, began_millis);
         let Some(span) = span.filter(|span| !span.copies.is_empty()) else { return Ok(None) };
-        if span.told == 0 {
+        if span.settings_hash == 0 {
             return later("table.json is being written");
         }
         let folder = names::span(&table_uuid(table_id), began_millis);
@@ -53,7 +53,7 @@ impl Backups {
             // The `table.json` of an open span can be rebuilt from the catalog.
             (_, Some(_)) => {
                 self.change_archive(table_id, |row| {
-                    row.open_span_mut().into_iter().for_each(|open| open.told = 0)
+                    row.open_span_mut().into_iter().for_each(|open| open.settings_hash = 0)
                 })
                 .await?;
                 return later("table.json is written again");

@@ -58,7 +58,7 @@ fn with_recording(
         size_bytes: 0,
         item_count: 0,
         expires_millis: None,
-        copy: Default::default(),
+        mirror: Default::default(),
         recording,
     };
     CatalogState { backups: Arc::new(BTreeMap::from([(row.id, Arc::new(row))])), ..state }
@@ -92,14 +92,14 @@ fn a_table_with_recovery_gets_an_archive_and_then_a_copy() {
         row.extras.archive = Some(ArchiveReaderRow { span_millis: 9 });
     };
     let begun = with_archive(state(archived), |row| row.spans.push(SpanRow::new(9)));
-    let (tell, copy) = (Work::TellSettings(id()), Work::CopyTable(id()));
+    let (tell, copy) = (Work::WriteSettings(id()), Work::CopyTable(id()));
     let upkeep = [Work::FindGaps];
     check(&begun, &[tell, copy, upkeep[0]]);
-    let told = settings_hash(&begun.tables["orders"], &begun);
+    let hash = settings_hash(&begun.tables["orders"], &begun);
     let copied = |age: u64| {
         with_archive(state(archived), |row| {
             let copy = CopyRow { began_millis: NOW - age, ended: (NOW - age) << 16, size_bytes: 9 };
-            row.spans.push(SpanRow { copies: vec![copy], told, ..SpanRow::new(9) });
+            row.spans.push(SpanRow { copies: vec![copy], settings_hash: hash, ..SpanRow::new(9) });
         })
     };
     check(&copied(2 * DAY_MILLIS), &upkeep);
@@ -127,7 +127,7 @@ fn recovery_that_was_switched_off_is_forgotten() {
     // But a backup that is being made needs it.
     let backup = Work::MakeBackup(BackupIdRow { millis: 5, random: 7 });
     let held = with_backup(off.clone(), BackupStateRow::Creating);
-    check(&held, &[Work::TellSettings(id()), backup, Work::FindGaps]);
+    check(&held, &[Work::WriteSettings(id()), backup, Work::FindGaps]);
     // Once it has all changes, it does not.
     let has_all = with_recording(off, BackupStateRow::Creating, RecordingRow::Over);
     let ends = [Work::SwitchArchive(id()), Work::ForgetArchive(id()), backup, Work::FindGaps];
@@ -203,7 +203,7 @@ fn a_restored_table_is_compared_when_somebody_asks_and_its_job_goes_with_it() {
 fn a_restore_holds_the_files_that_it_reads() {
     let source = SourceRow::Table { table_id: id(), cut: 5 };
     let job = restore(3, source, JobStateRow::Running);
-    let span = SpanRow { ended: Some(9), told: 1, ..SpanRow::new(9) };
+    let span = SpanRow { ended: Some(9), settings_hash: 1, ..SpanRow::new(9) };
     let archived = with_archive(state(|_| ()), |row| row.spans.push(span));
     check(&archived, &[Work::ForgetArchive(id())]);
     let removed = SpanRow { ended: Some(9), removed_millis: Some(NOW), ..SpanRow::new(9) };

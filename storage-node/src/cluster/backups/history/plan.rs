@@ -74,7 +74,7 @@ pub(super) fn begin(state: &CatalogState, held: &StoreRow, new: &NewHistory) -> 
             (span.ended, span.copying_millis) = (Some(end.copied().unwrap_or(0)), None);
         }
         // Nothing is written into these spans any more.
-        row.spans.iter_mut().for_each(|span| span.told = span.told.max(1));
+        row.spans.iter_mut().for_each(|span| span.settings_hash = span.settings_hash.max(1));
         if row != **archive {
             writes.push((archive_key(row.table_id), Some(row.encode())));
         }

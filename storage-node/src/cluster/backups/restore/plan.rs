@@ -9,8 +9,8 @@ use stator_model::operations::{
 use crate::cluster::archive::store_state::Outlook;
 use crate::cluster::backups::describe::no_backup;
 use crate::cluster::catalog::rows::{
-    BackupCopyRow, BackupIdRow, BackupStateRow, ClusterRow, ComparisonRow, ContentsRow,
-    CountersRow, IndexStatusRow, JobRow, JobStateRow, JobWorkRow, LaterSettingsRow, LoadId,
+    BackupIdRow, BackupStateRow, ClusterRow, ComparisonRow, ContentsRow, CountersRow,
+    IndexStatusRow, JobRow, JobStateRow, JobWorkRow, LaterSettingsRow, LoadId, MirrorRow,
     RestoreRow, Row as _, SourceRow, TableRow, TableStatusRow, TtlRow, job_key, table_key,
 };
 use crate::cluster::catalog::{CatalogState, Table};
@@ -102,7 +102,7 @@ fn may_read_elsewhere(state: &CatalogState, restore: &RestoreRow) -> bool {
     match &restore.source {
         SourceRow::Backup(id) => {
             let row = state.backups.get(id);
-            row.is_some_and(|row| matches!(row.copy, BackupCopyRow::Complete { .. }))
+            row.is_some_and(|row| matches!(row.mirror, MirrorRow::Complete { .. }))
         }
         SourceRow::Table { .. } => false,
         SourceRow::Location { .. } => true,

@@ -1,4 +1,4 @@
-//! This node's view of the second store, to which backups are copied.
+//! This node's view of the second store, to which backups are mirrored.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::backup_files::{BackupStore, StoreError};
 pub struct SecondStoreOptions {
     /// `None` if no second store is configured.
     pub store: Option<Result<BackupStore, StoreError>>,
-    /// How long a copy stays after its backup was deleted.
+    /// How long a mirror stays after its backup was deleted.
     pub keep_deleted: Duration,
 }
 

@@ -118,7 +118,7 @@ async fn with_copied_backup() -> (TestNodes, String) {
     let upkeep = Upkeep { archive_every: Duration::from_millis(300), store, ..Upkeep::default() };
     let nodes = TestNodes::start_at(FormatLevel::NEWEST, 1, upkeep).await;
     let arn = back_up(&nodes).await;
-    let is_copied = || matches!(row(&nodes.nodes[0]).copy, BackupCopyRow::Complete { .. });
+    let is_copied = || matches!(row(&nodes.nodes[0]).mirror, MirrorRow::Complete { .. });
     nodes.eventually("copied", is_copied).await;
     (nodes, arn)
 }

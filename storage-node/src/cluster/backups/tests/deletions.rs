@@ -13,7 +13,7 @@ use super::store_faults::{
     write_for,
 };
 use crate::backup_files::names;
-use crate::cluster::catalog::rows::{BackupCopyRow, BackupRow, BackupStateRow};
+use crate::cluster::catalog::rows::{BackupRow, BackupStateRow, MirrorRow};
 use crate::cluster::message::ControlOperation;
 use crate::cluster::testing::{TestNodes, simulate, write};
 use crate::formats::FormatLevel;
@@ -54,7 +54,7 @@ fn files_go_a_while_after_their_note_unless_another_writer_has_appeared() {
         assert!(nodes.store.list(&folder(&first)).await.unwrap().is_empty());
         assert!(has_files(&second).await);
 
-        let copy = copy.start_copy().await;
+        let copy = copy.start_clone().await;
         sleep(DELETION_DELAY).await;
         assert!(has_files(&second).await, "the copy still has this backup");
         assert!(is_available(&copy.nodes[0], &second));
@@ -174,8 +174,8 @@ fn a_backup_counts_while_either_store_has_it_and_a_lost_copy_is_made_again() {
         let (node, row) = (&nodes.nodes[0], back_up(&nodes, "first").await);
         let is_copied = || {
             matches!(
-                node.cluster.catalog.current().backups[&row.id].copy,
-                BackupCopyRow::Complete { .. }
+                node.cluster.catalog.current().backups[&row.id].mirror,
+                MirrorRow::Complete { .. }
             )
         };
         nodes.eventually("copied", is_copied).await;

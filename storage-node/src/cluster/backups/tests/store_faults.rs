@@ -226,10 +226,10 @@ async fn happen(
             write_for(&nodes, 4 * SECOND).await;
             let undone = versions_of(&nodes, table);
             nodes.stop().await;
-            return (vec![snapshots.start_copy().await], vec![undone]);
+            return (vec![snapshots.start_clone().await], vec![undone]);
         }
         Event::CopyBeside => {
-            let (copy, ()) = join(nodes.copy().start_copy(), write_for(&nodes, 2 * SECOND)).await;
+            let (copy, ()) = join(nodes.copy().start_clone(), write_for(&nodes, 2 * SECOND)).await;
             delete_backup(&copy, backup).await;
             return (vec![nodes, copy], Vec::new());
         }
@@ -237,9 +237,9 @@ async fn happen(
             sleep(3 * SECOND).await;
             let (original, copy) = (nodes.copy(), nodes.copy());
             nodes.stop().await;
-            let copy = copy.start_copy().await;
+            let copy = copy.start_clone().await;
             join(write_for(&copy, 3 * SECOND), delete_backup(&copy, backup)).await;
-            return (vec![original.start_copy().await, copy], Vec::new());
+            return (vec![original.start_clone().await, copy], Vec::new());
         }
     }
     (vec![nodes], Vec::new())

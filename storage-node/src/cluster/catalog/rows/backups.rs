@@ -60,7 +60,7 @@ pub struct BackupRow {
     pub item_count: u64,
     /// When it is removed, milliseconds since 1970. `None` for never.
     pub expires_millis: Option<u64>,
-    pub copy: BackupCopyRow,
+    pub mirror: MirrorRow,
     #[serde(skip)]
     pub recording: RecordingRow,
 }
@@ -79,7 +79,7 @@ pub enum RecordingRow {
 
 /// What the second object store has of a backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum BackupCopyRow {
+pub enum MirrorRow {
     /// Nothing yet.
     #[default]
     Missing,
@@ -160,7 +160,7 @@ pub struct SpanRow {
     /// The last timestamp to which it can be restored. `None` while it goes on.
     pub ended: Option<u64>,
     /// Hash of the settings in its `table.json`. 0 before there is one, and while it is being replaced.
-    pub told: u64,
+    pub settings_hash: u64,
     /// When its files were removed for the first time, milliseconds since 1970. Others may still have been writing then.
     pub removed_millis: Option<u64>,
 }
@@ -300,7 +300,7 @@ impl SpanRow {
             copies: Vec::new(),
             copying_millis: None,
             ended: None,
-            told: 0,
+            settings_hash: 0,
             removed_millis: None,
         }
     }

@@ -32,7 +32,7 @@ pub struct TableExtras {
     /// The job that fills the table. The table is being created until the job is done.
     pub loading: Option<LoadId>,
     /// While partitions are told their readers: these differ from the readers before by the archive alone.
-    pub tells_only_archive: bool,
+    pub only_archive_is_unsettled: bool,
     /// It follows the fields above, together with the cuts of all partitions, unless it is the default.
     #[serde(skip)]
     pub layout: LayoutRow,
@@ -55,7 +55,7 @@ impl TableRow {
         }
         self.extras.archive = archive;
         // If a stream or an index begins at the same time, they have not begun either.
-        self.extras.tells_only_archive |= self.readers_settled;
+        self.extras.only_archive_is_unsettled |= self.readers_settled;
         self.readers_version = version;
         self.readers_settled = false;
     }
@@ -63,13 +63,13 @@ impl TableRow {
     /// Whether every partition knows the table's stream and indexes. Perhaps it does not know the archive yet.
     #[must_use]
     pub fn stream_and_indexes_are_settled(&self) -> bool {
-        self.readers_settled || self.extras.tells_only_archive
+        self.readers_settled || self.extras.only_archive_is_unsettled
     }
 
     /// Notes that every partition knows its readers.
     pub fn readers_are_settled(&mut self) {
         self.readers_settled = true;
-        self.extras.tells_only_archive = false;
+        self.extras.only_archive_is_unsettled = false;
         self.become_active();
     }
 

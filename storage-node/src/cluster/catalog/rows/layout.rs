@@ -139,7 +139,7 @@ impl ReshapeRow {
 
     /// The successor, if the items migrate to it. Otherwise they stay where they are.
     #[must_use]
-    pub fn copy(&self) -> Option<&PartitionRow> {
+    pub fn target(&self) -> Option<&PartitionRow> {
         let successor = self.successors.first()?;
         self.sources.iter().any(|source| source.epoch != successor.epoch).then_some(successor)
     }

@@ -318,17 +318,20 @@ impl History {
         let (table, until) = (self.nodes.table(NAME).await, soon());
         let expected = lists.len() * (2 + table.local_indexes.len());
         loop {
-            let mut copies = BTreeMap::<_, usize>::new();
+            let mut replicas = BTreeMap::<_, usize>::new();
             for row in self.nodes.nodes.iter().flat_map(rows) {
-                *copies.entry(row).or_default() += 1;
+                *replicas.entry(row).or_default() += 1;
             }
             let index = scan(&self.nodes.nodes[0], source(&table, Some("by-g"))).await;
             let is_indexed = index.len() == lists.len() && Lists::from_iter(index) == *lists;
-            if is_indexed && copies.len() == expected && copies.values().all(|count| *count == 3) {
+            if is_indexed
+                && replicas.len() == expected
+                && replicas.values().all(|count| *count == 3)
+            {
                 return;
             }
             if Instant::now() >= until {
-                let counts: Vec<usize> = copies.into_values().collect();
+                let counts: Vec<usize> = replicas.into_values().collect();
                 return self.violation(format!(
                     "rows with {counts:?} copies instead of {expected} with 3; indexed: {is_indexed}"
                 ));
@@ -388,7 +391,7 @@ fn is_caught(fault: Fault, pinned: u64) {
 
 #[test]
 fn a_copy_without_the_last_writes_is_caught() {
-    is_caught(Fault::LastWritesNotCopied, 0);
+    is_caught(Fault::LastWritesNotMigrated, 0);
 }
 
 #[test]

@@ -113,17 +113,17 @@ impl Nodes {
         for rack in staying.values() {
             *sizes.entry(rack).or_default() += 1;
         }
-        let copies = if staying.len() < 3 { 1 } else { 3 };
+        let voter_count = if staying.len() < 3 { 1 } else { 3 };
         let mut replicas: BTreeMap<NodeId, usize> = staying.keys().map(|node| (*node, 0)).collect();
         let mut led = replicas.clone();
         for row in self.state.groups.values() {
-            assert_eq!(set(&row.voters).len(), copies, "{row:?}");
+            assert_eq!(set(&row.voters).len(), voter_count, "{row:?}");
             let racks: BTreeSet<&str> = row.voters.iter().map(|node| staying[node]).collect();
-            assert_eq!(racks.len(), copies.min(sizes.len()), "{row:?} {staying:?}");
+            assert_eq!(racks.len(), voter_count.min(sizes.len()), "{row:?} {staying:?}");
             row.voters.iter().for_each(|node| *replicas.get_mut(node).unwrap() += 1);
             *led.get_mut(&row.voters[0]).unwrap() += 1;
         }
-        if copies == 1 {
+        if voter_count == 1 {
             return;
         }
         assert!(is_even(&led), "{led:?} {self:?}");
@@ -172,8 +172,8 @@ proptest! {
         let count = racks.len();
         let voters = |at: &prop::sample::Index| -> Vec<u64> {
             let first = at.index(count * 2);
-            let copies = if count >= 3 && first < count { 3 } else { 1 };
-            (first..first + copies).map(|node| (node % count) as u64 + 1).collect()
+            let voter_count = if count >= 3 && first < count { 3 } else { 1 };
+            (first..first + voter_count).map(|node| (node % count) as u64 + 1).collect()
         };
         let groups: Vec<Vec<u64>> = places.iter().map(voters).collect();
         let mut nodes = Nodes::new(&racks, &groups.iter().map(Vec::as_slice).collect::<Vec<_>>());
@@ -187,8 +187,8 @@ proptest! {
                 }
                 Event::Leave(at, steps) => {
                     let staying: Vec<NodeId> = nodes.staying().into_keys().collect();
-                    let copies = nodes.state.groups.values().map(|row| row.voters.len()).max();
-                    if staying.len() > copies.unwrap_or(1).max(1) {
+                    let voter_count = nodes.state.groups.values().map(|row| row.voters.len()).max();
+                    if staying.len() > voter_count.unwrap_or(1).max(1) {
                         nodes.leave(*at.get(&staying));
                     }
                     nodes.settle(steps);

@@ -11,13 +11,13 @@ use clap::{Arg, Args, Command};
 
 use super::ConfigError;
 use crate::backup_files::store::{StoreSettings, overlap, parse_option};
-use crate::node::BackupCopies;
+use crate::node::MirrorSettings;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Flags for the second store.
 #[derive(Clone, Args)]
-pub struct BackupCopyArgs {
+pub struct MirrorArgs {
     /// URL of a second store, which receives a copy of every completed backup. It has the same form as `--backup-store`, and the two
     /// must not overlap. All nodes of a cluster must use the same location.
     #[arg(long, env = "STATOR_BACKUP_COPY_STORE", value_name = "URL")]
@@ -70,12 +70,12 @@ impl TypedValueParser for OptionParser {
     }
 }
 
-impl BackupCopyArgs {
+impl MirrorArgs {
     /// The second store, if one is named. An empty variable names none.
     #[must_use]
-    pub fn copies(&self) -> Option<BackupCopies> {
+    pub fn mirror(&self) -> Option<MirrorSettings> {
         let url = self.backup_copy_store.clone().filter(|url| !url.is_empty())?;
-        Some(BackupCopies {
+        Some(MirrorSettings {
             store: StoreSettings {
                 url,
                 options: self.backup_copy_options.clone(),
@@ -88,10 +88,10 @@ impl BackupCopyArgs {
 
     /// Checks the second store against the first, if there is one.
     pub(super) fn check(&self, first: Option<&StoreSettings>) -> Result<(), ConfigError> {
-        let copies = self.copies();
-        match first.zip(copies.as_ref()) {
-            Some((first, copies)) if overlap(&first.url, &copies.store.url) => {
-                Err(ConfigError::CopiesInStore(copies.store.url.clone(), first.url.clone()))
+        let mirror = self.mirror();
+        match first.zip(mirror.as_ref()) {
+            Some((first, mirror)) if overlap(&first.url, &mirror.store.url) => {
+                Err(ConfigError::MirrorInStore(mirror.store.url.clone(), first.url.clone()))
             }
             _ => Ok(()),
         }
@@ -99,9 +99,9 @@ impl BackupCopyArgs {
 }
 
 /// Without the values of options, which may be keys.
-impl fmt::Debug for BackupCopyArgs {
+impl fmt::Debug for MirrorArgs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&self.copies(), f)
+        fmt::Debug::fmt(&self.mirror(), f)
     }
 }
 
@@ -126,13 +126,13 @@ mod tests {
             "--backup-store s3://a --backup-option aws_region=here --backup-copy-store s3://b \
              --backup-copy-option aws_region=there,aws_secret_access_key=hidden --backup-copy-keep-deleted-days 0",
         );
-        let copies = args.backups.copies.copies().unwrap();
-        assert_eq!(copies.store.url, "s3://b");
-        assert_eq!(copies.store.options[0], ("aws_region".to_owned(), "there".to_owned()));
-        assert_eq!(copies.keep_deleted, Duration::ZERO);
+        let mirror = args.backups.mirror.mirror().unwrap();
+        assert_eq!(mirror.store.url, "s3://b");
+        assert_eq!(mirror.store.options[0], ("aws_region".to_owned(), "there".to_owned()));
+        assert_eq!(mirror.keep_deleted, Duration::ZERO);
         assert!(!format!("{args:?}").contains("hidden"));
-        let copies = dev("--backup-copy-store s3://b").backups.copies.copies().unwrap();
-        assert_eq!(copies.keep_deleted, DAY * 7);
+        let mirror = dev("--backup-copy-store s3://b").backups.mirror.mirror().unwrap();
+        assert_eq!(mirror.keep_deleted, DAY * 7);
     }
 
     #[test]

@@ -8,7 +8,7 @@
 //! - *Held* items are read as they were when the copy began ([`crate::engine::Engine::hold`]). Only the changes until then are
 //!   needed. But held items are lost when the leader changes, or when they use too much disk space.
 //!
-//! The requester polls (`archive/copies.rs`). After a leader change, the copy restarts on the new
+//! The requester polls (`archive/running_copies.rs`). After a leader change, the copy restarts on the new
 //! leader under new file names. The files of an incomplete copy are deleted. After a crash they
 //! stay in the folder, but no manifest references them.
 
@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use super::Archive;
 use super::copier::Copier;
-use super::copies::Entered;
+use super::running_copies::Entered;
 use crate::backup_files::FileEntry;
 use crate::cluster::catalog::rows::CopyId;
 use crate::cluster::message::archive::{CopiedFile, CopyAnswer, CopyMessage, CopyPeriod};

@@ -1,34 +1,34 @@
-//! Which backups to copy into the second store. Pure.
+//! Which backups to mirror into the second store. Pure.
 
 use crate::cluster::catalog::CatalogState;
-use crate::cluster::catalog::rows::{BackupCopyRow, BackupStateRow};
+use crate::cluster::catalog::rows::{BackupStateRow, MirrorRow};
 
 /// Pause after a failed attempt.
 const AGAIN_MILLIS: u64 = 10 * 60 * 1_000;
 
-/// Whether to copy a complete backup now. `second` is the mark of the second store, or `None` while that store is unusable.
-pub(super) fn is_due(copy: &BackupCopyRow, second: Option<u64>, now_millis: u64) -> bool {
-    second.is_some_and(|present| match copy {
-        BackupCopyRow::Missing => true,
-        BackupCopyRow::Complete { store, .. } => *store != present,
-        BackupCopyRow::Failed { since_millis, .. } => {
+/// Whether to mirror a complete backup now. `second` is the mark of the second store, or `None` while that store is unusable.
+pub(super) fn is_due(mirror: &MirrorRow, second: Option<u64>, now_millis: u64) -> bool {
+    second.is_some_and(|present| match mirror {
+        MirrorRow::Missing => true,
+        MirrorRow::Complete { store, .. } => *store != present,
+        MirrorRow::Failed { since_millis, .. } => {
             now_millis.saturating_sub(*since_millis) >= AGAIN_MILLIS
         }
     })
 }
 
 /// Returns the request time of the oldest complete backup that the second store lacks, in milliseconds since 1970.
-pub(in crate::cluster::backups) fn uncopied_since(
+pub(in crate::cluster::backups) fn unmirrored_since(
     state: &CatalogState,
     second: Option<u64>,
 ) -> Option<u64> {
-    let is_copied = |copy: &BackupCopyRow| match copy {
-        BackupCopyRow::Complete { store, .. } => second.is_none_or(|present| *store == present),
-        BackupCopyRow::Missing | BackupCopyRow::Failed { .. } => false,
+    let is_mirrored = |mirror: &MirrorRow| match mirror {
+        MirrorRow::Complete { store, .. } => second.is_none_or(|present| *store == present),
+        MirrorRow::Missing | MirrorRow::Failed { .. } => false,
     };
     let mut backups = state.backups.values();
     let oldest =
-        backups.find(|row| row.state == BackupStateRow::Available && !is_copied(&row.copy));
+        backups.find(|row| row.state == BackupStateRow::Available && !is_mirrored(&row.mirror));
     oldest.map(|row| row.id.millis)
 }
 
@@ -43,8 +43,8 @@ mod tests {
 
     const NOW: u64 = 2 * AGAIN_MILLIS;
 
-    fn check(copy: BackupCopyRow, second: Option<u64>, due: bool, is_copied: bool) {
-        assert_eq!(is_due(&copy, second, NOW), due, "{copy:?} {second:?}");
+    fn check(mirror: MirrorRow, second: Option<u64>, due: bool, is_mirrored: bool) {
+        assert_eq!(is_due(&mirror, second, NOW), due, "{mirror:?} {second:?}");
         let row = BackupRow {
             id: BackupIdRow { millis: 5, random: 7 },
             name: String::new(),
@@ -56,19 +56,19 @@ mod tests {
             size_bytes: 0,
             item_count: 0,
             expires_millis: None,
-            copy,
+            mirror,
             recording: RecordingRow::Over,
         };
         let backups = Arc::new(BTreeMap::from([(row.id, Arc::new(row))]));
         let state = CatalogState { backups, ..CatalogState::default() };
-        assert_eq!(uncopied_since(&state, second), (!is_copied).then_some(5));
+        assert_eq!(unmirrored_since(&state, second), (!is_mirrored).then_some(5));
     }
 
     #[test]
     fn a_backup_is_copied_into_each_second_store_once() {
-        check(BackupCopyRow::Missing, Some(3), true, false);
-        check(BackupCopyRow::Missing, None, false, false);
-        let complete = BackupCopyRow::Complete { since_millis: 9, store: 3 };
+        check(MirrorRow::Missing, Some(3), true, false);
+        check(MirrorRow::Missing, None, false, false);
+        let complete = MirrorRow::Complete { since_millis: 9, store: 3 };
         check(complete.clone(), Some(3), false, true);
         check(complete.clone(), None, false, true);
         check(complete, Some(4), true, false);
@@ -76,8 +76,7 @@ mod tests {
 
     #[test]
     fn a_backup_that_was_not_copied_gets_another_attempt_later() {
-        let failed =
-            |since_millis| BackupCopyRow::Failed { reason: "full".to_owned(), since_millis };
+        let failed = |since_millis| MirrorRow::Failed { reason: "full".to_owned(), since_millis };
         check(failed(NOW - 1), Some(3), false, false);
         check(failed(NOW - AGAIN_MILLIS), Some(3), true, false);
     }

@@ -9,7 +9,7 @@ use super::{GROUPS, TestNodes};
 use crate::replication::GroupId;
 
 impl TestNodes {
-    /// Snapshots of all volumes at this instant. No node runs on them until [`Self::start_copy`].
+    /// Snapshots of all volumes at this instant. No node runs on them until [`Self::start_clone`].
     pub(in crate::cluster) fn copy(&self) -> Self {
         let written = Arc::new(Mutex::new(self.written.lock().clone()));
         Self {
@@ -23,7 +23,7 @@ impl TestNodes {
         }
     }
 
-    pub(in crate::cluster) async fn start_copy(mut self) -> Self {
+    pub(in crate::cluster) async fn start_clone(mut self) -> Self {
         for node in self.site.node_ids() {
             let process = self.restart(node).await;
             self.nodes.push(process);

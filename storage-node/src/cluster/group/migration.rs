@@ -49,7 +49,7 @@ pub(super) struct Noting {
 
 /// One migration.
 #[derive(Debug)]
-pub(in crate::cluster) struct Copying {
+pub(in crate::cluster) struct Unsent {
     written: Arc<Written>,
     /// What the scan has not passed.
     unread: VecDeque<KeyRange>,
@@ -59,18 +59,18 @@ pub(in crate::cluster) struct Copying {
 
 /// A migration with what its parcels say of it.
 #[derive(Debug)]
-pub(in crate::cluster) struct Copier {
+pub(in crate::cluster) struct Migration {
     /// See `ReshapeRow::id`.
     pub(in crate::cluster) reshape: PartitionId,
     pub(in crate::cluster) term: u64,
     pub(in crate::cluster) id: u64,
     /// How many were sent.
     pub(in crate::cluster) parcels: u64,
-    pub(in crate::cluster) copying: Copying,
+    pub(in crate::cluster) unsent: Unsent,
 }
 
-impl Copier {
-    /// A copier of an earlier term has missed what other leaders wrote.
+impl Migration {
+    /// A migration of an earlier term has missed what other leaders wrote.
     pub(in crate::cluster) fn is_for(&self, reshape: PartitionId, term: u64) -> bool {
         (self.reshape, self.term) == (reshape, term)
     }
@@ -78,11 +78,11 @@ impl Copier {
 
 impl Watch {
     /// Begins a migration of `ranges`. It misses writes that are under way, so wait for those before the first parcel.
-    pub(in crate::cluster) fn begin(&self, ranges: Vec<KeyRange>) -> Copying {
+    pub(in crate::cluster) fn begin(&self, ranges: Vec<KeyRange>) -> Unsent {
         let unread = ranges.iter().cloned().collect();
         let written = Arc::new(Written { ranges, keys: Mutex::default() });
         *self.0.write() = Arc::downgrade(&written);
-        Copying { written, unread, in_flight: Vec::new() }
+        Unsent { written, unread, in_flight: Vec::new() }
     }
 
     pub(super) fn noting(&self, writes: &[EngineWrite]) -> Option<Noting> {
@@ -117,7 +117,7 @@ impl Keys {
     }
 }
 
-impl Copying {
+impl Unsent {
     /// Whether writes were missed. The migration is of no use then.
     pub(in crate::cluster) fn has_overflowed(&self) -> bool {
         self.written.keys.lock().has_overflowed
@@ -134,7 +134,7 @@ impl Copying {
         self.left().is_some_and(|left| left <= PARCEL_KEYS_MAX)
     }
 
-    /// Reads the next parcel. Unless [`Copying::arrived`] is called, its keys are sent again.
+    /// Reads the next parcel. Unless [`Unsent::arrived`] is called, its keys are sent again.
     pub(in crate::cluster) fn next(&mut self, engine: &dyn Engine) -> Result<Entries, EngineError> {
         self.written.keys.lock().extend(self.in_flight.drain(..));
         let (mut entries, mut size_bytes) = (Entries::new(), 0_usize);
@@ -209,44 +209,43 @@ mod tests {
             (0..6_000).for_each(|key| write(&engine, &watch, key, Some(0)));
             let key = |number: u64| number.to_be_bytes().to_vec();
             let range = (Bound::Included(key(500)), Bound::Excluded(key(5_500)));
-            let mut copying = watch.begin(vec![range.clone()]);
-            let mut copy = BTreeMap::new();
+            let mut unsent = watch.begin(vec![range.clone()]);
+            let mut target = BTreeMap::new();
             for round in 1.. {
                 let fate = random.below(4);
-                for (key, value) in copying.next(&engine).unwrap().into_iter().filter(|_| fate > 0)
-                {
-                    copy.insert(key, value);
+                for (key, value) in unsent.next(&engine).unwrap().into_iter().filter(|_| fate > 0) {
+                    target.insert(key, value);
                 }
                 if fate > 1 {
-                    copying.arrived();
+                    unsent.arrived();
                 }
                 for _ in (0..300).filter(|_| round < 12) {
                     let value = (random.below(2) == 0).then_some(round);
                     write(&engine, &watch, random.below(6_000), value);
                 }
-                if round >= 12 && copying.left() == Some(0) {
+                if round >= 12 && unsent.left() == Some(0) {
                     break;
                 }
             }
-            let copy: Vec<_> =
-                copy.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
+            let target: Vec<_> =
+                target.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
             let (lower, upper) = borrowed(&range);
             let rows = engine.scan(Keyspace::Items, lower, upper, Direction::Forward);
-            assert!(copy == rows.map(Result::unwrap).collect::<Vec<_>>(), "seed {seed}");
+            assert!(target == rows.map(Result::unwrap).collect::<Vec<_>>(), "seed {seed}");
         }
     }
 
     #[test]
     fn too_many_written_keys_end_the_copy_instead_of_filling_the_memory() {
         let watch = Watch::default();
-        let copying = watch.begin(vec![(Bound::Unbounded, Bound::Unbounded)]);
+        let unsent = watch.begin(vec![(Bound::Unbounded, Bound::Unbounded)]);
         for number in 0..40_u8 {
             let key = Bytes::from(vec![number; 1 << 20]);
             drop(watch.noting(&[EngineWrite { keyspace: Keyspace::Items, key, value: None }]));
         }
-        assert!(copying.has_overflowed());
-        assert_eq!(copying.written.keys.lock().size_bytes, WRITTEN_SIZE_BYTES_MAX);
-        drop(copying);
+        assert!(unsent.has_overflowed());
+        assert_eq!(unsent.written.keys.lock().size_bytes, WRITTEN_SIZE_BYTES_MAX);
+        drop(unsent);
         assert!(watch.noting(&[]).is_none());
     }
 }

@@ -21,7 +21,7 @@ const STALLED_MAX: Duration = Duration::from_secs(60);
 
 /// The transfers of one group.
 #[derive(Default)]
-pub(crate) struct Transfers {
+pub(crate) struct Outbox {
     to: Mutex<BTreeMap<NodeId, Outgoing>>,
     /// Bytes of the snapshots that members have got, as long as they still catch up from them.
     sent: Mutex<BTreeMap<NodeId, u64>>,
@@ -56,7 +56,7 @@ impl Outgoing {
     }
 }
 
-impl Transfers {
+impl Outbox {
     /// The view of an unfinished transfer, if the log still goes on from it.
     pub(crate) fn view(&self) -> Option<Arc<SnapshotView>> {
         let to = self.to.lock();
@@ -67,7 +67,7 @@ impl Transfers {
     }
 
     /// The transfer of `view` to a member: the one that broke off, or a new one under `number`. A new transfer counts only
-    /// after [`Transfers::note`], so that a member that does not answer holds nothing up.
+    /// after [`Outbox::note`], so that a member that does not answer holds nothing up.
     pub(crate) fn begin(&self, to: NodeId, view: &Arc<SnapshotView>, number: u64) -> Outgoing {
         let known = self.to.lock().get(&to).cloned();
         let known = known.filter(|outgoing| Arc::ptr_eq(&outgoing.view, view));

@@ -24,7 +24,7 @@ const MADE_AT_ONCE: usize = 2;
 /// A partition and the job that wants its copy.
 pub(in crate::cluster) type CopyKey = (PartitionId, CopyId);
 
-pub(in crate::cluster) struct Copies {
+pub(in crate::cluster) struct RunningCopies {
     by_key: Mutex<BTreeMap<CopyKey, Arc<Copying>>>,
     /// A permit for each copy that is being made.
     pub(in crate::cluster) made: Semaphore,
@@ -50,13 +50,13 @@ pub(in crate::cluster) enum Entered {
     Full,
 }
 
-impl Default for Copies {
+impl Default for RunningCopies {
     fn default() -> Self {
         Self { by_key: Mutex::default(), made: Semaphore::new(MADE_AT_ONCE) }
     }
 }
 
-impl Copies {
+impl RunningCopies {
     /// Finds or registers a copy for the leader of `term`. Replaces a copy from an earlier term,
     /// which has lost its leader.
     pub(in crate::cluster) fn enter(&self, key: CopyKey, term: u64) -> Entered {
@@ -130,7 +130,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_copy_is_begun_once_and_again_by_the_next_leader() {
-        let copies = Copies::default();
+        let copies = RunningCopies::default();
         let Entered::First(first) = copies.enter((PartitionId(1), CopyId(7)), 3) else {
             panic!("it is new")
         };
@@ -151,7 +151,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_copy_is_wanted_as_long_as_somebody_asks() {
-        let copies = Copies::default();
+        let copies = RunningCopies::default();
         let Entered::First(copying) = copies.enter((PartitionId(1), CopyId(7)), 3) else {
             panic!("it is new")
         };
