@@ -142,7 +142,7 @@ impl Scrubber {
             let (now, suspected) = (self.cluster.now_millis(), self.cluster.engine.suspicions());
             let due = scrub.change(|record| {
                 if suspected != suspicions && record.damage.is_none() && record.is_rested(now) {
-                    tracing::warn!("the engine has met what may be damage; checking all data");
+                    tracing::warn!("the engine suspects damage; checking all data");
                     suspicions = suspected;
                     record.hurry(now, &self.cluster.engine.files());
                 }
@@ -181,7 +181,7 @@ impl Scrubber {
                 pass.found_damage,
                 ?pass.uncompared_groups,
                 ?pass.disputed_groups,
-                "a pass of the scrub has ended"
+                "a scrub pass has finished"
             );
         }
     }

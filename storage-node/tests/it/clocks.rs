@@ -1,4 +1,4 @@
-//! A node whose clock is wrong neither leads nor deletes by time, and timestamps nothing into the future.
+//! A node whose clock is wrong neither leads nor deletes by time, and issues no timestamp in the future.
 //!
 //! The nodes run in this process, each with a wall clock of its own that the test sets.
 

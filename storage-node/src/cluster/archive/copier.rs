@@ -128,7 +128,7 @@ impl<'a> Copier<'a> {
                     Stop::Failed(reason) => CopyAnswer::Failed(reason),
                 };
                 let table = &self.table.row.name;
-                tracing::warn!(table, reason = ?answer, "a partition was not copied");
+                tracing::warn!(table, reason = ?answer, "the snapshot of a partition failed");
                 copying.report_progress(answer);
                 true
             }
@@ -146,7 +146,7 @@ impl<'a> Copier<'a> {
         if let Ok(store) = self.archive.history_store(&self.archive.cluster.catalog.current())
             && let Err(problem) = store.delete(&self.paths).await
         {
-            tracing::debug!(%problem, "files of a broken copy stay in the backup store");
+            tracing::debug!(%problem, "cannot delete the files of an incomplete snapshot");
         }
     }
 
@@ -277,7 +277,7 @@ impl<'a> Copier<'a> {
                         closed,
                     ));
                 }
-                Err(refusal) => tracing::debug!(?refusal, "cannot start a copy; will retry"),
+                Err(refusal) => tracing::debug!(?refusal, "cannot start a snapshot; will retry"),
             }
             sleep(RETRY_AFTER).await;
         }

@@ -70,7 +70,7 @@ impl ArchiveMetrics {
         let metrics = Self::default();
         registry.register(
             WAITING_RECORDS,
-            "Changes of tables with recovery or a running backup that the node could not bring to the backup store yet",
+            "Changes that the node has not uploaded to the backup store yet, for tables with PITR or a running backup",
             metrics.waiting_records.clone(),
         );
         registry.register_with_unit(
@@ -81,7 +81,7 @@ impl ArchiveMetrics {
         );
         registry.register_with_unit(
             AGE,
-            "Time since the last moment up to which all changes are in the backup store, of the group that is furthest behind",
+            "Archive lag of the group that is furthest behind: the age of the timestamp up to which all its changes are in the backup store",
             Unit::Seconds,
             metrics.age.clone(),
         );
@@ -92,7 +92,7 @@ impl ArchiveMetrics {
         );
         registry.register(
             WARNINGS,
-            "Warnings about backups, recovery windows and the backup store; 0 on nodes that do not lead the catalog",
+            "Warnings about backups, recovery windows and the backup store; 0 on nodes that do not lead the meta group",
             metrics.warnings.clone(),
         );
         metrics

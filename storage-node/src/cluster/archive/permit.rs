@@ -44,7 +44,7 @@ fn unavailable(reason: impl Into<String>) -> StoreError {
 }
 
 fn no_leader<T>(_: T) -> StoreError {
-    unavailable("the catalog has no leader that permits the write")
+    unavailable("the meta group has no leader that permits the write")
 }
 
 impl Archive {

@@ -142,7 +142,7 @@ impl Archive {
         let term = local.lead()?.term();
         if !self.has_store() {
             let name = &self.cluster.identity.name;
-            let error = format!("storage node {name} was given no backup store");
+            let error = format!("storage node {name} has no backup store");
             return Err(Refusal::api(&ApiError::unavailable(error)));
         }
         let archive = &local.archive;

@@ -234,7 +234,7 @@ fn give_way(nice: i32) {
         return;
     }
     if let Err(problem) = rustix::process::nice(nice) {
-        tracing::debug!(%problem, "copies are made with the usual priority");
+        tracing::debug!(%problem, "cannot lower the priority of a snapshot thread");
     }
 }
 

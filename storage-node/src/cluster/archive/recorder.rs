@@ -325,7 +325,7 @@ impl<'a> Recorder<'a> {
         self.publish(work);
         self.archive.note_waiting(self.id(), Some(Waiting::default()));
         if std::mem::take(&mut self.failures) > 0 {
-            tracing::info!(group = %self.id(), "the backup store has all changes again");
+            tracing::info!(group = %self.id(), "the archive has caught up");
         }
         Ok(Ok(()))
     }

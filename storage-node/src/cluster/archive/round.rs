@@ -367,7 +367,7 @@ impl<'a> Work<'a> {
                 table,
                 partition = place.partition.partition_id.0,
                 after = %Hlc(after),
-                "too many changes wait for the backup store: they are dropped, and the recovery window restarts when it is back"
+                "too many changes wait for the backup store; dropping them. The recovery window restarts when the store is back"
             );
         }
     }

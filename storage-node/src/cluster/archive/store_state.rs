@@ -16,7 +16,7 @@ pub(in crate::cluster) const NO_STORE: &str =
     "The cluster has no backup store: start its storage nodes with --backup-store";
 
 pub(in crate::cluster) const STORE_LACKS_FILES: &str =
-    "it lacks the files that this cluster has written: it is empty, another one, or an older state";
+    "it lacks the files that this cluster has written: it was emptied, replaced or rolled back";
 pub(in crate::cluster) const OTHER_WRITER: &str = "another cluster with the same id has written into it: a copy of these volumes, or this cluster before a rollback";
 
 /// How long a request waits for nodes that have just started.
@@ -94,8 +94,7 @@ impl StoreState {
         let reason = match (&problem, is_set) {
             (Some(problem), _) => format!("The backup store cannot be used: {problem}"),
             (None, true) => {
-                "The storage nodes are finding out whether they see the same backup store"
-                    .to_owned()
+                "The storage nodes are checking whether they see the same backup store".to_owned()
             }
             (None, false) => NO_STORE.to_owned(),
         };

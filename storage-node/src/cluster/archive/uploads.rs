@@ -38,7 +38,7 @@ impl Archive {
         if self.is_cut_off.load(std::sync::atomic::Ordering::Relaxed) {
             return Err(away("a test has cut it off"));
         }
-        self.store.as_ref().ok_or_else(|| away("this storage node was given none"))
+        self.store.as_ref().ok_or_else(|| away("it is not configured on this storage node"))
     }
 
     /// Writes a file that belongs to no history.

@@ -170,8 +170,7 @@ impl Backups {
             tracing::warn!(
                 table_id = table_uuid(table_id),
                 after = %Hlc(after),
-                "the archive of a table has lost changes; the table cannot be restored to times from there until a new copy is \
-                 complete"
+                "the archive of a table has lost changes; the table cannot be restored to times between the gap and the next snapshot"
             );
         }
         Ok(Done::for_now(GAPS_EVERY))

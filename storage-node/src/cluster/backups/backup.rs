@@ -76,7 +76,7 @@ impl Backups {
                     tracing::error!(
                         table = row.table_name,
                         reason,
-                        "the last backup of a deleted table is made again"
+                        "the last backup of a deleted table failed; will retry"
                     );
                     return Ok(Done::for_now(LAST_BACKUP_AGAIN));
                 }

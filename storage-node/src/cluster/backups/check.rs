@@ -103,7 +103,7 @@ impl Backups {
         if let Err(obstacle) = self.renew_shared_files().await {
             tracing::warn!(
                 reason = RetryLater::from(obstacle).0,
-                "the backup store is checked later"
+                "cannot check the backup store; will retry"
             );
             return false;
         }
@@ -148,7 +148,12 @@ impl Backups {
         let checks = futures::stream::iter(checks).buffer_unordered(SUBJECTS_AT_ONCE);
         let failed: Vec<_> = checks.filter_map(std::future::ready).collect().await;
         if let Some((subject, reason)) = failed.first() {
-            tracing::warn!(count = failed.len(), ?subject, reason, "some files are checked later");
+            tracing::warn!(
+                count = failed.len(),
+                ?subject,
+                reason,
+                "cannot check some backup files; will retry"
+            );
         }
         failed.into_iter().map(|(subject, _)| subject).collect()
     }
@@ -221,7 +226,7 @@ impl Backups {
                 tracing::error!(
                     ?subject,
                     reason,
-                    "a restore would miss a file of the backup store"
+                    "a file that a restore needs is missing or damaged"
                 );
             }
             None => tracing::info!(?subject, "the backup store has all files"),

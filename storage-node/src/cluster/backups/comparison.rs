@@ -87,10 +87,15 @@ impl Backups {
         }
         let (name, items) = (&table.row.name, contents.items);
         if contents == job.contents {
-            tracing::info!(table = name, items, "a restored table has what its files have");
+            tracing::info!(table = name, items, "a restored table matches its backup files");
         } else {
             let expected = job.contents.items;
-            tracing::warn!(table = name, items, expected, "a restored table is not as its files");
+            tracing::warn!(
+                table = name,
+                items,
+                expected,
+                "a restored table differs from its backup files"
+            );
         }
         let done = ComparisonRow::Done(contents);
         self.change_for_backups(|state, _| compared(state, id, ComparisonRow::Running, done))

@@ -99,7 +99,7 @@ impl Backups {
                     if let Some(marker) = row.markers.confirmed.filter(|_| has_pending)
                         && let Err(problem) = marker.prune(&store).await
                     {
-                        tracing::debug!(%problem, "old markers stay in the backup store");
+                        tracing::debug!(%problem, "cannot delete old markers from the backup store");
                     }
                 }
             }
@@ -169,7 +169,7 @@ impl Backups {
 
     fn store_row(&self) -> Result<Arc<StoreRow>, JobError> {
         let row = self.cluster.catalog.current().store.clone();
-        row.ok_or_else(|| JobError::Transient("the catalog is being founded".to_owned()))
+        row.ok_or_else(|| JobError::Transient("the catalog is being initialized".to_owned()))
     }
 
     /// Replaces the row, unless another leader has changed it.
@@ -192,7 +192,7 @@ impl Backups {
         });
         replaced.await?;
         if !is_replaced {
-            return Err(JobError::Transient("the catalog has another leader".to_owned()));
+            return Err(JobError::Transient("the leader of the meta group has changed".to_owned()));
         }
         if held.fault.is_some() && next.fault.is_none() {
             tracing::info!("the backup store has the files of this cluster again");

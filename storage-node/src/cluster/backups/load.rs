@@ -217,7 +217,7 @@ impl Backups {
             while waiting > 0 {
                 let left = self.ask_to_load(&message, &mut retry_budget).await?.waiting;
                 if left == waiting {
-                    let reason = "a global index takes no changes".to_owned();
+                    let reason = "a global index is not applying changes".to_owned();
                     retry_budget.wait(JobError::Transient(reason)).await?;
                 } else {
                     retry_budget.renew();

@@ -45,7 +45,7 @@ impl BackupMetrics {
         );
         registry.register_with_unit(
             UNCOPIED_AGE,
-            "Time since the oldest backup was requested that is complete and not in the second store",
+            "Age of the oldest complete backup that is not in the second store, counted from its request",
             Unit::Seconds,
             metrics.unmirrored_age.clone(),
         );

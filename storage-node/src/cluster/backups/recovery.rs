@@ -61,7 +61,11 @@ impl Backups {
         };
         let (manifest, defect) = retry(finish).await?;
         if let Some(reason) = defect {
-            tracing::error!(table = table.row.name, reason, "a copy for recovery is made again");
+            tracing::error!(
+                table = table.row.name,
+                reason,
+                "a PITR snapshot is damaged; taking a new one"
+            );
             self.change_archive(table_id, |row| {
                 row.open_span_mut().into_iter().for_each(|open| open.copying_millis = None);
             })
@@ -82,11 +86,7 @@ impl Backups {
             }
         })
         .await?;
-        tracing::info!(
-            table = table.row.name,
-            items = copied.items,
-            "a copy for recovery is complete"
-        );
+        tracing::info!(table = table.row.name, items = copied.items, "a PITR snapshot is complete");
         Ok(Done::default())
     }
 }

@@ -183,7 +183,7 @@ impl Backups {
                 self.source_of_table(*table_id, Hlc(*cut), Hlc(*cut)).await
             }
             Some(SourceRow::Location { url, cut }) => self.source_at(url, Some(Hlc(*cut))).await,
-            None => Err(JobError::Permanent("the job reads nothing".to_owned())),
+            None => Err(JobError::Permanent("the job has no source".to_owned())),
         }
     }
 
@@ -268,7 +268,7 @@ impl Backups {
             Err(FileError::Store(StoreError::Missing { .. })) => {}
             Ok(source) if cut.is_some_and(|cut| cut != source.cut) => {
                 return Err(JobError::Permanent(format!(
-                    "{folder} has a backup, which has only one moment: leave the time out"
+                    "{folder} holds a backup, which is a single point in time: omit the restore time"
                 )));
             }
             found => return Ok(found?),

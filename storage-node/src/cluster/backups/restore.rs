@@ -145,7 +145,7 @@ struct Loader {
 
 fn send(batches: &mpsc::Sender<Batch>, batch: Batch) -> Result<(), Failure> {
     let sent = blocking::send(batches, batch);
-    sent.map_err(|_| Failure("the new table takes no items".to_owned()))
+    sent.map_err(|_| Failure("the new table has stopped accepting items".to_owned()))
 }
 
 impl Rows for Loader {

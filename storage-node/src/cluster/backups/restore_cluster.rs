@@ -246,7 +246,7 @@ impl Backups {
             let successors = continued_in.join(" and in ");
             return Err(ApiError::validation(format!(
                 "{store} is a closed history, and its last writer may have been a copy of the cluster. Its writers have continued \
-                 in {successors}. Restore from the location that the cluster's status showed last, or name a time"
+                 in {successors}. Restore from the location that the cluster's status showed last, or specify a restore time"
             )));
         }
         let mut warnings = self.other_histories(&store, &continued_in).await;
@@ -429,7 +429,7 @@ async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<Inventory, JobEr
     let (list, mut damaged) = (load(store, &table_list_path(store).await?).await, Vec::new());
     let living: Option<TablesManifest> = unless_damaged(list, &mut damaged)?;
     let mut unreadable = Vec::from_iter(
-        damaged.iter().map(|damage| format!("Deleted tables may return too: {damage}")),
+        damaged.iter().map(|damage| format!("Deleted tables may be restored too: {damage}")),
     );
     let mut found: BTreeMap<String, Found> = BTreeMap::new();
     for table in living.iter().flat_map(|living| &living.tables) {
@@ -539,7 +539,7 @@ fn drop_replaced(found: &mut BTreeMap<String, Found>) -> Vec<String> {
     found.retain(|id, Found { name, created_millis, .. }| {
         let is_youngest = youngest.get(name) == Some(created_millis);
         if !is_youngest {
-            warnings.push(format!("An older table named {name}, with the id {id}, is left out"));
+            warnings.push(format!("An older table named {name}, with the id {id}, is skipped"));
         }
         is_youngest
     });

@@ -166,7 +166,10 @@ impl RetryBudget {
             }
         };
         if self.pause >= PAUSE_MAX && !self.is_logged {
-            tracing::warn!(reason, "a backup, restore, export, import or bulk put waits");
+            tracing::warn!(
+                reason,
+                "a backup, restore, export, import or bulk put is stalled; will retry"
+            );
             self.is_logged = true;
         }
         sleep(self.pause).await;

@@ -131,12 +131,17 @@ impl Backups {
         let (table, backup) = (&row.table_name, &row.name);
         match &mirror {
             MirrorRow::Failed { reason, .. } if refused.is_some() => {
-                tracing::warn!(table, backup, reason, "a backup is copied later");
+                tracing::warn!(
+                    table,
+                    backup,
+                    reason,
+                    "cannot copy a backup to the second store; will retry"
+                );
             }
             MirrorRow::Failed { reason, .. } => {
                 tracing::error!(table, backup, reason, "a backup is damaged, and was not copied");
             }
-            _ => tracing::info!(table, backup, "a backup is in the second store, too"),
+            _ => tracing::info!(table, backup, "a backup was copied to the second store"),
         }
         let is_complete = matches!(mirror, MirrorRow::Complete { .. });
         self.metrics.backup_mirrored(if is_complete { "ok" } else { "failed" });
@@ -262,9 +267,11 @@ impl Backups {
             Ok(copies) => tracing::info!(copies, "removed copies of deleted backups"),
             // Credentials without delete permission are a sensible choice for a second store.
             Err(problem @ StoreError::Refused { .. }) => {
-                tracing::info!(%problem, "the second store keeps the copies of deleted backups");
+                tracing::info!(%problem, "the second store refuses to remove the copies of deleted backups");
             }
-            Err(problem) => tracing::warn!(%problem, "copies of deleted backups stay for now"),
+            Err(problem) => {
+                tracing::warn!(%problem, "cannot remove the copies of deleted backups; will retry")
+            }
         }
         let changed = async {
             while TablesManifest::of(&self.cluster.catalog.current()) == tables {

@@ -71,7 +71,7 @@ impl Source {
         let (spans, damaged) = spans(cluster, table_id, &ClosedTimestamps::default()).await?;
         if let (None, Some(damage)) = (cut, damaged.first()) {
             return Err(JobError::Permanent(format!(
-                "{damage}. So the latest restorable time is unknown; name a time"
+                "{damage}. So the latest restorable time is unknown; specify a restore time"
             )));
         }
         let latest = spans.iter().filter(|span| span.earliest().is_some());
@@ -107,7 +107,10 @@ impl Source {
         let span = Span { copies, folder, manifest, through };
         let copy = copy_for(&span.copies, since);
         let missing = || {
-            JobError::Permanent(format!("a copy in {} is missing in the backup store", span.folder))
+            JobError::Permanent(format!(
+                "a snapshot in {} is missing in the backup store",
+                span.folder
+            ))
         };
         Self::of_span(cluster, &span, copy.ok_or_else(missing)?, cut).await.map(Some)
     }

@@ -95,7 +95,10 @@ impl Backups {
         let failure = store.probe(Rights::Full, &self.cluster.identity.name).await.err();
         let failure = failure.map(|failure| failure.to_string());
         if failure.is_some() && failure != self.archive.store_state.report().probe_failure {
-            tracing::warn!(failure, "the backup store cannot do all that backups need");
+            tracing::warn!(
+                failure,
+                "the backup store failed the test of an operation that backups need"
+            );
         }
         self.archive.store_state.note_own(|own| own.probe_failure.clone_from(&failure));
         failure.is_none()
@@ -203,7 +206,7 @@ impl Backups {
         });
         match reports.first() {
             Some((name, _)) => Err(format!(
-                "storage node {name} sees another backup store than the leader of the meta group"
+                "storage node {name} sees a different backup store than the leader of the meta group"
             )),
             None => Ok(()),
         }
@@ -227,7 +230,7 @@ impl Backups {
         let news = found.as_ref().map(|found| found.reason.clone());
         if self.archive.store_state.note_of_all(found) {
             match news {
-                Some(reason) => tracing::info!(reason, "there are no backups now"),
+                Some(reason) => tracing::info!(reason, "backups are unavailable"),
                 None => tracing::info!("all storage nodes see the same backup store"),
             }
         }
@@ -295,7 +298,7 @@ fn unavailable(nodes: &[(&str, StoreReport)], history: u32) -> Option<BackupsUna
     }
     let same = names(&|report| report.token == first);
     lasting(format!(
-        "The storage nodes see different backup stores: {same} one, and {others} another. --backup-store must name a place that \
+        "The storage nodes see different backup stores: one on {same}, and another on {others}. --backup-store must name a place that \
          all of them share"
     ))
 }

@@ -140,7 +140,7 @@ fn warnings(
             warn(
                 WarningKind::LastBackup,
                 format!(
-                    "The data of the deleted table {table} stays on the nodes until its last backup is verified. To give up backups \
+                    "The data of the deleted table {table} stays on the nodes until its last backup is verified. To discard the backups \
                      and data of all deleted tables with that name, run `storage-node backup-store abandon-last-backup {table}`"
                 ),
             );

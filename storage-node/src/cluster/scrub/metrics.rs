@@ -21,12 +21,12 @@ impl ScrubMetrics {
         let metrics = Self::default();
         registry.register(
             "scrub_damage",
-            "Findings on this volume: damaged files, replicas that differ from their majority, and differences without one",
+            "Findings on this volume: damaged files, replicas that differ from their majority, and replicas that differ with no majority",
             metrics.findings.clone(),
         );
         registry.register_with_unit(
             "scrub_age",
-            "Time since the node last ended a pass over its data",
+            "Time since the node last finished a scrub pass over its data",
             Unit::Seconds,
             metrics.age.clone(),
         );

@@ -102,7 +102,7 @@ impl Scrubber {
             ));
         }
         if self.cluster.barrier(deadline).await.is_err() {
-            return Admission::Refused("the catalog has no leader".to_owned());
+            return Admission::Refused("the meta group has no leader".to_owned());
         }
         let state = self.cluster.catalog.current();
         // The process may have ended after its last request was granted, and before it wrote its new id.
@@ -147,10 +147,10 @@ impl Scrubber {
         let is_current = self.cluster.barrier(Instant::now() + REQUEST_TIMEOUT / 2).await.is_ok();
         let status = self.cluster.cluster_status().await;
         if status.needs_state_choice {
-            return Err("the other nodes may lack data; nothing was erased, and `choose-state` continues the cluster".to_owned());
+            return Err("the other nodes may lack data; nothing was erased, and `choose-state` resumes the cluster".to_owned());
         }
         if !is_current {
-            return Err("the catalog has no leader".to_owned());
+            return Err("the meta group has no leader".to_owned());
         }
         if status.nodes.iter().any(|node| node.name == name && node.state == NodeState::Ready) {
             return Err(format!("another process serves as {name}"));
@@ -162,7 +162,7 @@ impl Scrubber {
     async fn may_renew(&self, status: &ClusterStatus, name: &str, since: u64) -> Result<(), Wait> {
         let obstacle = |reason: String| Err(Wait::Obstacle(reason));
         if self.cluster.format_level() < FormatLevel::COMPARISONS {
-            return obstacle("the formats have to be raised first".to_owned());
+            return obstacle("the format level must be raised first".to_owned());
         }
         if let Some((_, other)) = unfinished(&self.cluster.catalog.current())
             && other != name
@@ -170,7 +170,9 @@ impl Scrubber {
             return obstacle(format!("{other} is still being replaced"));
         }
         if since > self.cluster.now_millis() {
-            return obstacle("the damage was found by a clock that is ahead".to_owned());
+            return obstacle(
+                "the timestamp of the damage is in the future; a clock is ahead".to_owned(),
+            );
         }
         let names =
             |voters: Vec<NodeId>| voters.iter().map(|id| self.cluster.name_of(*id)).collect();
@@ -237,7 +239,7 @@ fn check_witnesses(witnesses: &[&NodeStatus], since: u64) -> Result<(), Wait> {
     let mut unchecked = Vec::new();
     for NodeStatus { name, scrub, .. } in witnesses {
         let Some(scrub) = scrub else {
-            return Err(Wait::Obstacle(format!("{name} does not check its data")));
+            return Err(Wait::Obstacle(format!("{name} does not run the scrub")));
         };
         match scrub.last.as_ref().filter(|last| last.started_at_millis >= since) {
             Some(last) if last.is_clean() => {}

@@ -65,7 +65,7 @@ impl Repair {
         } else if self.bootstrap.has_peers() {
             "Put the file back, or start the node with --scrub-repair=true"
         } else {
-            "Put the file back. If it is lost and lay in engine/, move that directory away, and the node tries to rebuild it from \
+            "Put the file back. If it is lost and was in engine/, move that directory away, and the node tries to rebuild it from \
              its log. Otherwise keep this volume and start with an empty one. Then restore the tables with `stator recover`, or run `storage-node replace-node` if the cluster has other nodes"
         };
         let message = format!("{description}. {remedy}; see docs/how-to/replace-a-node.md");
@@ -85,7 +85,7 @@ impl Repair {
         if engine.suspicions() == 0 || self.scrub.damage().is_some() {
             return;
         }
-        tracing::warn!("the engine has failed; verifying its files before the node ends");
+        tracing::warn!("the engine has failed; verifying its files before the node exits");
         for file in engine.files().into_iter().rev() {
             if let Ok(FileState::Damaged(description)) = engine.verify(file, &mut || {}) {
                 return self.note(description);

@@ -139,7 +139,7 @@ impl Scrub {
         match replace_file(&self.directory, FRESH_FILE, self.directory.join(FILE), &json) {
             Ok(()) => *saved = record,
             Err(problem) => {
-                tracing::debug!(%problem, "the state of the scrub is saved later");
+                tracing::debug!(%problem, "cannot save the scrub state; will retry");
                 return false;
             }
         }

@@ -181,12 +181,14 @@ pub(super) async fn finish(
     for file in files {
         let path = names::within(folder, &file.path);
         if superfluous.remove(&path) != Some(file.size_bytes) {
-            return Err(Failure(format!("{path} is not in the backup store as it was written")));
+            return Err(Failure(format!(
+                "{path} is missing in the backup store or has the wrong size"
+            )));
         }
     }
     let superfluous: Vec<String> = superfluous.into_keys().collect();
     if let Err(problem) = store.delete(&superfluous).await {
-        tracing::debug!(%problem, folder, "superfluous files stay beside a backup");
+        tracing::debug!(%problem, folder, "cannot delete the unused files of a backup");
     }
     Ok(written)
 }

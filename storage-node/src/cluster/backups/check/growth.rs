@@ -38,7 +38,7 @@ impl Backups {
     pub(super) async fn measure_growth(&self, growth: &mut Growth) -> Instant {
         if Instant::now() >= growth.next_at {
             if let Err(obstacle) = self.measure_written_tables(growth).await {
-                tracing::debug!(?obstacle, "the changes of tables are measured later");
+                tracing::debug!(?obstacle, "cannot measure the growth of archives; will retry");
             }
             growth.next_at = Instant::now() + MEASURE_EVERY;
         }

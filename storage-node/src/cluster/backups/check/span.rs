@@ -56,7 +56,7 @@ impl Backups {
                     row.open_span_mut().into_iter().for_each(|open| open.settings_hash = 0)
                 })
                 .await?;
-                return later("table.json is written again");
+                return later("table.json is being rewritten");
             }
         };
         let (through, marks) = groups.reach_of(store, &manifest).await?;

@@ -53,8 +53,8 @@ impl SecondStore {
             Some(Ok(store)) => Ok(store),
             Some(Err(problem)) => Err(problem.clone()),
             None => Err(StoreError::Unavailable {
-                store: "the second backup store".to_owned(),
-                reason: "this storage node was given none".to_owned(),
+                store: "the second store".to_owned(),
+                reason: "it is not configured on this storage node".to_owned(),
             }),
         }
     }
@@ -75,13 +75,13 @@ impl SecondStore {
         match found {
             Ok(mark) => {
                 if seen.problem.take().is_some() || seen.mark != Some(mark) {
-                    tracing::info!("the second backup store can be used");
+                    tracing::info!("the second store is available");
                 }
                 seen.mark = Some(mark);
             }
             Err(reason) => {
                 if seen.problem.as_ref() != Some(&reason) {
-                    tracing::warn!(reason, "the second backup store cannot be used now");
+                    tracing::warn!(reason, "the second store is unavailable");
                 }
                 seen.problem = Some(reason);
             }

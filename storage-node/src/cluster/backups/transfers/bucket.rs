@@ -116,14 +116,12 @@ pub(super) fn encryption(
 
 fn check(own: &str, bucket: &str, folder: &str, is_encrypted: bool) -> Result<(), String> {
     if is_encrypted && !own.starts_with("s3://") {
-        return Err(format!(
-            "S3SseAlgorithm needs a backup store that speaks S3, and this cluster has {own}"
-        ));
+        return Err(format!("S3SseAlgorithm needs an S3 backup store, and this cluster has {own}"));
     }
     let is_odd = |part: &str| matches!(part, "" | "." | "..") || part.contains(char::is_control);
     let inner = folder.trim_matches('/');
     if !inner.is_empty() && inner.split('/').any(is_odd) {
-        return Err(format!("{folder:?} is no path in the backup store"));
+        return Err(format!("{folder:?} is not a valid path in the backup store"));
     }
     let url = format!("{}/{inner}", url_of(own, bucket));
     if is_private(own, &url) {
@@ -207,7 +205,7 @@ impl Bucket {
             failed => failed,
         };
         if let Err(problem) = cleared {
-            tracing::warn!(%problem, folder, "files of a failed export stay in its bucket");
+            tracing::warn!(%problem, folder, "cannot delete the files of a failed export");
         }
     }
 }

@@ -159,7 +159,7 @@ impl TransferRow {
     ) -> Result<BulkOperationDescription, ApiError> {
         let request = StartBulkPutItemsRequest::parse(self.request.as_bytes())?;
         let TransferWorkRow::BulkPut { input_bytes, written, .. } = &self.work else {
-            return Err(ApiError::internal("this is no bulk put"));
+            return Err(ApiError::internal("the job is not a bulk put"));
         };
         let mut description = BulkOperationDescription::begin(
             &request,

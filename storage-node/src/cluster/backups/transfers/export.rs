@@ -290,7 +290,7 @@ impl Backups {
             if Instant::now() >= until {
                 return Err(TransferFailure::new(
                     "InternalFailure",
-                    "the table has no copy for recovery",
+                    "the table has no PITR snapshot",
                 ));
             }
             // While the store is unavailable, the catalog may not change for a long time.

@@ -174,7 +174,10 @@ impl Backups {
             trouble = trouble.or(parsed.unsuitable);
             let progress = done.clone();
             if let Err(problem) = self.change_transfer(import.id, |row| row.done = progress).await {
-                tracing::debug!(?problem, "the next leader repeats a part of an import");
+                tracing::debug!(
+                    ?problem,
+                    "cannot save the progress of an import; a new leader would repeat this part"
+                );
             }
         }
         Ok((done.counts, trouble))

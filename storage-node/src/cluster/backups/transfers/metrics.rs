@@ -51,7 +51,7 @@ impl TransferMetrics {
         );
         registry.register(
             ITEMS,
-            "Items that they have exported or put, or could not put",
+            "Items that exports, imports and bulk puts have written, or failed to write",
             metrics.items.clone(),
         );
         registry.register_with_unit(

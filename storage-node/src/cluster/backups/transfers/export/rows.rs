@@ -71,7 +71,7 @@ impl ExportedRows {
         let (body, file) = written.map_err(|error| Failure(error.to_string()))?;
         self.in_file = 0;
         let sent = blocking::send(&self.files, Exported { body, file });
-        sent.map_err(|_| Failure("the bucket takes no files".to_owned()))
+        sent.map_err(|_| Failure("the upload to the bucket has stopped".to_owned()))
     }
 
     fn write(&mut self, row: &Row) -> std::io::Result<bool> {
