@@ -300,7 +300,7 @@ fn bootstrap_options(
         data_dir: volume.path().to_owned(),
         name: options.name.clone(),
         rack: options.rack.clone(),
-        address: told.or(listed).filter(|_| options.rpc_listen.is_some()),
+        address: advertised.or(listed).filter(|_| options.rpc_listen.is_some()),
         addresses: nodes.clone(),
         peers: options.peers.iter().map(|peer| peer.name.clone()).collect(),
         region: options.region.clone(),

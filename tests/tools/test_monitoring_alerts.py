@@ -74,7 +74,7 @@ CASES = [
          {**LEADERLESS, "stator_peer_silent": "1x20"}, {"stator_peer_silent": "0x20"}),
     gauge("StatorVolumeRolledBack", "Storage node a-0 neither votes nor serves, because a volume was rolled back",
           "stator_volume_rolled_back", NODE, 1, 0),
-    gauge("StatorGroupLacksCopy", "Replica groups that lack a current copy: 3",
+    gauge("StatorGroupLacksCopy", "Replica groups that lack an up-to-date replica: 3",
           "stator_under_replicated_groups", {}, 3, 0),
     Case("StatorReplicaLag", "Storage node b-0 is 45s behind its leaders",
          {'stator_replica_lag_seconds{peer="b-0"}': "45x20"}, {'stator_replica_lag_seconds{peer="b-0"}': "1x20"},

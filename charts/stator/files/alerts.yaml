@@ -94,7 +94,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Replica groups that lack a current copy: {{ $value }}"
+          summary: "Replica groups that lack an up-to-date replica: {{ $value }}"
           description: >-
             One more fault can stop these groups, so restart or drain no other node.
             Bring the missing node back, or replace it. GET /v1/cluster on the admin port names it.

@@ -130,7 +130,7 @@ async fn a_node_that_has_lost_its_volume_is_replaced_and_the_next_loss_costs_not
         client.put_item(cluster.nodes[at % 3].api, "orders", &pk(at)).await;
     }
     let told = refused(&client, &cluster, 0, "node-2").await;
-    assert!(told.contains("is there with its volume"), "{told}");
+    assert!(told.contains("still has its volume"), "{told}");
     let told = refused(&client, &cluster, 0, "node-7").await;
     assert!(told.contains("no node node-7"), "{told}");
 

@@ -172,7 +172,7 @@ async fn the_only_witness_returns_too_late_and_the_others_give_up_their_history(
         wait_out(&cluster, &client, at, "have different histories").await;
     }
     let said = choose_state(&cluster, &["node-0"]).unwrap_err();
-    assert!(said.contains("The data of node-1, node-2 does not fit"), "{said}");
+    assert!(said.contains("The data of node-1, node-2 conflicts"), "{said}");
     choose_state(&cluster, &["node-0", "--discard"]).unwrap();
     cluster.wait_ready(&client).await;
     cluster.wait_replicated(&client, 0).await;

@@ -119,7 +119,7 @@ fn the_core_is_small_and_each_room_has_its_methods_in_its_folder() {
 
 #[test]
 fn rows_and_messages_have_no_bare_ids() {
-    let ids = "group group_id coordinator node_id voters partition_id storage_id table_id request_id epoch";
+    let ids = "group group_id coordinator node_id voters partition_id storage_id table_id request_id epoch job loading";
     let source = super::root().join("storage-node/src/cluster");
     let mut fields = 0;
     for file in super::files(".rs") {

@@ -291,7 +291,7 @@ spec:
                 - message: a destination file:///backups needs neither endpoint, secretName nor certificateAuthority
                   rule: '!self.destination.startsWith(''file:'') || !(has(self.endpoint) || has(self.secretName) || has(self.certificateAuthority))'
                 - fieldPath: .copyTo
-                  message: 'copyTo.destination: must lie apart from destination'
+                  message: 'copyTo.destination: must not overlap destination'
                   rule: '!has(self.copyTo) || !((self.copyTo.destination + ''/'').startsWith(self.destination + ''/'') || (self.destination + ''/'').startsWith(self.copyTo.destination + ''/''))'
               image:
                 description: 'Image of the storage nodes. Absent: the image of the operator''s version. A change restarts one node at a time.'
@@ -387,7 +387,7 @@ spec:
                   rule: self.all(r, oldSelf.all(o, o.name != r.name || o == r))
                 - message: two racks have the same name
                   rule: self.all(r, self.exists_one(o, o.name == r.name))
-                - message: 'two racks survive the loss of neither: use one, or three or more'
+                - message: 'two racks cannot survive the loss of either: use one, or three or more'
                   rule: self.size() != 2
               region:
                 default: us-east-1

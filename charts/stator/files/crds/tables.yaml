@@ -402,7 +402,7 @@ spec:
                     - message: 'restore: exactly one of backup, location and sourceTableName must be given'
                       rule: '[has(self.backup), has(self.location), has(self.sourceTableName)].filter(f, f).size() == 1'
                     - fieldPath: .restoreDateTime
-                      message: 'restoreDateTime: a backup has one moment only; use sourceTableName, or the location of a table''s changes'
+                      message: 'restoreDateTime: a backup is a single point in time; use sourceTableName, or the location of a table''s changes'
                       rule: '!(has(self.backup) && has(self.restoreDateTime))'
                   storageCluster:
                     description: 'The `StorageCluster` of this namespace that holds the table. Cannot be changed. Absent: `default`.'

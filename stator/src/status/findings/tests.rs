@@ -253,7 +253,7 @@ fn a_rollback_says_whether_somebody_has_to_choose() {
     let mut changes = vec![
         ("/nodes/2/state", json!("Bootstrapping")),
         ("/nodes/2/rollback", json!("Outdated")),
-        ("/nodes/2/reason", json!("rolled back; its refill waits: the catalog has no leader")),
+        ("/nodes/2/reason", json!("rolled back; its refill is blocked: the catalog has no leader")),
         ("/groups/1/voters/2/caughtUp", json!(false)),
     ];
     check(&seen(&changes), &[(Warning, "c neither votes nor serves: rolled back", "is refilled")]);
