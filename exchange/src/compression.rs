@@ -72,9 +72,9 @@ pub(crate) fn unpacked<'s>(
     };
     if told.is_some_and(|told| told != found) {
         let text = match found {
-            Compression::None => "the file is not compressed, and was said to be",
-            Compression::Gzip => "the file is compressed with gzip, which was not said",
-            Compression::Zstd => "the file is compressed with zstd, which was not said",
+            Compression::None => "the file is not compressed, but a compression was specified",
+            Compression::Gzip => "the file is compressed with gzip, which was not specified",
+            Compression::Zstd => "the file is compressed with zstd, which was not specified",
         };
         return Err(Fault::new(text).into());
     }
@@ -231,11 +231,15 @@ mod tests {
         };
         let gzip = gzip("abc");
         let zstd = zstd("abc");
-        check(b"id,n", Some(Compression::Gzip), "the file is not compressed, and was said to be");
+        check(
+            b"id,n",
+            Some(Compression::Gzip),
+            "the file is not compressed, but a compression was specified",
+        );
         check(
             &gzip,
             Some(Compression::None),
-            "the file is compressed with gzip, which was not said",
+            "the file is compressed with gzip, which was not specified",
         );
         check(
             b"PK\x03\x04",

@@ -38,7 +38,7 @@ pub enum TextError {
         byte: u8,
     },
     /// The file is UTF-16, and was cut off or joined to something else.
-    #[error("begins as UTF-16 and does not go on so; save it again as UTF-8")]
+    #[error("begins as UTF-16 but is not valid UTF-16; save it again as UTF-8")]
     BrokenUtf16,
     /// The file is UTF-32, which is too rare to support.
     #[error("is UTF-32; save it again as UTF-8")]
@@ -194,7 +194,7 @@ fn odd_character(line: &str, _: Syntax) -> Option<String> {
     }
     let (name, found) = line.chars().find_map(|c| match c {
         '\u{a0}' | '\u{2000}'..='\u{200b}' | '\u{202f}' | '\u{3000}' | MARK => {
-            Some(("a space that is not the ordinary one", c))
+            Some(("a non-ASCII space", c))
         }
         '\u{201c}'..='\u{201f}' | '\u{2018}'..='\u{201b}' => Some(("a typographic quote", c)),
         '\u{ff1a}' | '\u{ff0c}' | '\u{ff02}' => Some(("full-width punctuation", c)),
@@ -245,7 +245,7 @@ mod tests {
             "is neither UTF-8 nor UTF-16 (byte 0xF6 in line 2); save it again as UTF-8",
         );
         check_refused(b"\xFF\xFE\0\0a\0\0\0", "is UTF-32; save it again as UTF-8");
-        let broken = "begins as UTF-16 and does not go on so; save it again as UTF-8";
+        let broken = "begins as UTF-16 but is not valid UTF-16; save it again as UTF-8";
         check_refused(b"\xFF\xFEa\0b", broken);
         check_refused(b"\xFF\xFEa\0\0\xD8", broken);
     }
@@ -276,7 +276,7 @@ mod tests {
         check_cause(
             "# \u{a0}\nkind:\u{a0}Table",
             Yaml,
-            Some("line 2 has a space that is not the ordinary one (U+00A0); type it again"),
+            Some("line 2 has a non-ASCII space (U+00A0); type it again"),
         );
         check_cause(
             "{\u{201c}a\u{201d}: 1}",

@@ -77,7 +77,7 @@ pub struct ClusterStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct BackupStoreStatus {
-    /// Why there can be no backups now, in words.
+    /// Why backups are unavailable now, in words.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
     /// The catalog has no leader that answers, so nothing else is known.

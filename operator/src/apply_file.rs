@@ -365,10 +365,7 @@ mod tests {
         for (text, expected) in [
             (format!("```yaml\n{ORDERS}```\n"), "line 1 is a code fence of Markdown"),
             (ORDERS.replace("  name:", "\tname:"), "line 6 is indented with a tab"),
-            (
-                ORDERS.replace("kind: ", "kind:\u{a0}"),
-                "line 4 has a space that is not the ordinary one",
-            ),
+            (ORDERS.replace("kind: ", "kind:\u{a0}"), "line 4 has a non-ASCII space"),
         ] {
             let error = applied(&OneTable::default(), &text).await.unwrap_err();
             let error = error.to_string();

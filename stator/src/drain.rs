@@ -74,7 +74,7 @@ async fn move_leaders(admin: &Client, node: &str) -> Result<String> {
                 away => format!("Do not stop it while {} is not ready", away.join(" or ")),
             };
             return Ok(format!(
-                "{node} has handed over {}, and asks for none for two minutes. {warning}",
+                "{node} has handed over {}, and takes none back for two minutes. {warning}",
                 counted(moved, "leadership")
             ));
         }
@@ -95,8 +95,7 @@ async fn move_replicas(admin: &Client, node: &str, no_wait: bool, cancel: &str) 
     }
     admin.post::<RemoveNodeResponse>(&format!("/v1/nodes/{node}/remove"), Vec::new()).await?;
     let begun = format!(
-        "{node} gives its data to the other nodes and then leaves, also without this command. \
-         To take that back: {cancel}"
+        "{node} moves its replicas to the other nodes and then leaves, even if this command ends. To cancel: {cancel}"
     );
     if no_wait {
         return Ok(begun);
@@ -110,7 +109,7 @@ async fn move_replicas(admin: &Client, node: &str, no_wait: bool, cancel: &str) 
                 heard_at = Instant::now();
                 let Some(line) = what_is_left(&cluster, node)? else {
                     return Ok(format!(
-                        "{node} has left the cluster, and needs its volume no more"
+                        "{node} has left the cluster, and no longer needs its volume"
                     ));
                 };
                 if line != said {

@@ -69,7 +69,7 @@ pub async fn run(
     drop(sender);
     // If the file fails, the scans end because nobody takes their pages, and its reason counts.
     let scanned = scans.await;
-    let written = written.await.context("the file was not written to its end")?;
+    let written = written.await.context("the file was not written completely")?;
     bar.finish_and_clear();
     let finished = written?;
     scanned?;

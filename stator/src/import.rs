@@ -64,7 +64,7 @@ pub async fn run(
     bar.finish_and_clear();
     let summary = report.summary(options.dry_run);
     let failure = written.into_iter().find_map(Result::err);
-    let failure = failure.or(read.context("the files were not read to their end")?.err());
+    let failure = failure.or(read.context("the files were not read completely")?.err());
     if let Some(failure) = failure {
         return Err(failure.context(format!("stopped; {summary}")));
     }

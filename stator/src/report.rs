@@ -39,7 +39,7 @@ pub(crate) async fn run(target: &Target, options: ReportOptions) -> Result<ExitC
     let path = out.unwrap_or_else(|| PathBuf::from(format!("{folder}.tar.gz")));
     let is_piped = path.as_os_str() == "-";
     if is_piped && io::stdout().is_terminal() {
-        bail!("a report is no text for a terminal: pipe it somewhere, or name a file");
+        bail!("a report is a binary archive: pipe it somewhere, or name a file");
     }
     let destination = Destination::open(Some(path.clone()), force)?;
     let (mut contents, key) = Box::pin(collect(target)).await?;
@@ -121,7 +121,7 @@ impl Contents {
         self.add("status.txt", Ok(seen.text(&commands, true)));
         self.add_json("status.json", Ok(seen.json(&commands)));
         let Some(metrics) = &seen.metrics else {
-            let reason = "metrics: the node passes none on; GET /metrics of each ops port has them";
+            let reason = "metrics: the node relays none; GET /metrics of each ops port has them";
             return self.missing.push(reason.to_owned());
         };
         for (folder, processes) in [("nodes", &metrics.nodes), ("caches", &metrics.caches)] {

@@ -31,7 +31,7 @@ const CLEAN_UP_MAX: Duration = Duration::from_secs(1);
 pub fn run(cli: Cli, invocation: Invocation) -> ExitCode {
     let is_on_kubernetes = Target::is_on_kubernetes(&cli.connection, invocation);
     if is_on_kubernetes && invocation.has_typed_endpoint {
-        say("error: --endpoint and --admin do not go with a cluster on Kubernetes. \
+        say("error: --endpoint and --admin cannot be used with a cluster on Kubernetes. \
              For an endpoint, call `stator` without --namespace, --cluster, --context and --kubeconfig");
         return ExitCode::from(WRONG_FLAGS);
     }

@@ -97,7 +97,7 @@ impl Target {
             };
             ReloadingClientConfig::load(files, MutualTls::Off, &[ALPN_HTTP1])
         });
-        let tls = tls.transpose().context("the authorities of --ca-file")?;
+        let tls = tls.transpose().context("the CA certificates of --ca-file")?;
         let http = HttpClient::new(ClientOptions { tls, ..ClientOptions::default() }, &self.tasks);
         let region = region(asked_region.clone(), &Profiles::of_home()?, profile.as_deref());
         Ok(Route { http, api, admin, region, forward: None })
@@ -171,10 +171,11 @@ impl Route {
 }
 
 fn address(url: &str) -> Result<Address> {
-    let uri: Uri =
-        url.parse().with_context(|| format!("{url:?} is no URL; the form is http://host:port"))?;
+    let uri: Uri = url
+        .parse()
+        .with_context(|| format!("{url:?} is not a URL; the form is http://host:port"))?;
     if uri.authority().is_none() || !matches!(uri.scheme_str(), Some("http" | "https")) {
-        bail!("{url:?} is no endpoint; the form is http://host:port");
+        bail!("{url:?} is not an endpoint; the form is http://host:port");
     }
     let url = url.trim_end_matches('/');
     Ok(Address { url: url.to_owned(), name: url.to_owned() })

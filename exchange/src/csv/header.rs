@@ -191,7 +191,7 @@ impl Sample<'_> {
     /// Why no line names the columns.
     fn without_header(&self, told: Option<u8>) -> Fault {
         if let Some(b'{' | b'[') = self.text.trim_ascii_start().first() {
-            return Fault::new("the file looks like JSON, and was said to be CSV");
+            return Fault::new("the file looks like JSON, but the specified format is CSV");
         }
         let right = DELIMITERS.iter().find(|delimiter| self.header(**delimiter).is_some());
         if let (Some(told), Some(right)) = (told, right) {
@@ -209,7 +209,7 @@ impl Sample<'_> {
         let key = self.key_names().find(is_missing).unwrap_or_default();
         if let Some(like) = names.iter().find(|name| name.to_lowercase() == key.to_lowercase()) {
             return Fault::new(format!(
-                "the column {} has another name than the table's key {}; capital and small letters differ",
+                "the column {} has another name than the table's key {}; names are case-sensitive",
                 shown(like),
                 shown(key)
             ));
@@ -292,7 +292,7 @@ mod tests {
         check(
             "ID;n\n",
             None,
-            r#"the column "ID" has another name than the table's key "id"; capital and small letters differ"#,
+            r#"the column "ID" has another name than the table's key "id"; names are case-sensitive"#,
         );
         check(
             "id;name\n",
@@ -300,7 +300,7 @@ mod tests {
             r#"no column is called "n", like the table's key; the first line has "id, name""#,
         );
         check("id;n\n", Some(b','), "the values are separated by `;`, and not by `,`");
-        check("{\"id\":1}\n", None, "the file looks like JSON, and was said to be CSV");
+        check("{\"id\":1}\n", None, "the file looks like JSON, but the specified format is CSV");
         check("id,n,x,x\n", None, r#"the columns 3 and 4 are both called "x"; rename one of them"#);
     }
 }

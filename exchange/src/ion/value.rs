@@ -149,7 +149,7 @@ pub(super) fn condition(text: &[u8]) -> Result<Option<PutCondition>, Fault> {
     };
     let expression = expression.as_string();
     let expression =
-        expression.ok_or_else(|| Fault::new(format!("the {EXPRESSION} is no string")))?;
+        expression.ok_or_else(|| Fault::new(format!("the {EXPRESSION} is not a string")))?;
     let part = |name: &str| outer.get(name).and_then(Element::as_struct);
     let values = part("ExpressionAttributeValues").map(|values| {
         let mut json = Vec::new();
@@ -168,5 +168,5 @@ fn names(given: &Struct) -> Result<BTreeMap<String, String>, Fault> {
         Some((name.text()?.to_owned(), value.as_string()?.to_owned()))
     };
     let names: Option<_> = given.fields().map(text).collect();
-    names.ok_or_else(|| Fault::new("the ExpressionAttributeNames are no strings"))
+    names.ok_or_else(|| Fault::new("the ExpressionAttributeNames are not strings"))
 }

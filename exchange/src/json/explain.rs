@@ -34,7 +34,7 @@ pub(super) fn explain(text: &[u8], error: ApiError) -> Fault {
             let is_form = error.code == ErrorCode::SerializationException || !has_type(value);
             let why = if is_form {
                 format!(
-                    r#"{} is no value of DynamoDB JSON, such as {{"S":"text"}}, {{"N":"1.5"}} or {{"BOOL":true}}"#,
+                    r#"{} is not a DynamoDB JSON value, such as {{"S":"text"}}, {{"N":"1.5"}} or {{"BOOL":true}}"#,
                     beginning(value)
                 )
             } else {
@@ -142,11 +142,11 @@ mod tests {
         );
         check(
             r#"{"Item":{"id":{"S":"a"},"n":{"N":5}}}"#,
-            r#"attribute "n": {"N":5} is no value of DynamoDB JSON, such as {"S":"text"}, {"N":"1.5"} or {"BOOL":true}"#,
+            r#"attribute "n": {"N":5} is not a DynamoDB JSON value, such as {"S":"text"}, {"N":"1.5"} or {"BOOL":true}"#,
         );
         check(
             r#"{"id":{"S":"a"},"n":5}"#,
-            r#"attribute "n": 5 is no value of DynamoDB JSON, such as {"S":"text"}, {"N":"1.5"} or {"BOOL":true}"#,
+            r#"attribute "n": 5 is not a DynamoDB JSON value, such as {"S":"text"}, {"N":"1.5"} or {"BOOL":true}"#,
         );
         check(r#"{"id":{"SS":[]}}"#, r#"attribute "id": An string set  may not be empty"#);
     }

@@ -295,7 +295,7 @@ impl<'s> JsonRows<'s> {
                 (0, no_object(rest.get(..end).unwrap_or_default()))
             }
             Broken::Cut => {
-                (searched, Fault::new("the file ends in the middle of what begins here"))
+                (searched, Fault::new("the file ends inside the value that begins here"))
             }
             Broken::TooLong => {
                 (searched, Fault::new("this does not end, or is far too long for an item"))

@@ -224,7 +224,7 @@ fn harmless_part(error: &serde_json::Error) -> String {
     let said = error.to_string();
     let said = said.split(" at line ").next().unwrap_or_default();
     if error.is_data() && !said.starts_with("missing field") {
-        "a value is not what it should be".to_owned()
+        "a value is invalid".to_owned()
     } else {
         said.to_owned()
     }
@@ -255,7 +255,7 @@ fn checked(entries: Vec<Entry>) -> Result<ById, CredentialsError> {
         let expires_at = match expiration.map(|text| text.parse::<Timestamp>()).transpose() {
             Ok(end) => end.map(SystemTime::from),
             Err(_) => {
-                return Err(invalid("the expiration is not a time as RFC 3339 writes it"));
+                return Err(invalid("the expiration is not an RFC 3339 timestamp"));
             }
         };
         let credential = Credential {
@@ -298,7 +298,7 @@ mod tests {
         check_refused("```json\n{}\n```", "line 1 is a code fence");
         check_refused(r#"{"credentials":[],}"#, "trailing comma");
         check_refused(r#"{"credential":[]}"#, "missing field `credentials`");
-        check_refused(r#"{"credentials":"hush"}"#, "a value is not what it should be");
+        check_refused(r#"{"credentials":"hush"}"#, "a value is invalid");
         check_refused(r#"{"credentials":[]}"#, "lists no credentials");
         check_refused(&file("", "s"), "credential 0 of the credentials file is invalid");
         check_refused(&file("a/b", "s"), "without a slash");

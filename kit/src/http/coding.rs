@@ -36,7 +36,7 @@ pub enum CodingError {
         limit_bytes: usize,
     },
     /// The body has another coding, is cut short, or has more data behind its end.
-    #[error("body is not compressed as it says")]
+    #[error("body does not match its Content-Encoding")]
     Corrupt(#[source] std::io::Error),
 }
 

@@ -178,7 +178,7 @@ mod tests {
             let error = read(bytes, Encoding::Unicode).unwrap_err();
             assert_eq!(
                 error.to_string(),
-                "begins as UTF-16 and does not go on so; save it again as UTF-8"
+                "begins as UTF-16 but is not valid UTF-16; save it again as UTF-8"
             );
         }
     }

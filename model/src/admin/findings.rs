@@ -133,7 +133,7 @@ fn of_groups(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
             "choose a state first".to_owned()
         } else if cluster.nodes.iter().any(|node| node.lacks_chosen_state) {
             format!(
-                "only a node with the chosen state can lead; start all nodes. If a volume is lost, give its data up: {} choose-state --discard",
+                "only a node with the chosen state can lead; start all nodes. If a volume is lost, discard its data: {} choose-state --discard",
                 commands.stator
             )
         } else if cluster.nodes.iter().any(|node| node.rollback == Some(Rollback::Unconfirmed)) {
@@ -142,7 +142,7 @@ fn of_groups(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
             let needed = Vec::from_iter(needed).join(" or ");
             format!("a majority is missing: bring back {needed} with its volume")
         } else {
-            "an election takes a few seconds. If this stays, check the network between the nodes"
+            "an election takes a few seconds. If this persists, check the network between the nodes"
                 .to_owned()
         };
         found.push(Severity::Error.finding(what, remedy));
@@ -246,9 +246,9 @@ fn of_state(node: &NodeStatus, cluster: &ClusterStatus, commands: &Commands) -> 
             "check or replace its disk, and start it again".to_owned(),
         ),
         (_, Some(_)) => {
-            (format!("{name}: {reason}"), format!("if this stays: {stator} logs {word}"))
+            (format!("{name}: {reason}"), format!("if this persists: {stator} logs {word}"))
         }
-        (_, None) => (format!("{name}: {reason}"), "if this stays, read its log".to_owned()),
+        (_, None) => (format!("{name}: {reason}"), "if this persists, read its log".to_owned()),
     };
     Some(Severity::Warning.finding(what, remedy))
 }
@@ -284,8 +284,9 @@ fn of_data(node: &NodeStatus, commands: &Commands) -> Vec<Finding> {
     }
     if let Some(reason) = &node.unfit_to_lead {
         let what = format!("{name} lets other nodes lead: {reason}");
-        found
-            .push(Severity::Warning.finding(what, "if this stays, check its disk and its network"));
+        found.push(
+            Severity::Warning.finding(what, "if this persists, check its disk and its network"),
+        );
     }
     if node.is_leaving {
         let what =
@@ -305,7 +306,7 @@ fn of_the_whole(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
     let mut found = Vec::new();
     if let Some(problem) = cluster.backup_store.as_ref().and_then(|store| store.problem.as_ref()) {
         found.push(Severity::Warning.finding(
-            format!("there can be no backups: {problem}"),
+            format!("backups are unavailable: {problem}"),
             "repair the store or its credentials; the nodes notice within a minute",
         ));
     }
@@ -319,7 +320,7 @@ fn of_the_whole(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
     }
     if cluster.backup_store.as_ref().is_some_and(|store| store.is_unknown) {
         let what = "the state of the backups is unknown";
-        found.push(Severity::Warning.finding(what, "wait until the catalog has a leader"));
+        found.push(Severity::Warning.finding(what, "wait until the meta group has a leader"));
     }
     if cluster.nodes.len() == 2 {
         let what = "with two nodes each item still has only one replica";
@@ -349,7 +350,7 @@ fn of_the_whole(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
         };
         let region = shell_word(&cluster.region);
         let remedy = format!(
-            "once you need no way back: storage-node raise-formats {flag} --region {region}"
+            "once you no longer need to downgrade: storage-node raise-formats {flag} --region {region}"
         );
         found.push(Severity::Note.finding(what, remedy));
     }

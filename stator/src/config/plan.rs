@@ -81,7 +81,7 @@ fn count(text: &str) -> Result<f64, String> {
         "k" => 1e3,
         "m" => 1e6,
         "g" | "b" => 1e9,
-        _ => return Err("write a number, or one with k, M or G behind it".to_owned()),
+        _ => return Err("write a number, or one with the suffix k, M or G".to_owned()),
     };
     within_limit(number * factor, COUNT_MAX)
 }

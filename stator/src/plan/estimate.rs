@@ -161,7 +161,7 @@ fn assumptions(options: &PlanOptions, reads: f64) -> Vec<String> {
         ),
         "Not measured: the work grows with the capacity units, and the speed with the processors.".to_owned(),
         format!(
-            "At the peak the nodes are {} % busy, with one of them away. No cache takes reads off them.",
+            "At the peak the nodes are {} % busy, with one of them down. No cache takes reads off them.",
             BUSY_SHARE * 100.0
         ),
         "The keys spread the load evenly. Each write changes one entry of each index, and no key of it.".to_owned(),

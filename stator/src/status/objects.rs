@@ -30,11 +30,11 @@ pub(super) fn findings(
     let declared = [cluster].into_iter().chain(caches).chain(tables);
     found.extend(declared.filter_map(|object| of_conditions(object, kubectl, &commands.stator)));
     if cluster.text("/metadata/annotations/stator.dev~1paused") == Some("true") {
-        let remedy = format!("to let it go on: {}", annotate("stator.dev/paused"));
-        found.push(Severity::Note.finding("the operator leaves this cluster alone", remedy));
+        let remedy = format!("to resume it: {}", annotate("stator.dev/paused"));
+        found.push(Severity::Note.finding("reconciliation of this cluster is paused", remedy));
     }
     found.extend(gaps.iter().map(|gap| {
-        Severity::Note.finding(format!("not everything was seen: {gap}"), "check your permissions")
+        Severity::Note.finding(format!("the status is incomplete: {gap}"), "check your permissions")
     }));
     found
 }
@@ -67,8 +67,8 @@ fn of_conditions(object: &Object, kubectl: &str, stator: &str) -> Option<Finding
             Severity::Warning.finding(format!("{kind} {name} is not ready: {why}"), describe)
         }
         None => Severity::Warning.finding(
-            format!("the operator has not looked at {kind} {name}"),
-            format!("if this stays: {stator} logs operator"),
+            format!("the operator has not reconciled {kind} {name}"),
+            format!("if this persists: {stator} logs operator"),
         ),
     })
 }

@@ -126,7 +126,7 @@ fn an_indented_item_breaks_alone() {
 fn a_file_that_ends_too_early_gives_its_whole_items() {
     check(
         &format!("[{A},\n{{\"id\""),
-        &[&format!("1 {A}"), "2 the file ends in the middle of what begins here"],
+        &[&format!("1 {A}"), "2 the file ends inside the value that begins here"],
     );
 }
 

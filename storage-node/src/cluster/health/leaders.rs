@@ -131,7 +131,7 @@ impl Health {
         }
     }
 
-    /// Hands every leadership of this node to the voter that follows most closely, and asks for none for two minutes. Returns
+    /// Hands every leadership of this node to the voter that follows most closely, and takes none back for two minutes. Returns
     /// how many were handed over.
     pub async fn drain_leaders(&self) -> u32 {
         self.draining.store(true, Ordering::Relaxed);
