@@ -1,7 +1,10 @@
 """One request is followed through the logs of a cache, a storage node and the leader."""
 
+import re
 import urllib.request
 
+import botocore.session
+from amazondax import AmazonDaxClient
 from conftest import conformance
 from monitoring import until
 
@@ -38,3 +41,20 @@ def test_the_clients_request_id_is_in_the_logs_of_cache_node_and_leader(cluster,
     until(lambda: is_logged(router, *fields, "group="))
     for private in ["private key", "private value"]:
         assert not lines_with(private, cluster_cache, *cluster.nodes)
+
+
+def test_a_request_of_the_native_protocol_has_one_id_in_cache_and_node(cluster, cluster_cache):
+    table = conformance.create_table(conformance.make_client(cluster.url, retries={"total_max_attempts": 10}))
+    for program in [cluster_cache, cluster.nodes[0]]:
+        log_requests(program)
+    session = botocore.session.get_session()
+    session.set_credentials(conformance.ACCESS_KEY, conformance.SECRET_KEY)
+    endpoints = [cluster_cache.url.removeprefix("http://")]
+    with AmazonDaxClient(session, region_name=conformance.REGION, endpoints=endpoints) as dax:
+        dax.put_item(TableName=table, Item={"pk": {"S": "a"}})
+
+    def ids_of_puts(program):
+        lines = [line for line in lines_with(f'table="{table}"', program) if 'operation="PutItem"' in line]
+        return {re.search(r' id="([^"]+)"', line)[1] for line in lines}
+
+    until(lambda: ids_of_puts(cluster_cache) & ids_of_puts(cluster.nodes[0]))
