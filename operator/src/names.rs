@@ -22,6 +22,9 @@ pub const FENCE_ANNOTATION: &str = "stator.dev/fenced-nodes";
 /// The scheduling gate that keeps the pod of a fenced node from starting.
 pub const FENCE_GATE: &str = "stator.dev/fence";
 
+pub const STORAGE_CONTAINER: &str = "storage-node";
+pub const CACHE_CONTAINER: &str = "dax-proxy";
+
 /// DynamoDB API of a storage node.
 pub const API_PORT: u16 = 8000;
 /// Node-to-node RPC.

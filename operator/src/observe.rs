@@ -13,7 +13,7 @@ use kube::{Api, api::ListParams};
 
 use crate::{
     apply::Kubernetes,
-    names::{FENCE_GATE, RACK_LABEL},
+    names::{CACHE_CONTAINER, FENCE_GATE, RACK_LABEL, STORAGE_CONTAINER},
     plan::{
         storage_cluster::{PodView, StatefulSetView},
         volumes::StorageClassView,
@@ -83,8 +83,11 @@ fn pod_view(pod: Pod) -> PodView {
     let spec = pod.spec.unwrap_or_default();
     let status = pod.status.unwrap_or_default();
     let conditions = status.conditions.unwrap_or_default();
-    let container =
-        status.container_statuses.unwrap_or_default().into_iter().next().unwrap_or_default();
+    // A service mesh may add containers, and the kubelet sorts the statuses by name.
+    let mut containers = status.container_statuses.unwrap_or_default().into_iter();
+    let container = containers
+        .find(|container| [STORAGE_CONTAINER, CACHE_CONTAINER].contains(&container.name.as_str()))
+        .unwrap_or_default();
     let state = container.state.unwrap_or_default();
     let unscheduled = conditions
         .iter()
@@ -181,6 +184,15 @@ mod tests {
     fn check_trouble(status: serde_json::Value, expected: &str) {
         let pod = serde_json::from_value(json!({"metadata": {"name": "p"}, "status": status}));
         assert_eq!(pod_view(pod.unwrap()).trouble.as_deref(), Some(expected));
+    }
+
+    #[test]
+    fn the_container_of_a_mesh_is_ignored() {
+        let status = json!({"containerStatuses": [
+            {"name": "istio-proxy", "state": {"running": {}}},
+            {"name": "storage-node", "state": {"waiting": {"reason": "ImagePullBackOff"}}},
+        ]});
+        check_trouble(status, "ImagePullBackOff");
     }
 
     #[test]

@@ -35,7 +35,7 @@ pub(crate) async fn run(target: &Target, options: LogsOptions) -> Result<ExitCod
         kubectl: installation.kubectl.in_namespace(pod.namespace()),
         pod: pod.name().to_owned(),
         prefix: if pods.len() > 1 { format!("{:width$}  ", pod.name()) } else { String::new() },
-        flags: flags.clone(),
+        flags: flags.iter().cloned().chain(pod.container_flag()).collect(),
     };
     let sources: Vec<Source> = pods.iter().map(source).collect();
     let is_whole = if follow { print_on(&sources).await? } else { print_sorted(&sources).await? };

@@ -43,6 +43,8 @@ def get(world, call):
 
 
 def logs(world, call):
+    if call.container is None:
+        fail("the pod has several containers")
     lines = world["logs"].get(call.words[0] + (" previous" if call.previous else ""))
     if lines is None:
         fail(f"{call.words[0]} has no log")
@@ -86,7 +88,7 @@ def main():
     parser.add_argument("--namespace", default="shop")
     parser.add_argument("--selector", default="")
     parser.add_argument("--tail", type=int)
-    for flag in ["context", "output", "address", "since"]:
+    for flag in ["context", "output", "address", "since", "container"]:
         parser.add_argument(f"--{flag}")
     for flag in ["all-namespaces", "timestamps", "follow", "previous"]:
         parser.add_argument(f"--{flag}", action="store_true")

@@ -17,6 +17,7 @@ from conftest import conformance
 
 KEY = {"AWS_ACCESS_KEY_ID": "planted-key-id", "AWS_SECRET_ACCESS_KEY": "planted/secret+key"}
 POD, LOST_POD, CACHE_POD, OPERATOR_POD = "main-storage-b-0", "main-storage-a-0", "main-dax-0", "stator-operator-1"
+MESH = {"name": "istio-proxy", "state": {"running": {}}, "restartCount": 0}
 READY = {"conditions": [{"type": "Ready", "status": "True"}]}
 
 
@@ -54,7 +55,7 @@ def made(kind, name, namespace="shop", labels=None, **members):
 
 
 def pod(name, labels, namespace="shop"):
-    containers = [{"state": {"running": {}}, "restartCount": 0}]
+    containers = [MESH, {"name": "storage-node", "state": {"running": {}}, "restartCount": 0}]
     return made("Pod", name, namespace, labels, status=READY | {"containerStatuses": containers})
 
 
@@ -163,8 +164,8 @@ def test_status_has_the_objects_also_when_no_node_answers(kubernetes):
     assert ["main", "1 of 1", CACHE_POD, "-"] in printed
     assert ["Nodes:", "1 of 1 ready"] in printed
     for name in [POD, LOST_POD]:
-        waiting = {"state": {"waiting": {"reason": "CrashLoopBackOff"}}}
-        kubernetes.named("Pod", name)["status"] = {"containerStatuses": [waiting]}
+        waiting = {"name": "storage-node", "state": {"waiting": {"reason": "CrashLoopBackOff"}}}
+        kubernetes.named("Pod", name)["status"] = {"containerStatuses": [MESH, waiting]}
     printed = kubernetes.plugin()("status", code=3).out
     assert "error: no node can be asked: no pod of the StorageCluster main runs" in printed
     assert f"to do: kubectl stator -n shop logs {POD} --previous" in printed
@@ -213,7 +214,7 @@ def test_a_report_has_no_secret_key_or_item(kubernetes):
     kubernetes.plugin()("put", "orders", "id=planted-item-key", "card=planted-item-value")
     storage, cluster = kubernetes.named("Pod", POD), kubernetes.named("StorageCluster", "main")
     storage["spec"] = {"containers": [{"env": [{"name": "TOKEN", "value": "planted-variable"}]}]}
-    storage["status"]["containerStatuses"][0]["restartCount"] = 1
+    storage["status"]["containerStatuses"][1]["restartCount"] = 1
     cluster["metadata"]["annotations"] = {"kubectl.kubernetes.io/last-applied-configuration": "planted-annotation"}
     cluster["spec"]["backup"] = {"endpoint": "https://user:planted-password@s3.example"}
     kubernetes.logs[f"{POD} previous"] = [f"2026-05-01T11:00:00Z crashed with {' '.join(KEY.values())}"]

@@ -14,7 +14,7 @@ use crate::{
     defaults::Defaults,
     names::{
         ADMIN_PORT, API_PORT, FENCE_GATE, RACK_LABEL, RPC_PORT, STORAGE_CLUSTER_LABEL,
-        STORAGE_OPS_PORT, StorageNames,
+        STORAGE_CONTAINER, STORAGE_OPS_PORT, StorageNames,
     },
     plan::{budget::Budget, fence, hibernation},
 };
@@ -257,7 +257,7 @@ impl<'a> Builder<'a> {
         let spec = &self.cluster.spec;
         let image = image(self.cluster, self.defaults);
         let mut container = json!({
-            "name": "storage-node",
+            "name": STORAGE_CONTAINER,
             "image": image,
             "imagePullPolicy": self.defaults.pull_policy(image, spec.image_pull_policy.as_deref()),
             "command": ["/usr/local/bin/storage-node", "serve"],

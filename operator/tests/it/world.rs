@@ -166,11 +166,12 @@ impl World {
                 json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec});
             return self.api.put(&path, pod);
         }
+        let container = &set["spec"]["template"]["spec"]["containers"][0]["name"];
         self.api.put(&path, json!({
             "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": "shop", "labels": labels},
             "status": {
                 "conditions": [{"type": "Ready", "status": "True"}],
-                "containerStatuses": [{"name": "x", "image": "x", "imageID": "x", "ready": true, "restartCount": 0,
+                "containerStatuses": [{"name": container, "image": "x", "imageID": "x", "ready": true, "restartCount": 0,
                     "state": {"running": {}}}],
             },
         }));

@@ -42,19 +42,37 @@ impl Object {
         self.condition("Ready", "True").is_some()
     }
 
+    /// A member of the status of Stator's own container in a pod. A service mesh may add others before it.
+    pub(crate) fn container(&self, pointer: &str) -> Option<&Value> {
+        let is_ours = |status: &&Value| {
+            matches!(member(status, "name"), Some("storage-node" | "dax-proxy" | "operator"))
+        };
+        self.0
+            .pointer("/status/containerStatuses")?
+            .as_array()?
+            .iter()
+            .find(is_ours)?
+            .pointer(pointer)
+    }
+
+    /// The flag by which `kubectl logs` selects that container.
+    pub(crate) fn container_flag(&self) -> Option<String> {
+        Some(format!("--container={}", self.container("/name")?.as_str()?))
+    }
+
     /// Whether the container of a pod runs, and is not being stopped.
     pub(crate) fn is_running(&self) -> bool {
-        self.0.pointer("/status/containerStatuses/0/state/running").is_some()
+        self.container("/state/running").is_some()
             && self.text("/metadata/deletionTimestamp").is_none()
     }
 
     pub(crate) fn restarts(&self) -> u64 {
-        self.number("/status/containerStatuses/0/restartCount")
+        self.container("/restartCount").and_then(Value::as_u64).unwrap_or(0)
     }
 
     /// Why the container of a pod does not run.
     pub(crate) fn obstacle(&self) -> Option<String> {
-        let waiting = self.0.pointer("/status/containerStatuses/0/state/waiting");
+        let waiting = self.container("/state/waiting");
         self.condition("PodScheduled", "False").or_else(|| waiting.map(explanation))
     }
 }

@@ -68,7 +68,9 @@ async fn add_logs(contents: &mut Contents, installation: &Installation, pods: &[
 }
 
 async fn log(installation: &Installation, pod: &Object, is_previous: bool) -> Result<String> {
+    let container = pod.container_flag();
     let mut arguments = vec!["logs", pod.name()];
+    arguments.extend(container.as_deref());
     arguments.extend(LOG_FLAGS);
     arguments.extend(is_previous.then_some("--previous"));
     let log = installation.kubectl.in_namespace(pod.namespace()).run(&arguments).await?;

@@ -41,8 +41,8 @@ pub(super) fn findings(
 
 fn of_pod(pod: &Object, kubectl: &str, stator: &str) -> Option<Finding> {
     let (name, obstacle) = (pod.name(), pod.obstacle()?);
-    let waiting = pod.text("/status/containerStatuses/0/state/waiting/reason");
-    let remedy = if waiting == Some("CrashLoopBackOff") {
+    let waiting = pod.container("/state/waiting/reason");
+    let remedy = if waiting.is_some_and(|reason| reason == "CrashLoopBackOff") {
         format!("{stator} logs {name} --previous")
     } else {
         format!("{kubectl} describe pod {name}")

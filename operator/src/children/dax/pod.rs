@@ -14,7 +14,10 @@ use crate::{
     },
     crd::DaxCluster,
     defaults::Defaults,
-    names::{DAX_CLUSTER_LABEL, DAX_OPS_PORT, DAX_PEER_PORT, DAX_PORT, DAX_TLS_PORT, DaxNames},
+    names::{
+        CACHE_CONTAINER, DAX_CLUSTER_LABEL, DAX_OPS_PORT, DAX_PEER_PORT, DAX_PORT, DAX_TLS_PORT,
+        DaxNames,
+    },
 };
 
 pub(super) fn pod(
@@ -67,7 +70,7 @@ fn container(
     let port =
         |name: &str, port: u16| json!({"name": name, "containerPort": port, "protocol": "TCP"});
     let mut container = json!({
-        "name": "dax-proxy",
+        "name": CACHE_CONTAINER,
         "image": image,
         "imagePullPolicy": defaults.pull_policy(image, spec.image_pull_policy.as_deref()),
         "command": ["/usr/local/bin/dax-proxy", "serve"],

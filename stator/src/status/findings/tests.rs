@@ -216,8 +216,7 @@ fn a_missing_cache_counts_only_where_somebody_has_named_it() {
 
 #[test]
 fn kubernetes_explains_why_no_node_answers() {
-    let crashing =
-        json!({"containerStatuses": [{"state": {"waiting": {"reason": "CrashLoopBackOff"}}}]});
+    let crashing = json!({"containerStatuses": [{"name": "storage-node", "state": {"waiting": {"reason": "CrashLoopBackOff"}}}]});
     let objects = Objects {
         cluster: with_condition("StorageCluster", "Degraded", "True"),
         caches: vec![object("DaxCluster", &Value::Null)],
