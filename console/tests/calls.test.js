@@ -63,7 +63,7 @@ test("mistakes in a table's settings are named", () => {
   check({ name: "a b" }, /3 to 255/);
   check({ indexes: [index] }, /same type/);
   check({ indexes: [{ ...index, kind: "local" }] }, /table with a sort key/);
-  check({ billingMode: "PROVISIONED", capacity: { read: NaN, write: 1 } }, /whole numbers/);
+  check({ billingMode: "PROVISIONED", capacity: { read: NaN, write: 1 } }, /positive integers/);
   check({ recoveryDays: 36 }, /1 to 35/);
 });
 

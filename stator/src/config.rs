@@ -25,7 +25,7 @@ pub use self::plan::PlanOptions;
 /// The name under which kubectl finds this program.
 const PLUGIN_NAME: &str = "kubectl-stator";
 
-const EXIT_CODES: &str = "Exit codes: 0 done, 1 failed, 2 wrong flags, 3 the answer is no: \
+const EXIT_CODES: &str = "Exit codes: 0 success, 1 failure, 2 usage error, 3 negative result: \
                           no such item, the item exists, or the cluster needs attention.";
 
 /// A client for DynamoDB-compatible tables.
@@ -41,13 +41,13 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Show nodes, replica groups and caches, what is wrong, and what to do.
+    /// Show nodes, replica groups and caches, and any problems with their remedies.
     Status(StatusOptions),
     /// List the tables, or describe one.
     Tables(TablesOptions),
     /// Read one item.
     Get(GetOptions),
-    /// Write an item, or a few.
+    /// Write one or more items.
     Put(PutOptions),
     /// Read the items of one partition key, from the table or from an index.
     Query(QueryOptions),
@@ -57,19 +57,19 @@ pub enum Command {
     Console(ConsoleOptions),
     /// Show the logs of the pods, in chronological order.
     Logs(LogsOptions),
-    /// Move the leaderships off a storage node, or also its data.
+    /// Move leadership off a storage node. With --replicas, remove the node from the cluster.
     Drain(DrainOptions),
-    /// Continue a cluster after several volumes were rolled back to snapshots or copies. All nodes restart.
+    /// Resume a cluster after several volumes were rolled back to snapshots or copies. All nodes restart.
     ChooseState(ChooseStateOptions),
     /// Write a support bundle: status, metrics and logs, without Secrets, keys or items.
     Report(ReportOptions),
-    /// Turn item sizes and request rates into capacity units and nodes.
+    /// Estimate capacity units and nodes from item sizes and request rates.
     Plan(PlanOptions),
-    /// Write the items of files into a table: CSV, DynamoDB JSON, JSON or Ion, plain or compressed.
+    /// Import files into a table: CSV, DynamoDB JSON, JSON or Ion, plain or compressed.
     Import(ImportOptions),
-    /// Write the items of a table into a file.
+    /// Export a table to a file.
     Export(ExportOptions),
-    /// Restore all tables of a lost cluster into a new one, from its files in the object store.
+    /// Restore all tables of a lost cluster into a new one, from its backup store.
     Recover(RecoverOptions),
 }
 
@@ -126,7 +126,7 @@ pub struct ImportOptions {
     /// CSV: strip the apostrophes that `export --format spreadsheet` puts in front of formulas.
     #[arg(long)]
     pub apostrophes: bool,
-    /// The file is in the Windows code page 1252 and not in Unicode.
+    /// Read the file as Windows-1252 instead of Unicode.
     #[arg(long)]
     pub windows_1252: bool,
     /// Write a line for each rejected row to this file: file, line and reason, separated by tabs.
@@ -135,7 +135,7 @@ pub struct ImportOptions {
     /// Number of concurrent requests.
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub requests: u16,
-    /// Read and check the files, and write nothing.
+    /// Validate the files without writing any items.
     #[arg(long)]
     pub dry_run: bool,
 }
@@ -157,14 +157,14 @@ pub struct ExportOptions {
     /// Number of segments to scan in parallel.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub segments: u16,
-    /// Read strongly consistently, which costs twice as much capacity.
+    /// Use strongly consistent reads, which cost twice as much capacity.
     #[arg(long)]
     pub consistent: bool,
 }
 
 #[derive(Debug, Args)]
 pub struct RecoverOptions {
-    /// The folder of the lost cluster: the backup store, and in it the folder that is named after the cluster's id.
+    /// The location of the lost cluster: the folder in the backup store that is named after the cluster's id.
     pub location: String,
     /// The time to restore all tables to, such as 2026-05-01T12:00:00Z. Default: the latest that they have in common.
     #[arg(long, value_parser = time)]
@@ -182,7 +182,7 @@ pub enum FileFormat {
     /// `{"id":"a"}`: for other programs. Sets and binary values lose their type.
     Json,
     Csv,
-    /// CSV that a spreadsheet takes as it is: with a byte-order mark, and no text runs as a formula.
+    /// CSV for spreadsheets: with a byte-order mark, and with formulas escaped.
     Spreadsheet,
     /// Amazon Ion in its text form.
     Ion,

@@ -32,7 +32,7 @@ impl Destination {
         let is_ending =
             |ending: &&str| path.extension().is_some_and(|end| end.eq_ignore_ascii_case(ending));
         if let Some(ending) = OTHER_COMPRESSIONS.into_iter().find(is_ending) {
-            bail!("a .{ending} file cannot be written: let the name end with .gz");
+            bail!("a .{ending} file cannot be written: use the extension .gz");
         }
         if !replace && path.exists() {
             bail!("{} exists; --force replaces it", path.display());

@@ -28,7 +28,7 @@ pub(crate) async fn run(target: &Target, options: DrainOptions) -> Result<ExitCo
         && (replicas || cancel)
     {
         bail!(
-            "on Kubernetes the manifest decides on the number of nodes. Change `racks` or \
+            "on Kubernetes the manifest sets the number of nodes. Change `racks` or \
              `nodesPerRack`, and the operator moves the data: {kubectl} edit storagecluster {}",
             installation.name()
         );
@@ -74,7 +74,7 @@ async fn move_leaders(admin: &Client, node: &str) -> Result<String> {
                 away => format!("Do not stop it while {} is not ready", away.join(" or ")),
             };
             return Ok(format!(
-                "{node} has handed over {}, and takes none back for two minutes. {warning}",
+                "{node} has handed over {}, and will not request leadership for two minutes. {warning}",
                 counted(moved, "leadership")
             ));
         }
@@ -89,13 +89,14 @@ async fn move_leaders(admin: &Client, node: &str) -> Result<String> {
 async fn move_replicas(admin: &Client, node: &str, no_wait: bool, cancel: &str) -> Result<String> {
     if !no_wait && admin.get::<NodeStatus>("/v1/node").await?.name == node {
         bail!(
-            "{} is {node} itself, whose process ends when it has left. Ask another node, or add --no-wait",
+            "{} is {node} itself, which exits once it has left the cluster. Ask another node, or add --no-wait",
             admin.name
         );
     }
     admin.post::<RemoveNodeResponse>(&format!("/v1/nodes/{node}/remove"), Vec::new()).await?;
     let begun = format!(
-        "{node} moves its replicas to the other nodes and then leaves, even if this command ends. To cancel: {cancel}"
+        "{node} moves its replicas to the other nodes and then leaves, even if this command exits. \
+         To cancel: {cancel}"
     );
     if no_wait {
         return Ok(begun);

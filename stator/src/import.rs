@@ -82,7 +82,10 @@ fn check_rejects(options: &ImportOptions) -> Result<()> {
     if let Some(path) = options.rejects.as_deref().filter(|path| path.is_file())
         && options.files.iter().any(|file| identity(file) == identity(path))
     {
-        bail!("--rejects would overwrite {}, which is imported: name another file", path.display());
+        bail!(
+            "--rejects would overwrite {}, which is an input file: name another file",
+            path.display()
+        );
     }
     Ok(())
 }

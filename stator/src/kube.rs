@@ -38,7 +38,7 @@ impl Installation {
         let kubectl = Kubectl::new(options);
         let clusters = kubectl.list(&[STORAGE_CLUSTERS]).await.map_err(|error| {
             if error.to_string().contains("have a resource type") {
-                anyhow!("Stator is not installed on this Kubernetes. Is --context right?")
+                anyhow!("Stator is not installed on this Kubernetes cluster. Is --context right?")
             } else {
                 error
             }
@@ -51,7 +51,7 @@ impl Installation {
             namespaces.dedup();
             let next = match namespaces.as_slice() {
                 [] => "Name another one with --namespace, or apply a Table".to_owned(),
-                some => format!("With --namespace, choose one that has: {}", some.join(", ")),
+                some => format!("With --namespace, choose one of: {}", some.join(", ")),
             };
             bail!("the namespace has no StorageCluster. {next}");
         }

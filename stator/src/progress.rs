@@ -25,7 +25,7 @@ pub fn items(expected: u64) -> ProgressBar {
     if expected > 0 {
         drawn(
             ProgressBar::new(expected),
-            "{bar:30} {human_pos} items of some {human_len} · {per_sec}",
+            "{bar:30} {human_pos} items of about {human_len} · {per_sec}",
         )
     } else {
         drawn(ProgressBar::no_length(), "{spinner} {human_pos} items · {per_sec}")

@@ -33,7 +33,7 @@ pub async fn run(client: &Client, options: RecoverOptions) -> Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let request = RestoreClusterRequest { location: location.clone(), restore_date_time: at };
-    let request = serde_json::to_vec(&request).context("the request cannot be written")?;
+    let request = serde_json::to_vec(&request).context("the request cannot be serialized")?;
     let RestoreClusterResponse { tables, continued_in, warnings } =
         client.ask(Method::POST, "/v1/restore-cluster", request, ANSWER_MAX).await?;
     let complete = tables.iter().all(|table| table.source != RestoreSource::Nothing);

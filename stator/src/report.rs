@@ -39,7 +39,7 @@ pub(crate) async fn run(target: &Target, options: ReportOptions) -> Result<ExitC
     let path = out.unwrap_or_else(|| PathBuf::from(format!("{folder}.tar.gz")));
     let is_piped = path.as_os_str() == "-";
     if is_piped && io::stdout().is_terminal() {
-        bail!("a report is a binary archive: pipe it somewhere, or name a file");
+        bail!("a report is a binary archive: redirect the output, or name a file");
     }
     let destination = Destination::open(Some(path.clone()), force)?;
     let (mut contents, key) = Box::pin(collect(target)).await?;
@@ -57,7 +57,7 @@ pub(crate) async fn run(target: &Target, options: ReportOptions) -> Result<ExitC
     destination.publish()?;
     let place = if is_piped { "the report".to_owned() } else { path.display().to_string() };
     say(&format!(
-        "{place} has {count}: names of tables and attributes, and no Secret, key or item"
+        "{place} has {count}. It contains table and attribute names, but no Secret, key or item"
     ));
     for line in missing {
         say(&format!("missing: {line}"));
@@ -93,9 +93,7 @@ async fn collect(target: &Target) -> Result<(Contents, Option<AccessKey>)> {
         Err(error) => contents.add("status.txt", Err(error.context("add --admin URL"))),
     }
     if target.installation.is_none() {
-        contents
-            .missing
-            .push("logs: outside Kubernetes, add those of the nodes yourself".to_owned());
+        contents.missing.push("logs: outside Kubernetes, add the nodes' logs yourself".to_owned());
     }
     let key = match link {
         Ok(link) => Some(link.key),
@@ -121,7 +119,7 @@ impl Contents {
         self.add("status.txt", Ok(seen.text(&commands, true)));
         self.add_json("status.json", Ok(seen.json(&commands)));
         let Some(metrics) = &seen.metrics else {
-            let reason = "metrics: the node relays none; GET /metrics of each ops port has them";
+            let reason = "metrics: the node returned none; use GET /metrics on each ops port";
             return self.missing.push(reason.to_owned());
         };
         for (folder, processes) in [("nodes", &metrics.nodes), ("caches", &metrics.caches)] {

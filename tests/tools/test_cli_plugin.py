@@ -144,7 +144,7 @@ def test_a_flag_of_kubernetes_makes_stator_the_plugin_and_reaches_every_kubectl(
 
 
 def test_what_is_missing_on_kubernetes_is_explained(kubernetes):
-    assert "choose one that has: shop" in kubernetes.plugin()("tables", "-n", "other", code=1).err
+    assert "choose one of: shop" in kubernetes.plugin()("tables", "-n", "other", code=1).err
     assert "it has main" in kubernetes.plugin()("tables", "--cluster", "other", code=1).err
     kubernetes.forbidden = ["secret"]
     said = kubernetes.plugin()("tables", code=1).err
@@ -167,7 +167,7 @@ def test_status_has_the_objects_also_when_no_node_answers(kubernetes):
         waiting = {"name": "storage-node", "state": {"waiting": {"reason": "CrashLoopBackOff"}}}
         kubernetes.named("Pod", name)["status"] = {"containerStatuses": [MESH, waiting]}
     printed = kubernetes.plugin()("status", code=3).out
-    assert "error: no node can be asked: no pod of the StorageCluster main runs" in printed
+    assert "error: no node is reachable: no pod of the StorageCluster main runs" in printed
     assert f"to do: kubectl stator -n shop logs {POD} --previous" in printed
 
 

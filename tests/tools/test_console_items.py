@@ -182,7 +182,7 @@ def test_large_and_binary_values_stay_usable(page, dev):
         labelled(page, "File for blob").set_input_files({"name": "a", "mimeType": "image/png", "buffer": content})
 
     upload(bytes(500_000))
-    expect(page.get_by_role("alert")).to_contain_text("an item holds 400 KB")
+    expect(page.get_by_role("alert")).to_contain_text("the item limit is 400 KB")
     content = bytes(range(256)) * 200
     upload(content)
     expect(dialog(page)).to_contain_text("50 KB")
@@ -277,7 +277,7 @@ def test_partiql_runs_statements_and_remembers_them(page, dev):
     expect(column(page, 3)).to_have_text([BIG])
     press(page, "Run")
     expect(page.get_by_role("alert")).to_contain_text("DuplicateItem")
-    expect(page.get_by_text("1 statement behind it did not run.")).to_be_visible()
+    expect(page.get_by_text("1 statement after it did not run.")).to_be_visible()
 
     editor.fill(f"{insert.replace('a;b', 'c').replace('?', '1')}; {insert}")
     labelled(page, "As one transaction").check()

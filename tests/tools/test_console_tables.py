@@ -216,7 +216,7 @@ def test_a_table_comes_back_from_a_backup_and_from_a_moment(page, dev):
 
     until(page, can_restore)
     dev.client.put_item(TableName=name, Item=key("second"))
-    press(page, "Restore to a moment")
+    press(page, "Restore to a point in time")
     page.get_by_role("radio", name="Choose a time").check()
     labelled(page, "Time").fill("2020-01-01T05:30:07")
     # The browser is in India.

@@ -132,7 +132,7 @@ function chooseRegion(region, onRegion) {
   const model = { region };
   const onSubmit = () => {
     if (!/^[a-z0-9][a-z0-9-]{0,62}$/.test(model.region.trim()))
-      throw new Error("A Region has small letters, digits and dashes, such as eu-west-1.");
+      throw new Error("A Region has lowercase letters, digits and dashes, such as eu-west-1.");
     onRegion(model.region.trim());
   };
   const body = field(

@@ -11,7 +11,7 @@ pub struct StatusOptions {
     /// Also list every replica group.
     #[arg(long)]
     pub groups: bool,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, short, value_enum, default_value = "table")]
     pub output: Output,
 }
@@ -20,7 +20,7 @@ pub struct StatusOptions {
 pub struct TablesOptions {
     /// The table to describe.
     pub table: Option<String>,
-    /// How the result is printed. JSON has the whole answer of DescribeTable.
+    /// The output format. JSON is the full DescribeTable response.
     #[arg(long, short, value_enum, default_value = "table")]
     pub output: Output,
 }
@@ -51,7 +51,7 @@ pub struct LogsOptions {
         value_parser = clap::value_parser!(u32).range(..=100_000)
     )]
     pub tail: u32,
-    /// Only lines that are newer, such as 30s, 5m or 2h.
+    /// Only lines newer than this duration, such as 30s, 5m or 2h.
     #[arg(long, value_name = "AGE")]
     pub since: Option<String>,
     /// The logs from before the last restart.
@@ -63,7 +63,7 @@ pub struct LogsOptions {
 pub struct DrainOptions {
     /// The storage node, as `status` lists it. On Kubernetes: its pod.
     pub node: String,
-    /// Also move its data to the other nodes. It then leaves the cluster permanently.
+    /// Also move its replicas to the other nodes. The node then leaves the cluster permanently.
     #[arg(long)]
     pub replicas: bool,
     /// With --replicas: do not wait until the node has left.

@@ -13,7 +13,7 @@ pub const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:8000";
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Endpoint")]
 pub struct Connection {
-    /// The DynamoDB API; AWS_ENDPOINT_URL also names it. `storage-node dev` and the admin port of `storage-node serve` also answer the admin API.
+    /// The URL of the DynamoDB API; also read from AWS_ENDPOINT_URL. `storage-node dev` and the admin port of `storage-node serve` also serve the admin API.
     #[arg(
         long,
         global = true,
@@ -57,7 +57,7 @@ pub struct KubernetesOptions {
     /// The context of the kubeconfig.
     #[arg(long, global = true, help_heading = "Kubernetes")]
     pub context: Option<String>,
-    /// The kubeconfig. Without it kubectl finds one as usual.
+    /// The kubeconfig file. Default: the one that kubectl uses.
     #[arg(long, global = true, value_name = "FILE", help_heading = "Kubernetes")]
     pub kubeconfig: Option<PathBuf>,
 }

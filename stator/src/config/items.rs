@@ -34,15 +34,15 @@ pub enum ItemOutput {
 pub struct GetOptions {
     /// The table.
     pub table: String,
-    /// The values of the key in their order, or NAME=VALUE, or JSON with or without types. Binary values are base64.
+    /// The key values in schema order, or NAME=VALUE, or JSON with or without types. Binary values are base64.
     pub key: Vec<String>,
     /// Read the key from a JSON file; `-` is standard input.
     #[arg(long, short, conflicts_with = "key")]
     pub file: Option<PathBuf>,
-    /// Read strongly consistently.
+    /// Use strongly consistent reads.
     #[arg(long)]
     pub consistent: bool,
-    /// How the item is printed.
+    /// The output format.
     #[arg(long, short, value_enum, default_value = "table")]
     pub output: ItemOutput,
 }
@@ -52,12 +52,12 @@ pub struct GetOptions {
 pub struct PutOptions {
     /// The table.
     pub table: String,
-    /// NAME=TEXT and NAME:=JSON for each attribute, or the item as JSON with or without types. Without any: standard input.
+    /// NAME=TEXT and NAME:=JSON for each attribute, or the item as JSON with or without types. Default: standard input.
     pub item: Vec<String>,
     /// Read up to 1,000 items from a file: JSON, or CSV and Ion by file extension. `-` is standard input.
     #[arg(long, short, conflicts_with = "item")]
     pub file: Option<PathBuf>,
-    /// The file is in the Windows code page 1252 and not in Unicode.
+    /// Read the file as Windows-1252 instead of Unicode.
     #[arg(long)]
     pub windows_1252: bool,
     /// Do not overwrite existing items.
@@ -70,7 +70,7 @@ pub struct PutOptions {
 pub struct QueryOptions {
     /// The table.
     pub table: String,
-    /// The value of the partition key, and optionally of the sort key: in their order, or NAME=VALUE, or JSON.
+    /// The value of the partition key, and optionally of the sort key: in schema order, or NAME=VALUE, or JSON.
     pub key: Vec<String>,
     #[command(flatten)]
     pub sort_key: SortKeyOptions,
@@ -108,13 +108,13 @@ pub struct ListOptions {
     /// Read this index of the table.
     #[arg(long, short)]
     pub index: Option<String>,
-    /// At most this many items. Default: 100 in a table, and all of them as JSON.
+    /// At most this many items. Default: 100 for table output, unlimited for JSON.
     #[arg(long, value_name = "ITEMS", value_parser = clap::value_parser!(u64).range(1..))]
     pub limit: Option<u64>,
-    /// Read strongly consistently.
+    /// Use strongly consistent reads.
     #[arg(long)]
     pub consistent: bool,
-    /// How the items are printed.
+    /// The output format.
     #[arg(long, short, value_enum, default_value = "table")]
     pub output: ItemOutput,
 }

@@ -15,16 +15,16 @@ const BYTES_MAX: f64 = 1e15;
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct PlanOptions {
-    /// The size of an item with the names of its attributes, such as 300B or 2.5KB. A KB has 1,024 bytes.
+    /// The item size including attribute names, such as 300B or 2.5KB. A KB has 1,024 bytes.
     #[arg(long, value_name = "SIZE", value_parser = size)]
     pub item_size: f64,
-    /// Items written at the peak, each second or as in 600/min, 5k/h and 2M/day.
+    /// Peak write rate: items per second, or a rate such as 600/min, 5k/h or 2M/day.
     #[arg(long, value_name = "RATE", default_value = "0", value_parser = rate)]
     pub writes: f64,
-    /// Items read at the peak, one by one.
+    /// Peak rate of single-item reads.
     #[arg(long, value_name = "RATE", default_value = "0", value_parser = rate)]
     pub reads: f64,
-    /// Count the nodes for strongly consistent reads.
+    /// Size the cluster for strongly consistent reads.
     #[arg(long)]
     pub consistent: bool,
     /// How many items are stored, such as 50M.
@@ -52,7 +52,7 @@ pub struct PlanOptions {
     /// The largest disk that one node can have.
     #[arg(long, value_name = "SIZE", default_value = "1TB", value_parser = size)]
     pub node_disk: f64,
-    /// How the result is printed.
+    /// The output format.
     #[arg(long, short, value_enum, default_value = "table")]
     pub output: Output,
 }
@@ -81,7 +81,7 @@ fn count(text: &str) -> Result<f64, String> {
         "k" => 1e3,
         "m" => 1e6,
         "g" | "b" => 1e9,
-        _ => return Err("write a number, or one with the suffix k, M or G".to_owned()),
+        _ => return Err("write a number, optionally followed by k, M or G".to_owned()),
     };
     within_limit(number * factor, COUNT_MAX)
 }
@@ -102,7 +102,7 @@ fn rate(text: &str) -> Result<f64, String> {
 /// The unit is in lower case.
 fn number_and_unit(text: &str) -> Result<(f64, String), String> {
     if text.contains(',') {
-        return Err("a comma can mean two things: write 1500 or 1.5".to_owned());
+        return Err("a comma is ambiguous: write 1500 or 1.5".to_owned());
     }
     let text: String = text.chars().filter(|c| !c.is_whitespace() && *c != '_').collect();
     let (number, unit) = text.split_at(text.trim_end_matches(char::is_alphabetic).len());

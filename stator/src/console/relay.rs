@@ -59,7 +59,7 @@ impl Relay {
             .header(HOST, self.settings.signed_host.as_deref().unwrap_or_default())
             .body(body);
         let Ok(mut request) = request else {
-            return refusal(StatusCode::BAD_REQUEST, "the path is not valid in a URL");
+            return refusal(StatusCode::BAD_REQUEST, "the request path is invalid");
         };
         request.headers_mut().extend(of_the_api(&parts.headers));
         match self.http.send(request, deadline).await {

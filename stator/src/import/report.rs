@@ -58,7 +58,7 @@ impl Report {
             let reason = reason.replace(['\t', '\n', '\r'], " ");
             // The summary still counts a row that the disk has no room for.
             if let Err(error) = writeln!(rejects.lock(), "{file}\t{line}\t{reason}") {
-                self.say(&format!("the file of --rejects cannot be written: {error}"));
+                self.say(&format!("the --rejects file cannot be written: {error}"));
             }
         }
     }
@@ -71,7 +71,7 @@ impl Report {
         if let Some(rejects) = &self.rejects
             && let Err(error) = rejects.lock().flush()
         {
-            self.say(&format!("the file of --rejects is incomplete: {error}"));
+            self.say(&format!("the --rejects file is incomplete: {error}"));
         }
         let accepted = self.accepted.load(Ordering::Relaxed);
         let what = if dry_run { "could be written" } else { "written" };

@@ -114,7 +114,7 @@ impl Writer {
             if Instant::now() >= until {
                 let table = &self.table;
                 return Err(Failure::Fatal(anyhow::anyhow!(
-                    "the table {table} has had no capacity for five minutes"
+                    "the table {table} has throttled writes for five minutes"
                 )));
             }
             request = format!("{{\"RequestItems\":{}}}", left.get()).into_bytes();

@@ -67,7 +67,7 @@ impl Input {
     pub(super) fn key(&self, keys: &TableKeys, table: &str) -> Result<Item> {
         match <[Item; 1]>::try_from(self.checked(keys, table, |_| Ok(()))?) {
             Ok([key]) => Ok(key),
-            Err(several) => bail!("one key is needed, but the input has {}", several.len()),
+            Err(several) => bail!("expected one key, found {}", several.len()),
         }
     }
 

@@ -69,7 +69,10 @@ fn key_condition(mut given: Item, range: &SortKeyOptions, key: &Key) -> Result<R
     };
     if let Some(term) = term {
         let Some(attribute) = key.attributes.get(terms.len()) else {
-            bail!("a range needs a sort key without a value; the key is {}", key.shown());
+            bail!(
+                "a range needs a sort key that is not given an exact value; the key is {}",
+                key.shown()
+            );
         };
         terms.push(term.to_owned());
         names.insert("#sort".to_owned(), json!(attribute.name));
@@ -113,7 +116,7 @@ async fn print_pages(
         if is_table {
             kept_bytes += items.iter().map(item_size_bytes).sum::<usize>();
             if kept_bytes > TABLE_BYTES_MAX {
-                bail!("these items are too large for a table: lower --limit, or use -o json");
+                bail!("these items are too large for table output: lower --limit, or use -o json");
             }
             kept.append(&mut items);
         } else {

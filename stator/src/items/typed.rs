@@ -18,7 +18,7 @@ pub(super) fn scalar(text: &str, attribute: &KeyAttribute) -> Result<AttributeVa
     match attribute.scalar_type {
         ScalarType::S => Ok(AttributeValue::string(text)),
         ScalarType::N => Number::parse(text.trim()).map(AttributeValue::N).map_err(|_| {
-            anyhow!("{name} is a number such as -12.5, of at most 38 digits, but got {text:?}")
+            anyhow!("{name} is a number such as -12.5, of at most 38 digits; {text:?} is invalid")
         }),
         ScalarType::B => match BASE64.decode(text.trim()) {
             Ok(bytes) => Ok(AttributeValue::B(bytes.into())),

@@ -132,7 +132,7 @@ fn reason(errors: &str) -> String {
     let lines: Vec<&str> = errors.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
     let last = lines.rsplit(is_logged).next().unwrap_or_default().join(" ");
     let last = if last.is_empty() { lines.last().copied() } else { Some(last.as_str()) };
-    last.unwrap_or("it has ended without a message").trim_start_matches("error: ").to_owned()
+    last.unwrap_or("it exited without a message").trim_start_matches("error: ").to_owned()
 }
 
 #[cfg(test)]
@@ -144,6 +144,6 @@ mod tests {
         assert_eq!(reason("E0501 12:00:00.1 a\nE0501 12:00:00.2 b\nerror: no\nway\n"), "no way");
         assert_eq!(reason("E0501 12:00:00.1 a\n"), "E0501 12:00:00.1 a");
         assert_eq!(reason("Error from server (Forbidden)"), "Error from server (Forbidden)");
-        assert_eq!(reason(""), "it has ended without a message");
+        assert_eq!(reason(""), "it exited without a message");
     }
 }

@@ -141,7 +141,7 @@ fn warnings(units: &Units, cluster: &Cluster, options: &PlanOptions) -> Vec<Stri
     }
     if cluster.nodes > 3 {
         warnings.push(format!(
-            "No cluster of this size was measured. Try your load before you order {} machines.",
+            "No cluster of this size was measured. Run a load test before you order {} machines.",
             cluster.nodes
         ));
         warnings.push(
@@ -159,9 +159,9 @@ fn assumptions(options: &PlanOptions, reads: f64) -> Vec<String> {
         format!(
             "Measured: three nodes that shared {processors} processors and a fast disk served {writes} writes or {reads} {kind} consistent reads a second, with items of 1 KB."
         ),
-        "Not measured: the work grows with the capacity units, and the speed with the processors.".to_owned(),
+        "Not measured: the load scales with capacity units, and throughput with processors.".to_owned(),
         format!(
-            "At the peak the nodes are {} % busy, with one of them down. No cache takes reads off them.",
+            "At the peak the nodes are {} % busy, with one node down. No cache takes reads off them.",
             BUSY_SHARE * 100.0
         ),
         "The keys spread the load evenly. Each write changes one entry of each index, and no key of it.".to_owned(),

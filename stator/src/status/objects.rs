@@ -24,13 +24,13 @@ pub(super) fn findings(
     let mut found = Vec::new();
     found.extend(silence.map(|reason| {
         let remedy = format!("{kubectl} describe pods -l stator.dev/storage-cluster={name}");
-        Severity::Error.finding(format!("no node can be asked: {reason}"), remedy)
+        Severity::Error.finding(format!("no node is reachable: {reason}"), remedy)
     }));
     found.extend(pods.iter().filter_map(|pod| of_pod(pod, kubectl, &commands.stator)));
     let declared = [cluster].into_iter().chain(caches).chain(tables);
     found.extend(declared.filter_map(|object| of_conditions(object, kubectl, &commands.stator)));
     if cluster.text("/metadata/annotations/stator.dev~1paused") == Some("true") {
-        let remedy = format!("to resume it: {}", annotate("stator.dev/paused"));
+        let remedy = format!("to resume: {}", annotate("stator.dev/paused"));
         found.push(Severity::Note.finding("reconciliation of this cluster is paused", remedy));
     }
     found.extend(gaps.iter().map(|gap| {

@@ -37,7 +37,7 @@ async function writeBatch(client, tableName, requests, signal, onWritten) {
     waiting = left;
     await backOff(idle, signal);
   }
-  throw new Error("The table takes no more writes. Its capacity may be too low.");
+  throw new Error("The table keeps throttling writes. Its capacity may be too low.");
 }
 
 /** After an error it starts nothing new, waits for the work that has begun, and throws. */

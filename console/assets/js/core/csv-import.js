@@ -31,7 +31,7 @@ export function readCsv(text, keys, options) {
     if (cells.slice(names.length).some(Boolean)) throw new Error(`${counts()} A value with a separator needs quotes.`);
     if (cells.length <= names.findLastIndex(Boolean) && !options.acceptsShortRows) throw new Error(counts());
     const filled = cells.map((cell, position) => [names[position], cell]).filter(([, cell]) => cell !== "");
-    if (filled.some(([name]) => name === "")) throw new Error("A value stands in a column without a name.");
+    if (filled.some(([name]) => name === "")) throw new Error("A value is in a column without a name.");
     return Object.fromEntries(
       filled.map(([name, cell]) => [name, fromText(options.types.get(name) ?? "S", unguard(cell), name)]),
     );
@@ -68,7 +68,7 @@ function findHeader(text, keys, separators, nameOf) {
     .slice(0, 200)
     .split(/[\r\n]/)[0];
   throw new Error(
-    `No line names the columns of the table's key, ${wanted}. Capitals count. The file begins with ${quoted(first)}.`,
+    `No line names the key columns ${wanted}. Names are case-sensitive. The file begins with ${quoted(first)}.`,
   );
 }
 

@@ -21,7 +21,7 @@ export function numberProblem(text) {
   const number = parse(text);
   if (!number) {
     return /^[+-]?[\d.]*,[\d.,]+$/.test(text)
-      ? "has a comma, which can be read in two ways; write it like 1234.5"
+      ? "has a comma, which is ambiguous; write it like 1234.5"
       : "is not a number";
   }
   if (number.digits.length > DIGITS_MAX) return `has more than ${DIGITS_MAX} digits`;

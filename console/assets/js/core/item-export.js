@@ -28,7 +28,7 @@ export const EXPORT_FORMATS = {
   },
   csv: {
     label: "CSV for programs",
-    note: "Every text as it is.",
+    note: "Strings are left unchanged.",
     extension: "csv",
     write: (items, columns) => csv(items, columns, (text) => text),
   },

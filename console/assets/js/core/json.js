@@ -102,7 +102,7 @@ export function parseJson(text) {
   const reader = new JsonReader(text);
   try {
     const value = reader.value();
-    if (!reader.isAtEnd()) throw new SyntaxError("there is more text behind the value");
+    if (!reader.isAtEnd()) throw new SyntaxError("there is more text after the value");
     return value;
   } catch (cause) {
     const lines = text.slice(0, reader.position).split("\n");

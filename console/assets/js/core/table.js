@@ -125,7 +125,7 @@ export function checkTable(table) {
   );
   if (table.tags.some(({ key }) => key === "")) throw new Error("A tag needs a key.");
   if (table.recoveryDays !== null && !(isCount(table.recoveryDays) && table.recoveryDays <= 35)) {
-    throw new Error("Recovery reaches back 1 to 35 days.");
+    throw new Error("The recovery window must be 1 to 35 days.");
   }
 }
 
@@ -133,7 +133,7 @@ const isCount = (number) => Number.isSafeInteger(number) && number >= 1;
 
 function checkCapacity(table, { read, write, readMax, writeMax }) {
   const units = isProvisioned(table) ? [read, write] : [readMax ?? 1, writeMax ?? 1];
-  if (!units.every(isCount)) throw new Error("Capacity units are whole numbers from 1.");
+  if (!units.every(isCount)) throw new Error("Capacity units must be positive integers.");
 }
 
 function checkUnique(names, what) {

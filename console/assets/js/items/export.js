@@ -29,7 +29,7 @@ export function exportItems({ name, keys, reading, shown, selected, hiddenColumn
     await all.readAll(signal, (read) => (progress.textContent = `${plural(read, "item")} read…`));
     if (all.isComplete) return all.items;
     throw new Error(
-      `The page holds ${count(ITEMS_MAX)} items or ${size(BYTES_MAX)}, and there are more. Use stator export.`,
+      `The limit here is ${count(ITEMS_MAX)} items or ${size(BYTES_MAX)}, and there are more. Use stator export.`,
     );
   };
   const onSubmit = async (signal) => {

@@ -40,7 +40,7 @@ export function importItems({ client, table, onEnd }) {
     if (!file) return undefined;
     if (file.size > FILE_BYTES_MAX)
       throw new Error(
-        `The file has ${size(file.size)}, and the page takes ${size(FILE_BYTES_MAX)}. Use stator import.`,
+        `The file has ${size(file.size)}, but the console imports at most ${size(FILE_BYTES_MAX)}. Use stator import.`,
       );
     return planImport(await fileText(new Uint8Array(await file.arrayBuffer()), options.encoding), table, options);
   };
@@ -132,7 +132,7 @@ function planView({ format, columns, rows, badRows, repeated }, table, options, 
       badRows.length > 0 ? "warn" : "info",
       `${format}: ${plural(rows.length, "item")} to import.`,
       badRows.length > 0 && ` ${plural(badRows.length, "row")} will be left out.`,
-      repeated > 0 && ` ${plural(repeated, "row has", "rows have")} the key of a later row, which counts instead.`,
+      repeated > 0 && ` ${plural(repeated, "row has", "rows have")} the key of a later row, which takes precedence.`,
     ),
     problemList(badRows),
     items.length > 0 && h("div.card", grid({ items, columns: columnsOf(items, keys).slice(0, 50), keys })),

@@ -203,7 +203,7 @@ export class Results {
       reading.seconds > 0 && duration(reading.seconds),
       columnCount > COLUMNS_MAX && `${COLUMNS_MAX} of ${count(columnCount)} columns`,
       !reading.isComplete && (sort || find) && "sorting and finding cover only what was read",
-      !reading.isComplete && reading.isFull && "the page holds no more; narrow the search",
+      !reading.isComplete && reading.isFull && "result limit reached; narrow the search",
     ];
     const summary = h("span.muted.grow", { role: "status" }, notes.filter(Boolean).join(" · "));
     const readMore = () => this.#load((signal) => reading.readUpTo(reading.items.length + pageSize, signal));

@@ -17,7 +17,7 @@ export const noAdminApi = (what) =>
     "div.card",
     emptyState(
       `This endpoint does not report ${what}`,
-      "That takes the admin API of a Stator node. Tables, items and streams work as usual.",
+      "That requires the admin API of a Stator node. Tables, items and streams work as usual.",
     ),
   );
 

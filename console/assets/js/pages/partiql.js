@@ -138,7 +138,7 @@ async function execute(client, calls, output, signal) {
     } catch (error) {
       const left = calls.length - position - 1;
       output.append(errorNotice(error));
-      if (left > 0) output.append(notice("warn", `${plural(left, "statement")} behind it did not run.`));
+      if (left > 0) output.append(notice("warn", `${plural(left, "statement")} after it did not run.`));
       return;
     }
   }

@@ -48,7 +48,7 @@ export function backupList(page, tableName) {
 
 function backupTable(page, backups, showsTable, reload) {
   if (backups.length === 0)
-    return emptyState("No backups", "A backup is a copy of a table at one moment. It stays when the table is deleted.");
+    return emptyState("No backups", "A backup is a point-in-time copy of a table. It stays when the table is deleted.");
   const row = (backup) => [
     backup.BackupName,
     ...(showsTable ? [backup.TableName] : []),
@@ -77,7 +77,7 @@ function recoveryCard(page) {
     isOn &&
       notice(
         "warn",
-        "An empty field turns recovery off. With that, or with fewer days, earlier moments can no longer be restored.",
+        "An empty field turns recovery off. With that, or with fewer days, earlier times can no longer be restored.",
       ),
   ];
   const change = button(isOn ? "Change" : "Turn on", () => changeTable(page, { title, edit }));
@@ -90,7 +90,7 @@ function recoveryCard(page) {
   const moment = (seconds) => (seconds ? dateTime(seconds) : muted("Not yet"));
   return card(
     title,
-    [change, button("Restore to a moment", () => restoreMoment(page))],
+    [change, button("Restore to a point in time", () => restoreMoment(page))],
     facts([
       ["Period", plural(table.recoveryDays, "day")],
       ["Earliest moment", moment(recovery.EarliestRestorableDateTime)],
@@ -165,7 +165,7 @@ function restoreMoment(page) {
     if (Number.isNaN(RestoreDateTime)) throw new Error("Enter a date and a time.");
     return { SourceTableName: source, RestoreDateTime };
   };
-  restore(page, { title: "Restore to a moment", source, operation: "RestoreTableToPointInTime", input, fields });
+  restore(page, { title: "Restore to a point in time", source, operation: "RestoreTableToPointInTime", input, fields });
 }
 
 function restore({ client, tableList }, { title, source, operation, input, fields }) {

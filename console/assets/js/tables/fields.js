@@ -63,7 +63,7 @@ export function indexFields(table, index) {
 /** With `listsIndexes`, also the capacity of each global index. */
 export function capacityFields(table, { listsIndexes, onModeChange }) {
   const modes = [
-    ["PAY_PER_REQUEST", "On-demand", "Serves what comes, up to an optional maximum."],
+    ["PAY_PER_REQUEST", "On-demand", "Serves any request rate, up to an optional maximum."],
     ["PROVISIONED", "Provisioned", "Throttles requests beyond the units that you set."],
   ];
   return region("div.stack", (redraw) => [
@@ -101,7 +101,7 @@ export const ttlField = (table) =>
   field(
     "TTL attribute",
     textInput(table, "ttlAttribute", { placeholder: "Off" }),
-    "An item is deleted after the time in this number, in seconds since 1970.",
+    "An item is deleted after the time in this attribute, in seconds since 1970.",
   );
 
 export const recoveryField = (table) =>

@@ -29,7 +29,7 @@ export function settingsTab(page) {
   const off = () => muted("Off");
   const streamFields = (draft) => [
     streamField(draft),
-    table.streamView && notice("warn", "A change ends the present stream. Its readers must move to the new one."),
+    table.streamView && notice("warn", "A change ends the current stream. Its readers must move to the new one."),
   ];
   const tags = table.tags.map(({ key, value }) => badge(value ? `${key}: ${value}` : key));
 

@@ -54,7 +54,7 @@ export function poll(signal, seconds, step) {
         pause = (await step()) ?? seconds;
         fill(problem);
       } catch (error) {
-        const shown = errorNotice({ code: error.code, message: `${error.message} The page keeps trying.` });
+        const shown = errorNotice({ code: error.code, message: `${error.message} The page keeps retrying.` });
         if (!signal.aborted && shown.textContent !== problem.textContent) fill(problem, shown);
       }
       await sleep(pause * 1000, signal);

@@ -232,7 +232,7 @@ fn kubernetes_explains_why_no_node_answers() {
             (Warning, "the pod x does not run: Why: so", "describe pod x"),
             (Warning, "CrashLoopBackOff", "logs x --previous"),
             (Warning, "StorageCluster x is degraded: Why: so", "storagecluster.stator.dev x"),
-            (Warning, "has not looked at DaxCluster x", "logs operator"),
+            (Warning, "has not reconciled DaxCluster x", "logs operator"),
             (Warning, "Table x is not ready", "table.stator.dev x"),
             (Note, "forbidden", "permissions"),
         ],
