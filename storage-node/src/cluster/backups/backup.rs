@@ -228,6 +228,7 @@ impl Backups {
     }
 
     /// Waits until the table's changes are archived in a span other than `lost`. Returns the table and the span's start time.
+    /// The backup's row makes `Work::SwitchArchive` due, which starts the archive.
     pub(super) async fn archived_table(
         &self,
         row: &BackupRow,

@@ -1,4 +1,6 @@
 //! Turns backup and restore requests into orders for the leader of the meta group.
+//!
+//! CreateBackup needs no preparation here: it goes straight to `backup/plan.rs`.
 
 use bytes::Bytes;
 use stator_model::admin::{RestoreTableRequest, RestoreTableResponse};
