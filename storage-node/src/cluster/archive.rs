@@ -23,7 +23,7 @@
 //! ([`overflow`]) and notes the *gap*: the timestamp up to which the partition's changes are in the store. The table's *span* ends
 //! there. The archive heals when the table begins another span.
 //!
-//! [`progress`] reports archive progress to other rooms. [`copy`] and [`copier`] copy the items of
+//! [`progress`] reports archive progress to other rooms. [`partition_copy`] and [`copier`] copy the items of
 //! a partition.
 
 mod clock;

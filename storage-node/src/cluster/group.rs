@@ -12,7 +12,7 @@
 //! - [`archive`], [`tasks`]: how far the group's archive is, and the background work that ends with the group.
 //! - [`state`], [`transaction_rows`], [`outcome`], [`purge`]: what the group keeps on disk beside items, and its removal.
 //!
-//! [`stage`], [`fence`] and [`unsent`] are what the leader needs to hand a partition to its successors (`reshape.rs`).
+//! [`stage`], [`fence`] and [`migration`] are what the leader needs to hand a partition to its successors (`reshape.rs`).
 
 pub(in crate::cluster) mod archive;
 pub(in crate::cluster) mod backlog;
