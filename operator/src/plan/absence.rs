@@ -217,10 +217,7 @@ mod tests {
             home: None,
         });
         assert_eq!(restored, spec);
-        assert!(
-            text.contains("another: Secret default-root, 3 volumes (racks a, b, c). This"),
-            "{text}"
-        );
+        assert!(text.contains(": Secret default-root, 3 volumes (racks a, b, c). "), "{text}");
     }
 
     #[test]

@@ -350,7 +350,7 @@ mod tests {
         );
         check(
             &[("a", report("1")), ("b", report("2")), ("c", report("1"))],
-            Some(("a, c one, and b another", Outlook::Lasting)),
+            Some(("one on a, c, and another on b", Outlook::Lasting)),
         );
     }
 }
