@@ -6,7 +6,9 @@ use anyhow::{Context, Result, anyhow};
 
 use super::junit;
 use super::suites::pytest;
-use crate::process::{cache_directory, cargo, on_path, path_with, run, workspace_root};
+use crate::process::{
+    AS_IN_TESTS, cache_directory, cargo, on_path, path_with, run, workspace_root,
+};
 use crate::{conda, nextest, sdks, setup, upgrade};
 
 /// The variables that make seeded tests longer.
@@ -64,6 +66,8 @@ pub(super) fn deny() -> Result<()> {
 pub(super) fn doc() -> Result<()> {
     let flags = "-D warnings -A rustdoc::private-intra-doc-links --cfg tokio_unstable";
     let mut doc = cargo(&["doc", "--workspace", "--locked", "--no-deps", "--lib", "--keep-going"]);
+    // With the features of the test build, cargo reuses its macros and build scripts.
+    doc.args(["--features", AS_IN_TESTS]);
     run(doc.arg("--document-private-items").env("RUSTDOCFLAGS", flags))
 }
 
