@@ -301,7 +301,7 @@ mod tests {
         waits("c is not ready", |status| status.nodes[2].state = NodeState::Unreachable);
         waits("c has not caught up", |status| status.groups[0].voters[2].caught_up = false);
         waits("c is damaged, too", |status| scrub(status).damage = Some(Damage::default()));
-        waits("c does not check", |status| status.nodes[2].scrub = None);
+        waits("c does not run the scrub", |status| status.nodes[2].scrub = None);
         waits("on c are being checked", |status| {
             scrub(status).last.as_mut().unwrap().started_at_millis = 9;
         });
