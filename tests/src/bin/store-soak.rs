@@ -27,10 +27,14 @@ const PASSING_ITEMS: usize = 2_000;
 const BATCH: usize = 25;
 /// How long a start, a change of a table, or a follower that catches up may take.
 const LIMIT: Duration = Duration::from_secs(180);
+const WARM_UP_MAX: Duration = Duration::from_secs(1800);
+/// A node keeps this much log for absent peers, or a sixteenth of a small disk.
+const LOG_KEPT_MIB: u64 = 256;
+const SEGMENT_MIB: u64 = 16;
 
 #[derive(Parser)]
 struct Options {
-    /// How long the run takes. It ends with the round that is under way.
+    /// How long the run takes after its warm-up. It ends with the round that is under way.
     #[arg(long, default_value_t = 3600)]
     seconds: u64,
     /// The size of each node's disk in MiB. 0 takes plain folders instead, for which no root is needed.
@@ -89,7 +93,8 @@ impl Soak {
         create(&clients, TABLE).await?;
         let writers = Writers::start(&clients, TABLE, options.items, options.writers);
         println!("   s    writes  node  disk MiB  log MiB  memory MiB  open files");
-        let end = self.began + Duration::from_secs(options.seconds);
+        self.warm_up(options.disk_mib).await?;
+        let end = Instant::now() + Duration::from_secs(options.seconds);
         let mut turn = 0;
         while Instant::now() < end {
             let node = turn % NODES;
@@ -107,6 +112,18 @@ impl Soak {
             "{acknowledged} writes were acknowledged, and every item is there as it should be"
         );
         self.judge()
+    }
+
+    /// Waits until the log is within a segment of the size that a node keeps by design. A short run would take that for a leak.
+    async fn warm_up(&self, disk_mib: u64) -> Result<()> {
+        let kept_mib = if disk_mib == 0 { LOG_KEPT_MIB } else { LOG_KEPT_MIB.min(disk_mib / 16) };
+        let log_mib =
+            || anyhow::Ok(Vitals::read(self.cluster.pid(0)?, &self.cluster.volume(0))?.log_mib);
+        while log_mib()? + SEGMENT_MIB < kept_mib {
+            ensure!(self.began.elapsed() < WARM_UP_MAX, "the log does not reach {kept_mib} MiB");
+            sleep(Duration::from_secs(1)).await;
+        }
+        Ok(())
     }
 
     /// Measures every node and prints a row for each.
