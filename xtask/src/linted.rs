@@ -57,7 +57,7 @@ pub(crate) fn build() -> Result<()> {
     build_targets(&["--all-targets"])
 }
 
-/// Builds these programs exactly as [`build`] does, so that all commands that test something share one build.
+/// Builds these programs with the settings of [`build`], so that cargo reuses the dependencies.
 pub(crate) fn build_programs(programs: &[&str]) -> Result<()> {
     let programs = programs.iter().flat_map(|program| ["--bin", program]);
     build_targets(

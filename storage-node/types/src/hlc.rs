@@ -15,7 +15,7 @@ const COUNTER_BITS: u32 = 16;
 pub struct Hlc(pub u64);
 
 impl Hlc {
-    /// Before every timestamp that a clock gives.
+    /// Lower than every timestamp that a clock issues.
     pub const ZERO: Self = Self(0);
 
     /// The first timestamp of a moment. Times before 1970 give [`Hlc::ZERO`].

@@ -28,7 +28,7 @@ const BATCH: usize = 25;
 /// How long a start, a change of a table, or a follower that catches up may take.
 const LIMIT: Duration = Duration::from_secs(180);
 const WARM_UP_MAX: Duration = Duration::from_secs(1800);
-/// A node keeps this much log for absent peers, or a sixteenth of a small disk.
+/// The log that a node retains for absent peers. The node caps it at a sixteenth of its disk.
 const LOG_KEPT_MIB: u64 = 256;
 const SEGMENT_MIB: u64 = 16;
 
@@ -114,7 +114,7 @@ impl Soak {
         self.judge()
     }
 
-    /// Waits until the log is within a segment of the size that a node keeps by design. A short run would take that for a leak.
+    /// Waits until the log is within a segment of the size that a node retains. Growth up to that size is not a leak.
     async fn warm_up(&self, disk_mib: u64) -> Result<()> {
         let kept_mib = if disk_mib == 0 { LOG_KEPT_MIB } else { LOG_KEPT_MIB.min(disk_mib / 16) };
         let log_mib =

@@ -104,7 +104,7 @@ impl LoadId {
     }
 }
 
-/// One copy of a table. A request that repeats the id polls that copy.
+/// Identifies one copy of a table. A second request with this id polls the copy instead of starting another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct CopyId(pub u128);

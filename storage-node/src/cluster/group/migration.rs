@@ -1,4 +1,4 @@
-//! What the leader of a group still has to send, while it migrates the items of partitions that clients go on writing.
+//! Tracks the keys that a migration still has to send while clients keep writing.
 //!
 //! It scans the items once. A key that is written after the scan has passed it is sent again, with the value that it has then.
 //! All this is in memory: another leader cannot continue the migration.
@@ -118,7 +118,7 @@ impl Keys {
 }
 
 impl Unsent {
-    /// Whether writes were missed. The migration is of no use then.
+    /// Whether the set of written keys overflowed, which invalidates the migration.
     pub(in crate::cluster) fn has_overflowed(&self) -> bool {
         self.written.keys.lock().has_overflowed
     }

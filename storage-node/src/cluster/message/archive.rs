@@ -43,7 +43,7 @@ pub struct ClockMessage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProgressMessage {
     pub group: GroupId,
-    /// Answer when the changes up to this timestamp are there, or when the time is over.
+    /// The leader answers once it has archived all changes up to this timestamp, or at the deadline.
     pub through: u64,
     /// Time left for the request.
     pub deadline_millis: u32,

@@ -32,7 +32,7 @@ pub enum TransactionRequest {
     Outcome(OutcomeMessage),
     /// Read items with their versions.
     Read(ReadVersionsMessage),
-    /// Tell the timestamp of a group's oldest lock.
+    /// Asks for the timestamp of a group's oldest lock.
     OldestLock {
         group: GroupId,
         /// Time left for the request.

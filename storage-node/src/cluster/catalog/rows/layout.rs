@@ -51,7 +51,7 @@ pub struct ReshapeRow {
     pub storage_id: StorageId,
     /// One partition, or two neighbours in one group.
     pub sources: Vec<PartitionRow>,
-    /// One partition or two, in one group. With another epoch than the sources, there is one, and their items migrate to it.
+    /// One or two partitions, in one group. A migration has exactly one, in a new epoch.
     pub successors: Vec<PartitionRow>,
     pub step: StepRow,
     /// Known from the first [`StepRow::HandingOver`] on.
