@@ -7,6 +7,7 @@
 mod facts;
 mod files;
 pub mod issue;
+pub mod paired;
 mod reload;
 
 use std::path::PathBuf;

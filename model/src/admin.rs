@@ -21,6 +21,7 @@ mod backup_copy;
 mod cause;
 mod findings;
 mod metrics;
+mod replication;
 mod restore;
 mod restored;
 mod rollback;
@@ -31,6 +32,10 @@ pub use backup_copy::BackupCopyResponse;
 pub use cause::NodeCause;
 pub use findings::{Commands, Finding, Severity, diagnose};
 pub use metrics::{MetricsResponse, ProcessMetrics};
+pub use replication::{
+    GlobalTableStatus, LinkState, LocalReplicaState, Peer, REPLICATION_PORT, ReplicaLinkStatus,
+    ReplicationChange, ReplicationStatus,
+};
 pub use restore::{
     RecoverableBackup, RecoverableResponse, RecoverableTable, RestoreClusterRequest,
     RestoreClusterResponse, RestoreSource, RestoreTableRequest, RestoreTableResponse,

@@ -161,8 +161,8 @@ pub use transact_write_items::{
 pub use unbuilt::UnbuiltRequest;
 pub use update_item::{UpdateItemRequest, UpdateItemResponse};
 pub use update_table::{
-    ReplicaRegion, ReplicaUpdate, UpdateTableRequest, UpdateTableResponse,
-    one_online_index_at_a_time,
+    ReplicaAction, ReplicaRegion, ReplicaUpdate, UpdateTableRequest, UpdateTableResponse,
+    one_online_index_at_a_time, replica_exists,
 };
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use crate::limits;
 
 mod description;
 mod index;
+mod replica;
 mod settings;
 
 pub(crate) use description::warm_units;
@@ -24,6 +25,7 @@ pub use index::{
     IndexName, IndexStatus, LocalSecondaryIndex, NewGlobalSecondaryIndex, NewLocalSecondaryIndex,
     Projection, ProjectionType,
 };
+pub use replica::{GLOBAL_TABLE_VERSION, ReadUnitsOverride, ReplicaDescription, ReplicaStatus};
 pub use settings::{SseSpecification, StreamSpecification, StreamViewType, Tag, WarmThroughput};
 
 /// The settings of a table.

@@ -70,7 +70,7 @@ async fn connect(uri: &Uri, tls: Option<&ReloadingClientConfig>) -> io::Result<C
     let Some(tls) = tls else {
         return Ok(TokioIo::new(Either::Left(stream)));
     };
-    let name = ServerName::try_from(host.to_owned())
+    let name = ServerName::try_from(tls.server_name.as_deref().unwrap_or(host).to_owned())
         .map_err(|_| invalid("the host is neither a DNS name nor an address"))?;
     let stream = tls.connector().connect(name, stream).await?;
     Ok(TokioIo::new(Either::Right(Box::new(stream))))

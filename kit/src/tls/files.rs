@@ -35,6 +35,10 @@ pub(super) struct Contents {
 }
 
 impl Contents {
+    pub(super) fn mutual(pair: PemPair, authorities: &str) -> Self {
+        Self { authorities: authorities.as_bytes().to_vec(), ..Self::of_server(pair) }
+    }
+
     /// For a server that requires no client certificates.
     pub(super) fn of_server(pair: PemPair) -> Self {
         let PemPair { certificate, key } = pair;

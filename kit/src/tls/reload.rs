@@ -25,6 +25,8 @@ pub struct ReloadingServerConfig {
 #[derive(Clone, Debug)]
 pub struct ReloadingClientConfig {
     inner: Reloading<ClientConfig>,
+    /// Replaces the host of a URI in the handshake.
+    pub(crate) server_name: Option<String>,
 }
 
 impl ReloadingServerConfig {
@@ -107,7 +109,18 @@ impl ReloadingClientConfig {
             },
             "client",
         )?;
-        Ok(Self { inner })
+        Ok(Self { inner, server_name: None })
+    }
+
+    /// A configuration for mutual TLS that never changes. It expects `server_name` of every server, whatever its address.
+    pub(super) fn fixed(contents: Contents, server_name: String) -> Result<Self, TlsError> {
+        let names = TlsFiles::in_directory(Path::new(""));
+        let load = move |seen: Option<&Contents>| {
+            changed(seen, contents.clone(), |contents| {
+                names.client_config(contents, MutualTls::Required, &[])
+            })
+        };
+        Ok(Self { inner: Reloading::load(load, "client")?, server_name: Some(server_name) })
     }
 
     /// The configuration for new connections.

@@ -52,11 +52,10 @@ pub(crate) struct ControlWire {
 }
 
 /// The members that this version does not support.
-const NOT_SUPPORTED: [&str; 7] = [
+const NOT_SUPPORTED: [&str; 6] = [
     "GlobalTableWitnessUpdates",
     "VectorIndexes",
     "VectorIndexUpdates",
-    "MultiRegionConsistency",
     "GlobalTableSourceArn",
     "GlobalTableSettingsReplicationMode",
     "DisassociationProtectionEnabled",
@@ -94,6 +93,11 @@ impl Members for ControlWire {
             "Tags" => self.tags = value.structures()?,
             "ResourcePolicy" => self.resource_policy = value.text()?,
             "ReplicaUpdates" => self.replica_updates = value.structures()?,
+            "MultiRegionConsistency" => {
+                if value.text()?.is_some_and(|mode| mode != "EVENTUAL") {
+                    self.not_supported.push("MultiRegionConsistency other than EVENTUAL");
+                }
+            }
             _ => {
                 let member = NOT_SUPPORTED.into_iter().find(|member| *member == name);
                 if value.skip_present()?

@@ -23,7 +23,7 @@ mod apply;
 mod concerns;
 mod replicas;
 
-pub use replicas::{ReplicaRegion, ReplicaUpdate};
+pub use replicas::{ReplicaAction, ReplicaRegion, ReplicaUpdate, replica_exists};
 
 /// A request to change the settings of a table. An absent member changes nothing.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -84,6 +84,12 @@ pub struct TableDescription {
     /// The units that the table serves without a warm-up; DeleteTable's answer has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warm_throughput: Option<TableWarmThroughputDescription>,
+    /// Present while the table has replicas.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub global_table_version: Option<String>,
+    /// The other Regions. `None` for a table that was never global.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replicas: Option<Vec<super::ReplicaDescription>>,
 }
 
 /// The description of provisioned units.
@@ -318,6 +324,8 @@ impl TableSettings {
         attribute_definitions.sort_by(|a, b| a.attribute_name.cmp(&b.attribute_name));
         TableDescription {
             attribute_definitions,
+            global_table_version: None,
+            replicas: None,
             table_name: self.table_name.clone(),
             key_schema: self.key_schema.elements(),
             table_status: facts.table_status,

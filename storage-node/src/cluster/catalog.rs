@@ -22,6 +22,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
+use self::rows::global::{PEERS_KEY, PeersRow};
 use self::rows::{
     ARCHIVE_PREFIX, ArchiveRow, BACKUP_PREFIX, BackupIdRow, BackupRow, CLUSTER_KEY, COUNTERS_KEY,
     ClusterRow, CountersRow, DROPPED_PREFIX, DroppedRow, ENDING_PREFIX, EndingRow, FILES_PREFIX,
@@ -78,6 +79,7 @@ pub struct CatalogState {
     /// `None` before the first write to the backup store.
     pub store: Option<Arc<StoreRow>>,
     pub files: Arc<BTreeMap<SubjectRow, Arc<FilesRow>>>,
+    pub peers: Option<Arc<PeersRow>>,
 }
 
 /// The node's cache of the catalog.
@@ -315,6 +317,7 @@ fn whole(
         jobs: by_id(state, JOB_PREFIX, |row: &JobRow| row.id)?,
         transfers: by_id(state, TRANSFER_PREFIX, |row: &TransferRow| row.id)?,
         store: read(state, STORE_KEY)?.map(Arc::new),
+        peers: read(state, PEERS_KEY)?.map(Arc::new),
         files: by_id(state, FILES_PREFIX, |row: &FilesRow| row.subject)?,
     })
 }

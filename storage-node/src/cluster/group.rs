@@ -33,6 +33,7 @@ pub(in crate::cluster) mod stage;
 pub mod state;
 pub(in crate::cluster) mod tasks;
 pub mod transaction_rows;
+mod versions;
 
 use std::sync::Arc;
 

@@ -5,7 +5,7 @@
 mod mark;
 mod read;
 mod retention;
-mod view;
+pub(super) mod view;
 
 pub(in crate::cluster) use self::mark::mark_append;
 pub(crate) use self::view::no_such_shard;

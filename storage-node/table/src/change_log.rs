@@ -143,19 +143,25 @@ record!(OutboxRecord);
 record!(ShardMark);
 record!(ChangePosition);
 
-fn encode<T: Serialize>(record: &T) -> Bytes {
+pub(crate) fn encode<T: Serialize>(record: &T) -> Bytes {
     let encoded = postcard::to_extend(record, vec![RECORD_VERSION]);
     assert!(encoded.is_ok(), "records hold only types that postcard can write");
     Bytes::from(encoded.unwrap_or_default())
 }
 
-fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
+pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
+    Ok(decode_with_rest(bytes)?.0)
+}
+
+pub(crate) fn decode_with_rest<'a, T: Deserialize<'a>>(
+    bytes: &'a [u8],
+) -> Result<(T, &'a [u8]), CodecError> {
     let (&version, body) =
         bytes.split_first().ok_or(CodecError::Corrupt("an empty change record"))?;
     if version > RECORD_VERSION {
         return Err(CodecError::NewerVersion { found: version, known: RECORD_VERSION });
     }
-    postcard::from_bytes(body).map_err(|_| CodecError::Corrupt("a change record"))
+    postcard::take_from_bytes(body).map_err(|_| CodecError::Corrupt("a change record"))
 }
 
 /// Prefix of all stream records of a partition, of every epoch.

@@ -18,6 +18,7 @@ use crate::change_record::{ChangeRecord, key_attributes};
 use crate::codec::{CodecError, attributes_to_bytes};
 use crate::index::IndexDefinition;
 use crate::keys::in_epoch;
+use crate::replicated::Trailer;
 use crate::stored::StoredItem;
 
 /// The images that the table's stream records.
@@ -71,6 +72,8 @@ pub struct ItemChange<'a> {
     pub hlc: Hlc,
     pub cause: Cause,
     pub in_transaction: bool,
+    /// For a global table.
+    pub trailer: Option<Trailer<'a>>,
 }
 
 /// What a change writes for its readers.
@@ -256,7 +259,7 @@ fn stream_append(change: ItemChange<'_>, view: StreamView) -> Append {
     Append {
         keyspace: Keyspace::Changes,
         prefix: stream_append_prefix(change.partition_id, change.epoch),
-        value: record.encode(),
+        value: change.trailer.map_or_else(|| record.encode(), |trailer| trailer.after(&record)),
     }
 }
 

@@ -39,8 +39,28 @@ pub struct StorageId(pub u64);
 pub const FIRST_EPOCH: u64 = 1;
 pub const EPOCH_MAX: u64 = 1 << 24;
 const STORAGE_ID_BITS: u32 = 40;
+/// The catalog counts storage ids from 1, and never reaches this bit.
+const TOMBSTONE_BIT: u64 = 1 << (STORAGE_ID_BITS - 1);
 
 impl StorageId {
+    /// Where a global table has its tombstones. They lie in the partitions of their items, like entries of a local index.
+    #[must_use]
+    pub fn tombstones(self) -> Self {
+        Self(self.0 | TOMBSTONE_BIT)
+    }
+
+    /// The table or index that a prefix belongs to.
+    #[must_use]
+    pub fn owner(self) -> Self {
+        Self(self.0 & (TOMBSTONE_BIT - 1))
+    }
+
+    /// The key at `position` under this prefix.
+    #[must_use]
+    pub fn key(self, position: &[u8]) -> Vec<u8> {
+        [&self.0.to_be_bytes(), position].concat()
+    }
+
     /// The prefix of the keys in a partition of this epoch.
     #[must_use]
     pub fn in_epoch(self, epoch: u64) -> Self {
@@ -53,6 +73,11 @@ impl StorageId {
     pub fn epoch(self) -> u64 {
         (self.0 >> STORAGE_ID_BITS) + FIRST_EPOCH
     }
+}
+
+#[must_use]
+pub fn tombstone_key(item_key: &[u8]) -> Bytes {
+    storage_id_of(item_key).unwrap_or_default().tombstones().key(position_of_key(item_key)).into()
 }
 
 /// Makes a key that of a partition of this epoch.

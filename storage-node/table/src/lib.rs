@@ -17,10 +17,12 @@ pub mod expiry;
 pub mod index;
 pub mod index_check;
 pub mod keys;
+pub mod replicated;
 pub mod shards;
 pub mod stored;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+pub mod version;
 
 pub use changes::IndexUnits;
 pub use evaluate::{Evaluated, Mutation, ReturnValues, WriteAction, WriteOperation};

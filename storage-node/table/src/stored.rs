@@ -1,9 +1,10 @@
 //! One stored item: the value under an item's key.
 //!
 //! ```text
-//! version  1 byte, 1
+//! version  1 byte, 1 or 2
 //! HLC      8 bytes, big endian: when the item was last written
 //! size     4 bytes, big endian: DynamoDB's size of the item in bytes
+//! origin   version 2 only: timestamp and Region of the write that won in a global table, 8 bytes each
 //! body     attributes, see codec.rs
 //! ```
 //! The size stands in front, so that pages are limited and capacity is computed without decoding the attributes.
@@ -15,9 +16,12 @@ use stator_types::Hlc;
 use crate::codec::{CodecError, Reader, decode_attributes, encode_attributes};
 use crate::codec_find::find_attribute;
 use crate::codec_json::attributes_to_json;
+use crate::version::{RegionId, Version};
 
-/// The newest format version of a stored item, and the one that is written.
-pub const STORED_ITEM_VERSION: u8 = 1;
+/// The newest format version of a stored item. Only an item with an origin has it.
+pub const STORED_ITEM_VERSION: u8 = 2;
+const WITHOUT_ORIGIN: u8 = 1;
+const ORIGIN_LEN: usize = 16;
 
 const HEADER_LEN: usize = 13;
 
@@ -36,7 +40,7 @@ impl StoredItem {
     pub fn encode(item: &Item, hlc: Hlc) -> Bytes {
         let size = item_size_bytes(item);
         let mut out = Vec::with_capacity(HEADER_LEN + size + size / 4 + 16);
-        out.push(STORED_ITEM_VERSION);
+        out.push(WITHOUT_ORIGIN);
         out.extend_from_slice(&hlc.0.to_be_bytes());
         out.extend_from_slice(&u32::try_from(size).unwrap_or(u32::MAX).to_be_bytes());
         encode_attributes(item, &mut out);
@@ -45,10 +49,24 @@ impl StoredItem {
 
     /// The value to store for an item of this size that is encoded already.
     pub fn with_attributes(attributes: &[u8], size_bytes: u32, hlc: Hlc) -> Bytes {
-        let mut out = Vec::with_capacity(HEADER_LEN + attributes.len());
-        out.push(STORED_ITEM_VERSION);
+        Self::with_origin(attributes, size_bytes, hlc, None)
+    }
+
+    /// As [`Self::with_attributes`]. An `origin` needs format level 3.
+    pub fn with_origin(
+        attributes: &[u8],
+        size_bytes: u32,
+        hlc: Hlc,
+        origin: Option<Version>,
+    ) -> Bytes {
+        let mut out = Vec::with_capacity(HEADER_LEN + ORIGIN_LEN + attributes.len());
+        out.push(origin.map_or(WITHOUT_ORIGIN, |_| STORED_ITEM_VERSION));
         out.extend_from_slice(&hlc.0.to_be_bytes());
         out.extend_from_slice(&size_bytes.to_be_bytes());
+        if let Some(origin) = origin {
+            out.extend_from_slice(&origin.timestamp.to_be_bytes());
+            out.extend_from_slice(&origin.region.0.to_be_bytes());
+        }
         out.extend_from_slice(attributes);
         Bytes::from(out)
     }
@@ -68,7 +86,37 @@ impl StoredItem {
         }
         let hlc = reader.take(8)?.iter().fold(0_u64, |acc, &b| acc << 8 | u64::from(b));
         let size = reader.take(4)?.iter().fold(0_usize, |acc, &b| acc << 8 | usize::from(b));
+        if version != WITHOUT_ORIGIN {
+            reader.take(ORIGIN_LEN)?;
+        }
         Ok(Self { bytes, hlc: Hlc(hlc), size_bytes: size })
+    }
+
+    /// The version of the item, if it is not that of a write in this Region at [`Self::hlc`].
+    pub fn origin(&self) -> Option<Version> {
+        let (timestamp, region) =
+            self.bytes.get(HEADER_LEN..self.header_len())?.split_first_chunk()?;
+        let region = RegionId(u64::from_be_bytes(*region.first_chunk()?));
+        Some(Version::new(Hlc(u64::from_be_bytes(*timestamp)), region))
+    }
+
+    pub fn version(&self, local: RegionId) -> Version {
+        self.origin().unwrap_or_else(|| Version::new(self.hlc, local))
+    }
+
+    /// The same item and commit timestamp under another version.
+    #[must_use]
+    pub fn with_version(&self, version: Version) -> Self {
+        let size_bytes = u32::try_from(self.size_bytes).unwrap_or(u32::MAX);
+        Self { bytes: Self::with_origin(self.body(), size_bytes, self.hlc, Some(version)), ..*self }
+    }
+
+    fn header_len(&self) -> usize {
+        if self.bytes.first() == Some(&WITHOUT_ORIGIN) {
+            HEADER_LEN
+        } else {
+            HEADER_LEN + ORIGIN_LEN
+        }
     }
 
     /// The attributes, decoded.
@@ -102,11 +150,11 @@ impl StoredItem {
 
     /// The attributes, as `codec` writes them. They share the memory of the stored item.
     pub fn attributes(&self) -> Bytes {
-        self.bytes.slice(HEADER_LEN.min(self.bytes.len())..)
+        self.bytes.slice(self.header_len().min(self.bytes.len())..)
     }
 
     fn body(&self) -> &[u8] {
-        self.bytes.get(HEADER_LEN..).unwrap_or_default()
+        self.bytes.get(self.header_len()..).unwrap_or_default()
     }
 }
 
@@ -176,7 +224,7 @@ mod tests {
         let refused = StoredItem::open(Bytes::from(bytes));
         assert_eq!(
             refused.unwrap_err().to_string(),
-            "format version 2 is newer than 1, the newest this release reads"
+            "format version 3 is newer than 2, the newest this release reads"
         );
     }
 }

@@ -22,9 +22,14 @@ impl Hlc {
     #[must_use]
     pub fn at(time: SystemTime) -> Self {
         let millis = time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis());
+        Self::of_millis(u64::try_from(millis).unwrap_or(u64::MAX))
+    }
+
+    /// The first timestamp of a millisecond since 1970.
+    #[must_use]
+    pub fn of_millis(millis: u64) -> Self {
         // 48 bits of milliseconds last until the year 10889.
-        let millis = u64::try_from(millis).unwrap_or(u64::MAX).min((1 << (64 - COUNTER_BITS)) - 1);
-        Self(millis << COUNTER_BITS)
+        Self(millis.min((1 << (64 - COUNTER_BITS)) - 1) << COUNTER_BITS)
     }
 
     /// The smallest timestamp after this one. A full counter carries into the milliseconds.

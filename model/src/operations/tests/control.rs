@@ -382,21 +382,25 @@ fn changes_of_replicas_are_judged_by_region() {
     let refused = |updates: &str| {
         let request = UpdateTableRequest::parse(&body(&[NAME, updates])).unwrap();
         assert_eq!(UpdateTableRequest::parse(&request.to_json()), Ok(request.clone()));
-        text(request.check_replicas("eu-west-1").unwrap_err())
+        request
+            .check_replicas("eu-west-1", |region| region == "us-east-1")
+            .err()
+            .map(text)
+            .unwrap_or_default()
     };
     let local = "Cannot add or delete the local region through ReplicaUpdates. Use CreateTable, \
                  DeleteTable, or UpdateTable as required.";
     let missing = "Replica specified in the Replica Update or Replica Delete action of the request was \
                    not found.";
-    let unbuilt = "One or more parameter values were invalid: ReplicaUpdates is not supported by this \
-                   version";
+
     for (action, region, expected) in [
         ("Create", "eu-west-1", local),
         ("Delete", "eu-west-1", local),
         ("Delete", "eu-north-1", missing),
         ("Update", "eu-north-1", missing),
-        ("Create", "eu-north-1", unbuilt),
-        ("Update", "eu-west-1", unbuilt),
+        ("Create", "eu-north-1", ""),
+        ("Update", "us-east-1", ""),
+        ("Delete", "us-east-1", ""),
     ] {
         let updates = format!(r#""ReplicaUpdates":[{{"{action}":{{"RegionName":"{region}"}}}}]"#);
         assert_eq!(refused(&updates), expected, "{action} {region}");

@@ -1,5 +1,4 @@
-//! `ReplicaUpdates` of UpdateTable. No table of this version has replicas. Requests that DynamoDB would refuse, too,
-//! get its errors.
+//! `ReplicaUpdates` of UpdateTable.
 
 use serde::Serialize;
 use serde::de::MapAccess;
@@ -8,6 +7,7 @@ use super::UpdateTableRequest;
 use crate::error::ApiError;
 use crate::json::read::{Member, Members};
 use crate::operations::constraints::Constraints;
+use crate::table::{OnDemandThroughput, ReadUnitsOverride, TableClass};
 
 /// One change of the replicas, which must have exactly one of the three members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -24,12 +24,72 @@ pub struct ReplicaUpdate {
     pub delete: Option<ReplicaRegion>,
 }
 
-/// The place of a replica.
+/// The Region of a replica, and the settings in which it differs from the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ReplicaRegion {
     /// The Region's name.
     pub region_name: Option<String>,
+    /// Counts while the table is provisioned.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub provisioned_throughput_override: Option<ReadUnitsOverride>,
+    /// Only its limit for reads counts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub on_demand_throughput_override: Option<OnDemandThroughput>,
+    /// The name of a [`TableClass`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub table_class_override: Option<String>,
+    #[serde(skip)]
+    not_supported: Option<&'static str>,
+}
+
+/// Which member a [`ReplicaUpdate`] has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplicaAction {
+    /// Creates the table in the Region.
+    Create,
+    /// Changes its overrides.
+    Update,
+    /// Deletes the table in the Region.
+    Delete,
+}
+
+impl ReplicaRegion {
+    /// Parsing has checked that the name is present.
+    pub fn region(&self) -> &str {
+        self.region_name.as_deref().unwrap_or_default()
+    }
+
+    /// From `ProvisionedThroughputOverride`.
+    pub fn read_units(&self) -> Option<i64> {
+        self.provisioned_throughput_override?.read_capacity_units
+    }
+
+    /// From `OnDemandThroughputOverride`. -1 removes the limit.
+    pub fn read_limit(&self) -> Option<i64> {
+        self.on_demand_throughput_override?.max_read_request_units
+    }
+
+    /// From `TableClassOverride`.
+    pub fn class(&self) -> Option<TableClass> {
+        TableClass::from_name(self.table_class_override.as_deref()?)
+    }
+
+    fn check(&self) -> Result<(), ApiError> {
+        if self.table_class_override.is_some() && self.class().is_none() {
+            return Err(ApiError::invalid_parameter(
+                "TableClassOverride must be STANDARD or STANDARD_INFREQUENT_ACCESS",
+            ));
+        }
+        if self.read_units().is_some_and(|units| units < 1)
+            || self.read_limit().is_some_and(|limit| limit < 1 && limit != -1)
+        {
+            return Err(ApiError::invalid_parameter(
+                "The read units of a replica must be at least 1",
+            ));
+        }
+        self.not_supported.map_or(Ok(()), |member| Err(ApiError::not_supported(member)))
+    }
 }
 
 impl ReplicaUpdate {
@@ -47,33 +107,96 @@ impl ReplicaUpdate {
 }
 
 impl UpdateTableRequest {
-    /// Refuses changes of the replicas of a table in `region`, which has none.
+    /// Validates and returns the changes to the replicas of a table in the Region `local`.
     ///
     /// # Errors
-    /// A ValidationException if there is any change.
-    pub fn check_replicas(&self, region: &str) -> Result<(), ApiError> {
-        let is_local = |replica: &Option<ReplicaRegion>| {
-            let name = replica.as_ref().and_then(|given| given.region_name.as_deref());
-            name == Some(region)
-        };
+    /// A ValidationException.
+    pub fn check_replicas(
+        &self,
+        local: &str,
+        has_replica: impl Fn(&str) -> bool,
+    ) -> Result<Vec<(ReplicaAction, &ReplicaRegion)>, ApiError> {
+        let mut changes: Vec<(ReplicaAction, &ReplicaRegion)> = Vec::new();
         for update in &self.replica_updates {
-            if is_local(&update.create) || is_local(&update.delete) {
+            let (action, replica) = match (&update.create, &update.update, &update.delete) {
+                (Some(replica), None, None) => (ReplicaAction::Create, replica),
+                (None, Some(replica), None) => (ReplicaAction::Update, replica),
+                (None, None, Some(replica)) => (ReplicaAction::Delete, replica),
+                _ => {
+                    return Err(ApiError::invalid_parameter(
+                        "Each replica update must have exactly one of Create, Update and Delete",
+                    ));
+                }
+            };
+            let region = replica.region();
+            if region == local && action != ReplicaAction::Update {
                 return Err(ApiError::validation(
                     "Cannot add or delete the local region through ReplicaUpdates. Use CreateTable, \
                      DeleteTable, or UpdateTable as required.",
                 ));
             }
-            if update.delete.is_some() || (update.update.is_some() && !is_local(&update.update)) {
+            if action != ReplicaAction::Create && !has_replica(region) {
                 return Err(ApiError::validation(
                     "Replica specified in the Replica Update or Replica Delete action of the request \
                      was not found.",
                 ));
             }
+            if changes.iter().any(|(_, earlier)| earlier.region() == region) {
+                return Err(ApiError::invalid_parameter(format!(
+                    "Only one replica update is allowed for Region {region}"
+                )));
+            }
+            replica.check()?;
+            changes.push((action, replica));
         }
-        match self.replica_updates.is_empty() {
-            true => Ok(()),
-            false => Err(ApiError::not_supported("ReplicaUpdates")),
+        if !changes.is_empty()
+            && !(Self { replica_updates: Vec::new(), ..self.clone() }).changes_nothing()
+        {
+            return Err(ApiError::invalid_parameter(
+                "Replica modification must be the only operation in the request",
+            ));
         }
+        Ok(changes)
+    }
+}
+
+/// The error for a new replica in a Region that has the table already. The grammar is the service's.
+pub fn replica_exists(table: &str) -> ApiError {
+    ApiError::validation(format!(
+        "Failed to create a the new replica of table with name: ‘{table}’ because one or more replicas \
+         already existed as tables."
+    ))
+}
+
+impl Members for ReadUnitsOverride {
+    const CLASS: &'static str = "ProvisionedThroughputOverride";
+
+    fn member<'de, A: MapAccess<'de>>(
+        &mut self,
+        name: &str,
+        value: Member<'_, 'de, A>,
+    ) -> Result<(), A::Error> {
+        match name {
+            "ReadCapacityUnits" => self.read_capacity_units = value.long()?,
+            _ => value.ignore()?,
+        }
+        Ok(())
+    }
+}
+
+impl Members for OnDemandThroughput {
+    const CLASS: &'static str = "OnDemandThroughputOverride";
+
+    fn member<'de, A: MapAccess<'de>>(
+        &mut self,
+        name: &str,
+        value: Member<'_, 'de, A>,
+    ) -> Result<(), A::Error> {
+        match name {
+            "MaxReadRequestUnits" => self.max_read_request_units = value.long()?,
+            _ => value.ignore()?,
+        }
+        Ok(())
     }
 }
 
@@ -106,7 +229,23 @@ impl Members for ReplicaRegion {
     ) -> Result<(), A::Error> {
         match name {
             "RegionName" => self.region_name = value.text()?,
-            _ => value.ignore()?,
+            "ProvisionedThroughputOverride" => {
+                self.provisioned_throughput_override = value.new_structure()?
+            }
+            "OnDemandThroughputOverride" => {
+                self.on_demand_throughput_override = value.new_structure()?
+            }
+            "TableClassOverride" => self.table_class_override = value.text()?,
+            _ => {
+                let member = match name {
+                    "KMSMasterKeyId" => Some("KMSMasterKeyId of a replica"),
+                    "GlobalSecondaryIndexes" => Some("GlobalSecondaryIndexes of a replica"),
+                    _ => None,
+                };
+                if value.skip_present()? {
+                    self.not_supported = self.not_supported.or(member);
+                }
+            }
         }
         Ok(())
     }

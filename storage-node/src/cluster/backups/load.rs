@@ -328,6 +328,8 @@ impl Backups {
                 hlc,
                 cause: Cause::Client,
                 in_transaction: false,
+                tombstone: None,
+                origin: None,
             };
             changes.extend(led.item_writes(&change)?.changes);
         }

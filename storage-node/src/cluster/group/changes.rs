@@ -115,6 +115,13 @@ impl Changes {
         );
     }
 
+    /// For an entry that changes one item several times. The writes of an entry reach the engine in one batch.
+    pub(in crate::cluster) fn keep_last_write_of_each_key(&mut self) {
+        let mut later = std::collections::BTreeSet::new();
+        self.writes.reverse();
+        self.writes.retain(|write| later.insert((write.keyspace, write.key.clone())));
+    }
+
     /// Leaves out the deletion mark, because the group has a newer one.
     pub(in crate::cluster) fn drop_deletion_mark(&mut self) {
         self.writes.retain(|write| !is_deletion_mark(write));

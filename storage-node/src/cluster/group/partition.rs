@@ -11,6 +11,7 @@ use super::changes::{Changes, Opened};
 use super::guard::Known;
 use super::leader::{Leader, LogTarget};
 use super::state::{deletion_mark, partition_opened};
+use super::versions::tombstone_write;
 use crate::cluster::catalog::rows::{PartitionRow, ReadersRow};
 use crate::cluster::catalog::{Catalog, Table};
 use crate::cluster::message::Refusal;
@@ -19,6 +20,7 @@ use crate::replication::{Cause, EngineWrite, PartitionId};
 use crate::table::StoredItem;
 use crate::table::changes::{self, IndexUnits, ItemChange, Readers, owed};
 use crate::table::keys::{StorageId, in_epoch};
+use crate::table::version::Version;
 use crate::types::Hlc;
 
 /// A partition that its group holds in the epoch that the request names, or that the group has never written.
@@ -41,7 +43,7 @@ pub(in crate::cluster) struct LedPartition {
     is_new: bool,
 }
 
-/// A change of one item, decided. Before and after differ.
+/// A change of one item, decided. Before and after differ, except in a global table.
 #[derive(Debug)]
 pub(in crate::cluster) struct DecidedChange<'a> {
     /// Engine key of the item.
@@ -51,6 +53,10 @@ pub(in crate::cluster) struct DecidedChange<'a> {
     pub(in crate::cluster) hlc: Hlc,
     pub(in crate::cluster) cause: Cause,
     pub(in crate::cluster) in_transaction: bool,
+    /// The version of the item's tombstone ([`LedPartition::tombstone`]).
+    pub(in crate::cluster) tombstone: Option<Version>,
+    /// The version of a write that was made elsewhere: in another Region, or before a backup.
+    pub(in crate::cluster) origin: Option<Version>,
 }
 
 /// What a change of an item writes, and what that costs beside the table's own units.
@@ -216,22 +222,35 @@ impl LedPartition {
         self.check_timestamp(change.old, change.hlc)?;
         let mut out = ItemWrites { changes: self.opening(), ..ItemWrites::default() };
         out.changes.note_written(self.partition.partition_id, change.hlc);
-        let writes = &mut out.changes.writes;
-        let item =
-            |value| EngineWrite { keyspace: Keyspace::Items, key: change.key.clone(), value };
-        let stored = change.new.map(|new| StoredItem::encode(new, change.hlc));
-        match &stored {
-            Some(stored) => writes.push(item(Some(stored.clone()))),
-            None => {
-                writes.push(deletion_mark(self.partition.partition_id, change.key, change.hlc));
-                writes.push(item(None));
+        let version = self.version_of(change);
+        let stored = change.new.map(|new| self.stored(new, change.hlc, version)).transpose()?;
+        let trailer = version.and_then(|version| self.trailer(change, version));
+        if let Some(version) = version.filter(|_| self.global().is_some()) {
+            out.changes.writes.extend(tombstone_write(change, version));
+            if change.old.map(StoredItem::attributes) == stored.as_ref().map(StoredItem::attributes)
+            {
+                self.write_version(change, version, trailer, &mut out.changes);
+                return Ok(out);
             }
         }
+        if stored.is_none() {
+            out.changes.writes.push(deletion_mark(
+                self.partition.partition_id,
+                change.key,
+                change.hlc,
+            ));
+        }
+        let value = stored.as_ref().map(|stored| stored.as_bytes().clone());
+        out.changes.writes.push(EngineWrite {
+            keyspace: Keyspace::Items,
+            key: change.key.clone(),
+            value,
+        });
         let readers = self.item_readers();
         if !readers.is_empty() {
             let old = change.old.filter(|_| readers.need_old_item());
             let old = old.map(StoredItem::item).transpose()?;
-            let stored = stored.map(StoredItem::open).transpose()?;
+
             let change = ItemChange {
                 partition_id: self.partition.partition_id.0,
                 epoch: self.partition.epoch.0,
@@ -242,6 +261,7 @@ impl LedPartition {
                 hlc: change.hlc,
                 cause: change.cause,
                 in_transaction: change.in_transaction,
+                trailer,
             };
             let changes::Owed { writes, appends, index_units } = owed(change, &readers)?;
             out.changes.writes.extend(writes);
@@ -306,6 +326,8 @@ mod tests {
         let old = StoredItem::open(StoredItem::encode(&Item::new(), Hlc(5))).unwrap();
         let refusal = |hlc: u64| {
             let deletion = DecidedChange {
+                tombstone: None,
+                origin: None,
                 key: &key,
                 old: Some(&old),
                 new: None,

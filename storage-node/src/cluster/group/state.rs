@@ -38,7 +38,7 @@ use crate::table::change_log::{
     ChangePosition, change_prefix, mark_prefix as shard_mark_prefix, outbox_prefix, position_in,
     reader_prefix, stream_prefix, trimmed_key,
 };
-use crate::table::keys::{KeyRange, StorageId, after_prefix};
+use crate::table::keys::{KeyRange, StorageId, after_prefix, borrowed};
 use crate::types::Hlc;
 
 const DELETION_MARK: u8 = 0x80;
@@ -46,7 +46,7 @@ const PARTITION_STATE: u8 = 0x81;
 const RETIRED: u8 = 0x82;
 const DELIVERY_MARK: u8 = 0x83;
 const BACKFILL: u8 = 0x88;
-// 0x89 is reserved, see ADR 0024.
+
 const ARCHIVED: u8 = 0x8a;
 pub(super) const STAGE: u8 = 0x8b;
 const MARK_VERSION: u8 = 1;
@@ -315,7 +315,14 @@ pub fn item_ranges(
         }
         let cuts = stage.map(|row| row.cuts).unwrap_or_default();
         let partition = PartitionRow { cuts, ..row.partition(group, id) };
-        for storage_id in std::iter::once(row.storage_id).chain(row.local_indexes) {
+        // An empty range would change the digests of a replica, which nodes of two releases compare.
+        let tombstones = Some(row.storage_id.tombstones()).filter(|id| {
+            let range = partition.stored_range(*id);
+            let (lower, upper) = borrowed(&range);
+            state.scan(Keyspace::Items, lower, upper, Direction::Forward).next().is_some()
+        });
+        for storage_id in std::iter::once(row.storage_id).chain(row.local_indexes).chain(tombstones)
+        {
             let prefix = storage_id.in_epoch(row.epoch.0);
             ranges.push((prefix, partition.range(prefix)));
         }

@@ -4,6 +4,8 @@
 //! Single writes, the actions of transactions and expiry are decided here, in one order of steps. A client learns the
 //! decision only after the leader is confirmed: the error of a refusal and the returned attributes are [`Unconfirmed`].
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use stator_model::capacity::write_units;
 use stator_model::error::{ApiError, ErrorCode};
@@ -15,11 +17,13 @@ use crate::cluster::group::partition::{DecidedChange, ItemWrites, LedPartition};
 use crate::cluster::message::Refusal;
 use crate::cluster::message::transactions::Attempt;
 use crate::replication::Cause;
+use crate::table::WriteAction;
 use crate::table::codec::attributes_to_bytes;
 use crate::table::evaluate::{
     EvaluateError, Evaluated, Mutation, evaluate, evaluate_in_transaction,
 };
 use crate::table::expiry::is_expired;
+use crate::table::version::Version;
 use crate::table::{IndexUnits, StoredItem, WriteOperation};
 use crate::types::Hlc;
 
@@ -51,6 +55,11 @@ pub(in crate::cluster) trait Knowledge {
     fn item(&self) -> Result<Option<StoredItem>, Refusal>;
     /// Whether the disks have room for more data.
     fn check_space(&self, led: &LedPartition) -> Result<(), ApiError>;
+    fn tombstone(
+        &self,
+        led: &LedPartition,
+        item: Option<&StoredItem>,
+    ) -> Result<Option<Version>, Refusal>;
     /// The timestamp of the change.
     fn next_hlc(&self) -> Hlc;
     /// Whether the global indexes have capacity for their part of the write.
@@ -140,12 +149,20 @@ pub(in crate::cluster) fn decide<'a>(
         Asker::Transaction { .. } => evaluate_in_transaction(operation, rules, old.as_ref()),
         Asker::Client | Asker::Expiry { .. } => evaluate(operation, rules, old.as_ref()),
     };
-    let evaluated = match evaluated {
+    let mut evaluated = match evaluated {
         Ok(evaluated) => evaluated,
         Err(EvaluateError::Api(error)) => return Ok(refuse_by_item(error, old.as_ref())),
         Err(EvaluateError::Invalid(error)) => return refuse(Why::Invalid, error),
         Err(EvaluateError::Stored(problem)) => return Err(problem.into()),
     };
+    if evaluated.mutation == Mutation::Nothing && led.global().is_some() {
+        // The write changes nothing here, but it has to beat earlier writes of other Regions.
+        evaluated.mutation = match (&old, &operation.action) {
+            (Some(old), _) => Mutation::Put(Cow::Owned(old.item()?)),
+            (None, WriteAction::Delete) => Mutation::Remove,
+            (None, _) => Mutation::Nothing,
+        };
+    }
     allow(asker, key, leader, led, old, evaluated)
 }
 
@@ -180,6 +197,8 @@ fn allow<'a>(
             hlc,
             cause: asker.cause(),
             in_transaction: asker.is_transaction(),
+            tombstone: leader.tombstone(&led, old.as_ref())?,
+            origin: None,
         })?,
     };
     if asker.pays()

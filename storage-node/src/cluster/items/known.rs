@@ -14,6 +14,7 @@ use crate::cluster::group::partition::{Checked, LedPartition};
 use crate::cluster::message::Refusal;
 use crate::cluster::message::transactions::Attempt;
 use crate::engine::Keyspace;
+use crate::table::version::Version;
 use crate::table::{IndexUnits, StoredItem};
 use crate::types::Hlc;
 
@@ -77,6 +78,14 @@ impl Knowledge for Known<'_> {
 
     fn check_space(&self, led: &LedPartition) -> Result<(), ApiError> {
         self.items.cluster.check_disk_space(&led.table, led.partition())
+    }
+
+    fn tombstone(
+        &self,
+        led: &LedPartition,
+        item: Option<&StoredItem>,
+    ) -> Result<Option<Version>, Refusal> {
+        led.tombstone(&*self.items.cluster.engine, self.key, item)
     }
 
     fn next_hlc(&self) -> Hlc {

@@ -66,7 +66,11 @@ impl Reshaper {
         deadline: Instant,
     ) -> Result<Migration, Refusal> {
         let mut ranges = Vec::new();
-        for storage in [reshape.row.storage_id].into_iter().chain(reshape.local_indexes()) {
+        // The table may become global while its items migrate.
+        for storage in [reshape.row.storage_id, reshape.row.storage_id.tombstones()]
+            .into_iter()
+            .chain(reshape.local_indexes())
+        {
             let sources = reshape.row.sources.iter();
             ranges.extend(sources.map(|source| source.stored_range(storage)));
         }

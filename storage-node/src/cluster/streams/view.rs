@@ -24,7 +24,7 @@ const SCANNED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The change log of one partition at one moment.
 #[derive(Clone, Copy)]
-pub(super) struct PartitionLog<'a> {
+pub(in crate::cluster) struct PartitionLog<'a> {
     state: &'a dyn EngineSnapshot,
     partition_id: PartitionId,
 }
@@ -32,7 +32,10 @@ pub(super) struct PartitionLog<'a> {
 type Entry = Result<(ChangePosition, Bytes), Refusal>;
 
 impl<'a> PartitionLog<'a> {
-    pub(super) fn new(state: &'a dyn EngineSnapshot, partition_id: PartitionId) -> Self {
+    pub(in crate::cluster) fn new(
+        state: &'a dyn EngineSnapshot,
+        partition_id: PartitionId,
+    ) -> Self {
         Self { state, partition_id }
     }
 
@@ -49,7 +52,7 @@ impl<'a> PartitionLog<'a> {
     }
 
     /// Position of the last record that was trimmed.
-    pub(super) fn trimmed(self) -> Result<Option<ChangePosition>, Refusal> {
+    pub(in crate::cluster) fn trimmed(self) -> Result<Option<ChangePosition>, Refusal> {
         let value = self.state.get(Keyspace::Changes, &trimmed_key(self.partition_id.0))?;
         Ok(value.map(|value| ChangePosition::decode(&value)).transpose()?)
     }
@@ -57,7 +60,7 @@ impl<'a> PartitionLog<'a> {
     /// Records of all streams between two positions, the second one excluded.
     ///
     /// The scan begins behind the last trimmed record, so that it does not pass over tombstones.
-    pub(super) fn records(
+    pub(in crate::cluster) fn records(
         self,
         from: ChangePosition,
         end: Option<ChangePosition>,

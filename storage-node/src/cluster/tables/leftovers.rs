@@ -150,7 +150,7 @@ impl Living {
     /// The ranges under `prefix` that nobody needs. `held` are those of this node's replicas.
     fn unneeded(&self, prefix: StorageId, held: &[KeyRange]) -> Vec<KeyRange> {
         let all = hash_range(prefix, 0, u64::MAX);
-        let migrated = match self.0.get(&prefix.in_epoch(FIRST_EPOCH)) {
+        let migrated = match self.0.get(&prefix.owner()) {
             None if held.is_empty() => return vec![all],
             Some(Some(migrated)) if prefix.epoch() <= migrated.epoch.0 => migrated,
             _ => return Vec::new(),

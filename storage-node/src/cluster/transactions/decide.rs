@@ -19,6 +19,7 @@ use crate::cluster::items::decide::{Asker, Refused, Verdict, Why, decide};
 use crate::cluster::items::write_message::from_message;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::transactions::{ActionMessage, Attempt, Charge};
+use crate::engine::Engine;
 use crate::replication::Cause;
 use crate::table::codec::{attributes_to_bytes, decode_attributes};
 use crate::table::evaluate::Mutation;
@@ -158,7 +159,7 @@ impl Transactions {
         let state = self.cluster.engine.snapshot();
         let mut changes = Changes::default();
         for one in decided {
-            let mut written = one.changes(hlc)?;
+            let mut written = one.changes(&*self.cluster.engine, hlc)?;
             // The group has given out timestamps since the item was locked, and a deletion mark must not run backwards.
             if one.change == LockedChange::Remove {
                 let partition_id = one.led.partition().partition_id;
@@ -173,7 +174,7 @@ impl Transactions {
 }
 
 impl Decided {
-    fn changes(&self, hlc: Hlc) -> Result<Changes, Refusal> {
+    fn changes(&self, engine: &dyn Engine, hlc: Hlc) -> Result<Changes, Refusal> {
         let new: Option<Item> = match &self.change {
             LockedChange::Nothing => return Ok(self.led.opening()),
             LockedChange::Remove => None,
@@ -186,6 +187,8 @@ impl Decided {
             hlc,
             cause: Cause::Client,
             in_transaction: true,
+            tombstone: self.led.tombstone(engine, &self.key, self.old.as_ref())?,
+            origin: None,
         })?;
         Ok(written.changes)
     }

@@ -40,6 +40,7 @@ fn owed_by(old: Option<&Item>, new: Option<&Item>, readers: &Readers<'_>) -> Owe
     let stored = |item: &Item, hlc| StoredItem::open(StoredItem::encode(item, Hlc(hlc))).unwrap();
     let (before, after) = (old.map(|item| stored(item, 5)), new.map(|item| stored(item, 7)));
     let change = ItemChange {
+        trailer: None,
         partition_id: 3,
         epoch: 1,
         schema: &schema,

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::global::GlobalRow;
 use super::{
     BackupRow, Cuts, DroppedRow, IndexStatusRow, LayoutRow, LoadId, NodeRow, PartitionStateRow,
     RecordingRow, TableRow, TableStatusRow,
@@ -36,6 +37,9 @@ pub struct TableExtras {
     /// It follows the fields above, together with the cuts of all partitions, unless it is the default.
     #[serde(skip)]
     pub layout: LayoutRow,
+    /// Since format level 3. It follows the layout.
+    #[serde(skip)]
+    pub global: Option<Box<GlobalRow>>,
 }
 
 /// The archive of a table's changes, as partitions know it.
@@ -58,6 +62,14 @@ impl TableRow {
         self.extras.only_archive_is_unsettled |= self.readers_settled;
         self.readers_version = version;
         self.readers_settled = false;
+    }
+
+    /// Notes that the catalog change that makes `version` gives the table other readers.
+    pub fn unsettle_readers(&mut self, version: u64) {
+        self.readers_version = version;
+        self.readers_settled = false;
+        self.extras.only_archive_is_unsettled = false;
+        self.status = TableStatusRow::Updating;
     }
 
     /// Whether every partition knows the table's stream and indexes. Perhaps it does not know the archive yet.
@@ -100,12 +112,13 @@ impl TableRow {
 
     pub(super) fn extras_to_bytes(&self) -> Option<Vec<u8>> {
         let mut bytes = (self.extras != TableExtras::default()).then(|| to_bytes(&self.extras))?;
-        if self.extras.layout != LayoutRow::default() {
+        if self.extras.layout != LayoutRow::default() || self.extras.global.is_some() {
             let cut = self.cut_partitions().filter(|row| row.cuts != Cuts::default());
             let cuts: BTreeMap<PartitionId, &Cuts> =
                 cut.map(|row| (row.partition_id, &row.cuts)).collect();
             bytes.extend(to_bytes(&(&self.extras.layout, cuts)));
         }
+        bytes.extend(self.global().map(to_bytes).unwrap_or_default());
         Some(bytes)
     }
 
@@ -113,7 +126,11 @@ impl TableRow {
         let (extras, rest) = postcard::take_from_bytes(bytes).ok()?;
         self.extras = extras;
         if !rest.is_empty() {
-            let (layout, cuts): (_, BTreeMap<PartitionId, Cuts>) = from_bytes(rest)?;
+            let ((layout, cuts), rest) =
+                postcard::take_from_bytes::<(_, BTreeMap<PartitionId, Cuts>)>(rest).ok()?;
+            if !rest.is_empty() {
+                self.extras.global = Some(from_bytes(rest)?);
+            }
             self.extras.layout = layout;
             for row in self.cut_partitions_mut() {
                 row.cuts = cuts.get(&row.partition_id).cloned().unwrap_or_default();

@@ -231,7 +231,7 @@ pub struct ReadersRow {
     /// catalog has this version.
     pub catalog_version: u64,
     pub stream: Option<StreamReaderRow>,
-    /// Global secondary indexes, by storage id.
+    /// Global secondary indexes, by storage id. A global table also lists that of its tombstones.
     pub indexes: Vec<StorageId>,
     /// Since format level 2. It travels and is stored apart from the fields above (`extras.rs`, `message/archive.rs`).
     #[serde(skip)]

@@ -78,6 +78,14 @@ impl Knowledge for Leader {
         self.ask("room")
     }
 
+    fn tombstone(
+        &self,
+        _: &LedPartition,
+        _: Option<&StoredItem>,
+    ) -> Result<Option<Version>, Refusal> {
+        Ok(None)
+    }
+
     fn next_hlc(&self) -> Hlc {
         Hlc(9)
     }
