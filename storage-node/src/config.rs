@@ -303,6 +303,9 @@ pub struct ServeArgs {
     /// Address of the admin API.
     #[arg(long, env = "STATOR_ADMIN_LISTEN", default_value = "0.0.0.0:7001")]
     pub admin_listen: SocketAddr,
+    /// Address of the replication port, on which paired Regions read global tables. By convention `0.0.0.0:7002`.
+    #[arg(long, env = "STATOR_REPLICATION_LISTEN")]
+    pub replication_listen: Option<SocketAddr>,
     /// Address of the ops port: liveness, readiness, metrics, log filter.
     #[arg(long, env = "STATOR_OPS_LISTEN", default_value = "0.0.0.0:9090")]
     pub ops_listen: SocketAddr,

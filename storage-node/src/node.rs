@@ -13,6 +13,7 @@ mod options;
 mod ports;
 mod ready;
 mod regions;
+mod replication_port;
 mod rpc_handler;
 mod seats;
 mod transport;
@@ -44,7 +45,7 @@ use self::transport::Ways;
 use self::volume::Volume;
 use crate::api::ApiMetrics;
 use crate::checked_clock::CheckedClock;
-use crate::cluster::{Database, DatabaseMetrics, OwnAddress, Repair, Scrub};
+use crate::cluster::{Database, DatabaseMetrics, OwnAddress, RegionTransport, Repair, Scrub};
 use crate::disk::DiskMetrics;
 use crate::engine::Engine;
 use crate::error::StartError;
@@ -92,7 +93,16 @@ impl Node {
     ///
     /// # Errors
     /// [`StartError`].
-    pub async fn start(mut options: NodeOptions, seams: Seams) -> Result<Self, StartError> {
+    pub async fn start(options: NodeOptions, seams: Seams) -> Result<Self, StartError> {
+        Self::start_beside(options, seams, None).await
+    }
+
+    /// `regions` connects a Region of `dev` with the others in its process.
+    async fn start_beside(
+        mut options: NodeOptions,
+        seams: Seams,
+        regions: Option<Arc<dyn RegionTransport>>,
+    ) -> Result<Self, StartError> {
         let tasks = Tasks::new();
         let credentials = follow_credentials(&options, &tasks.node)?;
         let volume = Arc::new(Volume::open(&options.data)?);
@@ -137,7 +147,7 @@ impl Node {
             server_tls,
             budgets,
         };
-        ports.serve(listeners, Arc::clone(&registry), metrics.api, metrics.http);
+        let paired = ports.serve(listeners, Arc::clone(&registry), metrics.api, metrics.http);
         let joining = Joining {
             disk: volume.disk(metrics.disk),
             options,
@@ -146,6 +156,7 @@ impl Node {
             volume,
             bootstrap,
             transport,
+            regions: regions.unwrap_or(paired),
             addresses: nodes,
             cut_off,
             metrics: metrics.replication,

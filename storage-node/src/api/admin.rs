@@ -10,6 +10,7 @@
 mod backup_store;
 mod metrics;
 mod permission;
+mod replication;
 mod restore;
 
 use std::sync::{Arc, OnceLock};
@@ -84,6 +85,11 @@ impl Admin {
             .route("/v1/choose-state", post(choose_state))
             .route("/v1/scrub", post(scrub))
             .route("/v1/tables/{name}/partitions", get(partitions))
+            .route("/v1/tables/{name}/replication", post(replication::change))
+            .route("/v1/replication", get(replication::status))
+            .route("/v1/replication/identity", post(replication::identity))
+            .route("/v1/peers", post(replication::add_peer))
+            .route("/v1/peers/{region}/remove", post(replication::remove_peer))
             .route("/v1/restore-table", post(restore::restore_table))
             .route("/v1/recoverable", get(restore::recoverable))
             .route("/v1/restored", get(restore::restored))

@@ -57,6 +57,7 @@ impl Control {
                 // By the very catalog that is changed: a group may just have begun to end.
                 let groups: Vec<GroupId> = state.receiving_groups().collect();
                 let planner = Planner {
+                    cluster_id: self.cluster.identity.founding.cluster_id,
                     now_millis: self.cluster.now_millis(),
                     table_id: self.cluster.random.next_u128(),
                     groups: &groups,
@@ -107,6 +108,7 @@ impl Planner<'_> {
             ControlOperation::Transfer => self.transfer(body, state, cluster, counters),
             ControlOperation::JoinNode => join_plan::plan(body, state, cluster, counters),
             ControlOperation::SetLeaving => leave_plan::plan(body, state),
+            ControlOperation::Global => self.global(body, state, cluster, counters),
             ControlOperation::UpdateNode => node_plan::plan(body, state),
         }
     }

@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 use futures::future::BoxFuture;
 
 pub use self::options::{DatabaseMetrics, DatabaseOptions};
+use super::global::GlobalTables;
 use crate::cluster::archive::Archive;
 use crate::cluster::backups::{Backups, BackupsOptions};
 use crate::cluster::catalog::{Catalog, CatalogError};
@@ -43,6 +44,7 @@ pub struct Database {
     pub archive: Arc<Archive>,
     pub tables: Arc<Tables>,
     pub indexes: Arc<Indexes>,
+    pub global: Arc<GlobalTables>,
     pub backups: Arc<Backups>,
     pub reshape: Arc<Reshaper>,
     pub sizes: Arc<SizeCounter>,
@@ -95,6 +97,13 @@ impl Database {
         let wait = options.index_wait;
         let indexes =
             rooms.add(Indexes::new(core, &throughput, &items, &tables, wait, metrics.indexes));
+        let global = rooms.add(GlobalTables::new(
+            core,
+            &throughput,
+            &streams,
+            upkeep.global,
+            metrics.global,
+        ));
         let backups = rooms.add(Backups::new(core, &items, &archive, of_backups, metrics.backups));
         let reshape = rooms.add(Reshaper::new(
             core,
@@ -133,6 +142,7 @@ impl Database {
             archive,
             tables,
             indexes,
+            global,
             backups,
             reshape,
             sizes,

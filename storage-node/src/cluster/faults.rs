@@ -19,6 +19,14 @@ pub(in crate::cluster) enum Fault {
     MarkersIgnored,
     /// The daily check looks at no file.
     NothingChecked,
+    /// A write of another Region revives a deleted item.
+    TombstonesIgnored,
+    /// A Region that was away continues behind the changes that have expired.
+    TrimmedChangesSkipped,
+    /// The last writes of a lost Region stay where they arrived.
+    NothingRelayed,
+    /// A restored Region keeps the items whose tombstones are gone.
+    NothingPruned,
 }
 
 #[cfg(test)]

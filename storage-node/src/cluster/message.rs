@@ -14,6 +14,7 @@
 
 pub mod archive;
 pub mod count;
+pub mod global;
 mod items;
 pub mod load;
 mod readers;
@@ -133,6 +134,8 @@ pub enum DataRequest {
     Reshape(ReshapeMessage),
     /// A request about the backup store, for the leader of the meta group. Release 0.2 refuses it.
     Store(store::StoreMessage),
+    /// Since format level 3.
+    Global(global::GlobalMessage),
 }
 
 /// The answer of another node.
@@ -191,6 +194,8 @@ pub enum DataAnswer {
     Scrub(ScrubAnswer),
     /// To `Reshape`.
     Reshape(ReshapeAnswer),
+    /// To `Global`.
+    Global(global::GlobalAnswer),
 }
 
 /// Why a node did not do what it was asked.
@@ -257,6 +262,8 @@ pub enum ControlOperation {
     SetLeaving,
     /// With a `NodeOrder` (`membership/node_plan.rs`) as its body.
     UpdateNode,
+    /// With an `Order` (`global/plan.rs`) as its body. Since format level 3.
+    Global,
 }
 
 impl ControlOperation {

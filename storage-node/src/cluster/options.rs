@@ -23,6 +23,7 @@ pub struct Upkeep {
     /// dropped.
     pub archive_waiting_bytes_max: u64,
     pub store: StoreTiming,
+    pub global: GlobalTiming,
     pub scrub: ScrubOptions,
     pub partitions: PartitionLimits,
 }
@@ -39,6 +40,7 @@ impl Default for Upkeep {
             // An hour of one megabyte a second.
             archive_waiting_bytes_max: 4 << 30,
             store: StoreTiming::default(),
+            global: GlobalTiming::default(),
             scrub: ScrubOptions::default(),
             partitions: PartitionLimits::default(),
         }
@@ -75,6 +77,30 @@ impl Default for StoreTiming {
 impl StoreTiming {
     pub(in crate::cluster) fn patience(self, is_directory: bool) -> Duration {
         if is_directory { self.missing_directory } else { self.missing_bucket }
+    }
+}
+
+/// The delays and intervals of global tables.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct GlobalTiming {
+    /// Between two saves of a link's cursors.
+    pub checkpoint_every: Duration,
+    /// After a Region has delivered nothing for so long, the others compare their items.
+    pub silence: Duration,
+    /// How long a tombstone stays after all Regions have it. This covers clock skew and transactions that commit late.
+    pub tombstone_retention: Duration,
+    /// How long all tombstones stay after a Region has left, because it may return. It is the longest recovery window.
+    pub removed_retention: Duration,
+}
+
+impl Default for GlobalTiming {
+    fn default() -> Self {
+        Self {
+            checkpoint_every: Duration::from_secs(10),
+            silence: Duration::from_secs(60),
+            tombstone_retention: 24 * HOUR,
+            removed_retention: 35 * 24 * HOUR,
+        }
     }
 }
 

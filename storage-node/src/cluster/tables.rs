@@ -14,6 +14,7 @@ mod lifecycle;
 pub(super) mod plan;
 mod readers;
 pub(super) mod removal;
+mod replicas;
 mod settings_plan;
 pub(super) mod stream_plan;
 pub(super) mod unsupported;

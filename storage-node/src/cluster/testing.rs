@@ -55,6 +55,9 @@ pub(in crate::cluster) struct Surroundings {
     /// Whether heartbeats and elections take as long as in production, whatever `heartbeat` says.
     pub(in crate::cluster) has_real_timing: bool,
     pub(in crate::cluster) guarding: Guarding,
+    pub(in crate::cluster) region: &'static str,
+    /// Of all clocks of the cluster.
+    pub(in crate::cluster) clock_ahead: Duration,
 }
 
 impl Default for Surroundings {
@@ -67,6 +70,8 @@ impl Default for Surroundings {
             has_spare: false,
             has_real_timing: false,
             guarding: Guarding::Off,
+            region: "us-east-1",
+            clock_ahead: Duration::ZERO,
         }
     }
 }
@@ -85,7 +90,7 @@ pub(in crate::cluster) struct TestNodes {
     site: Site,
 }
 
-fn founding(count: u64) -> Founding {
+fn founding(count: u64, region: &str) -> Founding {
     let node = |id: u64| FoundingNode {
         node_id: NodeId(id),
         name: format!("node-{id}"),
@@ -93,7 +98,7 @@ fn founding(count: u64) -> Founding {
     };
     Founding {
         cluster_id: 7,
-        region: "us-east-1".to_owned(),
+        region: region.to_owned(),
         account_id: "000000000000".to_owned(),
         nodes: (1..=count).map(node).collect(),
         groups: [[1, 2, 3], [1, 2, 3], [2, 3, 1], [3, 1, 2]]
@@ -143,7 +148,7 @@ impl TestNodes {
         upkeep: Upkeep,
     ) -> Self {
         seed_randomness_of_this_thread(seed);
-        let founding = founding(if surroundings.has_spare { 4 } else { 3 });
+        let founding = founding(if surroundings.has_spare { 4 } else { 3 }, surroundings.region);
         let mut nodes = Self {
             nodes: Vec::new(),
             store: BackupStore::in_memory(),

@@ -16,7 +16,9 @@ use super::volume::{Volume, timing};
 use super::{NodeOptions, Seams, first_elections, ready};
 use crate::checked_clock::CheckedClock;
 use crate::cluster::group_state::GroupRanges;
-use crate::cluster::{Database, DatabaseMetrics, DatabaseOptions, Repair, RollbackGuard};
+use crate::cluster::{
+    Database, DatabaseMetrics, DatabaseOptions, RegionTransport, Repair, RollbackGuard,
+};
 use crate::disk::Disk;
 use crate::engine::Engine;
 use crate::error::StartError;
@@ -40,6 +42,7 @@ pub(super) struct Joining {
     pub(super) disk: Disk,
     pub(super) bootstrap: Arc<Bootstrap>,
     pub(super) transport: Arc<dyn Transport>,
+    pub(super) regions: Arc<dyn RegionTransport>,
     pub(super) addresses: AddressBook,
     /// Why no other node can reach this one, if that is so.
     pub(super) cut_off: Option<String>,
@@ -99,6 +102,7 @@ impl Joining {
             begin_groups(&identity, &replication, &database, &self.tasks).await?;
         }
         self.take_name(&identity, &database).await?;
+        database.global.connect(Arc::clone(&self.regions));
         database.start();
         self.update_own_row(&database);
         let (groups, me) = (replication.groups(), identity.node_id);

@@ -20,6 +20,7 @@ pub(super) struct Listeners {
     pub(super) api: Option<TcpListener>,
     pub(super) rpc: Option<TcpListener>,
     pub(super) admin: Option<TcpListener>,
+    pub(super) replication: Option<TcpListener>,
     pub(super) ops: Option<TcpListener>,
 }
 
@@ -41,6 +42,7 @@ impl Listeners {
             api: bind(options.api_listen).await?,
             rpc,
             admin: bind(options.admin_listen).await?,
+            replication: bind(options.replication_listen).await?,
             ops: bind(options.ops_listen).await?,
         })
     }

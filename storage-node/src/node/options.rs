@@ -59,6 +59,8 @@ pub struct NodeOptions {
     pub rpc_listen: Option<SocketAddr>,
     /// The address of the admin API.
     pub admin_listen: Option<SocketAddr>,
+    /// Where paired Regions call this node.
+    pub replication_listen: Option<SocketAddr>,
     /// The address of the ops port.
     pub ops_listen: Option<SocketAddr>,
     /// The ops ports of caches, `host:port`, whose metrics the admin API passes on.

@@ -13,10 +13,12 @@ use tokio::net::TcpListener;
 use super::listeners::Listeners;
 use super::memory::Budgets;
 use super::regions::OtherRegions;
+use super::replication_port::ReplicationPort;
 use super::{Node, NodeOptions, Regions, Seams};
 use crate::api::admin::{Admin, Caches};
 use crate::api::{Access, Api, ApiMetrics, Port, RegionalDatabases};
 use crate::checked_clock::CheckedClock;
+use crate::cluster::RegionTransport;
 use crate::identity::Bootstrap;
 use crate::rpc::RpcHandler;
 
@@ -36,15 +38,24 @@ pub(super) struct Ports<'n> {
 }
 
 impl Ports<'_> {
-    /// Answers at every port that is bound.
+    /// Answers at every port that is bound. Returns the transport to other Regions.
     pub(super) fn serve(
         self,
         listeners: Listeners,
         registry: Arc<Registry>,
         api_metrics: ApiMetrics,
         http_metrics: ServerMetrics,
-    ) {
-        let Listeners { api, rpc, admin, ops } = listeners;
+    ) -> Arc<dyn RegionTransport> {
+        let Listeners { api, rpc, admin, replication, ops } = listeners;
+        let others = api.as_ref().and_then(|_| self.other_regions());
+        let port = ReplicationPort::new(
+            &self.node.database,
+            Arc::<CheckedClock>::clone(self.clock),
+            &self.node.tasks.node,
+        );
+        if let Some(listener) = replication {
+            port.serve(listener);
+        }
         if let Some(listener) = rpc {
             self.serve_rpc(listener);
         }
@@ -55,7 +66,16 @@ impl Ports<'_> {
             self.serve_ops(listener, registry);
         }
         if let Some(listener) = api {
-            self.serve_api(listener, api_metrics, http_metrics);
+            self.serve_api(
+                listener,
+                others.clone().map(|others| others as _),
+                api_metrics,
+                http_metrics,
+            );
+        }
+        match others {
+            Some(others) => others.transport_of(&self.options.region),
+            None => port,
         }
     }
 
@@ -90,8 +110,13 @@ impl Ports<'_> {
         stator_kit::ops::serve(listener, registry, readiness, filter, tasks);
     }
 
-    fn serve_api(&self, listener: TcpListener, metrics: ApiMetrics, http_metrics: ServerMetrics) {
-        let others = self.other_regions();
+    fn serve_api(
+        &self,
+        listener: TcpListener,
+        others: Option<Arc<dyn RegionalDatabases>>,
+        metrics: ApiMetrics,
+        http_metrics: ServerMetrics,
+    ) {
         // `dev` has no admin port. Its API's port stands in for it if only this machine can reach it.
         let is_local = self.node.addresses.api.is_some_and(|address| address.ip().is_loopback());
         let port = match self.options.regions {
@@ -133,12 +158,12 @@ impl Ports<'_> {
     }
 
     /// A node that verifies signatures accepts its own Region only, so it has no others.
-    fn other_regions(&self) -> Option<Arc<dyn RegionalDatabases>> {
+    fn other_regions(&self) -> Option<Arc<OtherRegions>> {
         if !self.regions_are_apart || self.credentials.is_some() {
             return None;
         }
         let own = Arc::clone(&self.node.database);
         let tasks = self.node.tasks.node.clone();
-        Some(Arc::new(OtherRegions::new(self.options.clone(), self.seams.clone(), own, tasks)))
+        Some(OtherRegions::new(self.options.clone(), self.seams.clone(), own, tasks))
     }
 }

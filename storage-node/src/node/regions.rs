@@ -9,9 +9,10 @@
 //! than its own, and older programs refuse all of it or nothing.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use stator_kit::task::TaskOwner;
@@ -22,7 +23,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::volume::Volume;
 use super::{DataDir, Node, NodeOptions, Seams};
 use crate::api::{RegionalDatabases, not_verified};
-use crate::cluster::{Database, REQUEST_TIMEOUT};
+use crate::cluster::{Database, REQUEST_TIMEOUT, RegionError, RegionTransport};
 use crate::config::is_region;
 use crate::error::StartError;
 use crate::formats::FormatLevel;
@@ -61,6 +62,37 @@ pub(super) struct OtherRegions {
     /// The databases end when this owner shuts down.
     tasks: TaskOwner,
     opened: Mutex<BTreeMap<String, Opening>>,
+    this: Weak<Self>,
+}
+
+/// The calls of one Region's global tables to the other Regions of the process, which need no pairing.
+struct InProcess {
+    caller: String,
+    regions: Weak<OtherRegions>,
+}
+
+impl RegionTransport for InProcess {
+    fn call<'a>(
+        &'a self,
+        region: &'a str,
+        request: Bytes,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<Bytes, RegionError>> {
+        let answered = async move {
+            let regions = self.regions.upgrade().ok_or(STOPPED)?;
+            let database = match regions.own.get().filter(|_| region == regions.options.region) {
+                Some(own) => Arc::clone(own),
+                None => regions.database(region).await.map_err(|error| error.to_string())?,
+            };
+            Ok(database.global.answer_region(&self.caller, &request).await)
+        };
+        Box::pin(async move {
+            timeout_at(deadline, answered)
+                .await
+                .unwrap_or_else(|late| Err(late.to_string()))
+                .map_err(RegionError::Unreachable)
+        })
+    }
 }
 
 impl OtherRegions {
@@ -69,8 +101,19 @@ impl OtherRegions {
         seams: Seams,
         own: Arc<OnceLock<Arc<Database>>>,
         tasks: TaskOwner,
-    ) -> Self {
-        Self { options, seams, own, tasks, opened: Mutex::default() }
+    ) -> Arc<Self> {
+        Arc::new_cyclic(|this| Self {
+            options,
+            seams,
+            own,
+            tasks,
+            opened: Mutex::default(),
+            this: this.clone(),
+        })
+    }
+
+    pub(super) fn transport_of(&self, region: &str) -> Arc<dyn RegionTransport> {
+        Arc::new(InProcess { caller: region.to_owned(), regions: self.this.clone() })
     }
 
     /// The database of a Region. Starts it if nobody has asked for it yet, or if it could not start before.
@@ -109,7 +152,8 @@ impl OtherRegions {
         };
         let (tell, opening) = watch::channel(None);
         let (seams, own) = (self.seams.clone(), Arc::clone(&self.own));
-        let database = run(options, seams, own, tell, self.tasks.clone());
+        let database =
+            run(options, seams, self.transport_of(region), own, tell, self.tasks.clone());
         self.tasks.spawn("region", database);
         opened.insert(region.to_owned(), opening.clone());
         Ok(opening)
@@ -218,6 +262,7 @@ pub(super) fn keep_recorded(
 fn run(
     options: NodeOptions,
     seams: Seams,
+    regions: Arc<dyn RegionTransport>,
     own: Arc<OnceLock<Arc<Database>>>,
     tell: watch::Sender<Option<Result<Arc<Database>, String>>>,
     owner: TaskOwner,
@@ -231,7 +276,7 @@ fn run(
             level = own_level(&own) => level,
         };
         let options = NodeOptions { regions: Regions::Beside(level), ..options };
-        let node = match Node::start(options, seams).await {
+        let node = match Node::start_beside(options, seams, Some(regions)).await {
             Ok(node) => node,
             Err(problem) => {
                 tracing::error!(region, %problem, "the database of another Region cannot start");

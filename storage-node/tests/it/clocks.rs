@@ -67,6 +67,7 @@ impl Member {
             credentials_file: None,
             security: Security::Insecure,
             api_listen: Some(loopback(0)),
+            replication_listen: None,
             rpc_listen: Some(address.parse().unwrap()),
             admin_listen: Some(loopback(0)),
             ops_listen: Some(loopback(0)),

@@ -43,6 +43,7 @@ pub(crate) fn dev_of_release(data_dir: PathBuf, newest: FormatLevel) -> NodeOpti
         credentials_file: None,
         security: Security::Insecure,
         api_listen: Some(loopback(0)),
+        replication_listen: None,
         rpc_listen: None,
         admin_listen: None,
         ops_listen: None,

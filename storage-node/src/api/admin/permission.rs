@@ -67,6 +67,12 @@ pub(super) async fn verify(
         _ if parts.uri.path().starts_with("/v1/format-level/") => "stator-admin:RaiseFormats",
         _ if parts.uri.path().starts_with("/v1/backup-store/") => "stator-admin:ManageBackupStore",
         _ if parts.uri.path().starts_with("/v1/restore-") => "stator-admin:Restore",
+        _ if ["/v1/peers", "/v1/replication", "/v1/tables/"]
+            .iter()
+            .any(|prefix| parts.uri.path().starts_with(prefix)) =>
+        {
+            "stator-admin:ManageReplication"
+        }
         _ if parts.uri.path().ends_with("/replace") => "stator-admin:ReplaceNode",
         _ if parts.uri.path().ends_with("/remove") => "stator-admin:RemoveNode",
         _ if parts.uri.path().ends_with("/keep") => "stator-admin:RemoveNode",

@@ -64,6 +64,12 @@ impl PartitionRow {
         Self { last_hash: next.last_hash, cuts, ..*self }
     }
 
+    /// The first position of the next partition. `None` for the last one.
+    #[must_use]
+    pub fn end(&self) -> Option<Bytes> {
+        self.interval()?.end
+    }
+
     fn ends_before(&self, position: &[u8]) -> bool {
         hash_of(position).is_some_and(|hash| self.last_hash < hash)
             || self.cuts.before.as_deref().is_some_and(|before| before <= position)

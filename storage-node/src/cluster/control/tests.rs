@@ -74,6 +74,7 @@ impl Catalog {
             ..Default::default()
         };
         let planner = Planner {
+            cluster_id: 1,
             now_millis: NOW,
             table_id: 42,
             groups: &[GroupId(1), GroupId(2), GroupId(3)],

@@ -14,6 +14,7 @@ use crate::cluster::archive::metrics::ArchiveMetrics;
 use crate::cluster::backups::metrics::BackupMetrics;
 use crate::cluster::backups::second_store::state::SecondStoreOptions;
 use crate::cluster::core::metrics::TableMetrics;
+use crate::cluster::global::metrics::GlobalMetrics;
 use crate::cluster::health::metrics::HealthMetrics;
 use crate::cluster::indexes::metrics::IndexMetrics;
 use crate::cluster::options::Upkeep;
@@ -73,6 +74,7 @@ pub struct DatabaseMetrics {
     pub(super) tables: TableMetrics,
     pub(super) archive: ArchiveMetrics,
     pub(super) indexes: IndexMetrics,
+    pub(super) global: GlobalMetrics,
     pub(super) backups: BackupMetrics,
     pub(super) reshape: ReshapeMetrics,
     pub(super) health: HealthMetrics,
@@ -87,6 +89,7 @@ impl DatabaseMetrics {
             tables: TableMetrics::register(registry),
             archive: ArchiveMetrics::register(registry),
             indexes: IndexMetrics::register(registry),
+            global: GlobalMetrics::register(registry),
             backups: BackupMetrics::register(registry),
             reshape: ReshapeMetrics::register(registry),
             health: HealthMetrics::register(registry),

@@ -22,6 +22,7 @@ impl Database {
         Ok(encode(&answer))
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each kind of message")]
     pub(super) async fn dispatch(&self, request: DataRequest) -> Result<DataAnswer, Refusal> {
         let Self { cluster, items, tables, indexes, streams, backups, health, .. } = self;
         let Self { transactions, membership, formats, scrubber, .. } = self;
@@ -96,6 +97,9 @@ impl Database {
             }
             DataRequest::Scrub(ask) => scrubber.scrub_for_peer(ask).await.map(DataAnswer::Scrub),
             DataRequest::Store(ask) => Box::pin(backups.store_for_router(ask)).await.map(done),
+            DataRequest::Global(ask) => {
+                Box::pin(self.global.answer_as_leader(ask)).await.map(DataAnswer::Global)
+            }
             DataRequest::Archive(ask) => {
                 Box::pin(self.archive_for_router(ask)).await.map(DataAnswer::Archive)
             }

@@ -25,7 +25,7 @@ pub(in crate::cluster) fn plan(
     let enabled = table.row.ttl.as_ref().filter(|ttl| ttl.enabled);
     request.check(enabled.map(|ttl| ttl.attribute.as_str()))?;
     let specification = request.specification;
-    let row = TableRow {
+    let mut row = TableRow {
         ttl: Some(TtlRow {
             attribute: specification.attribute_name.clone(),
             enabled: specification.enabled,
@@ -33,6 +33,7 @@ pub(in crate::cluster) fn plan(
         }),
         ..table.row.clone()
     };
+    row.stamp_shared_settings(&table.row, now_millis);
     let answer = UpdateTimeToLiveResponse { time_to_live_specification: specification };
     Ok(change_of(&row, answer.to_json()))
 }

@@ -115,6 +115,15 @@ impl Changes {
         );
     }
 
+    /// The stored item that these changes put under `key`.
+    pub(in crate::cluster) fn value_of(&self, key: &[u8]) -> Option<Bytes> {
+        self.writes
+            .iter()
+            .rfind(|write| write.keyspace == Keyspace::Items && write.key == key)?
+            .value
+            .clone()
+    }
+
     /// For an entry that changes one item several times. The writes of an entry reach the engine in one batch.
     pub(in crate::cluster) fn keep_last_write_of_each_key(&mut self) {
         let mut later = std::collections::BTreeSet::new();

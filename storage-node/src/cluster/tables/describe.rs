@@ -150,6 +150,9 @@ impl Table {
             table_class,
             last_update_date_time: row.class_changed_millis.map(seconds),
         });
+        if let Some(global) = row.global() {
+            super::replicas::describe(&mut description, global);
+        }
         description
     }
 }

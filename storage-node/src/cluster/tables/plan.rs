@@ -1,5 +1,6 @@
 //! Planning CreateTable, UpdateTable and DeleteTable. Pure.
 
+use stator_model::table::TableSettings;
 use stator_model::error::{ApiError, ErrorCode};
 use stator_model::limits::TABLES_PER_ACCOUNT_MAX;
 use stator_model::operations::{
@@ -12,6 +13,7 @@ use super::answer::{describe_as_creating, describe_as_updating, takes_the_table}
 use super::capacity_plan::count_changes;
 use super::describe::{definition_row, key_rows, take_settings};
 use super::index_plan::check_one_online;
+use super::replicas;
 use super::stream_plan::take_stream;
 use super::unsupported::UnsupportedSettings;
 use crate::cluster::archive::store_state::BackupsUnavailable;
@@ -34,6 +36,8 @@ pub const PARTITIONS_DEFAULT: u32 = 4;
 pub(in crate::cluster) struct Planner<'a> {
     /// Milliseconds since 1970.
     pub(in crate::cluster) now_millis: u64,
+    /// Of the volumes. The catalog of a clone still has the id of its original.
+    pub(in crate::cluster) cluster_id: u128,
     /// For a new table.
     pub(in crate::cluster) table_id: u128,
     /// The groups that may get partitions.
@@ -193,7 +197,10 @@ impl Planner<'_> {
         let request = UpdateTableRequest::parse(body)?;
         self.unsupported_settings.check_update(&request)?;
         let table = find(state, &request.table_name)?;
-        request.check_replicas(&cluster.region)?;
+        // Only a node of an earlier release sends them here.
+        if !request.check_replicas(&cluster.region, |_| false)?.is_empty() {
+            return Err(ApiError::not_supported("ReplicaUpdates"));
+        }
         check_one_online(&table.row, &request)?;
         // Changes that leave the table active are possible while another change is under way.
         if table.row.status != TableStatusRow::Updating || takes_the_table(&request) {
@@ -202,26 +209,34 @@ impl Planner<'_> {
         let before = table.settings();
         let described_before = table.description(self.now_millis, self.sizes);
         let settings = request.apply(&before)?;
+        replicas::check_stream_stays(&table.row, &settings)?;
         // A table that is older than the quotas, and exceeds them, may still be changed.
         if check_quotas(&before, &cluster.region).is_ok() {
             check_quotas(&settings, &cluster.region)?;
         }
         let mut row = table.row.clone();
         count_changes(&mut row, &before, &settings, self.now_millis)?;
-        take_settings(&mut row, &settings, self.now_millis);
-        let stream_changed = take_stream(&mut row, settings.stream_view_type, self.now_millis);
-        let indexes_changed = self.take_indexes(&mut row, &settings, counters);
-        if stream_changed || indexes_changed {
-            row.readers_version = counters.version + 1;
-            row.readers_settled = false;
-            row.extras.only_archive_is_unsettled = false;
-            row.status = TableStatusRow::Updating;
-        }
+        self.take_all(&mut row, &settings, counters);
+        row.stamp_shared_settings(&table.row, self.now_millis);
         let table = Table::new(row, cluster);
         let mut description = table.description(self.now_millis, self.sizes);
         describe_as_updating(&mut description, &request, &described_before);
         let answer = UpdateTableResponse { table_description: description }.to_json();
         Ok(change_of(&table.row, answer))
+    }
+
+    /// Gives `row` the settings, stream and indexes of `settings`.
+    pub(in crate::cluster) fn take_all(
+        self,
+        row: &mut TableRow,
+        settings: &TableSettings,
+        counters: &mut CountersRow,
+    ) {
+        take_settings(row, settings, self.now_millis);
+        let stream_changed = take_stream(row, settings.stream_view_type, self.now_millis);
+        if self.take_indexes(row, settings, counters) || stream_changed {
+            row.unsettle_readers(counters.version + 1);
+        }
     }
 
     pub(in crate::cluster) fn delete(
@@ -235,6 +250,7 @@ impl Planner<'_> {
         let table = find(state, &request.table_name)?;
         check_no_index_in_the_making(&table.row)?;
         check_not_changing(&table.row)?;
+        replicas::check_not_seeding(&table.row, self.now_millis)?;
         if table.row.deletion_protection {
             return Err(ApiError::validation(
                 "Resource cannot be deleted as it is currently protected against deletion. Disable \
@@ -261,7 +277,7 @@ impl Planner<'_> {
 
 /// # Errors
 /// ResourceInUseException if the table is being created, updated or deleted.
-fn check_not_changing(row: &TableRow) -> Result<(), ApiError> {
+pub(in crate::cluster) fn check_not_changing(row: &TableRow) -> Result<(), ApiError> {
     let doing = match row.status {
         TableStatusRow::Active => return Ok(()),
         TableStatusRow::Creating => "created",

@@ -130,7 +130,10 @@ impl Site {
     fn clock(&self, node: NodeId) -> Arc<CheckedClock> {
         let seconds =
             if self.surroundings.clocks_differ { 3_u64.saturating_sub(node.0) } else { 0 };
-        let clock = SimulatedClock { started: self.began, ahead: Duration::from_secs(seconds) };
+        let clock = SimulatedClock {
+            started: self.began,
+            ahead: Duration::from_secs(seconds) + self.surroundings.clock_ahead,
+        };
         Arc::new(CheckedClock::new(Arc::new(clock)))
     }
 

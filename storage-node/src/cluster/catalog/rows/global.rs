@@ -58,6 +58,8 @@ pub struct GlobalRow {
     pub merges: bool,
     /// An administrator has asked this incarnation to rejoin, and it has not been admitted yet.
     pub is_commanded: bool,
+    /// This incarnation began when a detached table joined again.
+    pub was_detached: bool,
     /// The only Region that may delete this table.
     pub created_by: Option<String>,
     /// By Region, including this one and those that were removed.
@@ -138,6 +140,8 @@ pub struct LinkRow {
 pub enum DutyRow {
     Create,
     AwaitCopy,
+    /// In the new replica: copy the items of the Region that created it.
+    Copy,
     /// Fetch the last writes of the replica.
     Drain {
         since_millis: u64,

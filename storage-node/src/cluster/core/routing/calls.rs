@@ -11,6 +11,7 @@ use crate::cluster::message::archive::{
     ProgressMessage,
 };
 use crate::cluster::message::count::{CompareMessage, CountAnswer, CountMessage};
+use crate::cluster::message::global::{GlobalAnswer, GlobalMessage};
 use crate::cluster::message::load::{LoadAnswer, LoadMessage};
 use crate::cluster::message::reshape::{ReshapeAnswer, ReshapeMessage};
 use crate::cluster::message::store::StoreMessage;
@@ -200,6 +201,11 @@ calls! { |call, deadline_millis|
         to: call.group,
         send: DataRequest::Reshape(Self { deadline_millis, ..call.clone() }),
         take: DataAnswer::Reshape(answer) => answer,
+    }
+    GlobalMessage -> GlobalAnswer {
+        to: call.group,
+        send: DataRequest::Global(Self { deadline_millis, ..call.clone() }),
+        take: DataAnswer::Global(answer) => answer,
     }
     SetReadersMessage -> () {
         to: group_of(&call.partitions),

@@ -36,6 +36,7 @@ pub(super) async fn start() -> Node {
         credentials_file: None,
         security: Security::Insecure,
         api_listen: Some(([127, 0, 0, 1], 0).into()),
+        replication_listen: None,
         rpc_listen: None,
         admin_listen: None,
         ops_listen: Some(([127, 0, 0, 1], 0).into()),

@@ -8,6 +8,7 @@ use super::*;
 use crate::cluster::message::ControlOperation;
 
 const PLANNER: Planner<'_> = Planner {
+    cluster_id: 1,
     sizes: &Sizes::EMPTY,
     now_millis: 1_700_000_000_123,
     table_id: 42,

@@ -38,6 +38,7 @@ impl Catalog {
 
     fn run(&mut self, order: &TransferOrder) -> Result<serde_json::Value, ApiError> {
         let planner = Planner {
+            cluster_id: 1,
             now_millis: self.now_millis,
             table_id: 42 << 96,
             groups: &[GroupId(1), GroupId(2), GroupId(3)],

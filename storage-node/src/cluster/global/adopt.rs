@@ -1,0 +1,184 @@
+//! Decides whether two replicas may exchange items, and takes over what the other one knows. Pure.
+
+use super::plan::check_region;
+use super::protocol::{Problem, ReplicaState};
+use crate::cluster::catalog::rows::global::{DutyRow, GlobalRow, MemberRow, PhaseRow, ProgressRow};
+
+/// Including those that were removed.
+pub(super) const MEMBERS_MAX: usize = 64;
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Verdict {
+    Admitted,
+    /// This replica could revive deleted items.
+    Outdated,
+    Refused(Problem),
+}
+
+/// `own` is the state of this replica as `other` would get it.
+pub(super) fn judge(own: &ReplicaState, other: &ReplicaState) -> Verdict {
+    if is_outdated(own, other) {
+        return Verdict::Outdated;
+    }
+    if other.phase == PhaseRow::Outdated || is_outdated(other, own) {
+        return Verdict::Refused(must_rejoin(&other.region));
+    }
+    let sides = [(own, other), (other, own)];
+    if sides.iter().any(|(one, other)| one.member(&other.region).incarnation == other.incarnation())
+    {
+        return Verdict::Admitted;
+    }
+    for (one, other) in sides {
+        let was_member = other.member(&one.region).incarnation > 0;
+        if was_member && one.has_items && !one.is_commanded {
+            return Verdict::Refused(must_rejoin(&one.region));
+        }
+    }
+    if [own, other].iter().any(|one| !one.has_items || one.merges || one.is_commanded) {
+        return Verdict::Admitted;
+    }
+    Verdict::Refused(Problem::stopped(format!(
+        "the tables in {} and {} both have items; to join them, ask for a merge",
+        own.region, other.region
+    )))
+}
+
+fn is_outdated(one: &ReplicaState, other: &ReplicaState) -> bool {
+    other.member(&one.region).incarnation > one.incarnation()
+        || (1..other.horizon_millis).contains(&one.current_millis)
+}
+
+pub(super) fn must_rejoin(region: &str) -> Problem {
+    Problem::stopped(format!(
+        "the table in {region} was restored, rolled back or detached; run `stator replica rejoin` there"
+    ))
+}
+
+impl GlobalRow {
+    pub(super) fn has_admitted(&self, region: &str, incarnation: u64) -> bool {
+        incarnation > 0 && self.member(region).incarnation == incarnation
+    }
+
+    /// See [`ReplicaState::current_millis`].
+    pub(super) fn current_with(&self, region: &str, incarnation: u64) -> u64 {
+        let progress = &self.link(region).progress;
+        if progress.incarnation == incarnation && progress.synced_millis > 0 {
+            progress.synced_millis
+        } else {
+            self.current_millis
+        }
+    }
+
+    /// For a replica that [`judge`] has admitted.
+    pub(super) fn adopt(&mut self, other: &ReplicaState, now_millis: u64) {
+        for (region, member) in
+            other.members.iter().filter(|(region, _)| check_region(region).is_ok())
+        {
+            if self.members.len() < MEMBERS_MAX || self.members.contains_key(region) {
+                self.members.entry(region.clone()).or_default().merge(*member);
+            }
+        }
+        self.is_commanded = false;
+        self.horizon_millis = self.horizon_millis.max(other.horizon_millis);
+        if self.current_millis == 0 {
+            self.current_millis = now_millis;
+        }
+        let (own, changed_millis) = (self.incarnation(), self.member(&other.region).changed_millis);
+        let link = self.link_mut(&other.region);
+        if link.progress.incarnation != other.incarnation() {
+            link.progress =
+                ProgressRow { incarnation: other.incarnation(), ..ProgressRow::default() };
+        }
+        link.seen_in = Some((other.cluster_id, changed_millis));
+        link.peer_synced_millis = other.synced_millis;
+        link.is_filled_there = other.filled_from == own;
+        if matches!(link.duty, Some(DutyRow::AwaitCopy | DutyRow::Copy)) && link.is_established() {
+            link.duty = None;
+        }
+    }
+
+    /// Removes a Region whose table was deleted. A cluster that was rebuilt, or has yet to create the table, stays.
+    pub(super) fn note_missing(&mut self, region: &str, cluster_id: u128, now_millis: u64) {
+        if self.link(region).seen_in == Some((cluster_id, self.member(region).changed_millis)) {
+            self.remove(region, now_millis);
+        }
+    }
+
+    pub(super) fn remove(&mut self, region: &str, now_millis: u64) {
+        if self.has_replica(region) {
+            self.change_member(region, now_millis).is_removed = true;
+            self.link_mut(region).duty = None;
+        }
+    }
+
+    pub(super) fn change_member(&mut self, region: &str, now_millis: u64) -> &mut MemberRow {
+        let member = self.members.entry(region.to_owned()).or_default();
+        member.changed_millis = now_millis.max(member.changed_millis.saturating_add(1));
+        member
+    }
+}
+
+impl MemberRow {
+    fn merge(&mut self, other: Self) {
+        let rank = |member: &Self| (member.changed_millis, member.is_removed, member.overrides);
+        *self = Self {
+            incarnation: self.incarnation.max(other.incarnation),
+            delivered_millis: self.delivered_millis.max(other.delivered_millis),
+            ..std::cmp::max_by_key(*self, other, rank)
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A replica with items, which knows these incarnations of `a` and `b`.
+    fn replica(region: &str, incarnations: [u64; 2]) -> ReplicaState {
+        let members = ["a", "b"].into_iter().zip(incarnations).map(|(region, incarnation)| {
+            (region.to_owned(), MemberRow { incarnation, ..MemberRow::default() })
+        });
+        ReplicaState {
+            region: region.to_owned(),
+            members: members.collect(),
+            has_items: true,
+            ..ReplicaState::default()
+        }
+    }
+
+    #[test]
+    fn two_tables_with_items_join_only_by_a_merge() {
+        let (a, b) = (replica("a", [1, 0]), replica("b", [0, 2]));
+        assert!(
+            matches!(judge(&a, &b), Verdict::Refused(problem) if problem.text.contains("both have items"))
+        );
+        for b in [
+            ReplicaState { merges: true, ..b.clone() },
+            ReplicaState { has_items: false, ..b },
+            replica("b", [1, 2]),
+        ] {
+            assert_eq!([judge(&a, &b), judge(&b, &a)], [Verdict::Admitted, Verdict::Admitted]);
+        }
+    }
+
+    #[test]
+    fn a_restored_table_needs_the_command_even_with_merge_or_an_empty_peer() {
+        let a = ReplicaState { has_items: false, ..replica("a", [1, 2]) };
+        let b = ReplicaState { merges: true, ..replica("b", [0, 3]) };
+        assert_eq!(judge(&a, &b), Verdict::Refused(must_rejoin("b")));
+        assert_eq!(judge(&b, &a), Verdict::Refused(must_rejoin("b")));
+        assert_eq!(judge(&a, &ReplicaState { is_commanded: true, ..b }), Verdict::Admitted);
+    }
+
+    #[test]
+    fn a_replica_behind_the_horizon_or_its_own_incarnation_is_outdated() {
+        let b = ReplicaState { current_millis: 10, ..replica("b", [1, 2]) };
+        for a in [ReplicaState { horizon_millis: 11, ..replica("a", [1, 2]) }, replica("a", [1, 3])]
+        {
+            assert_eq!(
+                [judge(&a, &b), judge(&b, &a)],
+                [Verdict::Refused(must_rejoin("b")), Verdict::Outdated]
+            );
+        }
+    }
+}

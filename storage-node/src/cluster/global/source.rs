@@ -1,0 +1,146 @@
+//! Answers the requests of other Regions. Any node can.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use stator_model::error::ApiError;
+
+use super::plan::Order;
+use super::protocol::{Answer, Ask, ReplicaState, Reply, Request};
+use super::{GlobalTables, scan, settings, soon};
+use crate::cluster::catalog::Table;
+use crate::cluster::catalog::rows::global::{DutyRow, GlobalRow, PhaseRow};
+use crate::table::replicated::VersionedItem;
+use crate::table::version::RegionId;
+
+impl GlobalTables {
+    /// The transport must have authenticated `caller`.
+    pub async fn answer_region(&self, caller: &str, request: &[u8]) -> Bytes {
+        let mut clock_millis = self.cluster.now_millis();
+        let replied = match serde_json::from_slice(request) {
+            Ok(request) => {
+                let reply = Box::pin(self.reply(caller, request, &mut clock_millis));
+                let replied = self.cluster.tasks.token().run_until_cancelled(reply).await;
+                replied.unwrap_or_else(|| Err(ApiError::unavailable("the node is shutting down")))
+            }
+            Err(problem) => {
+                Err(ApiError::validation(format!("the request cannot be read: {problem}")))
+            }
+        };
+        let (reply, items) =
+            replied.unwrap_or_else(|error| (Reply::Failed(error.to_string()), Vec::new()));
+        Answer { clock_millis, reply, items }.encode()
+    }
+
+    async fn reply(
+        &self,
+        caller: &str,
+        request: Request,
+        clock_millis: &mut u64,
+    ) -> Result<(Reply, Vec<VersionedItem>), ApiError> {
+        if let Ask::Create(state) = request.ask {
+            let state = Box::new(ReplicaState { region: caller.to_owned(), ..*state });
+            self.order(&Order::CreateReplica { state }).await?;
+            return Ok((Reply::Created, Vec::new()));
+        }
+        if let Ask::Changes { cursors, waits: true, .. } = &request.ask
+            && let Ok(table) = self.permitted(caller, &request).await?
+        {
+            self.await_changes(&table, cursors).await;
+            *clock_millis = self.cluster.now_millis();
+        }
+        self.cluster.barrier(soon()).await?;
+        let table = match self.permitted(caller, &request).await? {
+            Ok(table) => table,
+            Err(reply) => return Ok((reply, Vec::new())),
+        };
+        match request.ask {
+            Ask::Changes { cursors, echoes, .. } => {
+                self.changes(&table, cursors, echoes.then(|| RegionId::of(caller))).await
+            }
+            // A partition may still make changes without a version.
+            _ if !table.row.stream_and_indexes_are_settled() => {
+                Ok((Reply::NotAdmitted, Vec::new()))
+            }
+            Ask::Heads => Ok((Reply::Heads(self.heads(&table).await?), Vec::new())),
+            Ask::Compare { span, digest } => {
+                let page = self.scan(&table, &span).await?;
+                if page.next == span.before && scan::digest(&page.items) == digest {
+                    return Ok((Reply::Equal, Vec::new()));
+                }
+                Ok((Reply::Items { next: page.next }, page.items))
+            }
+            Ask::State | Ask::Create(_) => {
+                Err(ApiError::validation("the caller has this state already"))
+            }
+        }
+    }
+
+    /// The only way from a request to a table. The inner error is the reply to a caller that may not read items.
+    async fn permitted(
+        &self,
+        caller: &str,
+        request: &Request,
+    ) -> Result<Result<Arc<Table>, Reply>, ApiError> {
+        let Some(table) =
+            self.cluster.catalog.table(&request.table).filter(|table| table.is_active())
+        else {
+            return Ok(Err(Reply::NoTable { cluster_id: self.cluster_id() }));
+        };
+        let Some(global) = table
+            .row
+            .global()
+            .filter(|global| global.cluster_id == self.cluster_id() && global.has_replica(caller))
+        else {
+            return Ok(Err(Reply::NotShared));
+        };
+        let state = self.state_for(&table, global, caller, request.incarnation).await?;
+        if state.digest != request.state_digest {
+            return Ok(Err(Reply::State(Box::new(state))));
+        }
+        let is_served = global.phase == PhaseRow::Replicating
+            && global.has_admitted(caller, request.incarnation);
+        Ok(if is_served { Ok(table) } else { Err(Reply::NotAdmitted) })
+    }
+
+    pub(super) async fn state_for(
+        &self,
+        table: &Table,
+        global: &GlobalRow,
+        reader: &str,
+        incarnation: u64,
+    ) -> Result<ReplicaState, ApiError> {
+        let link = global.link(reader);
+        let state = ReplicaState {
+            digest: 0,
+            region: global.region.clone(),
+            cluster_id: global.cluster_id,
+            phase: global.phase,
+            members: global.members.clone(),
+            has_items: global.has_admitted(reader, incarnation) || self.has_items(table).await?,
+            merges: global.merges,
+            is_commanded: global.is_commanded,
+            definition: settings::definition(table),
+            ttl_attribute: table
+                .row
+                .ttl
+                .as_ref()
+                .filter(|ttl| ttl.enabled)
+                .map(|ttl| ttl.attribute.clone()),
+            stamps: global.stamps.clone(),
+            horizon_millis: global.horizon_millis,
+            synced_millis: global.synced_millis().unwrap_or_default(),
+            current_millis: global.current_with(reader, incarnation),
+            filled_from: if link.progress.synced_millis > 0 {
+                link.progress.incarnation
+            } else {
+                0
+            },
+            comparison: link.comparison,
+            created_by: global.created_by.clone(),
+            is_protected: table.row.deletion_protection,
+            wants_deletion: matches!(link.duty, Some(DutyRow::Delete { .. })),
+        };
+        Ok(state.with_digest())
+    }
+}

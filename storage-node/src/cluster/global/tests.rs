@@ -1,0 +1,6 @@
+//! Global tables over several simulated clusters.
+
+mod history;
+mod replication;
+mod returns;
+mod world;
