@@ -37,7 +37,7 @@ const ROOMS: &[(&str, &str)] = &[
     ("tables", "streams archive::store_state"),
     ("expiry", "items tables"),
     ("indexes", "throughput items tables"),
-    ("backups", "items archive tables"),
+    ("global", "throughput streams tables"), ("backups", "items archive tables"),
     ("reshape", "throughput transactions streams tables backups"),
     ("sizes", "reshape"),
     ("membership", "reshape"),
