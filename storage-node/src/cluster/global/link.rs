@@ -340,11 +340,11 @@ impl Link {
         let answer = self.room.call(&self.region, &request, CALL_TIMEOUT).await?;
         self.note(LinkHealth::answered);
         let now_millis = self.room.cluster.now_millis();
-        let newest = answer
+        let horizon = if let Reply::State(other) = &answer.reply { other.horizon_millis } else { 0 }; let newest = answer
             .items
             .iter()
             .map(|item| item.version.millis())
-            .fold(answer.clock_millis, u64::max);
+            .fold(answer.clock_millis.max(horizon), u64::max);
         if newest > now_millis + AHEAD_MILLIS_MAX {
             let (region, seconds) = (&self.region, (newest - now_millis) / 1_000);
             return Err(Problem::stopped(format!("the timestamps of {region} are {seconds} s ahead of this Region's clock, so its changes are held back; correct the clock that is wrong")).into());

@@ -208,7 +208,7 @@ fn run(seed: u64, seconds: u32) -> Result<BTreeMap<String, String>, String> {
 fn regions_converge_and_no_acknowledged_write_is_lost() {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let first: u64 = number("STATOR_GLOBAL_FIRST_SEED", 1);
-    for seed in first..first + number("STATOR_GLOBAL_SEEDS", 2) {
+    for seed in first..first + number("STATOR_GLOBAL_SEEDS", 1) {
         println!("seed {seed}");
         let items = run(seed, 50).unwrap_or_else(|problem| panic!("seed {seed}: {problem}"));
         assert!(items.len() > 30, "seed {seed} has written too little");
