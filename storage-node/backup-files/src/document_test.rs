@@ -27,14 +27,14 @@ pub(crate) fn backup() -> (BackupManifest, Vec<FinishedFile>) {
     let keys = |key: &str| attributes_to_bytes(&item(&format!(r#"{{"artist":{{"S":"{key}"}}}}"#)));
     let mut items = ItemFileWriter::new("music");
     for (hlc, key, year) in [(1, "kept\u{2028}", "1"), (2, "removed", "2"), (7, "changed", "3")] {
-        items.push(Hlc(hlc), &song(key, year)).unwrap();
+        items.push(Hlc(hlc), None, &song(key, year)).unwrap();
     }
     let mut changes = ChangeFileWriter::new("music");
-    changes.push(Hlc(6), &keys("changed"), None).unwrap();
-    changes.push(Hlc(9), &keys("changed"), Some(&song("changed", "4"))).unwrap();
-    changes.push(Hlc(8), &keys("removed"), None).unwrap();
-    changes.push(Hlc(10), &keys("added"), Some(&song("added", "5"))).unwrap();
-    changes.push(Hlc(11), &keys("changed"), None).unwrap();
+    changes.push(Hlc(6), None, &keys("changed"), None).unwrap();
+    changes.push(Hlc(9), None, &keys("changed"), Some(&song("changed", "4"))).unwrap();
+    changes.push(Hlc(8), None, &keys("removed"), None).unwrap();
+    changes.push(Hlc(10), None, &keys("added"), Some(&song("added", "5"))).unwrap();
+    changes.push(Hlc(11), None, &keys("changed"), None).unwrap();
     let items = items.finish().named("items/1.jsonl.gz".to_owned());
     let changes = changes.finish().named("changes/1.jsonl.gz".to_owned());
     let request = br#"{

@@ -51,6 +51,9 @@ pub struct TableRecord {
     /// For how many days the table can be restored to any second, if it can.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery_days: Option<u32>,
+    /// The table's own Region, if the table is global. An item without an origin has the version of a write there at its timestamp.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub global_region: Option<String>,
 }
 
 impl TableRecord {
@@ -70,6 +73,7 @@ impl TableRecord {
             create_table,
             time_to_live: None,
             recovery_days: None,
+            global_region: None,
         }
     }
 
@@ -261,6 +265,14 @@ mod tests {
         assert_eq!(request.tags.len(), 1);
         assert!(request.settings.deletion_protection_enabled);
         assert_eq!(TableRecord::new("id".to_owned(), "arn".to_owned(), 5, &request), record);
+    }
+
+    #[test]
+    fn only_a_global_table_names_its_region() {
+        let member = |record| serde_json::to_value(record).unwrap().get("globalRegion").cloned();
+        assert_eq!(member(record()), None);
+        let global = TableRecord { global_region: Some("eu-west-1".to_owned()), ..record() };
+        assert_eq!(member(global), Some("eu-west-1".into()));
     }
 
     #[test]

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use stator_model::key::{KeySchema, PrimaryKey};
 use stator_model::memcomparable;
 use stator_model::value::Item;
+use stator_table::version;
 use stator_types::Hlc;
 
 use self::runs::{Needed, Runs, Sorted, Version, next_key};
@@ -34,12 +35,14 @@ pub struct Merge {
 }
 
 /// An item at the cut.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Row {
     /// In the order of files.
     key: Vec<u8>,
     /// When the item was written last, or removed.
     pub hlc: Hlc,
+    /// [`StoredItem::origin`](stator_table::StoredItem::origin) of the item at the cut.
+    pub origin: Option<version::Version>,
     /// The item as it was at the earlier moment of [`Merge::between`]. `None` if there was none, and in a merge of [`Merge::until`].
     pub old: Option<Item>,
     /// The item as it was at the cut. `None` if there was none; then [`Merge::until`] has no row.
@@ -100,6 +103,7 @@ impl Merge {
                 key: order(&key),
                 hlc: change.hlc,
                 item: change.new_image,
+                origin: change.origin,
             })?;
         }
         Ok(())
@@ -131,7 +135,7 @@ pub struct Merged {
 #[derive(Default)]
 struct Reading {
     file: Option<(FileEntry, ItemLines)>,
-    next: Option<(Vec<u8>, Hlc, Item)>,
+    next: Option<Row>,
     last_key: Vec<u8>,
 }
 
@@ -167,7 +171,7 @@ impl Merged {
             }
             let of_change = self.changes.peek().and_then(|version| version.as_ref().ok());
             let of_change = of_change.map(|version| &version.key);
-            let of_item = self.copy.next.as_ref().map(|(key, ..)| key);
+            let of_item = self.copy.next.as_ref().map(|row| &row.key);
             let (takes_item, takes_changes) = match (of_item, of_change) {
                 (None, None) => return Ok(None),
                 (item, None) => (item.is_some(), false),
@@ -188,7 +192,7 @@ impl Merged {
         if self.copy.next.is_some() {
             return Ok(());
         }
-        let Some((hlc, item)) = lines.next().transpose()? else {
+        let Some((hlc, origin, item)) = lines.next().transpose()? else {
             self.copy.file = None;
             return Ok(());
         };
@@ -204,22 +208,15 @@ impl Merged {
             ));
         }
         self.copy.last_key.clone_from(&key);
-        self.copy.next = Some((key, hlc, item));
+        self.copy.next = Some(Row { key, hlc, origin, old: None, new: Some(item) });
         Ok(())
     }
 
     /// What the versions of one key say. Those from the log are in ascending order.
-    fn row(
-        &self,
-        item: Option<(Vec<u8>, Hlc, Item)>,
-        changes: Vec<Version>,
-    ) -> Result<Option<Row>, FileError> {
-        let mut row = Row { key: Vec::new(), hlc: Hlc::ZERO, old: None, new: None };
-        if let Some((key, hlc, item)) = item {
-            row = Row { key, hlc, old: None, new: Some(item) };
-        }
+    fn row(&self, item: Option<Row>, changes: Vec<Version>) -> Result<Option<Row>, FileError> {
+        let mut row = item.unwrap_or_default();
         let mut is_changed = self.since.is_none();
-        for Version { key, hlc, item } in changes {
+        for Version { key, hlc, item, origin } in changes {
             if hlc < row.hlc {
                 continue;
             }
@@ -230,7 +227,7 @@ impl Merged {
             let new = item.as_deref().map(item_of).transpose();
             let path = || format!("the change with the timestamp {}", hlc.0);
             let new = new.map_err(|reason| FileError::Damaged { path: path(), reason })?;
-            row = Row { key, hlc, old: row.old, new };
+            row = Row { key, hlc, origin, old: row.old, new };
         }
         let is_wanted = is_changed && (self.since.is_some() || row.new.is_some());
         Ok(is_wanted.then_some(row))

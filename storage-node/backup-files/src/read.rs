@@ -8,6 +8,7 @@ use flate2::bufread::MultiGzDecoder;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use stator_model::value::Item;
+use stator_table::version::{RegionId, Version};
 use stator_types::Hlc;
 
 use crate::entry::{FileEntry, sha256, stamp};
@@ -37,7 +38,7 @@ pub enum FileError {
     Scratch(#[from] std::io::Error),
 }
 
-/// The items of a file, each with the timestamp of its last write.
+/// The items of a file, each with the timestamp and the origin of its last write.
 pub struct ItemLines(Lines);
 
 impl ItemLines {
@@ -51,7 +52,7 @@ impl ItemLines {
 }
 
 impl Iterator for ItemLines {
-    type Item = Result<(Hlc, Item), FileError>;
+    type Item = Result<(Hlc, Option<Version>, Item), FileError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         #[derive(Deserialize)]
@@ -59,13 +60,14 @@ impl Iterator for ItemLines {
         struct Line<'a> {
             #[serde(with = "stamp")]
             stamp: Hlc,
+            origin: Option<&'a str>,
             #[serde(borrow)]
             item: &'a RawValue,
         }
         self.0.next(|line| {
-            let Line { stamp, item } =
+            let Line { stamp, origin, item } =
                 serde_json::from_slice(line).map_err(|error| error.to_string())?;
-            Ok((stamp, item_of(item.get())?))
+            Ok((stamp, origin.map(origin_of).transpose()?, item_of(item.get())?))
         })
     }
 }
@@ -74,6 +76,7 @@ impl Iterator for ItemLines {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
     pub hlc: Hlc,
+    pub origin: Option<Version>,
     /// The key attributes.
     pub keys: Item,
     /// The item afterwards as DynamoDB JSON, for [`item_of`]. `None` if it was removed.
@@ -102,16 +105,18 @@ impl Iterator for ChangeLines {
         struct Line<'a> {
             #[serde(with = "stamp")]
             stamp: Hlc,
+            origin: Option<&'a str>,
             #[serde(borrow)]
             keys: &'a RawValue,
             #[serde(borrow)]
             new_image: Option<&'a RawValue>,
         }
         self.0.next(|line| {
-            let Line { stamp, keys, new_image } =
+            let Line { stamp, origin, keys, new_image } =
                 serde_json::from_slice(line).map_err(|error| error.to_string())?;
             let new_image = new_image.map(|image| image.get().to_owned());
-            Ok(Change { hlc: stamp, keys: item_of(keys.get())?, new_image })
+            let origin = origin.map(origin_of).transpose()?;
+            Ok(Change { hlc: stamp, origin, keys: item_of(keys.get())?, new_image })
         })
     }
 }
@@ -122,6 +127,13 @@ impl Iterator for ChangeLines {
 /// What is wrong with it.
 pub fn item_of(json: &str) -> Result<Item, String> {
     stator_model::json::parse_item(json.as_bytes()).map_err(|error| error.to_string())
+}
+
+fn origin_of(text: &str) -> Result<Version, String> {
+    let origin = text.split_once('-').and_then(|(timestamp, region)| {
+        Some(Version::new(Hlc(timestamp.parse().ok()?), RegionId(region.parse().ok()?)))
+    });
+    origin.ok_or_else(|| format!("the origin {text:?} is not a timestamp and a Region id"))
 }
 
 struct Lines {
@@ -257,14 +269,14 @@ mod tests {
             let mut change_file = ChangeFileWriter::new("music");
             for (hlc, item, is_put) in &items {
                 let bytes = attributes_to_bytes(item);
-                item_file.push(Hlc(*hlc), &bytes).unwrap();
-                change_file.push(Hlc(*hlc), &bytes, is_put.then_some(&bytes[..])).unwrap();
+                item_file.push(Hlc(*hlc), None, &bytes).unwrap();
+                change_file.push(Hlc(*hlc), None, &bytes, is_put.then_some(&bytes[..])).unwrap();
             }
             let file = item_file.finish();
             let read: Vec<_> =
                 ItemLines::open(&file.entry, file.body).unwrap().map(Result::unwrap).collect();
             let expected: Vec<_> =
-                items.iter().map(|(hlc, item, _)| (Hlc(*hlc), item.clone())).collect();
+                items.iter().map(|(hlc, item, _)| (Hlc(*hlc), None, item.clone())).collect();
             prop_assert_eq!(read, expected);
             let file = change_file.finish();
             let read = ChangeLines::open(&file.entry, file.body).unwrap().map(Result::unwrap);
@@ -291,6 +303,34 @@ mod tests {
         }
     }
 
+    #[test]
+    fn only_the_line_of_an_item_with_an_origin_has_one() {
+        let origin = Some(Version::new(Hlc(3), RegionId(u64::MAX)));
+        let bytes = attributes_to_bytes(&item("a"));
+        let (mut items, mut changes) = (ItemFileWriter::new("t"), ChangeFileWriter::new("t"));
+        for origin in [None, origin] {
+            items.push(Hlc(7), origin, &bytes).unwrap();
+            changes.push(Hlc(7), origin, &bytes, Some(&bytes)).unwrap();
+        }
+        let both = [items.finish().body, changes.finish().body].concat();
+        let text = std::io::read_to_string(MultiGzDecoder::new(&both[..])).unwrap();
+        let expected = r#"{"Format":"stator-items","Version":1,"Table":"t"}
+{"Stamp":"7","Item":{"pk":{"S":"a"}}}
+{"Stamp":"7","Origin":"3-18446744073709551615","Item":{"pk":{"S":"a"}}}
+{"Format":"stator-changes","Version":1,"Table":"t"}
+{"Stamp":"7","Keys":{"pk":{"S":"a"}},"NewImage":{"pk":{"S":"a"}}}
+{"Stamp":"7","Origin":"3-18446744073709551615","Keys":{"pk":{"S":"a"}},"NewImage":{"pk":{"S":"a"}}}
+"#;
+        assert_eq!(text, expected);
+    }
+
+    #[test]
+    fn a_malformed_origin_is_refused() {
+        for text in ["", "3", "3-", "-4", "3-4-5", "3-18446744073709551616"] {
+            assert!(origin_of(text).is_err(), "{text}");
+        }
+    }
+
     fn refusal(entry: &FileEntry, body: Bytes) -> String {
         match ItemLines::open(entry, body).and_then(|lines| lines.collect::<Result<Vec<_>, _>>()) {
             Ok(items) => panic!("{items:?}"),
@@ -301,7 +341,7 @@ mod tests {
     #[test]
     fn a_damaged_file_is_named_with_what_is_wrong() {
         let mut writer = ItemFileWriter::new("music");
-        writer.push(Hlc(1), &attributes_to_bytes(&item("a"))).unwrap();
+        writer.push(Hlc(1), None, &attributes_to_bytes(&item("a"))).unwrap();
         let file = writer.finish().named("items/1-000000.jsonl.gz".to_owned());
         let cut = file.body.slice(1..);
         assert_eq!(
@@ -340,9 +380,9 @@ mod tests {
     #[test]
     fn corrupt_attributes_leave_the_file_as_it_was() {
         let mut writer = ItemFileWriter::new("music");
-        writer.push(Hlc(1), &attributes_to_bytes(&item("a"))).unwrap();
+        writer.push(Hlc(1), None, &attributes_to_bytes(&item("a"))).unwrap();
         let before = writer.len_bytes();
-        assert!(writer.push(Hlc(2), &[1, 1, b'a']).is_err());
+        assert!(writer.push(Hlc(2), None, &[1, 1, b'a']).is_err());
         assert_eq!(writer.len_bytes(), before);
         let file = writer.finish();
         assert_eq!(ItemLines::open(&file.entry, file.body).unwrap().count(), 1);

@@ -9,6 +9,7 @@
 //! {"Stamp":"117440512","Keys":{"pk":{"S":"a"}},"NewImage":{"pk":{"S":"a"},"n":{"N":"1"}}}
 //! {"Stamp":"117440513","Keys":{"pk":{"S":"a"}}}
 //! ```
+//! An item that has a [`StoredItem::origin`](stator_table::StoredItem::origin) also has `"Origin":"<timestamp>-<Region id>"`.
 
 use std::io::Write as _;
 
@@ -17,6 +18,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use stator_table::codec::CodecError;
 use stator_table::codec_json::{attributes_to_json, string};
+use stator_table::version::Version;
 use stator_types::Hlc;
 
 use crate::entry::{FileEntry, FinishedFile, sha256};
@@ -45,8 +47,13 @@ impl ItemFileWriter {
     ///
     /// # Errors
     /// [`CodecError::Corrupt`]. The file then is as before.
-    pub fn push(&mut self, hlc: Hlc, attributes: &[u8]) -> Result<(), CodecError> {
-        self.0.push(hlc, |line| {
+    pub fn push(
+        &mut self,
+        hlc: Hlc,
+        origin: Option<Version>,
+        attributes: &[u8],
+    ) -> Result<(), CodecError> {
+        self.0.push(hlc, origin, |line| {
             line.extend_from_slice(b",\"Item\":");
             attributes_to_json(attributes, line)
         })
@@ -80,8 +87,14 @@ impl ChangeFileWriter {
     ///
     /// # Errors
     /// [`CodecError::Corrupt`]. The file then is as before.
-    pub fn push(&mut self, hlc: Hlc, key: &[u8], item: Option<&[u8]>) -> Result<(), CodecError> {
-        self.0.push(hlc, |line| {
+    pub fn push(
+        &mut self,
+        hlc: Hlc,
+        origin: Option<Version>,
+        key: &[u8],
+        item: Option<&[u8]>,
+    ) -> Result<(), CodecError> {
+        self.0.push(hlc, origin, |line| {
             line.extend_from_slice(b",\"Keys\":");
             attributes_to_json(key, line)?;
             let Some(item) = item else { return Ok(()) };
@@ -133,10 +146,15 @@ impl Lines {
     fn push(
         &mut self,
         hlc: Hlc,
+        origin: Option<Version>,
         rest: impl FnOnce(&mut Vec<u8>) -> Result<(), CodecError>,
     ) -> Result<(), CodecError> {
         self.line.clear();
         self.line.extend_from_slice(format!("{{\"Stamp\":\"{}\"", hlc.0).as_bytes());
+        if let Some(Version { timestamp, region, .. }) = origin {
+            let member = format!(",\"Origin\":\"{timestamp}-{}\"", region.0);
+            self.line.extend_from_slice(member.as_bytes());
+        }
         rest(&mut self.line)?;
         self.end_line();
         self.lines += 1;

@@ -2,13 +2,14 @@
 //!
 //! ```text
 //! bytes  field
-//! 1      version, 1
+//! 1      version, 1 or 2
 //! 1      flags: 1 there was an item before, 2 there is one after, 4 the images are whole, 8 part of a transaction
 //! 8      timestamp of the change
 //! 8      timestamp of the item's previous change, 0 for none
 //! 2      number of the Region in which the change was made, 0 for this one
 //! 1      cause: 0 client, 1 expiry, 2 replication, 3 restore or import
 //! 4      number of the key that encrypts the rest, 0 for none
+//! 16     version 2 only: the origin of the item after the change, as in a stored item
 //!        key attributes, image before, image after: each a LEB128 length and attributes (codec.rs)
 //! ```
 //! An image without bytes was left out. No item is that short, because it has its key. The archive does not need the image before,
@@ -21,15 +22,18 @@ use stator_types::{Cause, Hlc};
 
 use crate::codec::{CodecError, Reader, encode_value, put_bytes, put_len};
 use crate::stored::StoredItem;
+use crate::version::{RegionId, Version};
 
-const VERSION: u8 = 1;
+/// Only a record with an origin has the newest version.
+const VERSION: u8 = 2;
+const WITHOUT_ORIGIN: u8 = 1;
 const HAS_OLD: u8 = 1;
 const HAS_NEW: u8 = 2;
 const IS_WHOLE: u8 = 4;
 const IN_TRANSACTION: u8 = 8;
 const KNOWN_FLAGS: u8 = HAS_OLD | HAS_NEW | IS_WHOLE | IN_TRANSACTION;
-/// Length of everything before the key attributes.
-const HEAD_LEN: usize = 25;
+/// The greatest length of everything before the key attributes.
+const HEAD_LEN: usize = 41;
 
 /// One change of one item.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,6 +48,8 @@ pub struct ChangeRecord {
     pub keys: Bytes,
     /// All attributes of the item after the change. `None` if it was removed.
     pub new_image: Option<Bytes>,
+    /// [`StoredItem::origin`] of the item after the change. Needs format level 3.
+    pub origin: Option<Version>,
 }
 
 impl ChangeRecord {
@@ -61,7 +67,7 @@ impl ChangeRecord {
         }
         // Three lengths have at most five bytes each.
         let mut out = Vec::with_capacity(HEAD_LEN + self.keys.len() + new_image.len() + 15);
-        out.extend_from_slice(&[VERSION, flags]);
+        out.extend_from_slice(&[self.origin.map_or(WITHOUT_ORIGIN, |_| VERSION), flags]);
         out.extend_from_slice(&self.hlc.0.to_be_bytes());
         out.extend_from_slice(&self.previous_hlc.0.to_be_bytes());
         // This cluster's own Region.
@@ -73,6 +79,10 @@ impl ChangeRecord {
         });
         // Not encrypted.
         out.extend_from_slice(&0_u32.to_be_bytes());
+        if let Some(origin) = self.origin {
+            out.extend_from_slice(&origin.timestamp.to_be_bytes());
+            out.extend_from_slice(&origin.region.0.to_be_bytes());
+        }
         put_bytes(&mut out, &self.keys);
         put_bytes(&mut out, &[]);
         put_bytes(&mut out, new_image);
@@ -106,6 +116,10 @@ impl ChangeRecord {
         if flags & !KNOWN_FLAGS != 0 || region != 0 || key_number != 0 {
             return Err(corrupt);
         }
+        let origin = match version {
+            VERSION => Some(Version::new(Hlc(number(8)?), RegionId(number(8)?))),
+            _ => None,
+        };
         let keys = bytes.slice_ref(reader.bytes()?);
         let _old_image = reader.bytes()?;
         let new_image = bytes.slice_ref(reader.bytes()?);
@@ -117,6 +131,7 @@ impl ChangeRecord {
             in_transaction: flags & IN_TRANSACTION != 0,
             keys,
             new_image: (flags & HAS_NEW != 0).then_some(new_image),
+            origin,
         })
     }
 }
@@ -164,6 +179,7 @@ mod tests {
             in_transaction: true,
             keys: Bytes::from_static(b"keys"),
             new_image: Some(Bytes::from_static(b"item")),
+            origin: None,
         }
     }
 
@@ -180,9 +196,17 @@ mod tests {
     }
 
     #[test]
+    fn a_record_with_an_origin_is_that_of_level_3() {
+        let record = ChangeRecord { origin: Some(Version::new(Hlc(3), RegionId(4))), ..record() };
+        let bytes = record.encode();
+        assert_eq!(ChangeRecord::decode(&bytes), Ok(record));
+        stator_frozen::hold_bytes(3, "change record", "put with an origin", &bytes);
+    }
+
+    #[test]
     fn a_record_of_a_newer_version_is_refused() {
         let mut bytes = record().encode().to_vec();
-        bytes[0] += 1;
+        bytes[0] = VERSION + 1;
         let refused = ChangeRecord::decode(&bytes.into());
         assert!(matches!(refused, Err(CodecError::NewerVersion { .. })));
     }

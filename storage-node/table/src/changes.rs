@@ -272,6 +272,7 @@ fn archive_append(change: ItemChange<'_>) -> Result<Append, CodecError> {
         in_transaction: change.in_transaction,
         keys: key_attributes(change.schema, old, change.new)?,
         new_image: new.map(StoredItem::attributes),
+        origin: new.and_then(StoredItem::origin),
     };
     Ok(Append {
         keyspace: Keyspace::Changes,

@@ -7,13 +7,14 @@ use std::io::{self, BufRead as _, BufReader, BufWriter, Read as _, Seek as _, Wr
 use std::iter::Peekable;
 use std::path::{Path, PathBuf};
 
+use stator_table::version::{self, RegionId};
 use stator_types::Hlc;
 
 /// So many files of one size become one larger file. So a month of changes needs some dozens of open files at the most.
 const FAN_IN: usize = 16;
 const BUFFER_BYTES: usize = 64 * 1024;
 /// What a version costs beside its bytes.
-const OVERHEAD_BYTES: usize = 80;
+const OVERHEAD_BYTES: usize = 104;
 
 /// Where and how changes are sorted.
 #[derive(Debug, Clone)]
@@ -31,6 +32,7 @@ pub(super) struct Version {
     pub hlc: Hlc,
     /// The item as DynamoDB JSON; `None` if it was removed.
     pub item: Option<String>,
+    pub origin: Option<version::Version>,
 }
 
 /// Which versions of a key are needed: the newest, and if there is a time, also the newest at or before it.
@@ -196,7 +198,7 @@ pub(super) fn next_key<I: Iterator<Item = io::Result<Version>>>(
 }
 
 /// Writes versions one after another: length of the key (u32), key, timestamp (u64), length of the item (u32, all ones for none), item.
-/// Integers are big-endian.
+/// Then 0 (u8), or 1 (u8) and the origin's timestamp and Region (u64 each). Integers are big-endian.
 fn write_run(
     directory: &Path,
     versions: impl Iterator<Item = io::Result<Version>>,
@@ -208,12 +210,17 @@ fn write_run(
         run.write_all(bytes)
     };
     for version in versions {
-        let Version { key, hlc, item } = version?;
+        let Version { key, hlc, item, origin } = version?;
         put_bytes(&mut run, &key)?;
         run.write_all(&hlc.0.to_be_bytes())?;
         match item {
             Some(item) => put_bytes(&mut run, item.as_bytes())?,
             None => run.write_all(&u32::MAX.to_be_bytes())?,
+        }
+        run.write_all(&[u8::from(origin.is_some())])?;
+        if let Some(origin) = origin {
+            run.write_all(&origin.timestamp.to_be_bytes())?;
+            run.write_all(&origin.region.0.to_be_bytes())?;
         }
     }
     let mut file = run.into_inner().map_err(io::IntoInnerError::into_error)?;
@@ -231,20 +238,31 @@ impl RunReader {
     fn read(&mut self) -> io::Result<Version> {
         let len = self.read_len()?;
         let key = self.read_bytes(len)?;
-        let mut hlc = [0; 8];
-        self.0.read_exact(&mut hlc)?;
+        let hlc = Hlc(self.read_u64()?);
         let len = self.read_len()?;
         let item = match len {
             u32::MAX => None,
             len => Some(String::from_utf8(self.read_bytes(len)?).map_err(io::Error::other)?),
         };
-        Ok(Version { key, hlc: Hlc(u64::from_be_bytes(hlc)), item })
+        let origin = match self.read_array()? {
+            [0] => None,
+            [_] => Some(version::Version::new(Hlc(self.read_u64()?), RegionId(self.read_u64()?))),
+        };
+        Ok(Version { key, hlc, item, origin })
     }
 
     fn read_len(&mut self) -> io::Result<u32> {
-        let mut len = [0; 4];
-        self.0.read_exact(&mut len)?;
-        Ok(u32::from_be_bytes(len))
+        self.read_array().map(u32::from_be_bytes)
+    }
+
+    fn read_u64(&mut self) -> io::Result<u64> {
+        self.read_array().map(u64::from_be_bytes)
+    }
+
+    fn read_array<const N: usize>(&mut self) -> io::Result<[u8; N]> {
+        let mut bytes = [0; N];
+        self.0.read_exact(&mut bytes)?;
+        Ok(bytes)
     }
 
     fn read_bytes(&mut self, len: u32) -> io::Result<Vec<u8>> {

@@ -97,7 +97,8 @@ impl History {
         let files = items.chunks(self.lengths.0).map(|items| {
             let mut file = ItemFileWriter::new("music");
             for (_, hlc, item) in items {
-                file.push(mistake.stamp(*hlc), &attributes_to_bytes(item)).unwrap();
+                file.push(mistake.stamp(*hlc), mistake.origin(*hlc), &attributes_to_bytes(item))
+                    .unwrap();
             }
             file.finish()
         });
@@ -116,7 +117,8 @@ impl History {
             for (_, (hlc, key, value)) in changes {
                 let item = value.map(|value| attributes_to_bytes(&item(*key, value)));
                 let keys = attributes_to_bytes(&keys(*key));
-                file.push(mistake.stamp(*hlc), &keys, item.as_deref()).unwrap();
+                file.push(mistake.stamp(*hlc), mistake.origin(*hlc), &keys, item.as_deref())
+                    .unwrap();
             }
             file.finish()
         });
@@ -167,7 +169,13 @@ impl History {
                 Wanted::Differences if hlc.0 <= since => return None,
                 Wanted::Differences => self.last(key, since).and_then(|(_, item)| item),
             };
-            Some(Row { key: order_of(key), hlc: mistake.stamp(hlc), old, new })
+            Some(Row {
+                key: order_of(key),
+                hlc: mistake.stamp(hlc),
+                origin: mistake.origin(hlc),
+                old,
+                new,
+            })
         });
         let mut rows: Vec<_> = rows.collect();
         rows.sort_by(|a, b| a.key.cmp(&b.key));
@@ -189,6 +197,12 @@ enum Wanted {
 }
 
 impl Mistake {
+    /// Two of three writes have one. Origins descend, so a merge that orders by them fails.
+    fn origin(self, hlc: Hlc) -> Option<version::Version> {
+        let Hlc(stamp) = self.stamp(hlc);
+        (stamp % 3 > 0).then(|| version::Version::new(Hlc(!stamp), version::RegionId(stamp)))
+    }
+
     fn stamp(self, hlc: Hlc) -> Hlc {
         if self == Self::NoStamps { Hlc::ZERO } else { hlc }
     }
@@ -227,7 +241,7 @@ fn a_merge_with_a_mistake_is_noticed() {
 
 #[test]
 fn a_row_tells_its_key_also_when_the_item_is_gone() {
-    let row = Row { key: order_of(5), hlc: Hlc(1), old: None, new: None };
+    let row = Row { key: order_of(5), ..Row::default() };
     assert_eq!(row.keys(&schema()), keys(5));
 }
 
@@ -237,7 +251,7 @@ fn a_copy_that_does_not_fit_is_refused() {
     let refusal = |stamps: [u64; 2], order: [u8; 2]| {
         let mut file = ItemFileWriter::new("music");
         for (stamp, key) in stamps.into_iter().zip(order) {
-            file.push(Hlc(stamp), &attributes_to_bytes(&item(key, 0))).unwrap();
+            file.push(Hlc(stamp), None, &attributes_to_bytes(&item(key, 0))).unwrap();
         }
         let file = file.finish().named("items/1".to_owned());
         let mut merged = Merge::until(schema(), Hlc(5), scratch()).merge().unwrap();

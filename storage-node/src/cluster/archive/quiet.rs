@@ -179,7 +179,7 @@ fn write(
     while let Ok(items) = items.recv() {
         let (started, before) = (Instant::now(), processor_time());
         for item in items {
-            file.push(item.hlc, &item.attributes())?;
+            file.push(item.hlc, item.origin(), &item.attributes())?;
         }
         let computed = processor_time().saturating_sub(before);
         pause(pace.pause_after(computed, started.elapsed()));

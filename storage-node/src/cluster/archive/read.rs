@@ -226,7 +226,8 @@ impl Part {
         let mut batch = Batch::default();
         self.for_each(engine, |position, value| {
             let record = ChangeRecord::decode(value).map_err(damaged)?;
-            let pushed = file.push(record.hlc, &record.keys, record.new_image.as_deref());
+            let pushed =
+                file.push(record.hlc, record.origin, &record.keys, record.new_image.as_deref());
             pushed.map_err(damaged)?;
             batch.add(position, value);
             Ok(batch.positions.len() < FILE_RECORDS_MAX && file.len_bytes() < FILE_SIZE_BYTES_MAX)
@@ -298,6 +299,7 @@ mod tests {
                     in_transaction: false,
                     keys: keys.clone(),
                     new_image: None,
+                    origin: None,
                 };
                 let key = key_at(change_prefix(partition.0), at(log_index));
                 batch.put(Keyspace::Changes, key, record.encode());

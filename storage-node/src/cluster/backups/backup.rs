@@ -154,7 +154,7 @@ impl Backups {
         history: u32,
         takes_copy: bool,
     ) -> Result<Counted, Failure> {
-        let record = row.record().map_err(|error| Failure(error.to_string()))?;
+        let mut record = row.record().map_err(|error| Failure(error.to_string()))?;
         let store = &retry(|| self.archive.permit_in(history)).await?.store;
         let path = names::backup(&JobId::from(row.id).to_string());
         if let Some(manifest) = retry(|| find_manifest(store, &path)).await? {
@@ -170,6 +170,7 @@ impl Backups {
         for file in copy.partitions.iter_mut().flat_map(|files| &mut files.items) {
             file.path = names::within("items", &file.path);
         }
+        record.global_region = self.cluster.catalog.current().global_region(&record);
         let manifest = BackupManifest {
             backup_arn: self.backup_arn(row),
             backup_name: row.name.clone(),

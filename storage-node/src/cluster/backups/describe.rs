@@ -29,6 +29,7 @@ impl Table {
         TableRecord {
             time_to_live: ttl.map(|ttl| ttl.attribute.clone()),
             recovery_days,
+            global_region: row.global().map(|global| global.region.clone()),
             ..TableRecord::new(
                 table_uuid(row.table_id),
                 self.arn.clone(),
@@ -40,6 +41,14 @@ impl Table {
 }
 
 impl CatalogState {
+    /// [`TableRecord::global_region`], also if the table has become global since the record was made.
+    pub(super) fn global_region(&self, record: &TableRecord) -> Option<String> {
+        record.global_region.clone().or_else(|| {
+            let id = TableId(uuid::Uuid::parse_str(&record.table_id).ok()?.as_u128());
+            Some(self.table_by_id(id)?.row.global()?.region.clone())
+        })
+    }
+
     /// Returns a table's recovery period in days, and when recovery was enabled (milliseconds since 1970). `None` if recovery is off.
     pub(in crate::cluster) fn recovery_of(&self, table: &Table) -> Option<(u32, u64)> {
         let unasked = || match self.archives.get(&table.row.table_id)?.unasked {

@@ -32,6 +32,7 @@ use crate::replication::{Cause, PartitionId};
 use crate::table::StoredItem;
 use crate::table::codec::{attributes_to_bytes, decode_attributes};
 use crate::table::keys::{hash_prefix, item_key};
+use crate::table::version::Version;
 use crate::types::Hlc;
 
 /// The size of the items at which a batch is full. The log writes that in a few milliseconds, which bounds the delay for other tables.
@@ -55,6 +56,8 @@ pub(in crate::cluster) struct LoadRow {
     pub(in crate::cluster) key: PrimaryKey,
     pub(in crate::cluster) item: Item,
     pub(in crate::cluster) hlc: Option<Hlc>,
+    /// The version that the item had in a global table. Needs format level 3.
+    pub(in crate::cluster) origin: Option<Version>,
 }
 
 /// Items with distinct keys, all for one partition.
@@ -102,6 +105,7 @@ impl Batches {
             size_bytes: u32::try_from(size).unwrap_or(u32::MAX),
             attributes: attributes_to_bytes(&row.item),
             hlc: row.hlc.map(|hlc| hlc.0),
+            origin: row.origin,
         };
         let begin = || Batch {
             partition: partition.clone(),
@@ -307,7 +311,7 @@ impl Backups {
             let puts = items.iter().map(|item| {
                 (
                     item.key.clone(),
-                    StoredItem::with_attributes(&item.attributes, item.size_bytes, hlc),
+                    StoredItem::with_origin(&item.attributes, item.size_bytes, hlc, item.origin),
                 )
             });
             return Ok(led.puts(puts));
@@ -329,7 +333,7 @@ impl Backups {
                 cause: Cause::Client,
                 in_transaction: false,
                 tombstone: None,
-                origin: None,
+                origin: item.origin,
             };
             changes.extend(led.item_writes(&change)?.changes);
         }

@@ -29,6 +29,8 @@ use crate::backup_files::merge::{Merge, Row};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{ContentsRow, JobRow, JobStateRow, LoadId, Row as _, job_key};
 use crate::cluster::core::change::Change;
+use crate::formats::FormatLevel;
+use crate::table::version::{RegionId, Version};
 
 /// How many partitions of a table are restored concurrently. Each takes a thread, and memory for files and changes.
 const UNITS_AT_ONCE: usize = 2;
@@ -126,8 +128,14 @@ impl Backups {
         job: LoadId,
     ) -> Result<ContentsRow, JobError> {
         let (batches, to_load) = mpsc::channel(BATCHES_AHEAD);
-        let loader =
-            Loader { keys: keys.clone(), gathered: Batches::new(Arc::clone(table)), batches };
+        let state = self.cluster.catalog.current();
+        let loader = Loader {
+            keys: keys.clone(),
+            keeps_versions: state.formats.level >= FormatLevel::GLOBAL_TABLES,
+            global_region: state.global_region(&source.table).as_deref().map(RegionId::of),
+            gathered: Batches::new(Arc::clone(table)),
+            batches,
+        };
         let merge = |scratch| Merge::until(keys.clone(), source.cut, scratch);
         let reading = self.read_partition(source, files, merge, loader);
         let loading = async { self.load(table, job, to_load).await.map_err(JobError::from) };
@@ -139,6 +147,9 @@ impl Backups {
 /// Makes batches of rows.
 struct Loader {
     keys: KeySchema,
+    keeps_versions: bool,
+    /// The Region of the source table, if that is global.
+    global_region: Option<RegionId>,
     gathered: Batches,
     batches: mpsc::Sender<Batch>,
 }
@@ -156,7 +167,10 @@ impl Rows for Loader {
         let into_failure =
             |error: ApiError| Failure(format!("an item does not fit the table: {error}"));
         let key = self.keys.key_of_item(&item).map_err(into_failure)?;
-        match self.gathered.add(&LoadRow { key, item, hlc: None }).map_err(into_failure)? {
+        // The item gets a new commit timestamp, so a version that the old one implied must be stored.
+        let implied = self.global_region.map(|region| Version::new(row.hlc, region));
+        let origin = row.origin.or(implied).filter(|_| self.keeps_versions);
+        match self.gathered.add(&LoadRow { key, item, hlc: None, origin }).map_err(into_failure)? {
             Some(batch) => send(&self.batches, batch),
             None => Ok(()),
         }

@@ -8,3 +8,4 @@ mod next_leader;
 mod restored_as_of;
 mod settings;
 mod store_faults;
+mod versions;

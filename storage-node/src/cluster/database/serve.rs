@@ -125,6 +125,11 @@ impl Database {
                 let deadline = deadline_in(message.deadline_millis);
                 self.archive.copy_as_leader(&message, deadline).await.map(ArchiveAnswer::Copy)
             }
+            ArchiveRequest::Load(message, origins) => {
+                let message = message.with_origins(origins);
+                let deadline = deadline_in(message.deadline_millis);
+                self.backups.load_as_leader(&message, deadline).await.map(ArchiveAnswer::Loaded)
+            }
             ArchiveRequest::Clock(message) => {
                 let deadline = deadline_in(message.deadline_millis);
                 self.archive

@@ -3,10 +3,12 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::load::{LoadAnswer, LoadMessage};
 use super::{Route, SetReadersMessage};
 use crate::cluster::catalog::rows::{ArchiveReaderRow, CopyId};
 use crate::replication::{GroupId, PartitionId};
 use crate::table::change_log::ChangePosition;
+use crate::table::version::Version;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum ArchiveRequest {
@@ -18,6 +20,8 @@ pub enum ArchiveRequest {
     Copy(CopyMessage),
     /// Tell a timestamp above those of all writes that the group has acknowledged.
     Clock(ClockMessage),
+    /// [`DataRequest::Load`](super::DataRequest::Load) with the origin of each item. Since format level 3.
+    Load(LoadMessage, Vec<Option<Version>>),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +34,8 @@ pub enum ArchiveAnswer {
     Copy(CopyAnswer),
     /// To `Clock`.
     Clock(u64),
+    /// To `Load`.
+    Loaded(LoadAnswer),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

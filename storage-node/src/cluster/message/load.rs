@@ -3,8 +3,10 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::Route;
+use super::archive::ArchiveRequest;
+use super::{DataRequest, Route};
 use crate::cluster::catalog::rows::LoadId;
+use crate::table::version::Version;
 
 /// Puts items into one partition of a table that is being filled. Without items it only asks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +21,24 @@ pub struct LoadMessage {
     pub deadline_millis: u32,
 }
 
+impl LoadMessage {
+    /// Uses the request of format level 2 unless an item has an origin.
+    pub(in crate::cluster) fn into_request(mut self) -> DataRequest {
+        if self.items.iter().all(|item| item.origin.is_none()) {
+            return DataRequest::Load(self);
+        }
+        let origins = self.items.iter_mut().map(|item| item.origin.take()).collect();
+        DataRequest::Archive(ArchiveRequest::Load(self, origins))
+    }
+
+    pub(in crate::cluster) fn with_origins(mut self, origins: Vec<Option<Version>>) -> Self {
+        for (item, origin) in self.items.iter_mut().zip(origins) {
+            item.origin = origin;
+        }
+        self
+    }
+}
+
 /// An item on its way into a table.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoadedItem {
@@ -30,6 +50,9 @@ pub struct LoadedItem {
     pub attributes: Bytes,
     /// When it was last written. An item in the table that is as new or newer stays.
     pub hlc: Option<u64>,
+    /// Sent beside the message, in [`ArchiveRequest::Load`].
+    #[serde(skip)]
+    pub origin: Option<Version>,
 }
 
 /// How a partition is that is being filled.

@@ -7,7 +7,7 @@ fn row(name: &str, size: usize) -> LoadRow {
     let text = |text: String| AttributeValue::S(text);
     let item: Item =
         [("pk".to_owned(), text(name.to_owned())), ("x".to_owned(), text("x".repeat(size)))].into();
-    LoadRow { key: orders(1).key_schema.key_of_item(&item).unwrap(), item, hlc: None }
+    LoadRow { key: orders(1).key_schema.key_of_item(&item).unwrap(), item, hlc: None, origin: None }
 }
 
 fn batches(rows: impl Iterator<Item = LoadRow>) -> Vec<Batch> {

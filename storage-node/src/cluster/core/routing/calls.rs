@@ -184,8 +184,8 @@ calls! { |call, deadline_millis|
     }
     LoadMessage -> LoadAnswer {
         to: call.route.group_id,
-        send: DataRequest::Load(Self { deadline_millis, ..call.clone() }),
-        take: DataAnswer::Loaded(answer) => answer,
+        send: Self { deadline_millis, ..call.clone() }.into_request(),
+        take: DataAnswer::Loaded(answer) | DataAnswer::Archive(ArchiveAnswer::Loaded(answer)) => answer,
     }
     CountMessage -> CountAnswer {
         to: call.route.group_id,

@@ -177,7 +177,7 @@ mod tests {
         let mut push = |hlc: u64, key: &str, new: Option<&str>| {
             let key = attributes_to_bytes(&item(key));
             let new = new.map(|new| attributes_to_bytes(&item(new)));
-            changes.push(Hlc(hlc << 16), &key, new.as_deref()).unwrap();
+            changes.push(Hlc(hlc << 16), None, &key, new.as_deref()).unwrap();
         };
         push(1, KEPT, Some(r#"{"pk":{"S":"kept"},"v":{"N":"1"}}"#));
         push(1, GONE, Some(r#"{"pk":{"S":"gone"},"v":{"N":"1"}}"#));

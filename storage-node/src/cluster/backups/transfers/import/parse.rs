@@ -101,7 +101,9 @@ impl Parser {
             });
             match checked {
                 Ok((key, item)) => {
-                    if let Some(batch) = self.gathered.add(&LoadRow { key, item, hlc: None })? {
+                    if let Some(batch) =
+                        self.gathered.add(&LoadRow { key, item, hlc: None, origin: None })?
+                    {
                         send(&self.batches, batch)?;
                     }
                 }
