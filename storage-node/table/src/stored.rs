@@ -48,11 +48,7 @@ impl StoredItem {
     }
 
     /// The value to store for an item of this size that is encoded already.
-    pub fn with_attributes(attributes: &[u8], size_bytes: u32, hlc: Hlc) -> Bytes {
-        Self::with_origin(attributes, size_bytes, hlc, None)
-    }
-
-    /// As [`Self::with_attributes`]. An `origin` needs format level 3.
+    /// An `origin` needs format level 3.
     pub fn with_origin(
         attributes: &[u8],
         size_bytes: u32,
