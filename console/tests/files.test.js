@@ -108,3 +108,15 @@ test("what is exported is imported again", () => {
   }
   assert.match(EXPORT_FORMATS.spreadsheet.write(some, ["id", "@a"]), /^\ufeffid,'@a\n-1+0,'=1\+1\n/);
 });
+
+test("every line of CSV is imported or reported", () => {
+  const text = "Orders,\n17,Bonn\n2,Kiel,x\n\nid,city\n1,Köln\nid,city\n2,Ulm";
+  assert.deepEqual(items(text), ITEMS);
+  assert.deepEqual(
+    problems(text),
+    [1, 2, 3].map((line) => `${line}: The row is above the header, which is line 5. Put the header first.`),
+  );
+  assert.deepEqual(plan(text).skipped, [7]);
+  assert.deepEqual(plan("Orders\nid,city\n1,Köln").skipped, [1]);
+  assert.equal(problems("7\nid\n8").length, 1);
+});

@@ -12,6 +12,7 @@ const TITLE_LINES_MAX = 50;
 
 /**
  * Returns the `columns`, the `separator`, and `rows` of `{line, read}`, where `read` gives the item or throws.
+ * `skipped` has the line numbers of titles and repeated headers.
  * `options.types` is a Map from the name of a column to its type. Other columns are strings.
  */
 export function readCsv(text, keys, options) {
@@ -39,15 +40,33 @@ export function readCsv(text, keys, options) {
 
   const lineAt = lineFinder(text);
   const rows = [];
-  for (let position = header.end; position < text.length;) {
-    const record = readRecord(text, position, separator);
-    const isBlank = record.cells.every((cell) => cell.trim() === "");
+  const skipped = [];
+  const isFilled = (cell = "") => cell.trim() !== "";
+  // The slice keeps an open quote in a title from swallowing the header.
+  for (const { start, cells, problem } of records(text.slice(0, header.start), 0, separator)) {
+    const hasKey = cells.length === names.length && keys.every(({ name }) => isFilled(cells[names.indexOf(name)]));
+    const isSeparatorHint = start === 0 && /^"?sep=/i.test(text);
+    if (!isSeparatorHint && (problem || hasKey || cells.filter(isFilled).length > 1)) {
+      const misplaced = `The row is above the header, which is line ${lineAt(header.start)}. Put the header first.`;
+      rows.push({ line: lineAt(start), read: () => toItem({ problem: misplaced }) });
+    } else skipped.push(lineAt(start));
+  }
+  for (const record of records(text, header.end, separator)) {
     const isHeader =
       record.cells.length === names.length && record.cells.every((cell, column) => nameOf(cell) === names[column]);
-    if (record.problem || !(isBlank || isHeader)) rows.push({ line: lineAt(position), read: () => toItem(record) });
-    position = record.end;
+    if (isHeader && !record.problem) skipped.push(lineAt(record.start));
+    else rows.push({ line: lineAt(record.start), read: () => toItem(record) });
   }
-  return { columns: names.filter(Boolean), separator, rows };
+  return { columns: names.filter(Boolean), separator, rows, skipped };
+}
+
+/** Omits blank records. */
+function* records(text, from, separator) {
+  for (let start = from; start < text.length;) {
+    const record = readRecord(text, start, separator);
+    if (record.problem || record.cells.some((cell) => cell.trim() !== "")) yield { ...record, start };
+    start = record.end;
+  }
 }
 
 /** The names are on the first line that has the table's key. */
@@ -58,7 +77,8 @@ function findHeader(text, keys, separators, nameOf) {
       const names = cells.map(nameOf);
       // A title such as "Orders by id" has the key among its words, too.
       const isTitle = separators.length > 1 && " :".includes(separator) && hasBetterHeader(text, end, keys, nameOf);
-      if (!problem && keys.every(({ name }) => names.includes(name)) && !isTitle) return { names, separator, end };
+      if (!problem && keys.every(({ name }) => names.includes(name)) && !isTitle)
+        return { names, separator, start: position, end };
     }
     position = nextLine(text, position);
   }

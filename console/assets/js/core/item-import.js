@@ -42,6 +42,7 @@ export function planImport(text, table, options) {
     columns: file.columns?.filter((name) => !keyTypes.has(name)),
     rows: [...byKey.values()],
     badRows,
+    skipped: file.skipped ?? [],
     repeated: file.rows.length - badRows.length - byKey.size,
   };
 }

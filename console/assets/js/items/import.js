@@ -3,7 +3,7 @@
 import { inParallel, writeBatches } from "../api/writing.js";
 import { SEPARATORS } from "../core/csv-import.js";
 import { FILE_BYTES_MAX, fileText } from "../core/file-text.js";
-import { count, plural, size } from "../core/format.js";
+import { count, plural, shorten, size } from "../core/format.js";
 import { defaultImportOptions, planImport } from "../core/item-import.js";
 import { keysOf } from "../core/table.js";
 import { columnsOf } from "../core/values.js";
@@ -116,7 +116,7 @@ export function importItems({ client, table, onEnd }) {
   openDialog({ title: `Import into ${table.name}`, kind: "wide", body, extras: status, action: "Import", onSubmit });
 }
 
-function planView({ format, columns, rows, badRows, repeated }, table, options, preview) {
+function planView({ format, columns, rows, badRows, skipped, repeated }, table, options, preview) {
   const items = rows.slice(0, PREVIEW_ROWS).map(({ item }) => item);
   const keys = keysOf(table);
   const typeField = (name) => {
@@ -133,6 +133,8 @@ function planView({ format, columns, rows, badRows, repeated }, table, options, 
       `${format}: ${plural(rows.length, "item")} to import.`,
       badRows.length > 0 && ` ${plural(badRows.length, "row")} will be left out.`,
       repeated > 0 && ` ${plural(repeated, "row has", "rows have")} the key of a later row, which takes precedence.`,
+      skipped.length > 0 &&
+        ` Skipped as a title or repeated header: ${skipped.length === 1 ? "line" : "lines"} ${shorten(skipped.join(", "), 80)}.`,
     ),
     problemList(badRows),
     items.length > 0 && h("div.card", grid({ items, columns: columnsOf(items, keys).slice(0, 50), keys })),
