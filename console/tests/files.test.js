@@ -33,7 +33,7 @@ test("text is found in the encodings that people save", async () => {
   await assert.rejects(fileText(Buffer.from(text, "latin1")), /Windows-1252/);
   assert.equal(await fileText(Buffer.from(text, "latin1"), "windows-1252"), text);
   await assert.rejects(fileText(Buffer.from("PK\x03\x04")), /Excel workbook/);
-  await assert.rejects(fileText(gzipSync(Buffer.alloc(FILE_BYTES_MAX + 1))), /more than 32 MB/);
+  await assert.rejects(fileText(gzipSync(Buffer.alloc(FILE_BYTES_MAX + 1))), /more than 32 MiB/);
 });
 
 test("CSV is read however it was saved", () => {

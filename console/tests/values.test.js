@@ -64,7 +64,7 @@ test("what DynamoDB would refuse is refused with its path", () => {
   const keys = [{ name: "constructor", type: "S" }];
   assert.throws(() => checkItem({}, keys), /is missing/);
   assert.throws(() => checkItem({ constructor: { N: "1" } }, keys), /must be a String/);
-  assert.throws(() => checkItem({ constructor: { S: "x".repeat(400 * 1024) } }, keys), /400 KB/);
+  assert.throws(() => checkItem({ constructor: { S: "x".repeat(400 * 1024) } }, keys), /400 KiB/);
 });
 
 test("equality ignores the order of sets and maps, and not that of lists", () => {

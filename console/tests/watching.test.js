@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { dateTime } from "../assets/js/core/format.js";
 import { findings, lagOf } from "../assets/js/core/health.js";
 import { axisTop, parseReading, Rates } from "../assets/js/core/metrics.js";
 
@@ -21,9 +22,12 @@ test("a quantile is the bound of its bucket", () => {
   const before = reading({ a: buckets(0, 0, 500, 500) });
   const rates = new Rates(before, reading({ a: buckets(60, 199, 700, 700) }), 1);
   assert.deepEqual(
-    [0.25, 0.99, 1].map((quantile) => rates.latencyBound(quantile)),
+    [0.25, 0.99, 1].map((quantile) => rates.latencyBound(quantile).seconds),
     [0.001, 0.01, 0.1],
   );
+  assert.equal(rates.latencyBound(1).isAbove, false);
+  const slow = new Rates(before, reading({ a: buckets(0, 0, 501, 510) }), 1);
+  assert.deepEqual(slow.latencyBound(0.99), { seconds: 0.1, isAbove: true });
   assert.equal(new Rates(before, before, 1).latencyBound(0.99), undefined);
   assert.deepEqual([0, 3, 100, 101].map(axisTop), [1, 4, 100, 200]);
 });
@@ -43,4 +47,14 @@ test("a server that sends no findings does not count as healthy", () => {
 
 test("an unknown lag is no number", () => {
   assert.equal(lagOf(JSON.parse('{"lagEntries":18446744073709551615}')), undefined);
+});
+
+test("a time has the offset that applied then", () => {
+  const inZone = (zone, time) => {
+    process.env.TZ = zone;
+    return dateTime(Date.parse(time) / 1000);
+  };
+  assert.equal(inZone("America/St_Johns", "2026-01-01T00:00Z"), "2025-12-31 20:30:00 UTC-03:30");
+  assert.equal(inZone("Europe/London", "2026-07-01T00:00Z"), "2026-07-01 01:00:00 UTC+01:00");
+  assert.equal(inZone("Europe/London", "2026-01-01T00:00Z"), "2026-01-01 00:00:00 UTC");
 });

@@ -32,6 +32,7 @@ class Dev:
     def __init__(self, folder):
         port, ops, cache_port, cache_ops, peers = conformance.free_ports(5)
         self.url, self.cache_url = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{cache_port}"
+        self.buckets = folder / "data/backups"
         self.client = conformance.make_client(self.url)
         node = [os.environ["STATOR_STORAGE_NODE"], "dev", f"--data-dir={folder / 'data'}", "--throttling=configured"]
         node += [

@@ -79,23 +79,25 @@ def test_the_page_tells_of_a_node_that_dies_and_comes_back(page, cluster):
     health = page.get_by_role("region", name="Health")
     ready = page.get_by_role("group", name="Nodes ready")
     expect(ready).to_contain_text("3 of 3")
-    expect(page.get_by_role("heading", name="Zone rack-2")).to_be_visible()
+    expect(page.get_by_role("heading", name="Rack rack-2")).to_be_visible()
 
     kill(cluster, 2)
     try:
         expect(health).to_contain_text("node-2 does not answer")
         expect(health).to_contain_text("start it with its volume")
-        expect(page.get_by_role("region", name="node-2")).to_contain_text("Unreachable")
+        expect(page.get_by_role("region", name="node-2")).to_contain_text("No answer")
         assert "18,446" not in page.locator("main").text_content()
         screenshot(page, "cluster")
         page.get_by_role("link", name="Live").click()
         expect(page.get_by_text("The graphs lack node-2")).to_be_visible()
+        expect(page.get_by_role("link", name="Cluster")).to_contain_text("1 down")
         expect(page.get_by_text("--cache-metrics")).to_be_visible()
     finally:
         cluster.nodes[2] = cluster.start(2)
         cluster.nodes[2].wait_until_ready()
     page.get_by_role("link", name="Cluster").click()
     expect(ready).to_contain_text("3 of 3")
+    expect(page.get_by_role("link", name="Cluster")).not_to_contain_text("down")
 
     kill(cluster, 0)
     try:

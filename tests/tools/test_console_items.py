@@ -5,6 +5,7 @@ import json
 import os
 import shlex
 import sys
+from typing import TYPE_CHECKING
 
 from console_support import (
     BIG,
@@ -21,7 +22,10 @@ from console_support import (
     until,
     visit,
 )
-from playwright.sync_api import expect
+from playwright.sync_api import Page, Route, expect
+
+if TYPE_CHECKING:
+    from console_fixtures import Dev
 
 pytest_plugins = ["console_fixtures"]
 
@@ -182,10 +186,10 @@ def test_large_and_binary_values_stay_usable(page, dev):
         labelled(page, "File for blob").set_input_files({"name": "a", "mimeType": "image/png", "buffer": content})
 
     upload(bytes(500_000))
-    expect(page.get_by_role("alert")).to_contain_text("the item limit is 400 KB")
+    expect(page.get_by_role("alert")).to_contain_text("the item limit is 400 KiB")
     content = bytes(range(256)) * 200
     upload(content)
-    expect(dialog(page)).to_contain_text("50 KB")
+    expect(dialog(page)).to_contain_text("50 KiB")
     with page.expect_download() as download:
         press(dialog(page), "Download")
     assert download.value.path().read_bytes() == content
@@ -325,3 +329,103 @@ def test_an_item_is_created_changed_and_deleted_by_keyboard(page, dev):
     enter(dialog(page), "Delete")
     enter(page.get_by_role("dialog", name="Delete 1 item?"), "Delete")
     until(page, lambda: dev.items(name) == [])
+
+
+def test_an_item_has_an_address_and_keeps_its_line_endings(page: Page, dev: "Dev") -> None:
+    name = dev.table([{**key(HOSTILE), "text": {"S": "a\r\nb\rc\nd"}}])
+    visit(page, dev.url, f"tables/{name}/items")
+    table_url = page.url
+    open_item(page, HOSTILE)
+    labelled(page, "Value of text").press("Control+End")
+    page.keyboard.type("!")
+    item_url = page.url
+    submit(page, "Save")
+    assert dev.items(name)[0]["text"] == {"S": "a\r\nb\rc\nd!"}
+    expect(page).to_have_url(table_url)
+    page.goto(item_url)
+    expect(labelled(page, "Value of pk")).to_have_value(HOSTILE)
+
+
+def test_the_grid_shows_loading_index_keys_and_trees_and_is_emptied(page: Page, dev: "Dev") -> None:
+    index = {
+        "IndexName": "by-zip",
+        "KeySchema": [{"AttributeName": "zip", "KeyType": "HASH"}],
+        "Projection": {"ProjectionType": "ALL"},
+    }
+    nested = {"M": {HOSTILE: {"L": [{"N": str(number)} for number in range(60)]}}}
+    extra = [{"AttributeName": "zip", "AttributeType": "S"}]
+    name = dev.table([{**key("a"), "zip": {"S": "z"}, "map": nested}], extra=extra, GlobalSecondaryIndexes=[index])
+    until(page, lambda: dev.client.scan(TableName=name, IndexName="by-zip")["Items"])
+    visit(page, dev.url, f"tables/{name}/items")
+    expect(column(page, 1)).to_have_text(["a"])
+    choose(page, "Query")
+    labelled(page, "Table or index").select_option("by-zip")
+    labelled(page, "Partition key value").fill("z")
+    held: list[Route] = []
+    page.route(
+        f"{dev.url}/",
+        lambda route: (
+            held.append(route) if route.request.headers["x-amz-target"].endswith(".Query") else route.fallback()
+        ),
+    )
+    press(page, "Run")
+    expect(page.get_by_text("Reading items…")).to_be_visible()
+    screenshot(page, "loading")
+    until(page, lambda: held)
+    held[0].fallback()
+    expect(page.locator(".results th bdi")).to_have_text(["zip", "pk", "sk", "map"])
+    page.unroute_all()
+
+    tree = column(page, 4)
+    tree.locator("summary").click()
+    tree.get_by_text(HOSTILE, exact=True).click()
+    expect(tree.locator(".is-N")).to_have_count(50)
+    press(tree, "Show more of 10")
+    expect(tree.locator(".is-N")).to_have_count(60)
+
+    press(page, "Delete all items")
+    dialog(page).get_by_role("textbox").fill(name)
+    press(dialog(page), "Delete all items")
+    until(page, lambda: dev.items(name) == [])
+
+
+def test_a_late_failure_of_a_script_is_on_screen(page: Page, dev: "Dev") -> None:
+    name = dev.table([key(str(number)) for number in range(20)])
+    insert = f"INSERT INTO \"{name}\" VALUE {{'pk': 'a', 'sk': '1'}}"
+    visit(page, dev.url, "partiql")
+    labelled(page, "Statement").fill(f'{insert};\nSELECT * FROM "{name}";\n{insert}')
+    press(page, "Run")
+    expect(page.get_by_role("alert")).to_be_in_viewport()
+    expect(page.get_by_text("Statement 3 of 3 failed.")).to_be_in_viewport()
+    expect(page.locator("main .good")).to_have_count(0)
+    screenshot(page, "script")
+
+
+def test_partiql_and_json_are_highlighted_and_completed(page: Page, dev: "Dev") -> None:
+    name = dev.table([{**key("a"), "city": {"S": "Ulm"}}])
+
+    def suggest(typed: str, label: str) -> None:
+        page.keyboard.type(typed)
+        expect(page.get_by_role("listbox").get_by_role("option", selected=True)).to_contain_text(label)
+
+    visit(page, dev.url, "partiql")
+    expect(page.get_by_role("link", name=name)).to_be_visible()
+    for typed, label in [("se", "SELECT"), (f' * FROM "{name[:-1]}', name), (" WHERE p", "pk")]:
+        suggest(typed, label)
+        page.keyboard.press("Tab")
+    page.keyboard.type("='a'")
+    expect(labelled(page, "Statement")).to_have_value(f'SELECT * FROM "{name}" WHERE "pk"=\'a\'')
+    expect(page.locator(".token-keyword")).to_have_text(["SELECT", "FROM", "WHERE"])
+    press(page, "Run")
+
+    open_item(page, "a")
+    choose(dialog(page), "JSON")
+    labelled(page, "Item as JSON").fill('{"pk": "a", "sk": "1", ')
+    suggest('"c', "city")
+    page.keyboard.press("Escape")
+    suggest("i", "city")
+    page.get_by_role("option", name="city").click()
+    page.keyboard.type("7}")
+    expect(dialog(page).locator(".token-number")).to_have_text("7")
+    submit(page, "Save")
+    assert dev.items(name) == [{**key("a"), "city": {"N": "7"}}]

@@ -3,6 +3,7 @@
 import os
 import shlex
 import time
+from typing import TYPE_CHECKING
 
 from console_support import (
     HOSTILE,
@@ -19,7 +20,10 @@ from console_support import (
     until,
     visit,
 )
-from playwright.sync_api import expect
+from playwright.sync_api import Page, Route, expect
+
+if TYPE_CHECKING:
+    from console_fixtures import Dev
 
 pytest_plugins = ["console_fixtures"]
 
@@ -250,3 +254,67 @@ def test_each_region_of_dev_has_its_own_tables(page, dev):
     submit(page, "Switch")
     expect(page.get_by_text("No tables yet")).to_be_visible()
     screenshot(page, "no-tables")
+
+
+def test_an_error_stands_at_its_field_until_that_is_corrected(page: Page, dev: "Dev") -> None:
+    visit(page, dev.url, "create")
+    for label, message, correction in [
+        ("Table name", "needs a name", dev.table()),
+        ("Partition key", "needs a partition key", "id"),
+        ("Table name", "already exists", new_name()),
+    ]:
+        press(page, "Create table")
+        expect(page.get_by_role("region", name="Name and key").get_by_role("alert")).to_contain_text(message)
+        expect(labelled(page, label)).to_be_focused()
+        screenshot(page, f"error-{label}")
+        labelled(page, label).fill(correction)
+        expect(page.get_by_role("alert")).to_have_count(0)
+
+
+def test_a_table_goes_to_a_bucket_and_imports_show_their_progress(page: Page, dev: "Dev") -> None:
+    name, imported = dev.table([key("a"), key("b")]), new_name()
+    (dev.buckets / "files/in").mkdir(parents=True)
+    (dev.buckets / "files/in/a.csv").write_text("pk,city\na,Ulm\n,Bonn\n")
+    recovery = {"PointInTimeRecoveryEnabled": True}
+    dev.client.update_continuous_backups(TableName=name, PointInTimeRecoverySpecification=recovery)
+
+    def still_running(route: Route) -> None:
+        if not route.request.headers["x-amz-target"].endswith(".DescribeImport"):
+            route.fallback()
+            return
+        job = route.fetch().json()["ImportTableDescription"]
+        job |= {"ImportStatus": "IN_PROGRESS", "EndTime": None, "ImportedItemCount": 1234}
+        route.fulfill(json={"ImportTableDescription": job})
+
+    page.route(f"{dev.url}/", still_running)
+    visit(page, dev.url, "transfers")
+    press(page, "Import from a bucket")
+    labelled(page, "Bucket").fill("files")
+    labelled(page, "Prefix").fill("in/")
+    labelled(page, "Format").select_option("CSV")
+    labelled(page, "Name of the new table").fill(imported)
+    labelled(page, "Partition key").fill("pk")
+    screenshot(page, "bucket-import")
+    submit(page, "Import")
+    row = page.get_by_role("row", name=imported)
+    expect(row).to_contain_text("In progress")
+    expect(row).to_contain_text("1,234")
+    page.unroute_all(behavior="wait")
+
+    until(page, lambda: "LatestRestorableDateTime" in str(dev.client.describe_continuous_backups(TableName=name)))
+    press(page, "Export to a bucket")
+    labelled(page, "Table").select_option(name)
+    labelled(page, "Bucket").fill("files")
+    labelled(page, "Prefix").fill("out")
+    expect(dialog(page)).to_contain_text(f"table/{name}")
+    submit(page, "Export")
+    expect(page.get_by_role("row", name=name)).to_contain_text("Completed")
+    expect(page.get_by_role("row", name=name).get_by_role("cell", name="2", exact=True)).to_be_visible()
+    assert list(dev.buckets.glob("files/out/AWSDynamoDB/*/manifest-summary.json"))
+    for text in ["Failed", "ItemValidationError", "1 bad", "UTC+05:30"]:
+        expect(row).to_contain_text(text)
+    press(row, "Details")
+    expect(dialog(page)).to_contain_text("The bad rows are listed in file://")
+    submit(page, "Close")
+    assert dev.items(imported) == [{"pk": {"S": "a"}, "city": {"S": "Ulm"}}]
+    screenshot(page, "transfers")

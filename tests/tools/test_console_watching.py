@@ -2,11 +2,15 @@
 
 import contextlib
 import re
+from typing import TYPE_CHECKING
 
 from botocore.exceptions import ClientError
 from conftest import conformance
 from console_support import HOSTILE, column, key, press, screenshot, until, visit
-from playwright.sync_api import expect
+from playwright.sync_api import Page, expect
+
+if TYPE_CHECKING:
+    from console_fixtures import Dev
 
 pytest_plugins = ["console_fixtures"]
 
@@ -32,7 +36,12 @@ def test_the_graphs_show_requests_throttles_capacity_and_the_cache(page, dev):
         return all(shows(page, *line) for line in lines)
 
     visit(page, dev.url, "live")
-    lines = [("Requests", "Reads"), ("Latency", "99% within"), ("Throttles and errors", "Throttled"), ("Cache", "Hits")]
+    lines = [
+        ("Requests", "Reads"),
+        ("Latency", "99th percentile ≤"),
+        ("Throttles and errors", "Throttled"),
+        ("Cache", "Hits"),
+    ]
     until(page, lambda: with_traffic(*lines) and "of 500" in page.locator("main").text_content())
     screenshot(page, "live")
     visit(page, dev.url, f"tables/{name}/metrics")
@@ -40,17 +49,17 @@ def test_the_graphs_show_requests_throttles_capacity_and_the_cache(page, dev):
     expect(page.get_by_role("region", name="Read capacity")).to_contain_text("Provisioned 500")
 
 
-def test_a_page_that_is_hidden_or_left_asks_for_nothing(page, dev):
+def test_the_overview_stops_polling_when_hidden_or_left(page, dev):
     page.clock.install()
     page.add_init_script("""
         const fetchOfBrowser = fetch;
         window.polls = 0;
-        window.fetch = (path, options) => ((polls += path === "/v1/cluster"), fetchOfBrowser(path, options));
+        window.fetch = (path, options) => ((polls += path === "/v1/metrics"), fetchOfBrowser(path, options));
         window.isHidden = true;
         Object.defineProperty(document, "hidden", { get: () => isHidden });
     """)
-    visit(page, dev.url, "cluster")
-    expect(page.get_by_role("heading", name="Cluster")).to_be_visible()
+    visit(page, dev.url, "")
+    expect(page.get_by_role("heading", name="Overview")).to_be_visible()
     page.clock.run_for(10_000)
     assert page.evaluate("polls") == 0
     page.evaluate("isHidden = false; document.dispatchEvent(new Event('visibilitychange'))")
@@ -58,6 +67,7 @@ def test_a_page_that_is_hidden_or_left_asks_for_nothing(page, dev):
     page.get_by_role("link", name="PartiQL").click()
     expect(page.get_by_role("heading", name="PartiQL")).to_be_visible()
     polls = page.evaluate("polls")
+    assert polls > 0
     page.clock.run_for(10_000)
     assert page.evaluate("polls") == polls
 
@@ -81,7 +91,7 @@ def test_every_page_fits_a_narrow_screen_and_has_two_themes(page, dev):
     page.set_viewport_size({"width": 360, "height": 740})
     page.emulate_media(color_scheme="dark")
     tabs = [f"tables/{name}/{tab}" for tab in ["indexes", "stream", "metrics", "backups", "settings", "items"]]
-    for path in ["tables", "create", "partiql", "live", "cluster", "backups", *tabs]:
+    for path in ["overview", "transfers", "tables", "create", "partiql", "live", "cluster", "backups", *tabs]:
         shown = page.query_selector("main > *")
         visit(page, dev.url, path)
         if shown:
@@ -99,3 +109,17 @@ def test_every_page_fits_a_narrow_screen_and_has_two_themes(page, dev):
     press(page, "Switch between light and dark")
     page.reload()
     expect(page.locator("body")).to_have_css("background-color", "rgb(245, 246, 248)")
+
+
+def test_new_tables_and_dead_nodes_appear_without_a_reload(page: Page, dev: "Dev") -> None:
+    old = dev.table()
+    page.clock.install()
+    with page.expect_response("**/v1/cluster"):
+        visit(page, dev.url, "tables")
+    expect(page.get_by_role("row", name=old)).to_contain_text("Active")
+    new = dev.table()
+    page.route("**/v1/cluster", lambda route: route.fulfill(json={"nodes": [{"state": "Unreachable"}]}))
+    page.clock.fast_forward(10_000)
+    expect(page.get_by_role("row", name=new)).to_contain_text("Active")
+    expect(page.get_by_role("navigation", name="Tables")).to_contain_text(new)
+    expect(page.get_by_role("link", name="Cluster")).to_contain_text("1 down")

@@ -1,16 +1,19 @@
 // Starts the console, and shows the page that the address names.
 
 import { Client } from "./api/client.js";
+import { ClusterHealth } from "./api/cluster-health.js";
 import { MetricHistory } from "./api/metric-history.js";
 import { link, parseRoute } from "./core/routes.js";
 import { backupsPage } from "./pages/backups.js";
 import { clusterPage } from "./pages/cluster.js";
 import { createTablePage } from "./pages/create-table.js";
 import { livePage } from "./pages/live.js";
+import { overviewPage } from "./pages/overview.js";
 import { partiqlPage } from "./pages/partiql.js";
 import { signInPage } from "./pages/sign-in.js";
 import { tablePage } from "./pages/table.js";
 import { tablesPage } from "./pages/tables.js";
+import { transfersPage } from "./pages/transfers.js";
 import { applyTheme, sidebar, TableList } from "./sidebar.js";
 import { keep, recall } from "./ui/browser.js";
 import { button } from "./ui/controls.js";
@@ -18,14 +21,26 @@ import { fill, h } from "./ui/dom.js";
 import { pageHeader } from "./ui/parts.js";
 import { emptyState, errorNotice } from "./ui/states.js";
 
-/** A page gets `{client, tableList, metrics, drafts, parameters, signal}`. The signal aborts when the page is left. */
+/**
+ * @typedef {object} Page
+ * @property {Client} client
+ * @property {TableList} tableList
+ * @property {ClusterHealth} health
+ * @property {MetricHistory} metrics
+ * @property {object} drafts Input that outlives its page.
+ * @property {URLSearchParams} parameters
+ * @property {AbortSignal} signal Aborts when the page is left.
+ */
+
 const PAGES = new Map([
+  ["overview", overviewPage],
   ["tables", (page, name, tab) => (name ? tablePage(page, name, tab) : tablesPage(page))],
   ["create", createTablePage],
   ["partiql", partiqlPage],
   ["live", livePage],
   ["cluster", clusterPage],
   ["backups", backupsPage],
+  ["transfers", transfersPage],
 ]);
 
 const root = document.getElementById("app");
@@ -58,7 +73,13 @@ let session;
 function enter(client, { onRegion, onSignOut }) {
   session?.abort();
   session = new AbortController();
-  const shared = { client, tableList: new TableList(client), metrics: new MetricHistory(client), drafts: {} };
+  const shared = {
+    client,
+    tableList: new TableList(client),
+    health: new ClusterHealth(client),
+    metrics: new MetricHistory(client),
+    drafts: {},
+  };
   const side = sidebar({ ...shared, signal: session.signal, onRegion, onSignOut });
   const main = h("main", { tabindex: -1 });
   let shown;
@@ -67,7 +88,7 @@ function enter(client, { onRegion, onSignOut }) {
     shown?.abort();
     shown = new AbortController();
     const { parts, parameters } = parseRoute(location.hash);
-    const [name = "tables", ...rest] = parts;
+    const [name = "overview", ...rest] = parts;
     const focused = main.contains(document.activeElement) && document.activeElement.dataset.id;
     const page = { ...shared, parameters, signal: AbortSignal.any([session.signal, shown.signal]) };
     fill(main, (PAGES.get(name) ?? unknownPage)(page, ...rest));
@@ -88,7 +109,6 @@ function enter(client, { onRegion, onSignOut }) {
   );
   addEventListener("hashchange", show, { signal: session.signal });
   show();
-  shared.tableList.refresh();
 }
 
 async function start() {

@@ -7,17 +7,22 @@ import { button, field, iconButton, textInput } from "./ui/controls.js";
 import { openDialog } from "./ui/dialog.js";
 import { h, refill } from "./ui/dom.js";
 import { icon } from "./ui/icons.js";
+import { badge } from "./ui/parts.js";
+import { poll } from "./ui/states.js";
 
 const PAGES = [
+  ["overview", "Overview", "home"],
   ["tables", "Tables", "table"],
   ["partiql", "PartiQL", "prompt"],
   ["live", "Live", "pulse"],
   ["cluster", "Cluster", "nodes"],
   ["backups", "Backups", "archive"],
+  ["transfers", "Exports and imports", "transfer"],
 ];
 const LISTED_TABLES_MAX = 300;
+const POLL_SECONDS = 10;
 
-/** The names of all tables. It sends `change` when it has read them. */
+/** The names of all tables. It sends `change` when they change. */
 export class TableList extends EventTarget {
   names = [];
   /** Why there are no names. */
@@ -29,14 +34,17 @@ export class TableList extends EventTarget {
   }
 
   async read() {
+    const state = () => [this.whyEmpty, ...this.names].join();
+    const set = (names, whyEmpty) => {
+      const before = state();
+      Object.assign(this, { names, whyEmpty });
+      if (state() !== before) this.dispatchEvent(new Event("change"));
+    };
     try {
-      this.names = await listTables(this.client);
-      this.whyEmpty = "No tables";
+      set(await listTables(this.client), "No tables");
     } catch (error) {
-      this.whyEmpty = "Cannot list tables";
+      set(this.names, "Cannot list tables");
       throw error;
-    } finally {
-      this.dispatchEvent(new Event("change"));
     }
   }
 
@@ -59,23 +67,35 @@ function toggleTheme() {
 }
 
 /** The element's `show` takes the parts of the route. `onRegion` and `onSignOut` are absent where they make no sense. */
-export function sidebar({ client, tableList, signal, onRegion, onSignOut }) {
+export function sidebar({ client, tableList, health, signal, onRegion, onSignOut }) {
   const view = { find: "", parts: [] };
   const [pages, tables] = [h("nav.pages", { "aria-label": "Pages" }), h("nav.table-links", { "aria-label": "Tables" })];
   const matching = () => tableList.names.filter((name) => name.toLowerCase().includes(view.find.toLowerCase()));
   const current = (isCurrent) => ({ "aria-current": isCurrent ? "page" : undefined });
 
   const draw = () => {
-    const [page = "tables", table, tab] = view.parts;
+    const [page = "overview", table, tab] = view.parts;
     refill(
       pages,
       PAGES.map(([id, label, symbol]) =>
-        h("a", { href: link([id]), ...current(id === page && !table) }, icon(symbol), label),
+        h(
+          "a",
+          { href: link([id]), ...current(id === page && !table) },
+          icon(symbol),
+          label,
+          id === "cluster" && health.mark && badge(...health.mark),
+        ),
       ),
     );
     const links = matching()
       .slice(0, LISTED_TABLES_MAX)
-      .map((name) => h("a", { href: tableLink(name, tab), title: name, ...current(name === table) }, name));
+      .map((name) =>
+        h(
+          "a",
+          { href: tableLink(name, tab), title: name, "data-id": `table ${name}`, ...current(name === table) },
+          name,
+        ),
+      );
     refill(
       tables,
       links.length > 0 ? links : h("span.muted", tableList.names.length > 0 ? "No such table" : tableList.whyEmpty),
@@ -104,13 +124,20 @@ export function sidebar({ client, tableList, signal, onRegion, onSignOut }) {
   };
   document.addEventListener("keydown", onShortcut, { signal });
   tableList.addEventListener("change", draw);
+  health.addEventListener("change", draw);
+  poll(signal, POLL_SECONDS, () => tableList.refresh());
+  // A failure shows as the mark "Unknown".
+  if (client.settings.hasAdminApi)
+    poll(signal, POLL_SECONDS, async () => {
+      await health.read(signal);
+    });
 
   const region = onRegion
     ? button(client.region, () => chooseRegion(client.region, onRegion), "quiet", { title: "Switch Region" })
     : h("span", client.region);
   const element = h(
     "aside.sidebar",
-    h("a.brand", { href: link(["tables"]) }, h("img", { src: "icon.svg", alt: "" }), "Stator"),
+    h("a.brand", { href: link(["overview"]) }, h("img", { src: "icon.svg", alt: "" }), "Stator"),
     pages,
     finder,
     tables,

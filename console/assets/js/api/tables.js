@@ -4,9 +4,10 @@ import { tableFromDescription } from "../core/table.js";
 import { sleep } from "./client.js";
 
 const ACTIVE_WAIT_MS = 5 * 60_000;
+const DESCRIPTION_AGE_MAX_MS = 60_000;
 
 /** All pages of a list. The answer names the next page in `next`, and the request in `start`. */
-async function listAll(client, operation, input, { list, start, next }, signal) {
+export async function listAll(client, operation, input, { list, start, next }, signal) {
   const all = [];
   let position;
   do {
@@ -39,6 +40,21 @@ export const listBackups = (client, TableName, signal) =>
 export async function describeTable(client, TableName, signal) {
   const { Table } = await client.call("DescribeTable", { TableName }, signal);
   return { description: Table, table: tableFromDescription(Table) };
+}
+
+/** A function from a name to the table, or to undefined if it cannot be described. */
+export function tableCache({ client, signal }) {
+  const known = new Map();
+  return (name) => {
+    if (!(known.get(name)?.until > Date.now())) {
+      const table = describeTable(client, name, signal).then(
+        (found) => found.table,
+        () => undefined,
+      );
+      known.set(name, { table, until: Date.now() + DESCRIPTION_AGE_MAX_MS });
+    }
+    return known.get(name).table;
+  };
 }
 
 /** With TTL, recovery and tags. A key may be allowed only some of these: `unknown` has the error for each of the others. */

@@ -80,7 +80,7 @@ export async function gunzip(bytes, sizeMax) {
     size += value.length;
     if (size > sizeMax) {
       await reader.cancel();
-      throw new Error(`Unpacked, it has more than ${sizeMax / 2 ** 20} MB.`);
+      throw new Error(`Unpacked, it has more than ${sizeMax / 2 ** 20} MiB.`);
     }
     pieces.push(value);
   }

@@ -11,7 +11,7 @@ const threeDigits = (number) =>
 
 export function size(bytes = 0) {
   const power = Math.min(4, Math.floor(Math.log2(Math.max(bytes, 1)) / 10));
-  return `${threeDigits(bytes / 1024 ** power)} ${["B", "KB", "MB", "GB", "TB"][power]}`;
+  return `${threeDigits(bytes / 1024 ** power)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
 }
 
 export function rate(number) {
@@ -25,13 +25,31 @@ export function duration(seconds) {
   return seconds < 1 ? `${threeDigits(seconds * 1e3)} ms` : `${threeDigits(seconds)} s`;
 }
 
+/** For spans that can last hours. */
+export function elapsed(seconds) {
+  if (seconds < 60) return `${count(seconds)} s`;
+  const minutes = Math.floor(seconds / 60);
+  return minutes < 60
+    ? `${minutes} min ${Math.floor(seconds % 60)} s`
+    : `${count(Math.floor(minutes / 60))} h ${minutes % 60} min`;
+}
+
 export const percent = (share) => `${threeDigits(share * 100)}%`;
 
 /** Seconds since 1970 as `2026-01-31 23:59:59`, in the browser's time zone. */
-export function dateTime(seconds) {
+export function localDateTime(seconds) {
   const offset = new Date(seconds * 1000).getTimezoneOffset() * 60;
   return new Date((seconds - offset) * 1000).toISOString().slice(0, 19).replace("T", " ");
 }
+
+/** With the offset that applied at that time: `2026-01-31 23:59:59 UTC+01:00`. */
+export function dateTime(seconds) {
+  const minutes = -new Date(seconds * 1000).getTimezoneOffset();
+  const offset = (minutes < 0 ? "-" : "+") + new Date(Math.abs(minutes) * 60_000).toISOString().slice(11, 16);
+  return `${localDateTime(seconds)} UTC${minutes === 0 ? "" : offset}`;
+}
+
+export const timeOfDay = (seconds) => dateTime(seconds).slice(11);
 
 /** `NEW_AND_OLD_IMAGES` becomes `New and old images`. */
 export const words = (constant) => constant[0] + constant.slice(1).toLowerCase().replaceAll("_", " ");

@@ -3,12 +3,16 @@
 /** The API says 2^64 - 1 if it does not know. */
 export const lagOf = ({ lagEntries }) => (lagEntries > Number.MAX_SAFE_INTEGER ? undefined : lagEntries);
 
-export const NODE_STATES = {
-  Ready: "Ready",
-  Bootstrapping: "Waiting",
-  NotVoting: "Not voting",
-  Unreachable: "Unreachable",
+const NODE_STATES = {
+  Ready: ["Ready", "good"],
+  Bootstrapping: ["Not ready", "warn"],
+  NotVoting: ["Not voting", "bad"],
+  Unreachable: ["No answer", "bad"],
 };
+
+/** The label, as in `stator status`, and its level. */
+export const nodeState = ({ state, rollback }) =>
+  rollback ? ["Stays out", "bad"] : (NODE_STATES[state] ?? [state, "bad"]);
 
 const LEVELS = { error: "bad", warning: "warn", note: "info" };
 
@@ -25,3 +29,12 @@ export const findings = (status) =>
     what,
     advice: `To do: ${remedy}`,
   }));
+
+/** The label and level of the sidebar's badge. Undefined for a healthy cluster. */
+export function healthMark(status) {
+  const down = (status.nodes ?? []).filter(({ state }) => state === "Unreachable").length;
+  if (down > 0) return [`${down} down`, "bad"];
+  const levels = findings(status).map(({ level }) => level);
+  if (levels.includes("bad")) return ["Error", "bad"];
+  return levels.includes("warn") ? ["Warning", "warn"] : undefined;
+}

@@ -70,14 +70,18 @@ export class Rates {
     return requests > 0 ? this.sum("stator_request_seconds_sum", matches) / requests : undefined;
   }
 
-  /** The bound of the bucket that holds the quantile, so never less than the truth, unless that is beyond all bounds. */
+  /**
+   * The quantile is at most `seconds`, or with `isAbove` it exceeds the histogram's highest bound.
+   * @returns {{seconds: number, isAbove: boolean} | undefined}
+   */
   latencyBound(quantile, matches = () => true) {
     const upTo = (bound) =>
       this.sum("stator_request_seconds_bucket", (labels) => labels.le === bound && matches(labels));
     const all = upTo("+Inf");
     if (all === 0) return undefined;
     const bounds = [...this.#bounds].filter((bound) => bound !== "+Inf").sort((left, right) => left - right);
-    return Number(bounds.find((bound) => upTo(bound) >= all * quantile) ?? bounds.at(-1));
+    const upper = bounds.find((bound) => upTo(bound) >= all * quantile);
+    return { seconds: Number(upper ?? bounds.at(-1)), isAbove: upper === undefined };
   }
 }
 

@@ -17,12 +17,6 @@ export function splitStatements(text) {
 
 export const isSelect = (statement) => /^select\b/i.test(statement);
 
-/** The table that a SELECT reads, if it can be told. */
-export function tableOfSelect(statement) {
-  const found = /\bfrom\s+(?:"([^"]+)"|(\w+))/i.exec(statement);
-  return found?.[1] ?? found?.[2];
-}
-
 export function parameterCount(statement) {
   return [...statement.matchAll(TOKEN)].filter(([token]) => token === "?").length;
 }

@@ -1,5 +1,6 @@
 // A table's settings in one shape, for forms, calls and manifests alike.
 
+import { FieldError } from "./field-error.js";
 import { quoted } from "./format.js";
 
 export const STREAM_VIEWS = ["NEW_AND_OLD_IMAGES", "NEW_IMAGE", "OLD_IMAGE", "KEYS_ONLY"];
@@ -86,57 +87,65 @@ export function tableFromDescription(description, { timeToLive, recovery, tags =
   };
 }
 
-export function checkName(name, what) {
-  if (name === "") throw new Error(`The ${what} needs a name.`);
+export function checkName(model, what) {
+  const { name } = model;
+  if (name === "") throw new FieldError(model, "name", `The ${what} needs a name.`);
   if (!/^[\w.-]{3,255}$/.test(name)) {
-    throw new Error(`The name of the ${what} must have 3 to 255 of the characters a-z, A-Z, 0-9, _, - and the dot.`);
+    throw new FieldError(
+      model,
+      "name",
+      `The name of the ${what} must have 3 to 255 of the characters a-z, A-Z, 0-9, _, - and the dot.`,
+    );
   }
 }
 
 /** Throws the first mistake that can be seen without asking the server. */
 export function checkTable(table) {
-  checkName(table.name, "table");
+  checkName(table, "table");
   const types = new Map();
   for (const part of [table, ...table.indexes]) {
     const what = part === table ? "table" : "index";
-    if (part.partitionKey.name === "") throw new Error(`The ${what} needs a partition key.`);
-    if (part.kind === "local" && !table.sortKey) throw new Error("A local index needs a table with a sort key.");
-    if (part.kind === "local" && !part.sortKey) throw new Error("A local index needs a sort key.");
-    checkName(part.name, what);
+    if (part.partitionKey.name === "") throw new FieldError(part, "partitionKey", `The ${what} needs a partition key.`);
+    if (part.kind === "local" && !table.sortKey)
+      throw new FieldError(table, "sortKey", "A local index needs a table with a sort key.");
+    if (part.kind === "local" && !part.sortKey)
+      throw new FieldError(part, "sortKey", "A local index needs a sort key.");
+    checkName(part, what);
     if (part.sortKey?.name === part.partitionKey.name)
-      throw new Error(`The two keys of the ${what} must be different attributes.`);
+      throw new FieldError(part, "sortKey", `The two keys of the ${what} must be different attributes.`);
     if (part.projection === "INCLUDE" && part.included.length === 0) {
-      throw new Error(`Name the attributes that the index ${quoted(part.name)} includes.`);
+      throw new FieldError(part, "included", `Name the attributes that the index ${quoted(part.name)} includes.`);
     }
     for (const { name, type } of keysOf(part)) {
       if ((types.get(name) ?? type) !== type)
-        throw new Error(`The attribute ${quoted(name)} must have the same type in all keys.`);
+        throw new FieldError(
+          part,
+          name === part.partitionKey.name ? "partitionKey" : "sortKey",
+          `The attribute ${quoted(name)} must have the same type in all keys.`,
+        );
       types.set(name, type);
     }
     if (part.kind !== "local") checkCapacity(table, part.capacity);
   }
-  checkUnique(
-    table.indexes.map(({ name }) => name),
-    "indexes have the name",
-  );
-  checkUnique(
-    table.tags.map(({ key }) => key),
-    "tags have the key",
-  );
-  if (table.tags.some(({ key }) => key === "")) throw new Error("A tag needs a key.");
+  checkUnique(table.indexes, "name", "indexes");
+  const keyless = table.tags.find(({ key }) => key === "");
+  if (keyless) throw new FieldError(keyless, "key", "A tag needs a key.");
+  checkUnique(table.tags, "key", "tags");
   if (table.recoveryDays !== null && !(isCount(table.recoveryDays) && table.recoveryDays <= 35)) {
-    throw new Error("The recovery window must be 1 to 35 days.");
+    throw new FieldError(table, "recoveryDays", "The recovery window must be 1 to 35 days.");
   }
 }
 
 const isCount = (number) => Number.isSafeInteger(number) && number >= 1;
 
-function checkCapacity(table, { read, write, readMax, writeMax }) {
-  const units = isProvisioned(table) ? [read, write] : [readMax ?? 1, writeMax ?? 1];
-  if (!units.every(isCount)) throw new Error("Capacity units must be positive integers.");
+function checkCapacity(table, capacity) {
+  const invalid = isProvisioned(table)
+    ? ["read", "write"].find((member) => !isCount(capacity[member]))
+    : ["readMax", "writeMax"].find((member) => !isCount(capacity[member] ?? 1));
+  if (invalid) throw new FieldError(capacity, invalid, "Capacity units must be positive integers.");
 }
 
-function checkUnique(names, what) {
-  const twice = names.find((name, position) => names.indexOf(name) !== position);
-  if (twice !== undefined) throw new Error(`Two ${what} ${quoted(twice)}.`);
+function checkUnique(parts, member, what) {
+  const twice = parts.find((part) => parts.find((other) => other[member] === part[member]) !== part);
+  if (twice) throw new FieldError(twice, member, `Two ${what} have the ${member} ${quoted(twice[member])}.`);
 }

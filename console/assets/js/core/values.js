@@ -87,7 +87,7 @@ export function checkItem(item, keys, indexKeys = []) {
     }
     if (value[key.type] === "") throw new Error(`The key ${quoted(key.name)} is empty.`);
   }
-  if (itemSize(item) > ITEM_BYTES_MAX) throw new Error("The item is larger than 400 KB.");
+  if (itemSize(item) > ITEM_BYTES_MAX) throw new Error("The item is larger than 400 KiB.");
   return item;
 }
 

@@ -30,7 +30,7 @@ export function binaryField(node, path, redraw) {
   const upload = async () => {
     const [file] = picker.files;
     if (!file) return;
-    if (file.size > ITEM_BYTES_MAX) throw new Error(`The file has ${size(file.size)}; the item limit is 400 KB.`);
+    if (file.size > ITEM_BYTES_MAX) throw new Error(`The file has ${size(file.size)}; the item limit is 400 KiB.`);
     node.text = toBase64(new Uint8Array(await file.arrayBuffer()));
     redraw();
   };

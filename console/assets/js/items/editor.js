@@ -1,14 +1,20 @@
 // Creates and changes one item, as a form or as JSON.
 
+import { attributeNames } from "../api/attribute-names.js";
+import { completeJson } from "../core/completion.js";
 import { size } from "../core/format.js";
+import { keyParameters } from "../core/item-link.js";
 import { itemToTree, treeToItem } from "../core/item-tree.js";
 import { isObject, parseJson, writeJson } from "../core/json.js";
 import { fromPlain, plainItem } from "../core/plain.js";
+import { parseRoute, tableLink } from "../core/routes.js";
+import { jsonTokens } from "../core/syntax.js";
 import { indexKeysOf, keysOf } from "../core/table.js";
 import { attribute, checkItem, checkValue, columnsOf, itemSize, keyIdentity, keyOf } from "../core/values.js";
 import { createCall, differences, saveCall } from "../core/write-call.js";
 import { keep, recall } from "../ui/browser.js";
 import { codeView, copyButton, showCode } from "../ui/code.js";
+import { codeEditor } from "../ui/code-editor.js";
 import { button, choice, textArea } from "../ui/controls.js";
 import { openDialog } from "../ui/dialog.js";
 import { fill, focusFirst, h } from "../ui/dom.js";
@@ -61,13 +67,15 @@ function openEditor({ client, table, stored, draft, onChange }) {
   let isTouched = false;
 
   const showNotes = (item) => {
-    sizeNote.textContent = `${size(itemSize(item))} of 400 KB`;
+    sizeNote.textContent = `${size(itemSize(item))} of 400 KiB`;
     moveNote.hidden = !stored || keyIdentity(stored, keys) === keyIdentity(item, keys);
   };
   const show = (item) => {
     current = {
       mode: view.mode,
-      ...(view.mode === "form" ? formPane(item, table) : jsonPane(item, keys, view.mode === "typed")),
+      ...(view.mode === "form"
+        ? formPane(item, table)
+        : jsonPane(item, keys, view.mode === "typed", attributeNames(client, table))),
     };
     fill(pane, current.element);
     showNotes(item);
@@ -133,11 +141,19 @@ function openEditor({ client, table, stored, draft, onChange }) {
     ]);
   const copied = () => current.text?.() ?? writeJson(plainItem(current.read()), "  ");
 
+  const key = stored && keyParameters(stored, keys);
+  const copyLink =
+    key && copyButton(() => new URL(tableLink(table.name, "items", key), location.href).href, "Copy link");
+
   show(draft);
   const dialog = openDialog({
     title: stored ? "Edit item" : "Create item",
     kind: "side",
-    body: [h("div.row", modes, sizeNote, copyButton(copied), button("Code", attempt(code), "quiet")), pane, moveNote],
+    body: [
+      h("div.row", modes, sizeNote, copyLink, copyButton(copied), button("Code", attempt(code), "quiet")),
+      pane,
+      moveNote,
+    ],
     extras: stored && [
       button("Delete", () => deleteItems({ client, table, items: [stored], onChange: onDeleted }), "danger"),
       button("Duplicate", attempt(duplicate)),
@@ -145,8 +161,19 @@ function openEditor({ client, table, stored, draft, onChange }) {
     action: stored ? "Save" : "Create",
     onSubmit: save,
     hasChanges,
+    onClose: key && showInAddress(table, key),
   });
   focusFirst(pane);
+}
+
+/** Adds the key to the address of the table's page. Returns the function that removes it. */
+function showInAddress(table, key) {
+  const before = location.hash;
+  const { parts, parameters } = parseRoute(before);
+  if (parts[0] !== "tables" || parts[1] !== table.name) return undefined;
+  history.replaceState(null, "", tableLink(table.name, "items", { ...Object.fromEntries(parameters), ...key }));
+  const own = location.hash;
+  return () => location.hash === own && history.replaceState(null, "", before);
 }
 
 function formPane(item, table) {
@@ -163,7 +190,7 @@ function formPane(item, table) {
   return { element: treeForm(root, table, keys), read };
 }
 
-function jsonPane(item, keys, isTyped) {
+function jsonPane(item, keys, isTyped, names) {
   const blankKeys = Object.fromEntries(keys.map(({ name, type }) => [name, { [type]: type === "N" ? "0" : "" }]));
   const all = { ...blankKeys, ...item };
   const ordered = Object.fromEntries(columnsOf([all], keys).map((name) => [name, attribute(all, name)]));
@@ -181,7 +208,8 @@ function jsonPane(item, keys, isTyped) {
   };
   const hint =
     !isTyped && h("small.muted", "Sets and binary values keep their type. To add one, use the form or DynamoDB JSON.");
-  return { element: [area, hint], read, text: () => area.value };
+  const editor = codeEditor(area, jsonTokens, (text, caret) => completeJson(text, caret, names, isTyped));
+  return { element: [editor, hint], read, text: () => area.value };
 }
 
 function explained(error, { operation }) {

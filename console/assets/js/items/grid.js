@@ -1,16 +1,27 @@
 // Items as rows, with a column for each attribute.
 
-import { dateTime, shorten } from "../core/format.js";
-import { preview } from "../core/plain.js";
-import { attribute, TYPE_NAMES, typeOf } from "../core/values.js";
+import { shorten } from "../core/format.js";
+import { attribute, typeOf } from "../core/values.js";
 import { button } from "../ui/controls.js";
 import { h } from "../ui/dom.js";
+import { valueCell, valueTree } from "./value.js";
 
 /**
  * `selection` is a Set of items that the grid changes. `sort` is `{column, isDescending}`. Without `onSort`, `selection`
  * and `onOpen` the grid is only to look at.
  */
-export function grid({ items, columns, keys = [], ttlAttribute, sort, onSort, selection, onSelect, onOpen }) {
+export function grid({
+  items,
+  columns,
+  keys = [],
+  indexKeys = [],
+  ttlAttribute,
+  sort,
+  onSort,
+  selection,
+  onSelect,
+  onOpen,
+}) {
   const boxes = [];
   const all = h("input", {
     type: "checkbox",
@@ -42,7 +53,8 @@ export function grid({ items, columns, keys = [], ttlAttribute, sort, onSort, se
   const numeric = new Set(columns.slice(1).filter((name) => name !== ttlAttribute && hasOnlyNumbers(name)));
   const heading = (name) => {
     const direction = sort?.column === name ? (sort.isDescending ? "descending" : "ascending") : undefined;
-    const role = ["partition key", "sort key"][keys.findIndex((key) => key.name === name)];
+    const roleIn = (some) => ["partition key", "sort key"][some.findIndex((key) => key.name === name)];
+    const role = roleIn(indexKeys) ? `index ${roleIn(indexKeys)}` : roleIn(keys);
     const label = [h("bdi", shorten(name, 60)), role && h("span.type", role)];
 
     return h(
@@ -54,10 +66,12 @@ export function grid({ items, columns, keys = [], ttlAttribute, sort, onSort, se
 
   const row = (item, position) => {
     const cells = columns.map((name, column) => {
-      const content = valueCell(attribute(item, name), name === ttlAttribute);
-      const opener =
-        column === 0 && onOpen && button(content ?? "–", undefined, "bare link", { "data-id": `open ${position}` });
-      return h("td", { class: numeric.has(name) ? "number" : undefined }, opener || content);
+      const [value, isExpiry] = [attribute(item, name), name === ttlAttribute];
+      const content =
+        column === 0 && onOpen
+          ? button(valueCell(value, isExpiry) ?? "–", undefined, "bare link", { "data-id": `open ${position}` })
+          : valueTree(value, isExpiry);
+      return h("td", { class: numeric.has(name) ? "number" : undefined }, content);
     });
     // Who drags over a text wants to copy it.
     const onclick =
@@ -71,23 +85,10 @@ export function grid({ items, columns, keys = [], ttlAttribute, sort, onSort, se
   return h("div.scroll.grid-frame", table);
 }
 
-export function valueCell(value, isExpiry) {
-  if (!value) return undefined;
-  const type = typeOf(value);
-  const text = preview(value);
-  const isTime = isExpiry && /^\d{9,10}$/.test(value.N ?? "");
-  return h(
-    "bdi.value",
-    { class: `is-${type}`, title: `${TYPE_NAMES[type]}: ${text}` },
-    text,
-    isTime && h("span.muted", ` ${dateTime(Number(value.N))}`),
-  );
-}
-
 function moveByArrows(event) {
   const row = event.target.closest("tr");
   const other = { ArrowDown: row.nextElementSibling, ArrowUp: row.previousElementSibling }[event.key];
   if (!other) return;
   event.preventDefault();
-  other.cells[event.target.closest("td").cellIndex].querySelector("button, input")?.focus();
+  other.cells[event.target.closest("td").cellIndex].querySelector("button, input, summary")?.focus();
 }

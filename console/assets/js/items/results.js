@@ -1,5 +1,6 @@
 // What a Query, Scan or SELECT has found: pages, sorting, finding, selecting.
 
+import { rememberAttributes } from "../api/attribute-names.js";
 import { count, duration, plural } from "../core/format.js";
 import { toText } from "../core/plain.js";
 import { keysOf } from "../core/table.js";
@@ -8,7 +9,7 @@ import { keep, recall } from "../ui/browser.js";
 import { button, checkbox, iconButton, select, textInput } from "../ui/controls.js";
 import { openDialog } from "../ui/dialog.js";
 import { fill, h, refill } from "../ui/dom.js";
-import { emptyState, errorNotice, spinner } from "../ui/states.js";
+import { emptyState, errorNotice, skeleton } from "../ui/states.js";
 import { deleteItems, setAttribute } from "./bulk.js";
 import { editItem, viewItem } from "./editor.js";
 import { exportItems } from "./export.js";
@@ -28,9 +29,11 @@ export class Results {
   #hasWritten = false;
 
   /** Without `table` the items can be looked at, and not changed. `whenEmpty` is shown if there are none at all. */
-  constructor({ client, table, reading, signal, whenEmpty }) {
+  constructor({ client, table, indexName, reading, signal, whenEmpty }) {
     Object.assign(this, { client, table, reading, signal, whenEmpty });
     this.keys = table ? keysOf(table) : [];
+    this.indexKeys = table?.indexes.filter(({ name }) => name === indexName).flatMap(keysOf) ?? [];
+    this.leadingKeys = [...this.indexKeys, ...this.keys];
     this.hiddenColumns = new Set(table ? recall(`hidden.${table.name}`, []) : []);
     const oninput = ({ target }) => this.#change({ find: target.value, page: 0 });
     const finder = textInput(this.#view, "find", {
@@ -127,7 +130,8 @@ export class Results {
     const inSight = new Set(shown);
     this.#selection.forEach((item) => inSight.has(item) || this.#selection.delete(item));
 
-    const columns = columnsOf(items, this.keys).filter((name) => !this.hiddenColumns.has(name));
+    const columns = columnsOf(items, this.leadingKeys).filter((name) => !this.hiddenColumns.has(name));
+    if (this.table) rememberAttributes(this.client, this.table, columns);
     const scrolled = this.#parts.body.firstChild?.scrollLeft ?? 0;
     refill(
       this.#parts.body,
@@ -153,6 +157,7 @@ export class Results {
       items,
       columns,
       keys,
+      indexKeys: this.indexKeys,
       ttlAttribute: table?.ttlAttribute,
       sort,
       onSort,
@@ -164,7 +169,7 @@ export class Results {
 
   #nothing() {
     const { items, isComplete } = this.reading;
-    if (this.#loading) return spinner();
+    if (this.#loading) return skeleton("Reading items…");
     if (items.length > 0) return emptyState("Nothing found", "None of the items that were read has this text.");
     if (this.#parts.problem.firstChild) return undefined;
     if (!isComplete) return emptyState("No match so far", "There is more to read.");
@@ -196,6 +201,7 @@ export class Results {
     const first = page * pageSize;
     const canRead = !reading.isComplete && !reading.isFull;
     const notes = [
+      this.#loading && items.length > 0 && "Reading…",
       items.length > 0 &&
         `${count(first + 1)}–${count(first + items.length)} of ${count(shown.length)}${reading.isComplete ? "" : "+"}`,
       reading.scanned !== undefined && `${count(reading.scanned)} scanned`,
@@ -217,7 +223,11 @@ export class Results {
     refill(
       this.#parts.footer,
       summary,
-      canRead && button("Read more", readMore, "quiet", { "data-id": "more" }),
+      canRead &&
+        button("Read more", readMore, "quiet", {
+          "data-id": "more",
+          hidden: Boolean(this.#loading) && items.length === 0,
+        }),
       canRead &&
         (this.#loading ? button("Stop", () => this.#loading?.abort(), "quiet") : button("Read all", readAll, "quiet")),
       select(
@@ -236,7 +246,7 @@ export class Results {
   }
 
   #chooseColumns() {
-    const names = columnsOf(this.reading.items, this.keys);
+    const names = columnsOf(this.reading.items, this.leadingKeys);
     const row = (name) => {
       const state = { isShown: !this.hiddenColumns.has(name) };
       const toggle = () => {

@@ -2,6 +2,7 @@
 
 import { count, dateTime, plural } from "../core/format.js";
 import { changeType, emptyNode, hasChildren } from "../core/item-tree.js";
+import { lineEndingRestorer } from "../core/line-endings.js";
 import { isSet, TYPE_NAMES } from "../core/values.js";
 import { addButton, button, iconButton, select, textArea, textInput } from "../ui/controls.js";
 import { focusFirst, h, region } from "../ui/dom.js";
@@ -107,13 +108,12 @@ function valueField(node, path, redraw) {
   if (node.type === "N") return textInput(node, "text", label);
   if (node.type === "B") return binaryField(node, path, redraw);
   if (node.type === "S") {
-    // A text area turns every line end into \n.
-    const lineEnd = /\r\n?|\n/.exec(node.text)?.[0] ?? "\n";
+    const restore = lineEndingRestorer(node.text);
     return textArea({
       ...label,
       onkeydown: submitOnEnter,
       value: node.text,
-      oninput: ({ target }) => (node.text = target.value.replaceAll("\n", lineEnd)),
+      oninput: ({ target }) => (node.text = restore(target.value, target.selectionEnd)),
     });
   }
   const toggle = () => {

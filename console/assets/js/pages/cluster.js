@@ -1,5 +1,5 @@
-import { count, dateTime, plural, size } from "../core/format.js";
-import { findings, lagOf, NODE_STATES } from "../core/health.js";
+import { count, dateTime, plural, size, timeOfDay } from "../core/format.js";
+import { findings, lagOf, nodeState } from "../core/health.js";
 import { fill, h } from "../ui/dom.js";
 import { badge, card, dataTable, facts, figures, meter, muted, pageHeader } from "../ui/parts.js";
 import { notice, poll, spinner } from "../ui/states.js";
@@ -7,73 +7,87 @@ import { noAdminApi } from "./live-charts.js";
 
 const POLL_SECONDS = 3;
 
-export function clusterPage({ client, signal }) {
-  if (!client.settings.hasAdminApi) return [pageHeader("Cluster"), noAdminApi("a cluster")];
+export function clusterPage(page) {
+  if (!page.client.settings.hasAdminApi) return [pageHeader("Cluster"), noAdminApi("a cluster")];
+  const { updated, elements } = followCluster(page, clusterView);
+  return [pageHeader("Cluster", updated), elements];
+}
+
+/** Keeps `render(status)` up to date. `updated` shows the time of the last answer. */
+export function followCluster({ health, signal }, render) {
   const [content, updated] = [h("div.stack", spinner()), muted()];
   let shown;
   const step = async () => {
-    const status = await client.admin("/v1/cluster", signal).catch((error) => {
+    const status = await health.read(signal).catch((error) => {
       // What was true a while ago must not look like the present.
       content.classList.add("stale");
       if (!shown) fill(content);
       throw error;
     });
     content.classList.remove("stale");
-    updated.textContent = `As of ${dateTime(Date.now() / 1000).slice(11)}`;
-    const next = h("div", clusterView(status));
+    updated.textContent = `As of ${timeOfDay(Date.now() / 1000)}`;
+    const next = h("div", render(status));
     // Drawing anew would end a selection of text.
     if (next.textContent === shown) return;
     shown = next.textContent;
     fill(content, [...next.children]);
   };
-  return [pageHeader("Cluster", updated), poll(signal, POLL_SECONDS, step), content];
+  return { updated, elements: [poll(signal, POLL_SECONDS, step), content] };
+}
+
+export function healthNotices(status) {
+  const found = findings(status);
+  return h(
+    "section.stack.tight",
+    { "aria-label": "Health" },
+    found.every(({ level }) => level === "info") &&
+      notice(
+        "good",
+        h("strong", "Nothing is wrong. "),
+        "Every node is ready, and every group has a leader and all its replicas.",
+      ),
+    found.map(({ level, what, advice }) => notice(level, h("strong", what), h("div", advice))),
+  );
+}
+
+export function healthFigures({ nodes = [], groups = [] }) {
+  const replicated = groups.filter(({ leader, underReplicated }) => leader && !underReplicated);
+  return [
+    ["Nodes ready", `${nodes.filter(({ state }) => state === "Ready").length} of ${nodes.length}`],
+    ["Groups fully replicated", `${replicated.length} of ${groups.length}`],
+  ];
 }
 
 function clusterView(status) {
   const { nodes = [], groups = [] } = status;
-  const found = findings(status);
-  const zones = [...new Set(nodes.map(({ rack }) => rack))].sort();
-  const whole = groups.filter(({ leader, underReplicated }) => leader && !underReplicated).length;
-  const isHealthy = found.every(({ level }) => level === "info");
-  const zone = (rack) =>
+  const racks = [...new Set(nodes.map(({ rack }) => rack))].sort();
+  const rackView = (rack) =>
     h(
       "div.stack.tight",
-      h("h3", rack ? `Zone ${rack}` : "No zone"),
+      h("h3", rack ? `Rack ${rack}` : "No rack"),
       nodes.filter((node) => node.rack === rack).map((node) => nodeCard(node, groups)),
     );
   return [
-    h(
-      "section.stack.tight",
-      { "aria-label": "Health" },
-      isHealthy &&
-        notice(
-          "good",
-          h("strong", "All is well. "),
-          "Every node is ready, and every group has a leader and all its replicas.",
-        ),
-      found.map(({ level, what, advice }) => notice(level, h("strong", what), h("div", advice))),
-    ),
+    healthNotices(status),
     figures([
-      ["Nodes ready", `${nodes.filter(({ state }) => state === "Ready").length} of ${nodes.length}`],
-      ["Groups complete", `${whole} of ${groups.length}`],
-      ["Zones", count(zones.length)],
+      ...healthFigures(status),
+      ["Racks", count(racks.length)],
       ["Region", status.region || "–"],
       ["Format level", status.formatLevel || "–"],
     ]),
-    h("div.zones", zones.map(zone)),
+    h("div.racks", racks.map(rackView)),
     groups.length > 0 && card("Replica groups", muted(`Cluster ${status.clusterId}`), groupTable(nodes, groups)),
   ];
 }
 
-function nodeCard({ name, state, version, disk, replicas, isLeaving, scrub }, groups) {
-  const level = { Ready: "good", Bootstrapping: "warn" }[state] ?? "bad";
+function nodeCard({ name, state, rollback, version, disk, replicas, isLeaving, scrub }, groups) {
   const diskView = disk && [
     `${size(disk.freeBytes)} free of ${size(disk.sizeBytes)}`,
     meter("Disk used", 1 - disk.freeBytes / disk.sizeBytes, disk.isShort ? "bad" : ""),
   ];
   return card(
     name,
-    [isLeaving && badge("Leaving", "info"), badge(NODE_STATES[state] ?? state, level)],
+    [isLeaving && badge("Leaving", "info"), badge(...nodeState({ state, rollback }))],
     facts([
       ["Leads", plural(groups.filter(({ leader }) => leader === name).length, "group")],
       ["Replicas", count(replicas)],
@@ -97,7 +111,7 @@ function groupTable(nodes, groups) {
   };
   const state = ({ leader, underReplicated }) => {
     if (!leader) return badge("No leader", "bad");
-    return underReplicated ? badge("Lacks a replica", "warn") : badge("Complete", "good");
+    return underReplicated ? badge("Lacks a replica", "warn") : badge("Fully replicated", "good");
   };
   const row = (group) => [
     group.groupId === 0 ? "0 (catalog)" : String(group.groupId),

@@ -1,4 +1,5 @@
 import { describeFully, runCalls } from "../api/tables.js";
+import { FieldError } from "../core/field-error.js";
 import { tableManifest } from "../core/manifest.js";
 import { link, tableLink } from "../core/routes.js";
 import { checkTable, emptyIndex, emptyKey, emptyTable } from "../core/table.js";
@@ -7,6 +8,7 @@ import * as fields from "../tables/fields.js";
 import { cliKind, codeView } from "../ui/code.js";
 import { addButton, choice, field, form, iconButton, submitButton, textInput } from "../ui/controls.js";
 import { fill, h, region } from "../ui/dom.js";
+import { clearFieldError, showFieldError } from "../ui/field-errors.js";
 import { card, pageHeader } from "../ui/parts.js";
 import { errorNotice, loaded, notice, toast } from "../ui/states.js";
 
@@ -26,27 +28,35 @@ export function createTablePage(page) {
 
 function tableForm({ client, tableList, signal }, table) {
   const checked = () => {
-    const indexes = table.indexes.map((index) =>
-      index.kind === "local" ? { ...index, partitionKey: table.partitionKey } : index,
-    );
-    checkTable({ ...table, indexes });
-    return { ...table, indexes };
+    for (const index of table.indexes) if (index.kind === "local") index.partitionKey = table.partitionKey;
+    checkTable(table);
+    return table;
   };
   const code = codeView({ Manifest: () => tableManifest(checked()), ...cliKind(client, () => createCalls(checked())) });
   const problem = h("div.slot");
   const submit = submitButton("Create table");
+  const clearError = () => {
+    clearFieldError(element);
+    fill(problem);
+  };
+  const showError = (error) => {
+    const isNameTaken = error.code === "ResourceInUseException" && !error.done;
+    if (showFieldError(element, isNameTaken ? new FieldError(table, "name", error.message) : error)) return;
+    const settings = h("a", { href: tableLink(table.name, "settings") }, "Open its settings");
+    fill(problem, errorNotice(error), error.done && notice("info", "The table exists. ", settings));
+    problem.scrollIntoView({ block: "nearest" });
+  };
   const create = async () => {
     if (submit.ariaBusy === "true") return;
     submit.ariaBusy = "true";
+    clearError();
     try {
       // Not with the page's signal: who leaves the page still wants TTL and recovery turned on.
       await runCalls(client, createCalls(checked()));
       toast(`Created ${table.name}.`);
       if (!signal.aborted) location.hash = tableLink(table.name);
     } catch (error) {
-      const settings = h("a", { href: tableLink(table.name, "settings") }, "Open its settings");
-      fill(problem, errorNotice(error), error.done && notice("info", "The table exists. ", settings));
-      problem.scrollIntoView({ block: "nearest" });
+      showError(error);
       if (signal.aborted) toast(error.message);
     }
     submit.ariaBusy = "false";
@@ -80,6 +90,7 @@ function tableForm({ client, tableList, signal }, table) {
     h("div.actions.end", h("a.button", { href: link(["tables"]) }, "Cancel"), submit),
   );
   element.addEventListener("input", code.refresh);
+  element.addEventListener("input", clearError);
   return h("div.two-columns", element, code);
 }
 

@@ -1,4 +1,4 @@
-import { describeTable } from "../api/tables.js";
+import { tableCache } from "../api/tables.js";
 import { count, duration, percent, rate } from "../core/format.js";
 import { operationKind, outcomeKind } from "../core/metrics.js";
 import { tableLink } from "../core/routes.js";
@@ -10,7 +10,6 @@ import { emptyState } from "../ui/states.js";
 import { liveCharts, noAdminApi } from "./live-charts.js";
 
 const BUSY_TABLES_MAX = 10;
-const DESCRIPTION_AGE_MAX_MS = 60_000;
 const DIRECTIONS = ["read", "write"];
 
 const requests = (rates, matches) => rates.sum("stator_requests_total", matches);
@@ -62,8 +61,9 @@ function missingCache([cache]) {
   ]);
 }
 
-function makeCharts() {
-  const line = (label, color, value) => ({ label, color, value });
+const line = (label, color, value) => ({ label, color, value });
+
+export function trafficCharts() {
   return [
     chart({
       title: "Requests",
@@ -82,9 +82,18 @@ function makeCharts() {
       series: [
         line("Reads, mean", "read", (rates) => rates.meanLatency((labels) => operationKind(labels) === "read")),
         line("Writes, mean", "write", (rates) => rates.meanLatency((labels) => operationKind(labels) === "write")),
-        line("99% within", "third", (rates) => rates.latencyBound(0.99)),
+        {
+          ...line("99th percentile", "third", (rates) => rates.latencyBound(0.99)?.seconds),
+          prefix: (rates) => (rates.latencyBound(0.99).isAbove ? "> " : "≤ "),
+        },
       ],
     }),
+  ];
+}
+
+function makeCharts() {
+  return [
+    ...trafficCharts(),
     chart({
       title: "Throttles and errors",
       unit: "per second",
@@ -130,21 +139,6 @@ function operationTable(rates) {
   return names.length > 0
     ? dataTable(["Operation", "Per second#", "Failed#", "Mean#"], names.map(row))
     : emptyState("No requests right now");
-}
-
-/** A function from a name to the table, or to undefined if it cannot be described. */
-function tableCache({ client, signal }) {
-  const known = new Map();
-  return (name) => {
-    if (!(known.get(name)?.until > Date.now())) {
-      const table = describeTable(client, name, signal).then(
-        (found) => found.table,
-        () => undefined,
-      );
-      known.set(name, { table, until: Date.now() + DESCRIPTION_AGE_MAX_MS });
-    }
-    return known.get(name).table;
-  };
 }
 
 async function busyTables(rates, describe) {

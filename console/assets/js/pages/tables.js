@@ -12,21 +12,31 @@ const HEADINGS = ["Name", "Status", "Partition key", "Sort key", "Indexes#", "Ca
 
 /** Each row costs a DescribeTable. */
 const ROWS_PER_STEP = 50;
+const DESCRIPTION_AGE_MAX_MS = 30_000;
+
+export const createTableButton = () => h("a.button.primary", { href: link(["create"]) }, "Create table");
 
 export function tablesPage(page) {
-  const create = () => h("a.button.primary", { href: link(["create"]) }, "Create table");
-  const content = loaded(page.signal, async () => {
-    await page.tableList.read();
-    if (page.tableList.names.length > 0) return tableOverview(page);
-    return h("div.card", emptyState("No tables yet", "Create one here, with an SDK, or from a manifest."));
-  });
-  return [pageHeader("Tables", null, button("Refresh", content.reload), create()), content];
+  const content = tablesCard(page, ROWS_PER_STEP);
+  return [pageHeader("Tables", null, button("Refresh", content.reload), createTableButton()), content];
 }
 
-function tableOverview({ client, tableList, signal }) {
-  const view = { find: "", rowCount: ROWS_PER_STEP };
+/** Shows `rowCount` tables at first, and follows changes. */
+export function tablesCard(page, rowCount) {
+  let shown;
+  return loaded(page.signal, async () => {
+    shown?.abort();
+    shown = new AbortController();
+    const signal = AbortSignal.any([page.signal, shown.signal]);
+    await page.tableList.read();
+    return tableOverview({ ...page, signal }, rowCount);
+  });
+}
+
+function tableOverview({ client, tableList, signal }, rowCount) {
+  const view = { find: "", rowCount };
   const [body, total] = [h("div"), muted()];
-  /** By name: `{description, table}`, `{error}`, or nothing yet while the call is under way. */
+  /** By name: `{description, table, time}`, `{error, time}`, or nothing yet while the call is under way. */
   const known = new Map();
   const matching = () => tableList.names.filter((name) => name.toLowerCase().includes(view.find.toLowerCase()));
 
@@ -35,15 +45,22 @@ function tableOverview({ client, tableList, signal }) {
     total.textContent = plural(names.length, "table");
     const rows = names.slice(0, view.rowCount).map((name) => row(name, known.get(name) ?? {}));
     const more = () => show({ rowCount: view.rowCount + ROWS_PER_STEP });
+    const nothing =
+      tableList.names.length > 0
+        ? emptyState("No table has such a name")
+        : emptyState(`No tables yet in ${client.region}`, "Create one here, with an SDK, or from a manifest.");
     refill(
       body,
-      rows.length > 0 ? dataTable(HEADINGS, rows) : emptyState("No table has such a name"),
+      rows.length > 0 ? dataTable(HEADINGS, rows) : nothing,
       names.length > rows.length && h("footer", button("Show more", more, "quiet")),
     );
   };
   const describe = async (names) => {
     const one = async (name) =>
-      known.set(name, await describeTable(client, name, signal).catch((error) => ({ error })));
+      known.set(name, {
+        ...(await describeTable(client, name, signal).catch((error) => ({ error }))),
+        time: performance.now(),
+      });
     await inParallel(names, one);
     if (names.some((name) => known.get(name).error?.code === "ResourceNotFoundException")) await tableList.refresh();
     draw();
@@ -58,9 +75,14 @@ function tableOverview({ client, tableList, signal }) {
     describe(unknown);
   };
   const followChanges = async () => {
-    const changing = [...known].filter(([, { description }]) => description && isChanging(description));
-    if (changing.length > 0) await describe(changing.map(([name]) => name));
+    const isDue = ({ description, time } = {}) =>
+      (description && isChanging(description)) || performance.now() - time > DESCRIPTION_AGE_MAX_MS;
+    const due = matching()
+      .slice(0, view.rowCount)
+      .filter((name) => isDue(known.get(name)));
+    if (due.length > 0) await describe(due);
   };
+  tableList.addEventListener("change", () => show({}), { signal });
   show({});
   const oninput = ({ target }) => show({ find: target.value });
   const finder = textInput(view, "find", {

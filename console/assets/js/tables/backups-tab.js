@@ -1,14 +1,15 @@
 import { listBackups } from "../api/tables.js";
-import { dateTime, plural, size, words } from "../core/format.js";
+import { dateTime, localDateTime, plural, size, words } from "../core/format.js";
 import { backupManifest } from "../core/manifest.js";
-import { tableLink } from "../core/routes.js";
+import { link, tableLink } from "../core/routes.js";
 import { checkName } from "../core/table.js";
 import { button, choice, field, textInput } from "../ui/controls.js";
-import { h, refill, region } from "../ui/dom.js";
+import { h, region } from "../ui/dom.js";
 import { card, dataTable, facts, muted, statusBadge } from "../ui/parts.js";
-import { emptyState, errorNotice, notice, poll, spinner } from "../ui/states.js";
+import { emptyState, errorNotice, notice, polled } from "../ui/states.js";
 import { callDialog, changeTable } from "./change.js";
 import { recoveryField } from "./fields.js";
+import { exportToBucket } from "./transfer-dialogs.js";
 
 const RESTORE_NOTE = "The items go into a new table. Its stream, TTL and tags are not restored.";
 
@@ -20,29 +21,14 @@ export function backupsTab(page) {
 
 /** Of one table, or without a name of all, deleted ones included. It follows backups that are being made. */
 export function backupList(page, tableName) {
-  const element = h("div");
-  const content = h("div", spinner());
-  let watching;
-  const read = async (signal) => {
-    const backups = await listBackups(page.client, tableName, signal).catch((error) => {
-      content.querySelector(".loading")?.remove();
-      throw error;
-    });
+  const element = polled(page.signal, 30, async (signal) => {
+    const backups = await listBackups(page.client, tableName, signal);
     backups.sort((left, right) => right.BackupCreationDateTime - left.BackupCreationDateTime);
-    refill(content, backupTable(page, backups, !tableName, element.reload));
-    return backups.some(({ BackupStatus }) => BackupStatus === "CREATING") ? 1 : undefined;
-  };
-  element.reload = () => {
-    watching?.abort();
-    watching = new AbortController();
-    const signal = AbortSignal.any([page.signal, watching.signal]);
-    refill(
-      element,
-      poll(signal, 30, () => read(signal)),
-      content,
-    );
-  };
-  element.reload();
+    return {
+      content: backupTable(page, backups, !tableName, element.reload),
+      isChanging: backups.some(({ BackupStatus }) => BackupStatus === "CREATING"),
+    };
+  });
   return element;
 }
 
@@ -90,7 +76,13 @@ function recoveryCard(page) {
   const moment = (seconds) => (seconds ? dateTime(seconds) : muted("Not yet"));
   return card(
     title,
-    [change, button("Restore to a point in time", () => restoreMoment(page))],
+    [
+      change,
+      button("Export to a bucket", () =>
+        exportToBucket(page, [table.name], () => (location.hash = link(["transfers"]))),
+      ),
+      button("Restore to a point in time", () => restoreMoment(page)),
+    ],
     facts([
       ["Period", plural(table.recoveryDays, "day")],
       ["Earliest moment", moment(recovery.EarliestRestorableDateTime)],
@@ -101,12 +93,12 @@ function recoveryCard(page) {
 
 function createBackup({ client, table }, onDone) {
   const model = {
-    name: `${table.name.slice(0, 230)}-${dateTime(Date.now() / 1000)
+    name: `${table.name.slice(0, 230)}-${localDateTime(Date.now() / 1000)
       .replace(/[-:]/g, "")
       .replace(" ", "-")}`,
   };
   const input = () => {
-    checkName(model.name, "backup");
+    checkName(model, "backup");
     return { TableName: table.name, BackupName: model.name };
   };
   callDialog(client, {
@@ -143,7 +135,7 @@ function restoreBackup(page, { BackupArn, BackupName, TableName }) {
 
 function restoreMoment(page) {
   const source = page.table.name;
-  const model = { when: "latest", time: dateTime(Date.now() / 1000).replace(" ", "T") };
+  const model = { when: "latest", time: localDateTime(Date.now() / 1000).replace(" ", "T") };
   const zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
   const fields = region("div.stack", (redraw) => [
     choice(
@@ -171,7 +163,7 @@ function restoreMoment(page) {
 function restore({ client, tableList }, { title, source, operation, input, fields }) {
   const model = { name: `${source.slice(0, 240)}-restored` };
   const calls = () => {
-    checkName(model.name, "table");
+    checkName(model, "table");
     return [{ operation, input: { TargetTableName: model.name, ...input() } }];
   };
   const onDone = () => {

@@ -1,6 +1,7 @@
 // Dialogs that change a table. Each shows what it will do as a command and as a manifest.
 
 import { runCalls } from "../api/tables.js";
+import { FieldError } from "../core/field-error.js";
 import { tableManifest } from "../core/manifest.js";
 import { checkTable } from "../core/table.js";
 import { changeCalls } from "../core/table-calls.js";
@@ -73,7 +74,7 @@ export function manifestNote({ description, unknown }) {
 export function nameConfirmation(name) {
   const model = { typed: "" };
   const check = () => {
-    if (model.typed.trim() !== name) throw new Error(`Type ${name} to confirm.`);
+    if (model.typed.trim() !== name) throw new FieldError(model, "typed", `Type ${name} to confirm.`);
   };
   return { field: field(`Type ${name} to confirm`, textInput(model, "typed")), check };
 }

@@ -5,6 +5,7 @@ import { emptyKey, globalIndexes, isProvisioned, STREAM_VIEWS } from "../core/ta
 import { TYPE_NAMES } from "../core/values.js";
 import { addButton, checkbox, choice, countInput, field, iconButton, select, textInput } from "../ui/controls.js";
 import { focusFirst, h, region } from "../ui/dom.js";
+import { bind } from "../ui/field-errors.js";
 
 const KEY_TYPES = ["S", "N", "B"].map((type) => [type, TYPE_NAMES[type]]);
 
@@ -15,7 +16,7 @@ export function keyFields(part) {
   const pair = (label, key, placeholder) =>
     h(
       "div.key-field",
-      field(label, textInput(key, "name", { placeholder })),
+      field(label, bind(textInput(key, "name", { placeholder }), part, key === sortKey ? "sortKey" : "partitionKey")),
       select(key, "type", KEY_TYPES, undefined, { "aria-label": `Type of ${label.toLowerCase()}` }),
     );
   return h(
@@ -41,7 +42,7 @@ export function indexFields(table, index) {
   let suggestion = "";
   const suggestName = () => {
     if (index.name !== suggestion) return;
-    const keys = [index.partitionKey.name, index.sortKey?.name].filter(Boolean);
+    const keys = [index.kind === "global" && index.partitionKey.name, index.sortKey?.name].filter(Boolean);
     suggestion = keys.length > 0 ? `by-${keys.join("-")}`.replace(/[^\w.-]+/g, "-") : "";
     name.value = index.name = suggestion;
   };
@@ -53,7 +54,11 @@ export function indexFields(table, index) {
       index.projection === "INCLUDE" &&
         field(
           "Included attributes",
-          textInput({ text: index.included.join(", ") }, "text", { oninput: include, placeholder: "name, price" }),
+          bind(
+            textInput({ text: index.included.join(", ") }, "text", { oninput: include, placeholder: "name, price" }),
+            index,
+            "included",
+          ),
         ),
     ]),
     index.kind === "global" && isProvisioned(table) && unitFields(table, index.capacity),

@@ -1,9 +1,11 @@
 import { Reading } from "../api/reading.js";
+import { keyFromParameters } from "../core/item-link.js";
 import { asPath } from "../core/placeholders.js";
 import { emptyForm, formFromLink, readCall } from "../core/read-call.js";
 import { tableLink } from "../core/routes.js";
+import { keysOf } from "../core/table.js";
 import { typeOf } from "../core/values.js";
-import { createItem } from "../items/editor.js";
+import { createItem, editItem } from "../items/editor.js";
 import { importItems } from "../items/import.js";
 import { readForm } from "../items/read-form.js";
 import { Results } from "../items/results.js";
@@ -11,6 +13,7 @@ import { showCode } from "../ui/code.js";
 import { button } from "../ui/controls.js";
 import { fill, h } from "../ui/dom.js";
 import { emptyState, errorNotice } from "../ui/states.js";
+import { confirmEmptying } from "./settings-tab.js";
 
 export function itemsTab({ client, table, description, parameters, signal, setActions }) {
   if (description.TableStatus === "CREATING")
@@ -40,6 +43,7 @@ export function itemsTab({ client, table, description, parameters, signal, setAc
     results = new Results({
       client,
       table,
+      indexName: call.input.IndexName,
       reading: new Reading(client, call),
       signal: AbortSignal.any([signal, running.signal]),
       whenEmpty,
@@ -53,15 +57,19 @@ export function itemsTab({ client, table, description, parameters, signal, setAc
     );
   });
 
+  const onChange = (changes) => results?.replace(changes);
   setActions(
+    button("Delete all items", () => confirmEmptying(client, table, run), "danger"),
     button("Import", () => importItems({ client, table, onEnd: run })),
-    button(
-      "Create item",
-      () => createItem({ client, table, onChange: (changes) => results?.replace(changes) }),
-      "primary",
-    ),
+    button("Create item", () => createItem({ client, table, onChange }), "primary"),
   );
   run();
+  try {
+    const item = keyFromParameters(parameters, keysOf(table));
+    if (item) editItem({ client, table, item, onChange });
+  } catch (error) {
+    fill(problem, errorNotice(error));
+  }
   const knownTypes = () => {
     for (const item of results?.reading.items.slice(0, 1000) ?? []) {
       for (const [name, value] of Object.entries(item)) if (!("NULL" in value)) types.set(asPath(name), typeOf(value));

@@ -17,7 +17,7 @@ export function settingsTab(page) {
   const { client, table, description, unknown, setActions } = page;
   setActions(
     h("a.button", { href: link(["create"], { like: table.name }) }, "Create similar"),
-    button("Delete all items", () => emptyTable(page), "danger"),
+    button("Delete all items", () => confirmEmptying(client, table, page.reload), "danger"),
     button("Delete table", () => deleteTable(page), "danger"),
   );
   const setting = (name, value, edit, error) => {
@@ -70,16 +70,16 @@ export function capacityText(table, { read, write, readMax, writeMax }) {
   return limits.length > 0 ? `On-demand, at most ${limits.join(" and ")} units` : "On-demand";
 }
 
-function emptyTable({ client, table, reload }) {
+export function confirmEmptying(client, table, onEnd) {
   const { field, check } = nameConfirmation(table.name);
   const onSubmit = () => {
     check();
-    deleteAllItems(client, table, reload);
+    deleteAllItems(client, table, onEnd);
   };
   const body = [
     h(
       "p",
-      "The page reads every key and deletes its item. That uses capacity and cannot be undone. The table and its settings stay.",
+      "This deletes every item of the table, regardless of any query or filter. It uses capacity and cannot be undone. The table and its settings stay.",
     ),
     field,
   ];

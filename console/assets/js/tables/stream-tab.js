@@ -5,7 +5,7 @@ import { preview } from "../core/plain.js";
 import { keysOf } from "../core/table.js";
 import { attribute } from "../core/values.js";
 import { differences } from "../core/write-call.js";
-import { valueCell } from "../items/grid.js";
+import { valueCell } from "../items/value.js";
 import { codeView } from "../ui/code.js";
 import { button, choice } from "../ui/controls.js";
 import { openDialog } from "../ui/dialog.js";

@@ -1,6 +1,6 @@
 // A graph of rates over time.
 
-import { dateTime, rate } from "../core/format.js";
+import { rate, timeOfDay } from "../core/format.js";
 import { axisTop } from "../core/metrics.js";
 import { fill, h, svg } from "./dom.js";
 
@@ -8,7 +8,8 @@ const WIDTH = 600;
 const HEIGHT = 100;
 
 /**
- * `series` are `{label, color, value, isLimit}`. `value` gets the Rates of a point, and gives a number or undefined.
+ * `series` are `{label, color, value, prefix, isLimit}`. `value` gets the Rates of a point, and gives a number or undefined.
+ * `prefix` gets the same Rates, and gives the text before the number in the legend.
  * `color` is a class of watching.css. The element's `draw` takes the points and the seconds to show.
  */
 export function chart({ title, unit, series, format = rate }) {
@@ -26,14 +27,14 @@ export function chart({ title, unit, series, format = rate }) {
     const isPointing = pointedAt !== undefined && column !== undefined;
     for (const end of ["x1", "x2"]) cursor.setAttribute(end, column?.x ?? 0);
     cursor.setAttribute("visibility", isPointing ? "visible" : "hidden");
-    moment.textContent = isPointing ? dateTime(column.time).slice(11) : unit;
-    const entry = ({ label, color, isLimit }, position) => {
+    moment.textContent = isPointing ? timeOfDay(column.time) : unit;
+    const entry = ({ label, color, prefix, isLimit }, position) => {
       const value = column?.values[position];
       return h(
         "li",
         h("i", { class: `${color} ${isLimit ? "limit" : ""}` }),
         `${label} `,
-        h("strong", value === undefined ? "–" : format(value)),
+        h("strong", value === undefined ? "–" : [prefix?.(column.rates), format(value)]),
       );
     };
     fill(legend, series.map(entry));
@@ -49,7 +50,7 @@ export function chart({ title, unit, series, format = rate }) {
             point,
             series.map(({ value }) => point.rates && value(point.rates)),
           );
-        return { time: point.time, x: WIDTH * (1 - (end - point.time) / seconds), values: known.get(point) };
+        return { ...point, x: WIDTH * (1 - (end - point.time) / seconds), values: known.get(point) };
       });
     const highest = Math.max(0, ...columns.flatMap(({ values }) => values.map((value) => value ?? 0)));
     const top = axisTop(highest);

@@ -1,21 +1,23 @@
 // What a form would do, as text to copy.
 
 import { cliCommands, javascriptCode, pythonCode } from "../core/snippets.js";
+import { jsonTokens } from "../core/syntax.js";
 import { copyText } from "./browser.js";
+import { highlighted } from "./code-editor.js";
 import { button, choice } from "./controls.js";
 import { openDialog } from "./dialog.js";
 import { fill, h } from "./dom.js";
 import { icon } from "./icons.js";
 
-export function copyButton(getText) {
-  const label = h("span", { "aria-live": "polite" }, "Copy");
+export function copyButton(getText, name = "Copy") {
+  const label = h("span", { "aria-live": "polite" }, name);
   const copy = async () => {
     const isCopied = await Promise.resolve()
       .then(getText)
       .then(copyText)
       .catch(() => false);
     label.textContent = isCopied ? "Copied" : "Not copied";
-    setTimeout(() => (label.textContent = "Copy"), 1500);
+    setTimeout(() => (label.textContent = name), 1500);
   };
   return button([icon("copy"), label], copy, "quiet");
 }
@@ -27,7 +29,8 @@ export function codeView(kinds) {
   const copy = copyButton(() => text.textContent);
   const refresh = () => {
     try {
-      fill(text, kinds[shown.label]());
+      const code = kinds[shown.label]();
+      fill(text, shown.label.endsWith("JSON") ? highlighted(code, jsonTokens) : code);
       copy.disabled = false;
     } catch (error) {
       fill(text, h("span.muted", error.message));

@@ -1,6 +1,7 @@
 // Buttons, and fields that write what is entered into `model[member]`.
 
 import { h, newId } from "./dom.js";
+import { bind } from "./field-errors.js";
 import { icon } from "./icons.js";
 
 /** `kind` is `primary`, `danger`, `quiet` or empty. */
@@ -17,12 +18,16 @@ export const addButton = (label, onclick, attributes) =>
 const VERBATIM = { spellcheck: "false", autocomplete: "off", autocapitalize: "off" };
 
 export const textInput = (model, member, attributes = {}) =>
-  h("input", {
-    ...VERBATIM,
-    value: model[member],
-    oninput: ({ target }) => (model[member] = target.value),
-    ...attributes,
-  });
+  bind(
+    h("input", {
+      ...VERBATIM,
+      value: model[member],
+      oninput: ({ target }) => (model[member] = target.value),
+      ...attributes,
+    }),
+    model,
+    member,
+  );
 
 /** For counts, not for the numbers of items. An empty field is null. */
 export const countInput = (model, member, attributes = {}) =>

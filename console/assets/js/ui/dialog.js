@@ -1,5 +1,6 @@
 import { button, form, iconButton, submitButton } from "./controls.js";
 import { fill, focusFirst, h, newId } from "./dom.js";
+import { clearFieldError, showFieldError } from "./field-errors.js";
 import { errorNotice } from "./states.js";
 
 /**
@@ -12,14 +13,17 @@ export function openDialog({ title, body, kind, action, isDangerous, onSubmit, o
   const lifetime = new AbortController();
   const problem = h("div.slot");
   const submitter = onSubmit && submitButton(action, isDangerous ? "danger filled" : "primary");
-  const showError = (error) => fill(problem, error && errorNotice(error));
+  const showError = (error) => {
+    clearFieldError(content);
+    fill(problem, error && !showFieldError(content, error) && errorNotice(error));
+  };
   const close = () => dialog.close();
   const mayDiscard = () => !hasChanges?.() || confirm("Discard your changes?");
 
   const submit = async () => {
     if (!onSubmit || submitter.ariaBusy === "true") return;
     submitter.ariaBusy = "true";
-    fill(problem);
+    showError();
     try {
       if ((await onSubmit(lifetime.signal)) !== false) close();
     } catch (error) {
@@ -33,6 +37,8 @@ export function openDialog({ title, body, kind, action, isDangerous, onSubmit, o
   const opener = document.activeElement;
   const titleId = newId();
   const content = h("div.dialog-body", body);
+  // In the capture phase, because a control's own handler may show a new error.
+  content.addEventListener("input", () => showError(), { capture: true });
   const closer = button(onSubmit ? "Cancel" : "Close", close);
   const dialog = h(
     "dialog",

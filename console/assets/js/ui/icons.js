@@ -2,6 +2,8 @@ import { svg } from "./dom.js";
 
 /** Strokes on a grid of 16 by 16. */
 const PATHS = {
+  home: "M2.5 7L8 2.5 13.5 7v6.5h-4v-4h-3v4h-4z",
+  transfer: "M5 13V3M2.5 5.5L5 3l2.5 2.5M11 3v10M8.5 10.5L11 13l2.5-2.5",
   table: "M2 3h12v10H2zM2 6.5h12M6 6.5V13",
   prompt: "M3 4l4 4-4 4M8.5 12.5H13",
   pulse: "M1.5 8.5h3l2-5.5 3 10 2-4.5h3",

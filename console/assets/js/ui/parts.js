@@ -29,8 +29,8 @@ export const figures = (rows) =>
 export const badge = (text, level = "") => h("span.badge", { class: level }, text);
 
 export function statusBadge(status) {
-  if (["ACTIVE", "AVAILABLE"].includes(status)) return badge(words(status), "good");
-  return badge(words(status), status.endsWith("ING") ? "warn" : "bad");
+  if (["ACTIVE", "AVAILABLE", "COMPLETED"].includes(status)) return badge(words(status), "good");
+  return badge(words(status), status.endsWith("ING") || status === "IN_PROGRESS" ? "warn" : "bad");
 }
 
 export const muted = (...text) => h("span.muted", text);

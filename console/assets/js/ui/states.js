@@ -8,6 +8,15 @@ const TOAST_MS = 4000;
 
 export const spinner = (text = "Loading…") => h("div.loading", { role: "status" }, h("span.spinner"), text);
 
+/** Placeholder rows. Unlike a spinner, they appear at once. */
+export const skeleton = (text) =>
+  h(
+    "div.loading.skeleton",
+    { role: "status" },
+    h("div.row", h("span.spinner"), text),
+    Array.from({ length: 4 }, () => h("i")),
+  );
+
 export const emptyState = (title, text, ...actions) =>
   h("div.empty", h("strong", title), text && h("p", text), actions.some(Boolean) && h("div.actions", actions));
 
@@ -62,6 +71,28 @@ export function poll(signal, seconds, step) {
   };
   run().catch((error) => signal.aborted || reportError(error));
   return problem;
+}
+
+/**
+ * An element that shows the result of `read`, which gives `{content, isChanging}`. It polls every `seconds`, and every
+ * second while `isChanging`. Its `reload` reads at once.
+ */
+export function polled(pageSignal, seconds, read) {
+  const [element, body] = [h("div"), h("div", spinner())];
+  let polling;
+  element.reload = () => {
+    polling?.abort();
+    polling = new AbortController();
+    const signal = AbortSignal.any([pageSignal, polling.signal]);
+    const step = async () => {
+      const { content, isChanging } = await read(signal).finally(() => body.querySelector(".loading")?.remove());
+      refill(body, content);
+      return isChanging ? 1 : undefined;
+    };
+    refill(element, poll(signal, seconds, step), body);
+  };
+  element.reload();
+  return element;
 }
 
 async function untilVisible(signal) {
