@@ -101,7 +101,7 @@ test("a bad line of JSON is named, and the lines behind it are read", () => {
 });
 
 test("what is exported is imported again", () => {
-  const texts = ["=1+1", "'=a", '"', "a,b;c\r\nd", " a "];
+  const texts = ["=1+1", "'=a", '"', "a,b;c\r\nd", " a ", "a;=1", "\t'-1\n\"@a;'b"];
   const some = texts.map((S, position) => ({ id: { N: `-${"1".repeat(37)}${position}` }, "@a": { S } }));
   for (const [format, { write }] of Object.entries(EXPORT_FORMATS)) {
     assert.deepEqual(items(write(some, ["id", "@a"]), { dropsApostrophes: format === "spreadsheet" }), some, format);
@@ -119,4 +119,9 @@ test("every line of CSV is imported or reported", () => {
   assert.deepEqual(plan(text).skipped, [7]);
   assert.deepEqual(plan("Orders\nid,city\n1,Köln").skipped, [1]);
   assert.equal(problems("7\nid\n8").length, 1);
+});
+
+test("no formula begins behind a semicolon", () => {
+  const file = EXPORT_FORMATS.spreadsheet.write([{ a: { S: "a;=1+1" }, b: { SS: [";@x"] } }], ["a", "b"]);
+  assert.equal(file, `\ufeffa,b\n"a;'=1+1","["";'@x""]"\n`);
 });

@@ -2,7 +2,7 @@
 
 import { lineFinder, nextLine } from "./file-text.js";
 import { plural, quoted } from "./format.js";
-import { isLikeFormula } from "./item-export.js";
+import { unescapeFormulas } from "./item-export.js";
 import { fromText } from "./plain.js";
 
 /** A space comes last, because it also stands in titles and names. */
@@ -16,7 +16,7 @@ const TITLE_LINES_MAX = 50;
  * `options.types` is a Map from the name of a column to its type. Other columns are strings.
  */
 export function readCsv(text, keys, options) {
-  const unguard = (cell) => (options.dropsApostrophes && cell[0] === "'" && isLikeFormula(cell) ? cell.slice(1) : cell);
+  const unguard = (cell) => (options.dropsApostrophes ? unescapeFormulas(cell) : cell);
   const nameOf = (cell) => {
     const name = unguard(cell.replace(/^\ufeff/, ""));
     return keys.some((key) => key.name === name) ? name : name.trim();

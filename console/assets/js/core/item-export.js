@@ -4,8 +4,11 @@ import { writeJson } from "./json.js";
 import { plainItem, toText } from "./plain.js";
 import { attribute } from "./values.js";
 
-/** Whether a spreadsheet would run the text, or it is such a text behind apostrophes. */
-export const isLikeFormula = (text) => /^'*[=+\-@\t\r]/.test(text);
+// A spreadsheet that splits at semicolons or tabs can begin a cell inside a quoted value.
+// A formula behind apostrophes gets one more, so that unescaping is exact.
+const escapeFormulas = (text) => text.replace(/^(?='*[=+\-@\t\r])|(?<=[;\t\r\n])(?=['"]*[=+\-@])/g, "'");
+
+export const unescapeFormulas = (text) => text.replace(/^'(?='*[=+\-@\t\r])|(?<=[;\t\r\n])'(?=['"]*[=+\-@])/g, "");
 
 export const EXPORT_FORMATS = {
   typed: {
@@ -24,7 +27,7 @@ export const EXPORT_FORMATS = {
     label: "CSV for spreadsheets",
     note: "A text that would run as a formula gets an apostrophe in front.",
     extension: "csv",
-    write: (items, columns) => `\ufeff${csv(items, columns, (text) => (isLikeFormula(text) ? `'${text}` : text))}`,
+    write: (items, columns) => `\ufeff${csv(items, columns, escapeFormulas)}`,
   },
   csv: {
     label: "CSV for programs",
@@ -37,7 +40,7 @@ export const EXPORT_FORMATS = {
 function csv(items, columns, guard) {
   const cell = (value) => {
     if (!value) return "";
-    return "S" in value || "B" in value ? guard(toText(value)) : toText(value);
+    return "N" in value ? toText(value) : guard(toText(value));
   };
   // Some spreadsheets also cut at semicolons and tabs, and a formula could begin behind one.
   const quote = (text) => (/[",;\t\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text);
