@@ -80,6 +80,7 @@ pub(crate) const FILES: &[(&str, &[u8])] = assets![
     "js/tables/backups-tab.js",
     "js/tables/change.js",
     "js/tables/fields.js",
+    "js/tables/global-tab.js",
     "js/tables/indexes-tab.js",
     "js/tables/items-tab.js",
     "js/tables/metrics-tab.js",

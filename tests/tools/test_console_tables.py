@@ -1,10 +1,12 @@
 """The console's pages about tables, in Chromium, on `storage-node dev`."""
 
 import os
+import re
 import shlex
 import time
 from typing import TYPE_CHECKING
 
+import boto3
 from console_support import (
     HOSTILE,
     code,
@@ -318,3 +320,31 @@ def test_a_table_goes_to_a_bucket_and_imports_show_their_progress(page: Page, de
     submit(page, "Close")
     assert dev.items(imported) == [{"pk": {"S": "a"}, "city": {"S": "Ulm"}}]
     screenshot(page, "transfers")
+
+
+def test_a_replica_is_added_followed_and_deleted(page: Page, dev: "Dev") -> None:
+    name, region = dev.table([key("a")]), "eu-north-1"
+    remote = boto3.client(
+        "dynamodb", region, endpoint_url=dev.url, aws_access_key_id="local", aws_secret_access_key="local"
+    )
+    visit(page, dev.url, f"tables/{name}/global")
+    expect(page.get_by_text("No replicas")).to_be_visible()
+    press(page, "Add replica")
+    labelled(dialog(page), "Region").fill(region)
+    submit(page, "Add replica")
+    cells = page.get_by_role("row", name=region).get_by_role("cell")
+    expect(cells).to_have_text([region, "Active", "Active", re.compile(r"\d s$"), re.compile(r"\d s ago$"), "Delete"])
+    until(page, lambda: remote.scan(TableName=name)["Items"] == [key("a")])
+
+    page.route("**/v1/replication", lambda route: route.abort())
+    expect(page.get_by_text("Lag and last contact are unknown")).to_be_visible()
+    expect(cells).to_have_text([region, "Active", "Delete"])
+
+    press(page, f"Delete the replica in {region}")
+    press(dialog(page), "Delete replica")
+    expect(page.get_by_role("alert")).to_have_text(f"Type {region} to confirm.")
+    dialog(page).get_by_role("textbox").fill(region)
+    submit(page, "Delete replica")
+    expect(page.get_by_text("No replicas")).to_be_visible()
+    until(page, lambda: name not in remote.list_tables()["TableNames"])
+    assert dev.items(name) == [key("a")]

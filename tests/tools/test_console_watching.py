@@ -90,7 +90,9 @@ def test_every_page_fits_a_narrow_screen_and_has_two_themes(page, dev):
     name = dev.table([{**key(HOSTILE * 5), "n" * 200: {"S": "x" * 500}}], StreamSpecification=STREAM)
     page.set_viewport_size({"width": 360, "height": 740})
     page.emulate_media(color_scheme="dark")
-    tabs = [f"tables/{name}/{tab}" for tab in ["indexes", "stream", "metrics", "backups", "settings", "items"]]
+    tabs = [
+        f"tables/{name}/{tab}" for tab in ["indexes", "stream", "metrics", "backups", "global", "settings", "items"]
+    ]
     for path in ["overview", "transfers", "tables", "create", "partiql", "live", "cluster", "backups", *tabs]:
         shown = page.query_selector("main > *")
         visit(page, dev.url, path)

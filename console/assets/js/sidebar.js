@@ -2,6 +2,7 @@
 
 import { listTables } from "./api/tables.js";
 import { link, tableLink } from "./core/routes.js";
+import { checkedRegion } from "./core/table.js";
 import { keep, recall } from "./ui/browser.js";
 import { button, field, iconButton, textInput } from "./ui/controls.js";
 import { openDialog } from "./ui/dialog.js";
@@ -157,11 +158,7 @@ export function sidebar({ client, tableList, health, signal, onRegion, onSignOut
 
 function chooseRegion(region, onRegion) {
   const model = { region };
-  const onSubmit = () => {
-    if (!/^[a-z0-9][a-z0-9-]{0,62}$/.test(model.region.trim()))
-      throw new Error("A Region has lowercase letters, digits and dashes, such as eu-west-1.");
-    onRegion(model.region.trim());
-  };
+  const onSubmit = () => onRegion(checkedRegion(model));
   const body = field(
     "Region",
     textInput(model, "region"),

@@ -99,6 +99,12 @@ export function checkName(model, what) {
   }
 }
 
+export function checkedRegion(model) {
+  const region = model.region.trim();
+  if (/^[a-z0-9][a-z0-9-]{0,62}$/.test(region)) return region;
+  throw new FieldError(model, "region", "A Region has lowercase letters, digits and dashes, such as eu-west-1.");
+}
+
 /** Throws the first mistake that can be seen without asking the server. */
 export function checkTable(table) {
   checkName(table, "table");

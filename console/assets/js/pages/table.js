@@ -3,6 +3,7 @@
 import { describeFully, describeTable, isChanging } from "../api/tables.js";
 import { link, tableLink } from "../core/routes.js";
 import { backupsTab } from "../tables/backups-tab.js";
+import { globalTab } from "../tables/global-tab.js";
 import { indexesTab } from "../tables/indexes-tab.js";
 import { itemsTab } from "../tables/items-tab.js";
 import { metricsTab } from "../tables/metrics-tab.js";
@@ -18,6 +19,7 @@ const TABS = new Map([
   ["stream", ["Stream", streamTab]],
   ["metrics", ["Metrics", metricsTab]],
   ["backups", ["Backups", backupsTab]],
+  ["global", ["Global table", globalTab]],
   ["settings", ["Settings", settingsTab]],
 ]);
 

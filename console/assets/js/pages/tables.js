@@ -115,6 +115,11 @@ function row(name, { description, table, error }) {
     capacityText(table, table.capacity),
     count(description.ItemCount),
     size(description.TableSizeBytes),
-    h("span.badges", table.streamView && badge("Stream"), table.isProtected && badge("Protected")),
+    h(
+      "span.badges",
+      description.Replicas?.length > 0 && badge("Global"),
+      table.streamView && badge("Stream"),
+      table.isProtected && badge("Protected"),
+    ),
   ];
 }

@@ -59,7 +59,7 @@ export function itemsTab({ client, table, description, parameters, signal, setAc
 
   const onChange = (changes) => results?.replace(changes);
   setActions(
-    button("Delete all items", () => confirmEmptying(client, table, run), "danger"),
+    button("Delete all items", () => confirmEmptying({ client, table, description }, run), "danger"),
     button("Import", () => importItems({ client, table, onEnd: run })),
     button("Create item", () => createItem({ client, table, onChange }), "primary"),
   );

@@ -17,7 +17,7 @@ export function settingsTab(page) {
   const { client, table, description, unknown, setActions } = page;
   setActions(
     h("a.button", { href: link(["create"], { like: table.name }) }, "Create similar"),
-    button("Delete all items", () => confirmEmptying(client, table, page.reload), "danger"),
+    button("Delete all items", () => confirmEmptying(page, page.reload), "danger"),
     button("Delete table", () => deleteTable(page), "danger"),
   );
   const setting = (name, value, edit, error) => {
@@ -70,7 +70,7 @@ export function capacityText(table, { read, write, readMax, writeMax }) {
   return limits.length > 0 ? `On-demand, at most ${limits.join(" and ")} units` : "On-demand";
 }
 
-export function confirmEmptying(client, table, onEnd) {
+export function confirmEmptying({ client, table, description }, onEnd) {
   const { field, check } = nameConfirmation(table.name);
   const onSubmit = () => {
     check();
@@ -81,6 +81,8 @@ export function confirmEmptying(client, table, onEnd) {
       "p",
       "This deletes every item of the table, regardless of any query or filter. It uses capacity and cannot be undone. The table and its settings stay.",
     ),
+    description.Replicas?.length > 0 &&
+      notice("warn", "This is a global table. The items are deleted in all its Regions."),
     field,
   ];
   openDialog({
