@@ -14,7 +14,7 @@ use super::permission::Permitted;
 use super::{answer_with, ask_another, refuse};
 use crate::cluster::Database;
 
-/// The database of the node. In `dev`, that of the Region in the query parameter `region`.
+/// The database of the node. In `dev`, that of the Region in the signature.
 pub(super) struct Regional(Arc<Database>);
 
 impl<S: Send + Sync> FromRequestParts<S> for Regional {
@@ -25,13 +25,12 @@ impl<S: Send + Sync> FromRequestParts<S> for Regional {
             .await
             .map_err(|status| status.into_response())?;
         let own = admin.database.get().ok_or_else(ask_another)?;
-        let region = parts
-            .uri
-            .query()
-            .unwrap_or_default()
-            .split('&')
-            .find_map(|pair| pair.strip_prefix("region="));
-        match region.filter(|region| *region != own.cluster.region()).zip(admin.others.as_ref()) {
+        let region = stator_kit::sigv4::claimed_region(parts).ok().flatten();
+        match region
+            .as_deref()
+            .filter(|region| *region != own.cluster.region())
+            .zip(admin.others.as_ref())
+        {
             Some((region, others)) => {
                 others.database(region).await.map(Self).map_err(|error| refuse(&error))
             }

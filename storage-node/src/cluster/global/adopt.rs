@@ -1,7 +1,7 @@
 //! Decides whether two replicas may exchange items, and takes over what the other one knows. Pure.
 
 use super::plan::check_region;
-use super::protocol::{Problem, ReplicaState};
+use super::protocol::{Problem, ReplicaState, Reply};
 use crate::cluster::catalog::rows::global::{DutyRow, GlobalRow, MemberRow, PhaseRow, ProgressRow};
 
 /// Including those that were removed.
@@ -34,8 +34,12 @@ pub(super) fn judge(own: &ReplicaState, other: &ReplicaState) -> Verdict {
             return Verdict::Refused(must_rejoin(&one.region));
         }
     }
-    if [own, other].iter().any(|one| !one.has_items || one.merges || one.is_commanded) {
+    if !own.has_items || [own, other].iter().any(|one| one.merges || one.is_commanded) {
         return Verdict::Admitted;
+    }
+    // The empty table decides, so that it does not connect two tables with items.
+    if !other.has_items {
+        return Verdict::Refused(Problem::of_reply(&other.region, Reply::NotAdmitted));
     }
     Verdict::Refused(Problem::stopped(format!(
         "the tables in {} and {} both have items; to join them, ask for a merge",
@@ -71,14 +75,21 @@ impl GlobalRow {
 
     /// For a replica that [`judge`] has admitted.
     pub(super) fn adopt(&mut self, other: &ReplicaState, now_millis: u64) {
+        // A replica that is still copying must not claim that it has had all old items: a rejoin would delete those that it lacks.
+        let is_whole = self.synced_millis() > Some(0);
         for (region, member) in
             other.members.iter().filter(|(region, _)| check_region(region).is_ok())
         {
             if self.members.len() < MEMBERS_MAX || self.members.contains_key(region) {
-                self.members.entry(region.clone()).or_default().merge(*member);
+                let delivered_millis = if is_whole { member.delivered_millis } else { 0 };
+                self.members
+                    .entry(region.clone())
+                    .or_default()
+                    .merge(MemberRow { delivered_millis, ..*member });
             }
         }
         self.is_commanded = false;
+        self.has_items |= other.has_items;
         self.horizon_millis = self.horizon_millis.max(other.horizon_millis);
         if self.current_millis == 0 {
             self.current_millis = now_millis;
@@ -95,6 +106,26 @@ impl GlobalRow {
         if matches!(link.duty, Some(DutyRow::AwaitCopy | DutyRow::Copy)) && link.is_established() {
             link.duty = None;
         }
+    }
+
+    /// Judges again by this row, which another link may have changed since `own` was taken from it.
+    pub(super) fn admit(&mut self, own: &ReplicaState, other: &ReplicaState, now_millis: u64) {
+        let own = ReplicaState {
+            has_items: own.has_items || self.has_items,
+            members: self.members.clone(),
+            ..own.clone()
+        };
+        if judge(&own, other) == Verdict::Admitted {
+            self.has_items = own.has_items;
+            self.adopt(other, now_millis);
+        }
+    }
+
+    /// One comparison is not enough to end a rejoin: that Region may be new, or restored without knowing it yet.
+    pub(super) fn has_rejoined(&self) -> bool {
+        let admitted = self.replicas().filter(|(_, member)| member.incarnation > 0);
+        let links = admitted.map(|(region, _)| self.link(region)).filter(|link| !link.is_returning);
+        links.map(|link| link.progress.synced_millis).min() > Some(0)
     }
 
     /// Removes a Region whose table was deleted. A cluster that was rebuilt, or has yet to create the table, stays.
@@ -152,12 +183,21 @@ mod tests {
         assert!(
             matches!(judge(&a, &b), Verdict::Refused(problem) if problem.text.contains("both have items"))
         );
-        for b in [
-            ReplicaState { merges: true, ..b.clone() },
-            ReplicaState { has_items: false, ..b },
-            replica("b", [1, 2]),
-        ] {
+        for b in [ReplicaState { merges: true, ..b }, replica("b", [1, 2])] {
             assert_eq!([judge(&a, &b), judge(&b, &a)], [Verdict::Admitted, Verdict::Admitted]);
+        }
+    }
+
+    #[test]
+    fn a_replica_that_is_still_copying_vouches_for_no_item() {
+        let mut a = replica("a", [1, 2]);
+        a.members.get_mut("a").unwrap().delivered_millis = 9;
+        let mut b = GlobalRow { region: "b".to_owned(), ..GlobalRow::default() };
+        for (synced_millis, expected) in [(0, 0), (10, 9)] {
+            b.adopt(&a, 10);
+            b.link_mut("a").progress.synced_millis = synced_millis;
+            b.adopt(&a, 10);
+            assert_eq!(b.member("a").delivered_millis, expected);
         }
     }
 

@@ -30,7 +30,7 @@ const BACK_OFF_MAX: Duration = Duration::from_secs(2);
 const FETCH_EVERY: Duration = Duration::from_millis(40);
 const TEND_EVERY: Duration = Duration::from_millis(500);
 /// Twice what the clocks within one cluster may differ.
-const AHEAD_MILLIS_MAX: u64 = 10_000;
+pub(super) const AHEAD_MILLIS_MAX: u64 = 10_000;
 
 pub(super) struct Link {
     pub(super) room: Arc<GlobalTables>,
@@ -113,6 +113,10 @@ impl Link {
     }
 
     async fn session(&self, other: &ReplicaState) -> Result<Infallible, Interrupt> {
+        self.edit(|global| {
+            global.link_mut(&self.region).is_returning = other.phase != PhaseRow::Replicating
+        })
+        .await?;
         self.admit(other).await?;
         if other.phase == PhaseRow::Rejoining {
             return Err(
@@ -136,7 +140,7 @@ impl Link {
                 uncompared: compare::whole_table(),
                 synced_millis,
             };
-        } else if held.comparison != other.comparison {
+        } else if held.comparison != other.comparison && held.uncompared.is_empty() {
             *self.progress.lock() = ProgressRow {
                 comparison: other.comparison,
                 uncompared: compare::whole_table(),
@@ -162,10 +166,8 @@ impl Link {
                 "the table in {region} has a different primary key"
             )));
         }
-        match judge(
-            &self.room.state_for(&table, &global, region, other.incarnation()).await?,
-            other,
-        ) {
+        let own = self.room.state_for(&table, &global, region, other.incarnation()).await?;
+        match judge(&own, other) {
             Verdict::Admitted => {}
             Verdict::Refused(problem) => return Err(problem),
             Verdict::Outdated => {
@@ -186,7 +188,13 @@ impl Link {
             self.room.cluster.control(ControlOperation::DeleteTable, request, soon()).await?;
         }
         let now_millis = self.room.cluster.now_millis();
-        self.edit(|global| global.adopt(other, now_millis)).await
+        self.edit(|global| global.admit(&own, other, now_millis)).await?;
+        if self.current()?.1.link(region).progress.incarnation != other.incarnation() {
+            return Err(Problem::waiting(format!(
+                "the table has just joined a Region other than {region}"
+            )));
+        }
+        Ok(())
     }
 
     /// Fetches the next changes while it applies the last ones.
@@ -280,6 +288,10 @@ impl Link {
             let (table, global) = self.current()?;
             let has_all = self.caught_up_millis.lock().is_some()
                 && self.progress.lock().uncompared.is_empty();
+            // A comparison that was asked for during another begins after it, so that the first copy always ends.
+            if has_all && self.progress.lock().comparison != other.comparison {
+                return Err(Interrupt::State(Box::new(other.clone())));
+            }
             if has_all && let Some(drain @ DutyRow::Drain { .. }) = global.link(&self.region).duty {
                 self.next_duty(
                     drain,
@@ -324,7 +336,7 @@ impl Link {
             if is_due || held.synced_millis != progress.synced_millis {
                 held.clone_from(&progress);
             }
-            if global.phase == PhaseRow::Rejoining && progress.synced_millis > 0 {
+            if global.phase == PhaseRow::Rejoining && global.has_rejoined() {
                 global.phase = PhaseRow::Replicating;
             }
             global.adopt(other, now_millis);
@@ -340,11 +352,19 @@ impl Link {
         let answer = self.room.call(&self.region, &request, CALL_TIMEOUT).await?;
         self.note(LinkHealth::answered);
         let now_millis = self.room.cluster.now_millis();
-        let horizon = if let Reply::State(other) = &answer.reply { other.horizon_millis } else { 0 }; let newest = answer
+        let of_state = match &answer.reply {
+            Reply::State(other) => other
+                .members
+                .values()
+                .map(|member| member.incarnation)
+                .fold(other.horizon_millis, u64::max),
+            _ => 0,
+        };
+        let newest = answer
             .items
             .iter()
             .map(|item| item.version.millis())
-            .fold(answer.clock_millis.max(horizon), u64::max);
+            .fold(answer.clock_millis.max(of_state), u64::max);
         if newest > now_millis + AHEAD_MILLIS_MAX {
             let (region, seconds) = (&self.region, (newest - now_millis) / 1_000);
             return Err(Problem::stopped(format!("the timestamps of {region} are {seconds} s ahead of this Region's clock, so its changes are held back; correct the clock that is wrong")).into());

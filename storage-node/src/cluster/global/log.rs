@@ -153,6 +153,7 @@ impl GlobalTables {
         {
             return Ok((Reply::Trimmed, Vec::new()));
         }
+        let has_failed = answers.iter().any(Result::is_err);
         let (mut next, mut all, mut is_complete) = (Vec::new(), Vec::new(), true);
         for (cursors, answer) in by_group.into_values().zip(answers) {
             let Ok(GlobalAnswer::Changes(reads)) = answer else {
@@ -179,6 +180,9 @@ impl GlobalTables {
                     None => next.push(cursor),
                 }
             }
+        }
+        if has_failed && next.iter().all(|cursor| cursors.contains(cursor)) {
+            return Err(ApiError::unavailable("a replica group of the table has no leader"));
         }
         next.sort_by_key(|cursor| (cursor.partition_id, cursor.position));
         next.dedup_by_key(|cursor| cursor.partition_id);

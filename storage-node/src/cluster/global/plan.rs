@@ -7,6 +7,7 @@ use stator_model::operations::replica_exists;
 use stator_model::table::StreamViewType;
 
 use super::adopt::MEMBERS_MAX;
+use super::link::AHEAD_MILLIS_MAX;
 use super::peers::{self, PeersOrder};
 use super::protocol::ReplicaState;
 use super::settings;
@@ -170,7 +171,11 @@ impl GlobalPlanner<'_> {
     /// Keeps the list of Regions, and forgets all progress with them.
     fn new_incarnation(self, row: &TableRow) -> GlobalRow {
         let earlier = row.global().cloned().unwrap_or_default();
-        let incarnation = self.planner.now_millis.max(earlier.incarnation().saturating_add(1));
+        // No other Region has accepted an incarnation from a clock that was far ahead.
+        let now_millis = self.planner.now_millis;
+        let next = Some(earlier.incarnation().saturating_add(1))
+            .filter(|next| *next <= now_millis + AHEAD_MILLIS_MAX);
+        let incarnation = now_millis.max(next.unwrap_or_default());
         let GlobalRow { mut members, mut stamps, merges, created_by, applied_overrides, .. } =
             earlier;
         let region = self.cluster.region.clone();

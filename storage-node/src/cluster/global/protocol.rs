@@ -93,7 +93,7 @@ pub(super) struct ReplicaState {
     pub(super) cluster_id: u128,
     pub(super) phase: PhaseRow,
     pub(super) members: BTreeMap<String, MemberRow>,
-    /// Checked only until the reader is admitted, and true afterwards.
+    /// Also true if it is about to copy items. It is current only until the reader is admitted.
     pub(super) has_items: bool,
     pub(super) merges: bool,
     pub(super) is_commanded: bool,

@@ -16,7 +16,7 @@ use super::protocol::{Ask, Reply, Request, to_json};
 use super::{GlobalTables, soon};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::CountersRow;
-use crate::cluster::catalog::rows::global::{DutyRow, GlobalRow, LinkRow, OverridesRow};
+use crate::cluster::catalog::rows::global::{DutyRow, GlobalRow, LinkRow, OverridesRow, PhaseRow};
 use crate::cluster::core::change::{Change, change_of};
 use crate::cluster::message::ControlOperation;
 
@@ -95,6 +95,12 @@ impl GlobalPlanner<'_> {
         let (request, now_millis) = (UpdateTableRequest::parse(body)?, self.planner.now_millis);
         let table = active(self.state, &request.table_name)?;
         let mut global = self.attached(table)?;
+        if global.phase != PhaseRow::Replicating {
+            return Err(ApiError::new(
+                ErrorCode::ResourceInUseException,
+                "The table has to rejoin its replicas before they can be changed",
+            ));
+        }
         for (action, replica) in changes(&request, table, &self.cluster.region)? {
             let region = replica.region();
             let link = global.link(region);

@@ -134,12 +134,13 @@ impl LinkHealth {
 
 impl GlobalTables {
     /// Without a leader of the meta group no link runs, and this node reports their states as unknown.
-///
-/// # Errors
-/// A 500 if the leader does not answer.
+    ///
+    /// # Errors
+    /// A 500 if the leader does not answer.
     pub async fn status(&self) -> Result<ReplicationStatus, ApiError> {
-        let is_led = self.cluster.groups.get(GroupId::META).is_some_and(|meta| meta.replica.is_led());
-if !is_led || self.cluster.format_level() < FormatLevel::GLOBAL_TABLES {
+        let is_led =
+            self.cluster.groups.get(GroupId::META).is_some_and(|meta| meta.replica.is_led());
+        if !is_led || self.cluster.format_level() < FormatLevel::GLOBAL_TABLES {
             return Ok(self.status_as_leader());
         }
         match self.ask_group(GroupId::META, GlobalAsk::Status, soon()).await? {

@@ -42,17 +42,17 @@ pub(super) fn parse(definition: &str) -> Result<TableSettings, ApiError> {
 /// Whether [`Planner::follow`] has something to do now.
 pub(super) fn is_behind(row: &TableRow, other: &ReplicaState) -> bool {
     row.global().is_some_and(|global| {
-        next_change(row, global, other).is_some()
+        newer_settings(row, global, other).next().is_some()
             || global.applied_overrides != global.member(&global.region).overrides
     })
 }
 
 /// Indexes come last, and one at a time.
-fn next_change<'a>(
+fn newer_settings<'a>(
     row: &TableRow,
     global: &GlobalRow,
     other: &'a ReplicaState,
-) -> Option<(&'a String, &'a StampRow)> {
+) -> impl Iterator<Item = (&'a String, &'a StampRow)> {
     let indexes = other
         .stamps
         .iter()
@@ -60,7 +60,7 @@ fn next_change<'a>(
     let own = [BILLING_SETTING, TTL_SETTING]
         .into_iter()
         .filter_map(|name| other.stamps.get_key_value(name));
-    own.chain(indexes).find(|(name, stamp)| Some(*stamp) > global.stamps.get(*name))
+    own.chain(indexes).filter(|(name, stamp)| Some(*stamp) > global.stamps.get(*name))
 }
 
 impl Planner<'_> {
@@ -74,7 +74,15 @@ impl Planner<'_> {
     ) -> Result<TableRow, ApiError> {
         let (mut row, mut settings, theirs) =
             (table.row.clone(), table.settings(), parse(&other.definition)?);
-        if let Some((name, stamp)) = next_change(&row, &global, other) {
+        // A new index may fit only after another is gone.
+        let stays = |name: &str| {
+            theirs
+                .global_secondary_indexes
+                .iter()
+                .any(|index| name.strip_prefix(INDEX_SETTING_PREFIX) == Some(&index.index_name))
+        };
+        let next = newer_settings(&row, &global, other).min_by_key(|(name, _)| stays(name));
+        if let Some((name, stamp)) = next {
             let mut is_done = true;
             match name.strip_prefix(INDEX_SETTING_PREFIX) {
                 Some(index) => is_done = follow_index(&mut settings, &theirs, index),

@@ -117,7 +117,8 @@ impl GlobalTables {
             cluster_id: global.cluster_id,
             phase: global.phase,
             members: global.members.clone(),
-            has_items: global.has_admitted(reader, incarnation) || self.has_items(table).await?,
+            has_items: global.has_items
+                || (!global.has_admitted(reader, incarnation) && self.has_items(table).await?),
             merges: global.merges,
             is_commanded: global.is_commanded,
             definition: settings::definition(table),

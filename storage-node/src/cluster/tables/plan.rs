@@ -1,12 +1,12 @@
 //! Planning CreateTable, UpdateTable and DeleteTable. Pure.
 
-use stator_model::table::TableSettings;
 use stator_model::error::{ApiError, ErrorCode};
 use stator_model::limits::TABLES_PER_ACCOUNT_MAX;
 use stator_model::operations::{
     CreateTableRequest, CreateTableResponse, DeleteTableRequest, DeleteTableResponse,
     UpdateTableRequest, UpdateTableResponse, check_quotas,
 };
+use stator_model::table::TableSettings;
 use stator_model::table::{BillingMode, table_name_of};
 
 use super::answer::{describe_as_creating, describe_as_updating, takes_the_table};

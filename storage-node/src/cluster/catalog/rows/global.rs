@@ -58,6 +58,8 @@ pub struct GlobalRow {
     pub merges: bool,
     /// An administrator has asked this incarnation to rejoin, and it has not been admitted yet.
     pub is_commanded: bool,
+    /// This table, or one that it has admitted, had items when they met.
+    pub has_items: bool,
     /// This incarnation began when a detached table joined again.
     pub was_detached: bool,
     /// The only Region that may delete this table.
@@ -95,7 +97,7 @@ pub struct MemberRow {
     pub overrides: OverridesRow,
     /// When its table last joined or rejoined, by its own clock. 0 until it is admitted.
     pub incarnation: u64,
-    /// Its older writes have reached all members.
+    /// Its older writes have reached the Region that has this row.
     pub delivered_millis: u64,
 }
 
@@ -127,6 +129,8 @@ pub struct LinkRow {
     pub peer_synced_millis: u64,
     /// Whether the other Region has completed its first copy from this one.
     pub is_filled_there: bool,
+    /// The other replica was outdated or rejoining when it last answered, so a rejoin does not wait for it.
+    pub is_returning: bool,
     /// A change of this value makes the other Region compare its items with this one's.
     pub comparison: u64,
     /// The Regions that were asked for a comparison since this link last delivered anything.

@@ -202,3 +202,23 @@ fn a_peer_reads_no_table_that_does_not_list_it() {
         world.stop().await;
     });
 }
+
+#[test]
+fn an_empty_table_does_not_connect_two_that_have_items() {
+    simulate(async {
+        let world = World::start(9, &[0, 0, 0]).await;
+        for at in [1, 2, 0] {
+            world.region(at).create_table(TABLE).await;
+            if at > 0 {
+                world.write(at, NAMES[at], Some("own")).await;
+            }
+            world.join(at, false).await;
+        }
+        world.await_problem(0, "both have items").await;
+        sleep(5 * SECOND).await;
+        for at in world.all() {
+            assert_eq!(world.items(at).await.unwrap().len(), 1);
+        }
+        world.stop().await;
+    });
+}

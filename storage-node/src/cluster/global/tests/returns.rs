@@ -136,3 +136,30 @@ fn a_copy_of_a_cluster_sends_nothing_to_the_peers_of_its_original() {
         world.stop().await;
     });
 }
+
+#[test]
+fn a_rejoin_does_not_end_with_a_region_that_was_restored_too() {
+    simulate(async {
+        let world = World::with_table(7, &[0, 0, 0]).await;
+        world.write(0, "deleted", Some("old")).await;
+        assert!(world.reach(&[1, 2], &[("deleted", "old")]).await);
+        let snapshots = [1, 2].map(|at| (at, world.region(at).copy()));
+        world.write(0, "deleted", None).await;
+        await_collected(&world, 0).await;
+        world.all().for_each(|at| world.isolate(at));
+        for (at, snapshot) in snapshots {
+            world.roll_back(at, snapshot).await;
+        }
+        world.rejoin(1).await;
+        world.heal();
+        world.isolate(0);
+        sleep(6 * SECOND).await;
+        assert_eq!(world.status(1).await.state, LocalReplicaState::Rejoining);
+        world.heal();
+        world.await_problem(2, "the table in c-1 was restored").await;
+        world.rejoin(2).await;
+        world.await_active().await;
+        assert!(world.reach(&[0, 1, 2], &[]).await);
+        world.stop().await;
+    });
+}
