@@ -3,7 +3,9 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
     helm.sh/resource-policy: keep
+    kustomize.toolkit.fluxcd.io/prune: disabled
   name: daxclusters.stator.dev
 spec:
   group: stator.dev
@@ -56,6 +58,12 @@ spec:
                   Follow the streams of tables, so that the cache drops an item within a second after another program has changed it. Tables
                   without a stream are cached as usual.
                 type: boolean
+              env:
+                description: Further environment variables, as in a container. They override other variables, but not the flags that the operator sets.
+                items:
+                  type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                type: array
               fillConsistency:
                 default: strong
                 description: |-
@@ -95,6 +103,20 @@ spec:
                   type: string
                 description: Labels that a Kubernetes node must have to run the pods.
                 type: object
+              podAnnotations:
+                additionalProperties:
+                  type: string
+                description: Further annotations of the pods. They override the chart's `pods.annotations`.
+                type: object
+              podLabels:
+                additionalProperties:
+                  type: string
+                description: Further labels of the pods. They override the chart's `pods.labels`.
+                maxProperties: 64
+                type: object
+                x-kubernetes-validations:
+                - message: the operator sets the labels stator.dev/* and app.kubernetes.io/name, component and managed-by
+                  rule: self.all(k, !k.matches('^(stator[.]dev/|app[.]kubernetes[.]io/(name|component|managed-by)$)'))
               priorityClassName:
                 description: Priority class of the pods.
                 type: string

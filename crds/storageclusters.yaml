@@ -3,7 +3,9 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
     helm.sh/resource-policy: keep
+    kustomize.toolkit.fluxcd.io/prune: disabled
   name: storageclusters.stator.dev
 spec:
   group: stator.dev
@@ -293,6 +295,12 @@ spec:
                 - fieldPath: .copyTo
                   message: 'copyTo.destination: must not overlap destination'
                   rule: '!has(self.copyTo) || !((self.copyTo.destination + ''/'').startsWith(self.destination + ''/'') || (self.destination + ''/'').startsWith(self.copyTo.destination + ''/''))'
+              env:
+                description: Further environment variables, as in a container. They override other variables, but not the flags that the operator sets.
+                items:
+                  type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                type: array
               image:
                 description: 'Image of the storage nodes. Absent: the image of the operator''s version. A change restarts one node at a time.'
                 type: string
@@ -342,6 +350,11 @@ spec:
                     minimum: 1.0
                     type: integer
                 type: object
+              podAnnotations:
+                additionalProperties:
+                  type: string
+                description: Further annotations of the pods. They override the chart's `pods.annotations`.
+                type: object
               podAntiAffinityType:
                 default: required
                 description: |-
@@ -351,6 +364,15 @@ spec:
                 - required
                 - preferred
                 type: string
+              podLabels:
+                additionalProperties:
+                  type: string
+                description: Further labels of the pods. They override the chart's `pods.labels`.
+                maxProperties: 64
+                type: object
+                x-kubernetes-validations:
+                - message: the operator sets the labels stator.dev/* and app.kubernetes.io/name, component and managed-by
+                  rule: self.all(k, !k.matches('^(stator[.]dev/|app[.]kubernetes[.]io/(name|component|managed-by)$)'))
               priorityClassName:
                 description: Priority class of the pods.
                 type: string
@@ -389,6 +411,9 @@ spec:
                   rule: self.all(r, self.exists_one(o, o.name == r.name))
                 - message: 'two racks cannot survive the loss of either: use one, or three or more'
                   rule: self.size() != 2
+              readLeases:
+                description: 'Serve strongly consistent reads under a leader lease. The nodes'' clocks must run at about the same speed. Absent: false.'
+                type: boolean
               region:
                 default: us-east-1
                 description: Name of the Region in ARNs and signatures. Fixed at creation.
@@ -419,6 +444,15 @@ spec:
                 required:
                 - location
                 type: object
+              throttling:
+                description: |-
+                  Throughput limits to enforce. `"off"`, which YAML needs in quotes: none. Absent, or `configured`: those that tables set. `full`:
+                  also DynamoDB's own limits for partitions and on-demand tables.
+                enum:
+                - 'off'
+                - configured
+                - full
+                type: string
               tolerations:
                 description: Taints that the pods tolerate, as in a pod.
                 items:

@@ -12,6 +12,24 @@ images:
   # Image pull secrets: names of Secrets, or `{name: …}` as in a pod.
   pullSecrets: []
 
+# The DNS domain of the Kubernetes cluster, for the TLS endpoint and certificate of caches. Default: cluster.local.
+clusterDomain: ""
+
+# Settings for the pods of the operator and of all clusters. `operator` and a cluster's spec override them. A change restarts the pods.
+pods:
+  # Further labels.
+  labels: {}
+  # Further annotations.
+  annotations: {}
+  # The PriorityClass.
+  priorityClassName: ""
+  # Further environment variables, as in a container.
+  env: []
+  # Leave user and group ids to the platform, also in sidecars. OpenShift needs this. The platform must assign an `fsGroup`.
+  platformUserIds: false
+  # Whether pods and sidecars also listen on IPv6. Default: they do if the operator's pod has an IPv6 address.
+  # ipv6: false
+
 operator:
   # The number of operator pods. One leads. The others stand by to replace it.
   replicas: 1

@@ -5,13 +5,14 @@
 
 mod backup_store;
 pub mod dax;
+mod pod_template;
 pub mod secrets;
 pub mod sidecar;
 pub mod storage;
 
 use serde_json::{Map, Value, json};
 
-use crate::{apply::FIELD_MANAGER, diff};
+use crate::{apply::FIELD_MANAGER, defaults::Defaults, diff};
 
 /// The label with the program that has created an object.
 pub(crate) const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
@@ -112,16 +113,23 @@ pub(crate) fn owner<K: kube::Resource<DynamicType = ()>>(object: &K) -> Option<V
     object.controller_owner_ref(&()).and_then(|reference| serde_json::to_value(reference).ok())
 }
 
-/// Fits the `restricted` pod security standard. User 65532 is `nonroot` in common base images.
-pub(crate) fn pod_security_context() -> Value {
-    json!({
+/// The user and group `nonroot` of common base images.
+const NONROOT: u32 = 65532;
+
+/// Fits the `restricted` pod security standard.
+pub(crate) fn pod_security_context(defaults: &Defaults) -> Value {
+    let mut context = json!({
         "runAsNonRoot": true,
-        "runAsUser": 65532,
-        "runAsGroup": 65532,
-        "fsGroup": 65532,
         "fsGroupChangePolicy": "OnRootMismatch",
         "seccompProfile": {"type": "RuntimeDefault"},
-    })
+    });
+    if !defaults.pods.platform_user_ids {
+        extend(
+            &mut context,
+            json!({"runAsUser": NONROOT, "runAsGroup": NONROOT, "fsGroup": NONROOT}),
+        );
+    }
+    context
 }
 
 /// Fits the `restricted` pod security standard.

@@ -87,7 +87,12 @@ impl ReconcileError {
     /// What the object's status says about the error. Nothing for a conflict, which the retry solves, and nothing when the API
     /// server does not answer, since then the status cannot be written either.
     fn health(&self, is_available: bool) -> Option<Health> {
-        let message = self.to_string();
+        let message = match self {
+            Self::Kubernetes(kube::Error::Api(status)) => {
+                format!("Kubernetes API: {}", status.message)
+            }
+            _ => self.to_string(),
+        };
         let (available, reason) = match self {
             Self::Kubernetes(kube::Error::Api(status)) if status.code != 409 => {
                 (is_available, "ApplyFailed")

@@ -12,7 +12,7 @@ pub mod table;
 mod table_status;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::CustomResourceExt as _;
+use kube::{CustomResourceExt as _, ResourceExt as _};
 use serde_json::Value;
 
 pub use backup::Backup;
@@ -26,6 +26,12 @@ pub use table::{Table, TableSpec};
 const HEADER: &str =
     "# Generated from operator/src/crd by `cargo run --bin crdgen`. Do not edit.\n";
 
+/// Deleting a definition deletes all its objects, so Argo CD and Flux must not prune it.
+const NEVER_PRUNE: [(&str, &str); 2] = [
+    ("argocd.argoproj.io/sync-options", "Prune=false,Delete=false"),
+    ("kustomize.toolkit.fluxcd.io/prune", "disabled"),
+];
+
 /// The name and the text of each generated file, in the order of names.
 ///
 /// # Errors
@@ -34,7 +40,9 @@ const HEADER: &str =
 pub fn manifests() -> Result<Vec<(String, String)>, serde_yaml_ng::Error> {
     definitions()
         .into_iter()
-        .map(|definition| {
+        .map(|mut definition| {
+            let annotations = NEVER_PRUNE.map(|(key, value)| (key.to_owned(), value.to_owned()));
+            definition.annotations_mut().extend(annotations);
             let name = format!("{}.yaml", definition.spec.names.plural);
             let mut value = tidy(serde_json::to_value(&definition).unwrap_or_default());
             if definition.spec.names.kind == "Table" {

@@ -1,7 +1,10 @@
 //! The operator's defaults, for everything that a manifest leaves open. The Helm chart writes them into a ConfigMap
 //! (`charts/stator/templates/configmap.yaml`).
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -26,10 +29,46 @@ pub struct Defaults {
     pub operator_namespace: String,
     /// The labels of the operator's pods.
     pub operator_pod_labels: BTreeMap<String, String>,
+    /// The DNS domain of the Kubernetes cluster.
+    pub cluster_domain: String,
+    pub pods: PodDefaults,
     /// The spec of the StorageCluster `default`.
     pub storage_cluster: StorageClusterSpec,
     /// The DaxCluster `default`.
     pub dax_cluster: DefaultDaxCluster,
+}
+
+/// Settings for the pods of all clusters.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+pub struct PodDefaults {
+    pub labels: BTreeMap<String, String>,
+    pub annotations: BTreeMap<String, String>,
+    /// Empty for none.
+    pub priority_class_name: String,
+    pub env: Vec<Map<String, Value>>,
+    /// Whether admission assigns user and group ids, as on OpenShift.
+    pub platform_user_ids: bool,
+    /// Whether pods also listen on IPv6. `None` leaves it to [`Self::detect_ipv6`].
+    pub ipv6: Option<bool>,
+}
+
+impl PodDefaults {
+    /// Assumes that all pods have the address families of the operator's pod.
+    pub fn detect_ipv6(&mut self, operator_ips: &[IpAddr]) {
+        self.ipv6.get_or_insert_with(|| operator_ips.iter().any(IpAddr::is_ipv6));
+    }
+
+    /// The wildcard address with this port.
+    ///
+    /// The operator chooses the family, because older images have no fallback for a kernel without IPv6. `[::]` also accepts IPv4:
+    /// a pod's network namespace starts with `net.ipv6.bindv6only=0`.
+    pub fn listen(&self, port: u16) -> SocketAddr {
+        match self.ipv6 {
+            Some(true) => (Ipv6Addr::UNSPECIFIED, port).into(),
+            _ => (Ipv4Addr::UNSPECIFIED, port).into(),
+        }
+    }
 }
 
 /// The DaxCluster `default`.
@@ -61,6 +100,8 @@ impl Default for Defaults {
                 "app.kubernetes.io/component".to_owned(),
                 "operator".to_owned(),
             )]),
+            cluster_domain: "cluster.local".to_owned(),
+            pods: PodDefaults::default(),
             storage_cluster: StorageClusterSpec::default(),
             dax_cluster: DefaultDaxCluster::default(),
         }
@@ -94,6 +135,21 @@ mod tests {
         let elsewhere = "registry.example.com/local/stator-dax-proxy:1";
         assert_eq!(defaults.pull_policy(elsewhere, None), "IfNotPresent");
         assert_eq!(defaults.pull_policy("local/mine", Some("Always")), "Always");
+    }
+
+    #[test]
+    fn pods_listen_on_ipv6_if_the_operator_has_it_or_the_chart_says_so() {
+        for (ipv6, ips, expected) in [
+            (None, "10.0.0.1", "0.0.0.0:1"),
+            (None, "fd00::1", "[::]:1"),
+            (None, "10.0.0.1,fd00::1", "[::]:1"),
+            (Some(false), "10.0.0.1,fd00::1", "0.0.0.0:1"),
+            (Some(true), "10.0.0.1", "[::]:1"),
+        ] {
+            let mut pods = PodDefaults { ipv6, ..PodDefaults::default() };
+            pods.detect_ipv6(&ips.split(',').map(|ip| ip.parse().unwrap()).collect::<Vec<_>>());
+            assert_eq!(pods.listen(1).to_string(), expected, "{ipv6:?}, {ips}");
+        }
     }
 
     #[test]

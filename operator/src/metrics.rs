@@ -18,6 +18,8 @@ pub const RECONCILE_DURATION: &str = "reconcile_duration";
 pub const ADMISSIONS: &str = "admissions";
 /// Objects whose condition `Degraded` is true, by kind.
 pub const DEGRADED_OBJECTS: &str = "degraded_objects";
+/// The condition `Available` of each storage cluster that is expected to serve.
+pub const STORAGE_CLUSTER_AVAILABLE: &str = "storage_cluster_available";
 /// When the last good backup of a schedule was made.
 pub const LAST_GOOD_BACKUP: &str = "last_good_backup_timestamp";
 /// 1 while this operator leads, else 0.
@@ -44,6 +46,12 @@ pub struct KindLabels {
 }
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+pub struct ClusterLabels {
+    pub namespace: String,
+    pub stator_cluster: String,
+}
+
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct ScheduleLabels {
     pub namespace: String,
     /// Name of the `ScheduledBackup`.
@@ -64,6 +72,7 @@ pub struct Metrics {
     pub durations: Histogram,
     pub admissions: Family<AdmissionLabels, Counter>,
     pub degraded: Family<KindLabels, Gauge>,
+    pub available: Family<ClusterLabels, Gauge>,
     /// In seconds since 1970.
     pub last_good_backups: Family<ScheduleLabels, Gauge>,
     pub leading: Gauge,
@@ -80,6 +89,7 @@ impl Default for Metrics {
             ]),
             admissions: Family::default(),
             degraded: Family::default(),
+            available: Family::default(),
             last_good_backups: Family::default(),
             leading: Gauge::default(),
         }
@@ -115,6 +125,11 @@ impl Metrics {
             "Time of the last good backup; the oldest among the schedule's tables",
             Unit::Seconds,
             self.last_good_backups.clone(),
+        );
+        registry.register(
+            STORAGE_CLUSTER_AVAILABLE,
+            "1 while a storage cluster serves; absent while it is new, paused or hibernating",
+            self.available.clone(),
         );
         registry.register(LEADING, "1 while this operator holds the lease", self.leading.clone());
     }

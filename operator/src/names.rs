@@ -22,6 +22,12 @@ pub const FENCE_ANNOTATION: &str = "stator.dev/fenced-nodes";
 /// The scheduling gate that keeps the pod of a fenced node from starting.
 pub const FENCE_GATE: &str = "stator.dev/fence";
 
+/// Lists the `emptyDir` volumes of a pod that the Cluster Autoscaler may discard. Any other one blocks a scale-down.
+pub const DISPOSABLE_VOLUMES_ANNOTATION: &str =
+    "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
+/// The topology key with one value for each kube node.
+pub const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
+
 pub const STORAGE_CONTAINER: &str = "storage-node";
 pub const CACHE_CONTAINER: &str = "dax-proxy";
 
@@ -177,9 +183,9 @@ impl DaxNames {
     }
 
     /// URL for clients of the native protocol under TLS.
-    pub fn tls_endpoint(&self) -> String {
+    pub fn tls_endpoint(&self, domain: &str) -> String {
         let (service, namespace) = (self.service(), &self.namespace);
-        format!("daxs://{service}.{namespace}.svc.cluster.local:{DAX_TLS_PORT}")
+        format!("daxs://{service}.{namespace}.svc.{domain}:{DAX_TLS_PORT}")
     }
 
     /// The Secret with the operator's authority for the certificate that clients see.
@@ -236,13 +242,12 @@ impl DaxNames {
     }
 
     /// Host names in the certificate that clients see. Clients check the host in their URL, so the names of the Service come first.
-    pub fn certificate_names(&self) -> Vec<String> {
+    pub fn certificate_names(&self, domain: &str) -> Vec<String> {
         let (service, namespace) = (self.service(), &self.namespace);
         let mut all = vec![service.clone(), format!("{service}.{namespace}")];
         for host in [service, format!("*.{}", self.nodes())] {
-            for suffix in ["svc", "svc.cluster.local"] {
-                all.push(format!("{host}.{namespace}.{suffix}"));
-            }
+            all.push(format!("{host}.{namespace}.svc"));
+            all.push(format!("{host}.{namespace}.svc.{domain}"));
         }
         all.push("localhost".to_owned());
         all

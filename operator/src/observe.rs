@@ -1,6 +1,7 @@
 //! Reads Kubernetes objects, and reduces them to the parts that the planners use.
 
 mod kube_nodes;
+mod refusals;
 mod sets;
 mod volumes;
 
@@ -20,8 +21,9 @@ use crate::{
     },
 };
 
-pub use kube_nodes::lost_kube_nodes;
-pub use sets::{listed_nodes, storage_sets};
+pub use kube_nodes::{kube_node_labels, lost_kube_nodes};
+pub use refusals::refused_pods;
+pub use sets::{listed_nodes, placement, storage_sets};
 pub use volumes::stranded_pods;
 
 /// The pods whose label names the cluster, in the order of their names.

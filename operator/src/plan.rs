@@ -11,6 +11,7 @@ pub mod deletion;
 pub mod fence;
 pub mod hibernation;
 pub mod kube_nodes;
+pub mod placement;
 pub mod progress;
 pub mod replacement;
 pub mod resize;

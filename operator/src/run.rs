@@ -1,7 +1,7 @@
 //! `operator run`: the operator as a process in Kubernetes.
 
 use std::{
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -43,6 +43,9 @@ const GRACE: Duration = Duration::from_secs(5);
 /// A ConfigMap cannot be larger.
 const DEFAULTS_BYTES_MAX: u64 = 1024 * 1024;
 
+const OPS_PORT: u16 = 9092;
+const WEBHOOK_PORT: u16 = 9443;
+
 /// Flags of `operator run`.
 #[derive(Args, Clone, Debug)]
 pub struct RunArgs {
@@ -59,15 +62,18 @@ pub struct RunArgs {
     /// Name of this pod, under which it holds the Lease and writes Events.
     #[arg(long, env = "STATOR_POD_NAME")]
     pub pod_name: Option<String>,
+    /// Addresses of this pod, separated by commas. If one is IPv6, the operator and the pods that it creates listen on both families.
+    #[arg(long, env = "STATOR_POD_IPS", value_delimiter = ',')]
+    pub pod_ips: Vec<IpAddr>,
     /// Seconds between reconciles of an object that needs no change; 1 to 3600.
     #[arg(long, env = "STATOR_RESYNC_SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub resync_seconds: u64,
-    /// Address of the ops port: liveness, readiness, metrics, log filter.
-    #[arg(long, env = "STATOR_OPS_LISTEN", default_value = "0.0.0.0:9092")]
-    pub ops_listen: SocketAddr,
-    /// Address of the admission webhook, which the API server calls over TLS when a pod is created.
-    #[arg(long, env = "STATOR_WEBHOOK_LISTEN", default_value = "0.0.0.0:9443")]
-    pub webhook_listen: SocketAddr,
+    /// Address of the ops port: liveness, readiness, metrics, log filter. Default: port 9092 of all addresses.
+    #[arg(long, env = "STATOR_OPS_LISTEN")]
+    pub ops_listen: Option<SocketAddr>,
+    /// Address of the admission webhook, which the API server calls over TLS when a pod is created. Default: port 9443 of all addresses.
+    #[arg(long, env = "STATOR_WEBHOOK_LISTEN")]
+    pub webhook_listen: Option<SocketAddr>,
     /// Name of the Service in front of the webhook. Without it the operator serves no webhook.
     #[arg(long, env = "STATOR_WEBHOOK_SERVICE")]
     pub webhook_service: Option<String>,
@@ -89,6 +95,7 @@ pub async fn run(args: RunArgs) -> anyhow::Result<()> {
         lease_name,
         namespace,
         pod_name,
+        pod_ips,
         resync_seconds,
         ops_listen,
         webhook_listen,
@@ -97,10 +104,13 @@ pub async fn run(args: RunArgs) -> anyhow::Result<()> {
         telemetry,
     } = args;
     let log_filter = telemetry::init(&telemetry)?;
-    let defaults = match &defaults_file {
+    let mut defaults = match &defaults_file {
         None => Defaults::default(),
         Some(path) => read_defaults(path)?,
     };
+    defaults.pods.detect_ipv6(&pod_ips);
+    let ops_listen = ops_listen.unwrap_or_else(|| defaults.pods.listen(OPS_PORT));
+    let webhook_listen = webhook_listen.unwrap_or_else(|| defaults.pods.listen(WEBHOOK_PORT));
     tracing::info!(
         ?defaults_file, lease_name, namespace, ?pod_name, resync_seconds, %ops_listen,
         storage_node_image = defaults.storage_node_image, dax_proxy_image = defaults.dax_proxy_image,

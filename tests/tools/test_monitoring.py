@@ -29,6 +29,7 @@ UNSEEN = {
         "leading",
         "reconcile_duration_seconds_bucket",
         "reconciles_total",
+        "storage_cluster_available",
     },
     "storage-node/src": {
         "stator_backups_total",

@@ -304,6 +304,15 @@ groups:
           description: >-
             Tables are served, but no manifest takes effect and no scheduled backup is made.
             Read the log of the operator's pod, and check that it reaches the Kubernetes API.
+      # Pods that are Pending or missing are no scrape targets, so StatorAllNodesDown misses them.
+      - alert: StatorClusterUnavailable
+        expr: max by (namespace, stator_cluster) (storage_cluster_available{job="stator-operator"}) == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The operator reports storage cluster {{ $labels.stator_cluster }} as unavailable"
+          description: >-
+            Read the cause with `kubectl describe storagecluster {{ $labels.stator_cluster }} --namespace={{ $labels.namespace }}`.
       - alert: StatorObjectsDegraded
         expr: max by (namespace, kind) (degraded_objects{job="stator-operator"}) > 0
         for: 15m

@@ -17,6 +17,14 @@ data:
     networkPolicies: {{ .Values.networkPolicies.enabled }}
     operatorNamespace: {{ .Release.Namespace | quote }}
     operatorPodLabels: {{ fromYaml (include "stator.selector" .) | toJson }}
+    {{- /* Only what is set: `images.tag` may name an older operator, which refuses unknown keys. */}}
+    {{- with .Values.clusterDomain }}
+    clusterDomain: {{ quote . }}
+    {{- end }}
+    {{- $pods := .Values.pods | default dict }}
+    {{- if or (values $pods | compact) (hasKey $pods "ipv6") }}
+    pods: {{ toJson $pods }}
+    {{- end }}
     storageCluster: {{ $storageCluster | toJson }}
     daxCluster:
       enabled: {{ .Values.daxCluster.enabled }}

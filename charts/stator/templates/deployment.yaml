@@ -1,3 +1,4 @@
+{{- $pods := .Values.pods | default dict -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -9,13 +10,14 @@ spec:
     matchLabels: {{- include "stator.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- merge (fromYaml (include "stator.selector" .)) (.Values.operator.labels | default dict) | toYaml | nindent 8 }}
+      labels: {{- mergeOverwrite (dict) ($pods.labels | default dict) (.Values.operator.labels | default dict) (fromYaml (include "stator.selector" .)) | toYaml | nindent 8 }}
       annotations:
-        {{- with .Values.operator.annotations }}
+        {{- with mergeOverwrite (dict) ($pods.annotations | default dict) (.Values.operator.annotations | default dict) }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
         # The operator reads its defaults only when it starts, so a change has to restart it.
-        checksum/defaults: {{ include (print $.Template.BasePath "/configmap.yaml") . | sha256sum }}
+        # The ConfigMap's labels do not count: under Flux they change with every Git revision.
+        checksum/defaults: {{ (include (print $.Template.BasePath "/configmap.yaml") . | fromYaml).data | toJson | sha256sum }}
     spec:
       serviceAccountName: {{ include "stator.name" . }}
       automountServiceAccountToken: true
@@ -23,7 +25,7 @@ spec:
       {{- if .Values.images.pullSecrets }}
       imagePullSecrets: {{ include "stator.pullSecrets" . }}
       {{- end }}
-      {{- with .Values.operator.priorityClassName }}
+      {{- with .Values.operator.priorityClassName | default $pods.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
       {{- with .Values.operator.nodeSelector }}
@@ -37,8 +39,10 @@ spec:
       {{- end }}
       securityContext:
         runAsNonRoot: true
+        {{- if not $pods.platformUserIds }}
         runAsUser: 65532
         runAsGroup: 65532
+        {{- end }}
         seccompProfile:
           type: RuntimeDefault
       terminationGracePeriodSeconds: 20
@@ -66,6 +70,18 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: STATOR_POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: STATOR_POD_IPS
+              valueFrom: {fieldRef: {fieldPath: status.podIPs}}
+            {{- /* Server-side apply refuses two variables of one name. */}}
+            {{- $overridden := list "STATOR_LOG_FILTER" }}
+            {{- range .Values.operator.env }}
+            {{- $overridden = append $overridden .name }}
+            {{- end }}
+            {{- range $pods.env }}
+            {{- if not (has .name $overridden) }}
+            - {{ toJson . }}
+            {{- end }}
+            {{- end }}
             {{- with .Values.operator.env }}
             {{- toYaml . | nindent 12 }}
             {{- end }}

@@ -35,7 +35,7 @@ spec:
       interval: {{ . | quote }}
       {{- end }}
       {{- if not .component }}
-      # The operator's metrics of a schedule name the schedule's namespace.
+      # The operator's metrics of a schedule or cluster name that object's namespace.
       honorLabels: true
       {{- end }}
       # The labels that the alerts and the dashboards go by.

@@ -84,7 +84,7 @@ rules:
     resources: [persistentvolumeclaims]
     verbs: [get, list, patch, delete]
   # To say why a volume keeps its pod from being scheduled, whether a kube node is left that can reach it, and which kube node
-  # has stopped answering.
+  # has stopped answering. Also to count the zones for a new cluster.
   - apiGroups: [storage.k8s.io]
     resources: [storageclasses]
     verbs: [list]
@@ -113,6 +113,10 @@ rules:
     resourceNames: [{{ include "stator.name" . }}]
     verbs: [get, patch]
 {{- end }}
+  # To say why a StatefulSet cannot create a pod.
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [list]
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]

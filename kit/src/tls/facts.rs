@@ -3,7 +3,11 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
-use x509_parser::{extensions::ParsedExtension, prelude::X509Certificate, time::ASN1Time};
+use x509_parser::{
+    extensions::{GeneralName, ParsedExtension},
+    prelude::X509Certificate,
+    time::ASN1Time,
+};
 
 use super::TlsError;
 
@@ -14,6 +18,8 @@ pub struct CertificateFacts {
     pub start: SystemTime,
     /// The certificate is valid until this time.
     pub end: SystemTime,
+    /// The DNS names among its subject alternative names.
+    pub host_names: Vec<String>,
     key: Option<Vec<u8>>,
     signer: Option<Vec<u8>>,
 }
@@ -32,6 +38,7 @@ impl CertificateFacts {
         Ok(Self {
             start: time(validity.not_before),
             end: time(validity.not_after),
+            host_names: host_names(&certificate),
             key: identifier(&certificate, |extension| match extension {
                 ParsedExtension::SubjectKeyIdentifier(key) => Some(key.0),
                 _ => None,
@@ -54,6 +61,16 @@ impl CertificateFacts {
             _ => true,
         }
     }
+}
+
+fn host_names(certificate: &X509Certificate<'_>) -> Vec<String> {
+    let extension = certificate.subject_alternative_name().ok().flatten();
+    let names = extension.iter().flat_map(|extension| &extension.value.general_names);
+    let hosts = names.filter_map(|name| match name {
+        GeneralName::DNSName(host) => Some((*host).to_owned()),
+        _ => None,
+    });
+    hosts.collect()
 }
 
 fn identifier(

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::{
     CONFIG_MAP, Child, LEASE, NETWORK_POLICY, POD_DISRUPTION_BUDGET, ROLE, ROLE_BINDING, SERVICE,
-    SERVICE_ACCOUNT, STATEFUL_SET, extend, labels, owner,
+    SERVICE_ACCOUNT, STATEFUL_SET, extend, labels, owner, pod_template::PodTemplate,
 };
 use crate::{
     crd::DaxCluster,
@@ -48,7 +48,7 @@ pub fn children(
     children.extend(builder.election());
     children.push(builder.network_policy().wanted_if(defaults.network_policies));
     let replicas = if upstream.is_hibernating { 0 } else { cluster.spec.replicas };
-    children.push(builder.stateful_set(replicas, pod::pod(cluster, upstream, defaults)?));
+    children.push(builder.stateful_set(replicas, pod::pod(cluster, upstream, defaults)?, defaults));
     // Last, because the cache does not need it: a ClusterRole of 0.1 does not allow it.
     let settings = settings::of_sidecars(cluster, upstream)?;
     children.push(builder.child(CONFIG_MAP, builder.names.sidecar_settings(), settings));
@@ -115,7 +115,12 @@ impl<'a> Builder<'a> {
         self.child(
             POD_DISRUPTION_BUDGET,
             self.names.stateful_set(),
-            json!({"spec": {"maxUnavailable": 1, "selector": {"matchLabels": self.selector()}}}),
+            json!({"spec": {
+                "maxUnavailable": 1,
+                // A broken pod must not block the drain of its kube node.
+                "unhealthyPodEvictionPolicy": "AlwaysAllow",
+                "selector": {"matchLabels": self.selector()},
+            }}),
         )
     }
 
@@ -164,8 +169,16 @@ impl<'a> Builder<'a> {
         )
     }
 
-    fn stateful_set(&self, replicas: i32, pod: Value) -> Child {
+    fn stateful_set(&self, replicas: i32, pod: Value, defaults: &Defaults) -> Child {
         let spec = &self.cluster.spec;
+        let template = PodTemplate {
+            defaults: &defaults.pods,
+            labels: &spec.pod_labels,
+            annotations: &spec.pod_annotations,
+            priority_class_name: spec.priority_class_name.as_deref(),
+            env: &spec.env,
+            disposable_volumes: Some("tmp"),
+        };
         let selector = self.selector();
         let mut claim = json!({
             "accessModes": ["ReadWriteOnce"],
@@ -184,7 +197,7 @@ impl<'a> Builder<'a> {
                 "updateStrategy": {"type": "RollingUpdate"},
                 "persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Retain", "whenScaled": "Retain"},
                 "selector": {"matchLabels": selector},
-                "template": {"metadata": {"labels": self.labels()}, "spec": pod},
+                "template": template.build(self.labels(), pod),
                 "volumeClaimTemplates": [{
                     "apiVersion": "v1",
                     "kind": "PersistentVolumeClaim",

@@ -7,13 +7,13 @@ use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use serde_json::{Value, json};
 
 use super::{
-    container_security_context, extend,
+    NONROOT, container_security_context, extend,
     secrets::{ACCESS_KEY_ID, SECRET_ACCESS_KEY},
 };
 use crate::{
     defaults::Defaults,
     diff::quantity,
-    names::{DAX_PORT, DAX_TLS_PORT, DaxNames},
+    names::{DAX_PORT, DAX_TLS_PORT, DISPOSABLE_VOLUMES_ANNOTATION, DaxNames},
 };
 
 /// Requests a cache. The value names the DaxCluster of the same namespace; `false` requests none.
@@ -27,6 +27,18 @@ pub const CA_ANNOTATION: &str = "stator.dev/dax-sidecar-ca";
 
 /// Name of the container and the prefix of its volumes.
 pub const CONTAINER: &str = "stator-dax";
+
+const DATA_VOLUME: &str = "stator-dax-data";
+
+/// The init containers that connect a pod to a service mesh.
+const MESH_CONTAINERS: [&str; 6] = [
+    "istio-init",
+    "istio-validation",
+    "istio-proxy",
+    "linkerd-init",
+    "linkerd-network-validator",
+    "linkerd-proxy",
+];
 
 const MEMORY_DEFAULT: &str = "64Mi";
 /// The least that `--cache-size-bytes` takes.
@@ -74,7 +86,9 @@ pub fn inject(pod: &Pod, namespace: &str, defaults: &Defaults) -> Injection {
     match Request::read(pod, cluster, namespace) {
         Ok(request) => {
             let (container, volumes) = request.container(defaults);
-            Injection::Patch(patch(spec, container, volumes, defaults))
+            let mut operations = patch(spec, container, volumes, defaults);
+            operations.push(mark_disposable(pod));
+            Injection::Patch(operations)
         }
         Err(reason) => Injection::Refused(reason),
     }
@@ -136,13 +150,12 @@ impl<'a> Request<'a> {
         let key = |name: &str| json!({"name": name, "valueFrom": {"secretKeyRef": {"name": self.credentials, "key": name}}});
         let live = json!({"path": "/livez", "port": OPS_PORT});
         let mebibytes = (self.memory_bytes >> 20) * 5 / 4 + 32;
-        let data = format!("{CONTAINER}-data");
-        let mut mounts = vec![json!({"name": data, "mountPath": "/data"})];
-        let mut volumes = vec![json!({"name": data, "emptyDir": {}})];
+        let mut mounts = vec![json!({"name": DATA_VOLUME, "mountPath": "/data"})];
+        let mut volumes = vec![json!({"name": DATA_VOLUME, "emptyDir": {}})];
         let mut args = vec![
             format!("--cluster={}", self.endpoint()),
             format!("--listen=127.0.0.1:{DAX_PORT}"),
-            format!("--ops-listen=0.0.0.0:{OPS_PORT}"),
+            format!("--ops-listen={}", defaults.pods.listen(OPS_PORT)),
             "--data-dir=/data".to_owned(),
             format!("--cache-size-bytes={}", self.memory_bytes),
         ];
@@ -170,7 +183,7 @@ impl<'a> Request<'a> {
             // The application starts when its cache listens. Later the pod is ready whether or not the cluster answers.
             "startupProbe": {"httpGet": live, "periodSeconds": 1, "failureThreshold": 90, "timeoutSeconds": 2},
             "livenessProbe": {"httpGet": live, "periodSeconds": 10, "failureThreshold": 6, "timeoutSeconds": 5},
-            "securityContext": security_context(),
+            "securityContext": security_context(defaults),
             "resources": {"requests": {"cpu": "10m", "memory": format!("{mebibytes}Mi")}},
             "volumeMounts": mounts,
         });
@@ -179,18 +192,29 @@ impl<'a> Request<'a> {
 }
 
 /// Complete in itself: the pod's own security context is made for the application's containers.
-fn security_context() -> Value {
+fn security_context(defaults: &Defaults) -> Value {
     let mut context = container_security_context();
     extend(
         &mut context,
         json!({
             "runAsNonRoot": true,
-            "runAsUser": 65532,
-            "runAsGroup": 65532,
             "seccompProfile": {"type": "RuntimeDefault"},
         }),
     );
+    if !defaults.pods.platform_user_ids {
+        extend(&mut context, json!({"runAsUser": NONROOT, "runAsGroup": NONROOT}));
+    }
     context
+}
+
+/// Adds the sidecar's volume to those that the Cluster Autoscaler may discard.
+fn mark_disposable(pod: &Pod) -> Value {
+    let volumes = match annotation(pod, DISPOSABLE_VOLUMES_ANNOTATION) {
+        Some(others) => format!("{others},{DATA_VOLUME}"),
+        None => DATA_VOLUME.to_owned(),
+    };
+    let key = DISPOSABLE_VOLUMES_ANNOTATION.replace('/', "~1");
+    json!({"op": "add", "path": format!("/metadata/annotations/{key}"), "value": volumes})
 }
 
 /// Checks the name of an object by the rules of Kubernetes, so that the refusal says which annotation is wrong.
@@ -205,12 +229,16 @@ fn name<'a>(annotation: &str, text: &'a str, what: &str) -> Result<&'a str, Stri
     }
 }
 
-/// Puts the container before all others, which may use the cache, and appends everything else.
+/// Puts the container before the application's, which may use the cache, but behind a mesh's leading ones. Appends everything else.
 fn patch(spec: &PodSpec, container: Value, volumes: Vec<Value>, defaults: &Defaults) -> Vec<Value> {
     let add = |path: &str, value: Value| json!({"op": "add", "path": path, "value": value});
     let mut operations = Vec::new();
     match &spec.init_containers {
-        Some(_) => operations.push(add("/spec/initContainers/0", container)),
+        Some(others) => {
+            let mesh =
+                others.iter().take_while(|other| MESH_CONTAINERS.contains(&other.name.as_str()));
+            operations.push(add(&format!("/spec/initContainers/{}", mesh.count()), container));
+        }
         None => operations.push(add("/spec/initContainers", json!([container]))),
     }
     match &spec.volumes {

@@ -7,14 +7,14 @@ use serde_json::{Map, Value, json};
 use super::{
     CONFIG_MAP, Child, NETWORK_POLICY, POD_DISRUPTION_BUDGET, SERVICE, STATEFUL_SET,
     TERMINATION_MESSAGES, backup_store, container_security_context, extend, labels, owner,
-    pod_security_context, probes, with_requests,
+    pod_security_context, pod_template::PodTemplate, probes, with_requests,
 };
 use crate::{
     crd::{StorageCluster, storage_cluster::Rack},
     defaults::Defaults,
     names::{
-        ADMIN_PORT, API_PORT, FENCE_GATE, RACK_LABEL, RPC_PORT, STORAGE_CLUSTER_LABEL,
-        STORAGE_CONTAINER, STORAGE_OPS_PORT, StorageNames,
+        ADMIN_PORT, API_PORT, FENCE_GATE, HOSTNAME_LABEL, RACK_LABEL, RPC_PORT,
+        STORAGE_CLUSTER_LABEL, STORAGE_CONTAINER, STORAGE_OPS_PORT, StorageNames,
     },
     plan::{budget::Budget, fence, hibernation},
 };
@@ -23,6 +23,9 @@ pub use self::standing::{LiveSet, Standing, present};
 
 /// The member of the ConfigMap with the list of all storage nodes, and the variable in which they read it.
 pub const PEERS: &str = "STATOR_PEERS";
+
+/// The member of the ConfigMap with [`Standing::placement`], as JSON.
+pub const PLACEMENT: &str = "placement";
 
 /// The place of [`Standing::peers_argument`] among the arguments.
 const PEERS_ARGUMENT_AT: usize = 3;
@@ -166,7 +169,11 @@ impl<'a> Builder<'a> {
     /// cluster has. So it has no owner, and stays with the volumes.
     fn list_of_nodes(&self) -> Child {
         let peers = self.standing.size.peers(&self.names);
-        let content = json!({"data": {PEERS: peers}});
+        let mut data = json!({PEERS: peers});
+        if let Some(placement) = &self.standing.placement {
+            extend(&mut data, json!({PLACEMENT: json!(placement).to_string()}));
+        }
+        let content = json!({"data": data});
         let (namespace, name) = (&self.names.namespace, self.names.storage());
         Child::new(CONFIG_MAP, namespace, name, None, &self.labels(), content)
     }
@@ -193,6 +200,14 @@ impl<'a> Builder<'a> {
         if let Some(class) = &spec.volume.storage_class_name {
             extend(&mut claim, json!({"storageClassName": class}));
         }
+        let template = PodTemplate {
+            defaults: &self.defaults.pods,
+            labels: &spec.pod_labels,
+            annotations: &spec.pod_annotations,
+            priority_class_name: spec.priority_class_name.as_deref(),
+            env: &spec.env,
+            disposable_volumes: (!self.standing.omits_disposable_volumes).then_some("tmp"),
+        };
         let is_asleep = hibernation::is_asked(self.cluster);
         let replicas = if is_asleep { 0 } else { self.standing.size.nodes_in(&rack.name) };
         self.child(
@@ -205,7 +220,7 @@ impl<'a> Builder<'a> {
                 "updateStrategy": {"type": "OnDelete"},
                 "persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Retain", "whenScaled": "Retain"},
                 "selector": {"matchLabels": selector},
-                "template": {"metadata": {"labels": pod_labels}, "spec": self.pod(rack)},
+                "template": template.build(pod_labels, self.pod(rack)),
                 "volumeClaimTemplates": [{
                     "apiVersion": "v1",
                     "kind": "PersistentVolumeClaim",
@@ -221,7 +236,7 @@ impl<'a> Builder<'a> {
         let mut pod = json!({
             "automountServiceAccountToken": false,
             "enableServiceLinks": false,
-            "securityContext": pod_security_context(),
+            "securityContext": pod_security_context(self.defaults),
             // A node that stops moves its leaders away and finishes the requests that it has accepted.
             "terminationGracePeriodSeconds": 60,
             "affinity": self.affinity(rack),
@@ -240,9 +255,6 @@ impl<'a> Builder<'a> {
         }
         if !spec.tolerations.is_empty() {
             extend(&mut pod, json!({"tolerations": spec.tolerations}));
-        }
-        if let Some(class) = &spec.priority_class_name {
-            extend(&mut pod, json!({"priorityClassName": class}));
         }
         if fence::is_gated(self.cluster, &rack.name) {
             extend(&mut pod, json!({"schedulingGates": [{"name": FENCE_GATE}]}));
@@ -269,10 +281,10 @@ impl<'a> Builder<'a> {
                 format!("--account-id={}", spec.account_id),
                 "--credentials-file=/etc/stator/credentials/credentials.json",
                 "--tls-dir=/etc/stator/tls",
-                format!("--api-listen=0.0.0.0:{API_PORT}"),
-                format!("--rpc-listen=0.0.0.0:{RPC_PORT}"),
-                format!("--admin-listen=0.0.0.0:{ADMIN_PORT}"),
-                format!("--ops-listen=0.0.0.0:{STORAGE_OPS_PORT}"),
+                format!("--api-listen={}", self.defaults.pods.listen(API_PORT)),
+                format!("--rpc-listen={}", self.defaults.pods.listen(RPC_PORT)),
+                format!("--admin-listen={}", self.defaults.pods.listen(ADMIN_PORT)),
+                format!("--ops-listen={}", self.defaults.pods.listen(STORAGE_OPS_PORT)),
             ],
             "env": [
                 {"name": "POD_NAME", "valueFrom": {"fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.name"}}},
@@ -311,6 +323,8 @@ impl<'a> Builder<'a> {
         let all = [
             ("STATOR_LOG_FILTER", spec.log_filter.clone()),
             ("STATOR_WORDING", spec.wording.clone()),
+            ("STATOR_READ_LEASES", spec.read_leases.map(|enabled| enabled.to_string())),
+            ("STATOR_THROTTLING", spec.throttling.clone()),
             ("STATOR_PARTITION_SIZE_BYTES", limits.size_bytes.map(|n| n.to_string())),
             ("STATOR_PARTITION_WRITES", limits.writes_per_second.map(|n| n.to_string())),
             ("STATOR_PARTITION_WINDOW_SECONDS", limits.window_seconds.map(|n| n.to_string())),
@@ -343,7 +357,7 @@ impl<'a> Builder<'a> {
     /// No two racks in one zone, no two storage nodes on one kube node.
     ///
     /// Required anti-affinity ignores kube nodes without the topology label, so it also works in a cluster without zones.
-    /// Required affinity would exclude these kube nodes, so the pods of one rack only prefer to be together.
+    /// Required affinity would exclude these kube nodes, so it needs a [`Standing::placement`].
     fn affinity(&self, rack: &Rack) -> Value {
         let spec = &self.cluster.spec;
         let own =
@@ -352,7 +366,7 @@ impl<'a> Builder<'a> {
         let other_racks = json!({"key": RACK_LABEL, "operator": "NotIn", "values": [rack.name]});
         let apart = [
             json!({"labelSelector": {"matchExpressions": [own, other_racks]}, "topologyKey": spec.topology_key}),
-            json!({"labelSelector": {"matchExpressions": [own]}, "topologyKey": "kubernetes.io/hostname"}),
+            json!({"labelSelector": {"matchExpressions": [own]}, "topologyKey": HOSTNAME_LABEL}),
         ];
         let anti_affinity = if spec.pod_anti_affinity_type == "preferred" {
             let weighted: Vec<Value> =
@@ -362,9 +376,16 @@ impl<'a> Builder<'a> {
             json!({"requiredDuringSchedulingIgnoredDuringExecution": apart})
         };
         let mut affinity = json!({"podAntiAffinity": anti_affinity});
+        let placement = self.standing.placement.as_ref().filter(|_| rack.zone.is_none());
+        let together = json!({"labelSelector": {"matchExpressions": [own, this_rack]}, "topologyKey": spec.topology_key});
         let has_several = self.standing.size.nodes_in(&rack.name) > 1;
-        if has_several || self.standing.peers_argument.is_none() {
-            let together = json!({"labelSelector": {"matchExpressions": [own, this_rack]}, "topologyKey": spec.topology_key});
+        if placement.is_some() {
+            // The scheduler exempts the rack's first pod, which matches its own term.
+            extend(
+                &mut affinity,
+                json!({"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [together]}}),
+            );
+        } else if has_several || self.standing.peers_argument.is_none() {
             extend(
                 &mut affinity,
                 json!({"podAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [
@@ -372,8 +393,12 @@ impl<'a> Builder<'a> {
                 ]}}),
             );
         }
-        if let Some(zone) = &rack.zone {
-            let term = json!({"matchExpressions": [{"key": spec.topology_key, "operator": "In", "values": [zone]}]});
+        let (operator, zones) = match placement {
+            Some(placement) => ("NotIn", placement.reserved_zones.as_slice()),
+            None => ("In", rack.zone.as_slice()),
+        };
+        if !zones.is_empty() {
+            let term = json!({"matchExpressions": [{"key": spec.topology_key, "operator": operator, "values": zones}]});
             extend(
                 &mut affinity,
                 json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}}),

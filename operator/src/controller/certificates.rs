@@ -75,6 +75,7 @@ impl Certificates<'_> {
             &Held {
                 authority: &CertificateFacts::read(authority.certificate_pem())?,
                 certificate: &CertificateFacts::read(&part(&live, CERTIFICATE)?)?,
+                host_names: &self.host_names,
                 trust: Trust::of(&trusted, authority.certificate_pem()),
                 changed: changed(&live),
             },

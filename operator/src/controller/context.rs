@@ -16,9 +16,9 @@ use super::report::Reported as _;
 use crate::{
     apply::Kubernetes,
     children::secrets::KeyPair,
-    crd::ScheduledBackup,
+    crd::{ScheduledBackup, StorageCluster},
     defaults::Defaults,
-    metrics::{KindLabels, Metrics, ScheduleLabels},
+    metrics::{ClusterLabels, KindLabels, Metrics, ScheduleLabels},
     names::StorageNames,
     plan::Health,
     service::Clients,
@@ -92,10 +92,23 @@ impl Context {
         self.count_degraded(kind, &name(&object.namespace), &name(&object.name), is_degraded);
     }
 
+    /// `None` removes the cluster from the metric.
+    pub(super) fn note_availability(&self, names: StorageNames, is_available: Option<bool>) {
+        let labels = ClusterLabels { namespace: names.namespace, stator_cluster: names.cluster };
+        if let Some(is_available) = is_available {
+            self.metrics.available.get_or_create(&labels).set(is_available.into());
+        } else {
+            self.metrics.available.remove(&labels);
+        }
+    }
+
     /// Removes a deleted object from all counts.
     pub(super) fn forget(&self, kind: &'static str, namespace: &str, name: &str) {
         self.failures.lock().remove(&format!("{kind}/{namespace}/{name}"));
         self.count_degraded(kind, namespace, name, false);
+        if kind == StorageCluster::KIND {
+            self.note_availability(StorageNames::new(name, namespace), None);
+        }
         if kind == ScheduledBackup::KIND {
             let (namespace, schedule) = (namespace.to_owned(), name.to_owned());
             self.metrics.last_good_backups.remove(&ScheduleLabels { namespace, schedule });

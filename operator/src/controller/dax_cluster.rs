@@ -81,9 +81,10 @@ async fn converge(cluster: &DaxCluster, context: &Context) -> Result<Action, Rec
     let lease: Lease = live.of_kind("Lease")?.pop().unwrap_or_default();
     let trouble = trouble_of_pods(cluster, &set, &names, context).await?;
     let image = dax::image(cluster, &context.defaults);
+    let domain = &context.defaults.cluster_domain;
     let plan = match storage.as_ref().and_then(hibernation::of_dependent) {
         Some(asleep) => hibernating(cluster, &set, asleep),
-        None => plan(cluster, &set, &lease, image, &names, trouble.as_deref(), context.now()),
+        None => plan(cluster, &set, &lease, image, domain, trouble.as_deref(), context.now()),
     };
     report(cluster, plan.status, &plan.health, context).await?;
     if let Some(event) = plan.event {
@@ -138,6 +139,14 @@ async fn trouble_of_pods(
     }
     let label = (DAX_CLUSTER_LABEL, names.cluster.as_str());
     let pods = observe::pods(&context.kubernetes, &names.namespace, label).await?;
+    let replicas = set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or_default();
+    let wanted: Vec<String> =
+        (0..replicas.unsigned_abs()).map(|ordinal| names.pod(ordinal)).collect();
+    let refused =
+        observe::refused_pods(&context.kubernetes, &names.namespace, &wanted, &pods).await;
+    if let Some(refusal) = refused.into_values().next() {
+        return Ok(Some(refusal));
+    }
     Ok(pods.into_iter().filter(|pod| !pod.is_ready).find_map(|pod| {
         let trouble = pod.trouble?;
         Some(format!("{}: {trouble}", pod.name))

@@ -15,6 +15,7 @@ use crate::{
     observe,
     plan::{
         EventDraft, Health,
+        placement::Placement,
         replacement::volume_claim,
         resize::{ResizeStep, accepted, refused},
         storage_cluster::{ClusterView, NodeView, PodView, StorageObservation, StoragePlan},
@@ -54,7 +55,13 @@ pub(super) async fn standing(
         }
     }
     let image = storage::image(cluster, &context.defaults);
-    Ok(Standing::new(size, sets, listed.is_some(), image))
+    let placement = if sets.is_empty() && absence::volumes(names, context).await?.is_empty() {
+        Placement::choose(&cluster.spec, &observe::kube_node_labels(&context.kubernetes).await?)
+    } else {
+        let stored = observe::placement(&context.kubernetes, names).await?;
+        stored.and_then(|placement| placement.retain(&cluster.spec))
+    };
+    Ok(Standing { placement, ..Standing::new(size, sets, listed.is_some(), image) })
 }
 
 /// What the running pods say of themselves that the cluster does not list.

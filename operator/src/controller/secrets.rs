@@ -72,7 +72,7 @@ pub(super) async fn dax_certificates(
         authority_name: format!("stator cache {}.{}", names.cluster, names.namespace),
         secret: names.tls_secret(),
         common_name: names.stateful_set(),
-        host_names: names.certificate_names(),
+        host_names: names.certificate_names(&context.defaults.cluster_domain),
     };
     converge(&wanted, context).await
 }

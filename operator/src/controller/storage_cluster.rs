@@ -28,9 +28,11 @@ use crate::{
     plan::{
         EventDraft, Health,
         absence::{SERVED_SPEC_ANNOTATION, mismatch},
+        placement::zone_shortage,
         storage_cluster::{
             ClusterView, PodView, ReturningCluster, StatefulSetView, StorageObservation,
-            StoragePlan, accepted, location, plan, unfinished, was_restored,
+            StoragePlan, accepted, availability, has_formed, location, plan, unfinished,
+            was_restored,
         },
         table::LATER,
         volumes::class_trouble,
@@ -61,6 +63,8 @@ pub async fn reconcile_storage_cluster(
     let Some(cluster) = live_cluster(seen, context).await? else {
         return Ok(Action::await_change());
     };
+    let available = availability(&cluster).filter(|_| !is_paused(&cluster));
+    context.note_availability(StorageNames::of(&cluster), available);
     if is_paused(&cluster) {
         report_pause(&cluster, context).await?;
         return Ok(context.again(None));
@@ -148,6 +152,11 @@ async fn observe(
         stranded =
             observe::stranded_pods(kubernetes, &names.namespace, &pods, context.now()).await?;
     }
+    let mut shortage = None;
+    if pods.iter().any(|pod| pod.is_unscheduled) && !has_formed(cluster) {
+        shortage = zone_shortage(&cluster.spec, &observe::kube_node_labels(kubernetes).await?);
+    }
+    let refused = observe::refused_pods(kubernetes, &names.namespace, &present, &pods).await;
     let view = cluster_view(cluster, &pods, keys, context).await;
     let outsiders = match &view {
         Ok(view) => outsiders(cluster, view, &pods, keys, context).await,
@@ -161,6 +170,8 @@ async fn observe(
         outsiders,
         has_served: false,
         class_trouble: wrong_class,
+        zone_shortage: shortage,
+        refused,
         stranded,
         lost_kube_nodes: observe::lost_kube_nodes(kubernetes, &pods, context.now()).await?,
         store_trouble: None,

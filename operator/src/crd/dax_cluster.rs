@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::condition::{Condition, Progress, any_object};
-use super::storage_cluster::Volume;
+use super::storage_cluster::{Volume, pod_labels};
 
 /// Desired state of a cache cluster.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -100,6 +100,17 @@ pub struct DaxClusterSpec {
     /// Priority class of the pods.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub priority_class_name: Option<String>,
+    /// Further labels of the pods. They override the chart's `pods.labels`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "pod_labels")]
+    pub pod_labels: BTreeMap<String, String>,
+    /// Further annotations of the pods. They override the chart's `pods.annotations`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub pod_annotations: BTreeMap<String, String>,
+    /// Further environment variables, as in a container. They override other variables, but not the flags that the operator sets.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(schema_with = "any_objects")]
+    pub env: Vec<Map<String, Value>>,
     /// Log filter of the cache nodes at start, as in `RUST_LOG`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log_filter: Option<String>,
@@ -193,6 +204,9 @@ impl Default for DaxClusterSpec {
             node_selector: BTreeMap::new(),
             tolerations: Vec::new(),
             priority_class_name: None,
+            pod_labels: BTreeMap::new(),
+            pod_annotations: BTreeMap::new(),
+            env: Vec::new(),
             log_filter: None,
         }
     }

@@ -116,6 +116,25 @@ pub struct StorageClusterSpec {
     /// Priority class of the pods.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub priority_class_name: Option<String>,
+    /// Further labels of the pods. They override the chart's `pods.labels`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "pod_labels")]
+    pub pod_labels: BTreeMap<String, String>,
+    /// Further annotations of the pods. They override the chart's `pods.annotations`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub pod_annotations: BTreeMap<String, String>,
+    /// Further environment variables, as in a container. They override other variables, but not the flags that the operator sets.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(schema_with = "any_objects")]
+    pub env: Vec<Map<String, Value>>,
+    /// Serve strongly consistent reads under a leader lease. The nodes' clocks must run at about the same speed. Absent: false.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub read_leases: Option<bool>,
+    /// Throughput limits to enforce. `"off"`, which YAML needs in quotes: none. Absent, or `configured`: those that tables set. `full`:
+    /// also DynamoDB's own limits for partitions and on-demand tables.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("enum" = ["off", "configured", "full"]))]
+    pub throttling: Option<String>,
     /// Log filter of the storage nodes at start, as in `RUST_LOG`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log_filter: Option<String>,
@@ -240,6 +259,19 @@ fn nodes_per_rack(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
     schemars::json_schema!({"type": "integer", "format": "int32", "minimum": 1, "maximum": 20})
 }
 
+/// Refuses the labels by which Services, budgets and monitors select pods.
+pub(super) fn pod_labels(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
+    schemars::json_schema!({
+        "type": "object",
+        "maxProperties": 64,
+        "additionalProperties": {"type": "string"},
+        "x-kubernetes-validations": [{
+            "rule": "self.all(k, !k.matches('^(stator[.]dev/|app[.]kubernetes[.]io/(name|component|managed-by)$)'))",
+            "message": "the operator sets the labels stator.dev/* and app.kubernetes.io/name, component and managed-by",
+        }],
+    })
+}
+
 fn any_objects(generator: &mut schemars::SchemaGenerator) -> schemars::Schema {
     schemars::json_schema!({"type": "array", "items": any_object(generator)})
 }
@@ -262,6 +294,11 @@ impl Default for StorageClusterSpec {
             node_selector: BTreeMap::new(),
             tolerations: Vec::new(),
             priority_class_name: None,
+            pod_labels: BTreeMap::new(),
+            pod_annotations: BTreeMap::new(),
+            env: Vec::new(),
+            read_leases: None,
+            throttling: None,
             log_filter: None,
             wording: None,
             backup: None,

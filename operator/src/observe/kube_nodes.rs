@@ -1,4 +1,4 @@
-//! Finds kube nodes that have not been ready for long.
+//! Reads the labels of kube nodes, and finds those that have not been ready for long.
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
@@ -6,8 +6,19 @@ use kube::{Api, ResourceExt as _, api::ListParams};
 
 use crate::{
     apply::Kubernetes,
-    plan::{kube_nodes, storage_cluster::PodView},
+    plan::{kube_nodes, placement::Labels, storage_cluster::PodView},
 };
+
+/// The labels of every kube node, from the API server's cache.
+///
+/// # Errors
+///
+/// Those of the API server.
+pub async fn kube_node_labels(kubernetes: &Kubernetes) -> kube::Result<Vec<Labels>> {
+    let nodes: Api<Node> = Api::all(kubernetes.client());
+    let nodes = nodes.list_metadata(&ListParams::default().match_any()).await?.items;
+    Ok(nodes.into_iter().map(|node| node.metadata.labels.unwrap_or_default()).collect())
+}
 
 /// The lost ones among the kube nodes of `pods`. Only those of pods that do not serve are read.
 ///

@@ -7,8 +7,9 @@ use k8s_openapi::api::{
 
 use crate::{
     apply::Kubernetes,
-    children::storage::{LiveSet, PEERS},
-    names::{RACK_LABEL, STORAGE_CLUSTER_LABEL, StorageNames},
+    children::storage::{LiveSet, PEERS, PLACEMENT},
+    names::{DISPOSABLE_VOLUMES_ANNOTATION, RACK_LABEL, STORAGE_CLUSTER_LABEL, StorageNames},
+    plan::placement::Placement,
     size::Size,
 };
 
@@ -42,9 +43,25 @@ pub async fn listed_nodes(
     Ok(size.filter(|size| !size.is_empty()))
 }
 
+/// The placement in the ConfigMap of a storage cluster.
+///
+/// # Errors
+///
+/// Those of the API server.
+pub async fn placement(
+    kubernetes: &Kubernetes,
+    names: &StorageNames,
+) -> kube::Result<Option<Placement>> {
+    let maps = kubernetes.namespaced::<ConfigMap>(&names.namespace);
+    let map = maps.get_opt(&names.storage()).await?;
+    Ok(map.and_then(|map| serde_json::from_str(map.data?.get(PLACEMENT)?).ok()))
+}
+
 fn live_set(set: StatefulSet) -> Option<LiveSet> {
     let spec = set.spec?;
-    let rack = spec.template.metadata?.labels?.remove(RACK_LABEL)?;
+    let metadata = spec.template.metadata?;
+    let annotations = metadata.annotations.unwrap_or_default();
+    let rack = metadata.labels?.remove(RACK_LABEL)?;
     let pod = spec.template.spec.unwrap_or_default();
     let container = pod.containers.first();
     let mut args = container.and_then(|container| container.args.clone()).unwrap_or_default();
@@ -59,6 +76,7 @@ fn live_set(set: StatefulSet) -> Option<LiveSet> {
             .and_then(|mut requests| requests.remove("storage"))
             .map(|size| size.0),
         image: container.and_then(|container| container.image.clone()),
+        has_disposable_volumes: annotations.contains_key(DISPOSABLE_VOLUMES_ANNOTATION),
         peers_argument: args.pop(),
     })
 }
@@ -68,7 +86,7 @@ fn zone(pod: &PodSpec) -> Option<String> {
     let affinity = pod.affinity.as_ref()?.node_affinity.as_ref()?;
     let places = affinity.required_during_scheduling_ignored_during_execution.as_ref()?;
     let place = places.node_selector_terms.first()?.match_expressions.as_ref()?.first()?;
-    place.values.as_ref()?.first().cloned()
+    place.values.as_ref()?.first().filter(|_| place.operator == "In").cloned()
 }
 
 #[cfg(test)]
@@ -100,6 +118,7 @@ mod tests {
             zone: Some("zone-2".to_owned()),
             volume_size: Some("10Gi".to_owned()),
             image: Some(Defaults::default().storage_node_image),
+            has_disposable_volumes: true,
             peers_argument: None,
         };
         assert_eq!((sets.len(), &sets[1]), (3, &expected));

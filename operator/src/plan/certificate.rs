@@ -44,6 +44,8 @@ pub struct Held<'a> {
     pub authority: &'a CertificateFacts,
     /// The certificate that clients see.
     pub certificate: &'a CertificateFacts,
+    /// The hosts that the certificate must be valid for.
+    pub host_names: &'a [String],
     /// The authorities that clients trust.
     pub trust: Trust,
     /// When the last step of a renewal was taken.
@@ -64,14 +66,15 @@ pub enum Step {
 }
 
 pub fn next_step(held: &Held<'_>, now: SystemTime) -> Step {
-    let Held { authority, certificate, trust, changed } = held;
+    let Held { authority, certificate, host_names, trust, changed } = held;
+    let lacks_host = host_names.iter().any(|host| !certificate.host_names.contains(host));
     let is_settled = changed.is_none_or(|changed| now >= changed + SETTLING);
     if *trust == Trust::Others {
         Step::Trust
     } else if !certificate.is_signed_by(authority) {
         // Clients refuse an expired certificate in any case, so waiting helps nobody.
         if is_settled || now >= certificate.end { Step::Sign } else { Step::Keep }
-    } else if is_due(certificate, now) {
+    } else if lacks_host || is_due(certificate, now) {
         Step::Sign
     } else if *trust == Trust::Both && is_settled {
         Step::Forget
@@ -127,6 +130,7 @@ mod tests {
         ];
         for (authority, certificate, trust, changed, now, expected) in cases {
             let held = Held {
+                host_names: &[],
                 authority,
                 certificate,
                 trust,

@@ -45,7 +45,7 @@ pub fn plan(
     set: &StatefulSet,
     lease: &Lease,
     image: &str,
-    names: &DaxNames,
+    cluster_domain: &str,
     trouble: Option<&str>,
     now: Timestamp,
 ) -> DaxPlan {
@@ -91,6 +91,7 @@ pub fn plan(
         .as_ref()
         .filter(|primary| known.as_ref() != Some(primary))
         .map(|primary| promoted(primary, known.as_deref()));
+    let names = DaxNames::of(object);
     let status = DaxClusterStatus {
         observed_generation: object.metadata.generation,
         conditions: Vec::new(),
@@ -99,7 +100,7 @@ pub fn plan(
         progress,
         image: Some(image.to_owned()),
         endpoint: Some(names.endpoint()),
-        tls_endpoint: Some(names.tls_endpoint()),
+        tls_endpoint: Some(names.tls_endpoint(cluster_domain)),
         primary,
     };
     DaxPlan { health, status, again: Some(again), event }
@@ -182,9 +183,9 @@ mod tests {
                 json!({"metadata": {"generation": 2}, "status": set_status}),
             )
             .unwrap();
-            let (lease, names) = (Lease::default(), DaxNames::of(&object));
+            let lease = Lease::default();
             let now = Timestamp::from_second(*seconds).unwrap();
-            let plan = plan(&object, &set, &lease, "image", &names, None, now);
+            let plan = plan(&object, &set, &lease, "image", "cluster.local", None, now);
             assert_eq!(plan.health.words().0, *expected, "after {seconds} s");
             assert_eq!(plan.event, None);
             object.status =
@@ -202,7 +203,7 @@ mod tests {
         let lease: Lease = serde_json::from_value(lease).unwrap();
         let set = StatefulSet::default();
         let now = Timestamp::UNIX_EPOCH;
-        let plan = plan(&object, &set, &lease, "image", &DaxNames::of(&object), None, now);
+        let plan = plan(&object, &set, &lease, "image", "cluster.local", None, now);
         let found = (plan.status.primary.as_deref(), plan.event.is_some());
         assert_eq!(found, expected, "{known:?}, {holder:?}");
     }

@@ -2,7 +2,7 @@
 
 mod store;
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use jiff::Timestamp;
 use stator_model::admin::NodeState;
@@ -22,7 +22,7 @@ use crate::{
     crd::{
         StorageCluster,
         backup_store::ClusterRestore,
-        condition::{Progress, READY, find},
+        condition::{AVAILABLE, Progress, READY, find},
         storage_cluster::{StorageClusterStatus, UnwellNode},
     },
     names::StorageNames,
@@ -154,6 +154,10 @@ pub struct StorageObservation {
     pub pods: Vec<PodView>,
     /// What is wrong with the StorageClass. Read only while a pod is not scheduled.
     pub class_trouble: Option<String>,
+    /// Advice if there are fewer zones than racks. Read only while a pod of a new cluster is not scheduled.
+    pub zone_shortage: Option<String>,
+    /// Why the API server refuses to create pods, by their names.
+    pub refused: BTreeMap<String, String>,
     /// The pods whose volumes may never come back. Read only while a pod is not scheduled.
     pub stranded: Vec<StrandedPod>,
     /// The kube nodes of pods that do not serve, if Kubernetes has given them up.
@@ -234,7 +238,7 @@ pub fn plan(observed: &StorageObservation) -> StoragePlan {
     let has_own_progress = |reason: &str| {
         reason == REPLACING || (status.resize.is_some() && [REMOVING, COPYING].contains(&reason))
     };
-    let health = match &health {
+    let mut health = match &health {
         Health::Progressing { reason, .. } if has_own_progress(reason) => health,
         Health::Progressing { reason, .. } => {
             let done = |pod: &&PodView| {
@@ -252,9 +256,40 @@ pub fn plan(observed: &StorageObservation) -> StoragePlan {
         }
         _ => health,
     };
+    explain_refusal(observed, &mut health);
     let again = (health != Health::Synced || budget.obstacle.is_some()).then_some(SOON);
     let fence = fences.step;
     StoragePlan { status, rollout, budget, fence, health, restore, replace, resize, again }
+}
+
+/// Whether the storage nodes have ever reported a cluster id to this object.
+pub fn has_formed(cluster: &StorageCluster) -> bool {
+    cluster.status.as_ref().is_some_and(|status| status.cluster_id.is_some())
+}
+
+/// The condition `Available`. `None` if the cluster is not expected to serve.
+pub fn availability(cluster: &StorageCluster) -> Option<bool> {
+    let available = find(&cluster.status.as_ref()?.conditions, AVAILABLE)?;
+    (has_formed(cluster) && !hibernation::is_asked(cluster)).then(|| available.is_true())
+}
+
+/// Appends the first refusal of the API server or the scheduler. The message may be about another pod, which only waits for that one.
+fn explain_refusal(observed: &StorageObservation, health: &mut Health) {
+    let unscheduled = observed.pods.iter().filter(|pod| pod.is_unscheduled && !pod.is_gated);
+    let unscheduled = unscheduled.filter_map(|pod| Some((&pod.name, pod.trouble.as_ref()?)));
+    // These messages name the cause already, and may end with a command to copy.
+    let is_terminal = matches!(health, Health::Terminal { .. });
+    if is_terminal || !observed.stranded.is_empty() || !observed.lost_kube_nodes.is_empty() {
+        return;
+    }
+    if let Some((pod, refusal)) = observed.refused.iter().chain(unscheduled).next()
+        && !health.words().1.contains(refusal)
+    {
+        health.append(&format!("; {pod}: {refusal}"));
+    }
+    if let Some(advice) = observed.zone_shortage.as_ref().filter(|_| !observed.has_served) {
+        health.append(&format!("; {advice}"));
+    }
 }
 
 /// The progress of the last pass, if it was towards the present spec and image.
@@ -266,8 +301,7 @@ fn known_progress(observed: &StorageObservation) -> Option<&Progress> {
 }
 
 fn health(observed: &StorageObservation, rollout: &RolloutStep, unwell: &[UnwellNode]) -> Health {
-    let bootstrapped_before =
-        observed.object.status.as_ref().is_some_and(|status| status.cluster_id.is_some());
+    let bootstrapped_before = has_formed(&observed.object);
     if let Some(health) = resize::too_early(observed).filter(|_| !bootstrapped_before) {
         return health;
     }
@@ -436,7 +470,7 @@ fn unwell_node(observed: &StorageObservation, name: &str) -> Option<UnwellNode> 
         Some(UnwellNode { name: name.to_owned(), state: state.to_owned(), reason })
     };
     let Some(pod) = observed.pods.iter().find(|pod| pod.name == name) else {
-        return unwell("Missing", None);
+        return unwell("Missing", observed.refused.get(name).cloned());
     };
     let trouble = match (&pod.trouble, &observed.class_trouble) {
         (Some(why), Some(class)) if pod.is_unscheduled => Some(format!("{why}; {class}")),

@@ -124,7 +124,7 @@ impl State {
         query: &str,
         body: &Value,
     ) -> (StatusCode, Value) {
-        if path.contains("/events") {
+        if path.contains("/events") && *method != Method::GET {
             self.events.push(body.clone());
             return (StatusCode::CREATED, body.clone());
         }

@@ -16,6 +16,7 @@ mod fake_database;
 mod fences;
 mod hibernation;
 mod leaders;
+mod platforms;
 mod replacements;
 mod resizes;
 mod restores;

@@ -35,6 +35,7 @@ mod long_run;
 mod lost_cluster;
 mod machine;
 mod maintenance;
+mod platforms;
 mod plugin;
 mod quiet;
 mod refusals;

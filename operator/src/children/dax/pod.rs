@@ -33,7 +33,7 @@ pub(super) fn pod(
         "automountServiceAccountToken": true,
         "topologySpreadConstraints": spread(&names),
         "enableServiceLinks": false,
-        "securityContext": pod_security_context(),
+        "securityContext": pod_security_context(defaults),
         // 10 s until clients no longer use the pod, 20 s for their last requests, and some to spare.
         "terminationGracePeriodSeconds": 45,
         "containers": [container(cluster, upstream, defaults)?],
@@ -53,9 +53,6 @@ pub(super) fn pod(
     if !spec.tolerations.is_empty() {
         extend(&mut pod, json!({"tolerations": spec.tolerations}));
     }
-    if let Some(class) = &spec.priority_class_name {
-        extend(&mut pod, json!({"priorityClassName": class}));
-    }
     Ok(pod)
 }
 
@@ -74,7 +71,7 @@ fn container(
         "image": image,
         "imagePullPolicy": defaults.pull_policy(image, spec.image_pull_policy.as_deref()),
         "command": ["/usr/local/bin/dax-proxy", "serve"],
-        "args": arguments(cluster, upstream, memory_bytes)?,
+        "args": arguments(cluster, upstream, defaults, memory_bytes)?,
         "env": environment(cluster, upstream),
         "ports": [
             port("dax", DAX_PORT),
@@ -100,6 +97,7 @@ fn container(
 fn arguments(
     cluster: &DaxCluster,
     upstream: &ResolvedUpstream,
+    defaults: &Defaults,
     memory_bytes: i128,
 ) -> Result<Vec<String>, DaxError> {
     let spec = &cluster.spec;
@@ -113,14 +111,14 @@ fn arguments(
         format!("--item-ttl-millis={}", millis("itemTTL", &spec.item_ttl)?),
         format!("--query-ttl-millis={}", millis("queryTTL", &spec.query_ttl)?),
         format!("--fill-consistency={}", spec.fill_consistency),
-        format!("--listen=0.0.0.0:{DAX_PORT}"),
-        format!("--tls-listen=0.0.0.0:{DAX_TLS_PORT}"),
+        format!("--listen={}", defaults.pods.listen(DAX_PORT)),
+        format!("--tls-listen={}", defaults.pods.listen(DAX_TLS_PORT)),
         "--tls-dir=/etc/stator/tls".to_owned(),
-        format!("--peer-listen=0.0.0.0:{DAX_PEER_PORT}"),
+        format!("--peer-listen={}", defaults.pods.listen(DAX_PEER_PORT)),
         format!("--peers={}", names.peers()),
         format!("--lease={}", names.lease()),
         "--peer-tls-dir=/etc/stator/peer-tls".to_owned(),
-        format!("--ops-listen=0.0.0.0:{DAX_OPS_PORT}"),
+        format!("--ops-listen={}", defaults.pods.listen(DAX_OPS_PORT)),
         // By then every kube node has taken the pod out of its Services, and every native client has asked for the nodes of
         // the cluster, which it does every four seconds.
         "--lame-duck-millis=10000".to_owned(),

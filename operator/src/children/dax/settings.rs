@@ -15,6 +15,8 @@ pub(super) fn of_sidecars(
 ) -> Result<Value, DaxError> {
     let spec = &cluster.spec;
     let mut data = Map::new();
+    // Without the Region, a sidecar asks its cluster before it listens. In a mesh it has no network yet, so the pod would never start.
+    data.insert("STATOR_REGION".to_owned(), json!(upstream.region));
     for (name, field, text) in [
         ("STATOR_ITEM_TTL_MILLIS", "itemTTL", &spec.item_ttl),
         ("STATOR_QUERY_TTL_MILLIS", "queryTTL", &spec.query_ttl),

@@ -35,7 +35,7 @@ fn patched(pod: &Pod) -> Pod {
         match (parent, last) {
             (Value::Array(list), "-") => list.push(value),
             (Value::Array(list), index) => list.insert(index.parse().unwrap(), value),
-            (Value::Object(object), name) => drop(object.insert(name.to_owned(), value)),
+            (Value::Object(object), name) => drop(object.insert(name.replace("~1", "/"), value)),
             other => panic!("{other:?}"),
         }
     }
@@ -131,6 +131,7 @@ fn a_sidecar_has_the_wording_and_the_times_to_live_of_its_cluster() {
         json!({
             "STATOR_ITEM_TTL_MILLIS": "10000",
             "STATOR_QUERY_TTL_MILLIS": "0",
+            "STATOR_REGION": "us-east-1",
             "STATOR_WORDING": "classic",
         })
     );
@@ -203,4 +204,39 @@ fn secrets_for_pulling_are_added_once() {
         .collect();
     assert_eq!(added.len(), 1);
     assert_eq!(added[0]["value"], json!({"name": "b"}));
+}
+
+#[test]
+fn the_sidecar_starts_between_the_mesh_and_the_application() {
+    for (others, position) in [
+        (["istio-validation", "istio-proxy", "migrate"], 2),
+        (["linkerd-proxy", "migrate", "seed"], 1),
+        (["migrate", "istio-init", "istio-proxy"], 0),
+    ] {
+        let mut spec = plain();
+        spec["initContainers"] = json!(others.map(|name| json!({"name": name})));
+        let spec = patched(&pod(json!({SIDECAR_ANNOTATION: "default"}), spec)).spec.unwrap();
+        assert_eq!(spec.init_containers.unwrap()[position].name, CONTAINER, "{others:?}");
+    }
+}
+
+#[test]
+fn the_sidecars_volume_does_not_block_a_scale_down() {
+    let check = |annotations: Value, expected: &str| {
+        let pod = patched(&pod(annotations, plain()));
+        assert_eq!(annotation(&pod, DISPOSABLE_VOLUMES_ANNOTATION), Some(expected));
+    };
+    check(json!({SIDECAR_ANNOTATION: "default"}), "stator-dax-data");
+    let both = json!({SIDECAR_ANNOTATION: "default", DISPOSABLE_VOLUMES_ANNOTATION: "tmp"});
+    check(both, "tmp,stator-dax-data");
+}
+
+#[test]
+fn the_sidecar_uses_the_platforms_user_and_address_family() {
+    let mut defaults = Defaults::default();
+    defaults.pods.platform_user_ids = true;
+    defaults.pods.ipv6 = Some(true);
+    let pod = pod(json!({SIDECAR_ANNOTATION: "default"}), plain());
+    let patch = format!("{:?}", inject(&pod, "shop", &defaults));
+    assert!(patch.contains("--ops-listen=[::]:19091") && !patch.contains("65532"), "{patch}");
 }

@@ -1,6 +1,6 @@
 //! What a cluster has already, and keeps although its spec may ask for something else.
 
-use crate::{crd::storage_cluster::Rack, size::Size};
+use crate::{crd::storage_cluster::Rack, plan::placement::Placement, size::Size};
 
 /// Decides the parts of the StatefulSets that do not simply follow the spec.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -12,6 +12,10 @@ pub struct Standing {
     /// The argument `--peers` in the pods' template, as release 0.1 has written it. It stays until the pods have to restart for another
     /// reason. Since then the template names the ConfigMap with the list, so that no pod restarts when nodes come and go.
     pub peers_argument: Option<String>,
+    /// Templates up to release 0.3 lack the Cluster Autoscaler's annotation. They get it with the next image, which restarts the pods anyway.
+    pub omits_disposable_volumes: bool,
+    /// `None`: the pods of a rack only prefer to share a zone.
+    pub placement: Option<Placement>,
 }
 
 /// The parts of a rack's StatefulSet that matter here.
@@ -24,6 +28,8 @@ pub struct LiveSet {
     /// The size of the volume that a new pod gets.
     pub volume_size: Option<String>,
     pub image: Option<String>,
+    /// Whether the template has the Cluster Autoscaler's annotation.
+    pub has_disposable_volumes: bool,
     /// The argument `--peers` in the template.
     pub peers_argument: Option<String>,
 }
@@ -55,7 +61,10 @@ impl Standing {
         let peers_argument = argument.filter(|argument| {
             stays && sets.iter().all(|set| set.peers_argument.as_ref() == Some(argument))
         });
-        Self { size, sets, peers_argument }
+        let omits_disposable_volumes = sets
+            .iter()
+            .any(|set| !set.has_disposable_volumes && set.image.as_deref() == Some(image));
+        Self { size, sets, peers_argument, omits_disposable_volumes, placement: None }
     }
 
     /// The same with other nodes.

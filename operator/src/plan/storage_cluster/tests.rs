@@ -71,6 +71,8 @@ pub(crate) fn observation(world: World) -> StorageObservation {
         sets: world.sets,
         pods: world.pods,
         class_trouble: None,
+        zone_shortage: None,
+        refused: BTreeMap::new(),
         stranded: Vec::new(),
         lost_kube_nodes: Vec::new(),
         store_trouble: None,
@@ -322,4 +324,18 @@ fn a_rolling_update_is_available_progress() {
         plan.health,
         Health::Progressing { available: true, reason: ROLLING_UPDATE, .. }
     ));
+}
+
+#[test]
+fn the_schedulers_refusal_is_quoted_although_another_pod_comes_first() {
+    let mut observed = observation(world());
+    observed.cluster = Err("no answer".to_owned());
+    for pod in &mut observed.pods {
+        pod.is_ready = false;
+    }
+    let pending = &mut observed.pods[2];
+    (pending.is_running, pending.is_unscheduled) = (false, true);
+    pending.trouble = Some("0/3 nodes are available".to_owned());
+    let health = plan(&observed).health;
+    assert!(health.words().1.ends_with("default-storage-c-0: 0/3 nodes are available"));
 }

@@ -1,0 +1,181 @@
+//! Kubernetes clusters with other user ids, address families, domains, zones and quotas.
+
+use serde_json::{Value, json};
+use stator_kit::tls::CertificateFacts;
+use stator_operator::{
+    controller::certificates::{CERTIFICATE, part},
+    metrics::ClusterLabels,
+    names::{DISPOSABLE_VOLUMES_ANNOTATION, HIBERNATION_ANNOTATION},
+};
+
+use crate::world::{DAX, PODS, SECRETS, SETS, STORAGE, World};
+
+const RACK_A: &str = "default-storage-a";
+const CACHE: &str = "default-dax";
+const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
+
+fn template(world: &World, set: &str) -> Value {
+    world.api.get(&format!("{SETS}{set}")).unwrap()["spec"]["template"].clone()
+}
+
+fn values(template: &Value, variable: &str) -> Vec<Value> {
+    let env = template["spec"]["containers"][0]["env"].as_array().unwrap().iter();
+    env.filter(|entry| entry["name"] == variable).map(|entry| entry["value"].clone()).collect()
+}
+
+fn add_zones(world: &World) {
+    for zone in ["one", "two", "three"] {
+        let metadata = json!({"name": zone, "labels": {"topology.kubernetes.io/zone": zone}});
+        world.api.put(&format!("/api/v1/nodes/{zone}"), json!({"metadata": metadata}));
+    }
+}
+
+fn remove_all(world: &World, prefix: &str) {
+    for path in world.api.paths(prefix) {
+        world.api.remove(&path);
+    }
+}
+
+#[tokio::test]
+async fn pods_get_the_charts_settings_unless_their_spec_overrides_them() {
+    let mut world = World::new();
+    let pods = json!({
+        "labels": {"a": "chart", "b": "chart"}, "annotations": {"a": "chart", "b": "chart"},
+        "env": [{"name": "a", "value": "chart"}, {"name": "b", "value": "chart"}],
+        "priorityClassName": "chart", "platformUserIds": true, "ipv6": true,
+    });
+    world.context.defaults.pods = serde_json::from_value(pods).unwrap();
+    let mut spec = json!({
+        "podLabels": {"b": "spec"}, "podAnnotations": {"b": "spec"}, "env": [{"name": "b", "value": "spec"}],
+    });
+    world.apply(DAX, "DaxCluster", spec.clone());
+    spec["priorityClassName"] = json!("spec");
+    world.apply(STORAGE, "StorageCluster", spec);
+    world.bring_up().await;
+    for (set, class) in [(RACK_A, "spec"), (CACHE, "chart")] {
+        let template = template(&world, set);
+        for (key, value) in [("a", "chart"), ("b", "spec")] {
+            assert_eq!(template["metadata"]["labels"][key], value);
+            assert_eq!(template["metadata"]["annotations"][key], value);
+            assert_eq!(values(&template, key), [value]);
+        }
+        assert_eq!(template["spec"]["priorityClassName"], class);
+        let text = template.to_string();
+        assert_eq!(text.matches("listen=[::]:").count(), 4, "{text}");
+        assert!(!text.contains("65532"), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn read_leases_and_throttling_reach_the_nodes() {
+    let world = World::new();
+    world.apply(STORAGE, "StorageCluster", json!({"readLeases": true, "throttling": "off"}));
+    world.pass().await;
+    assert_eq!(values(&template(&world, RACK_A), "STATOR_READ_LEASES"), ["true"]);
+    assert_eq!(values(&template(&world, RACK_A), "STATOR_THROTTLING"), ["off"]);
+}
+
+#[tokio::test]
+async fn neither_a_temporary_volume_nor_a_broken_cache_blocks_a_scale_down() {
+    let world = World::new();
+    world.bring_up().await;
+    for set in [RACK_A, CACHE] {
+        let annotations = &template(&world, set)["metadata"]["annotations"];
+        assert_eq!(annotations[DISPOSABLE_VOLUMES_ANNOTATION], "tmp");
+    }
+    let budget = world.api.get("/apis/policy/v1/namespaces/shop/poddisruptionbudgets/default-dax");
+    assert_eq!(budget.unwrap()["spec"]["unhealthyPodEvictionPolicy"], "AlwaysAllow");
+}
+
+#[tokio::test]
+async fn an_older_cluster_keeps_its_template_until_a_new_image_and_its_placement_always() {
+    let world = World::new();
+    world.bring_up().await;
+    for path in world.api.paths(SETS) {
+        world.api.change(&path, json!({"spec": {"template": {"metadata": {"annotations": null}}}}));
+    }
+    let before = template(&world, RACK_A);
+    add_zones(&world);
+    world.passes(2).await;
+    assert_eq!(template(&world, RACK_A), before);
+    world.api.change(STORAGE, json!({"spec": {"image": "next"}}));
+    world.pass().await;
+    assert!(template(&world, RACK_A)["metadata"]["annotations"].is_object());
+    remove_all(&world, SETS);
+    world.pass().await;
+    assert_eq!(template(&world, RACK_A)["spec"]["affinity"], before["spec"]["affinity"]);
+}
+
+#[tokio::test]
+async fn a_new_rack_stays_in_one_zone_that_no_other_rack_names() {
+    let world = World::new();
+    add_zones(&world);
+    let racks = json!([{"name": "a"}, {"name": "b"}, {"name": "c", "zone": "three"}]);
+    world.apply(STORAGE, "StorageCluster", json!({"racks": racks}));
+    world.bring_up().await;
+    remove_all(&world, SETS);
+    world.pass().await;
+    let affinity = &template(&world, RACK_A)["spec"]["affinity"];
+    let key = "topology.kubernetes.io/zone";
+    assert_eq!(affinity["podAffinity"][REQUIRED][0]["topologyKey"], key);
+    let avoided = &affinity["nodeAffinity"][REQUIRED]["nodeSelectorTerms"][0]["matchExpressions"];
+    assert_eq!(*avoided, json!([{"key": key, "operator": "NotIn", "values": ["three"]}]));
+
+    world.api.change(STORAGE, json!({"spec": {"podAntiAffinityType": "preferred"}}));
+    remove_all(&world, SETS);
+    world.pass().await;
+    assert!(!template(&world, RACK_A).to_string().contains(REQUIRED));
+}
+
+#[tokio::test]
+async fn another_cluster_domain_reaches_the_endpoint_and_an_existing_certificate() {
+    let mut world = World::new();
+    world.bring_up().await;
+    world.context.defaults.cluster_domain = "corp.test".to_owned();
+    world.pass().await;
+    let host = "dax.shop.svc.corp.test".to_owned();
+    assert_eq!(world.api.get(DAX).unwrap()["status"]["tlsEndpoint"], format!("daxs://{host}:9111"));
+    let secret = world.api.get(&format!("{SECRETS}default-dax-tls")).unwrap();
+    let certificate = part(&serde_json::from_value(secret).unwrap(), CERTIFICATE).unwrap();
+    assert!(CertificateFacts::read(&certificate).unwrap().host_names.contains(&host));
+}
+
+#[tokio::test]
+async fn the_status_quotes_the_refusal_of_a_pod_until_it_is_outdated() {
+    let world = World::new();
+    world.bring_up().await;
+    remove_all(&world, PODS);
+    world.api.change(&format!("{SETS}{CACHE}"), json!({"status": {"readyReplicas": 0}}));
+    for (object, set) in [(STORAGE, "default-storage-c"), (DAX, CACHE)] {
+        for (second, reason, outcome) in [
+            (1, "FailedCreate", "failed error: exceeded quota"),
+            (2, "SuccessfulCreate", "successful"),
+        ] {
+            let event = json!({
+                "metadata": {}, "involvedObject": {}, "reason": reason, "lastTimestamp": format!("2026-01-01T00:00:0{second}Z"),
+                "message": format!("create Pod {set}-0 in StatefulSet {set} {outcome}"),
+            });
+            world.api.put(&format!("/api/v1/namespaces/shop/events/{set}.{second}"), event);
+            world.pass().await;
+            let (_, message) = world.ready(object);
+            assert_eq!(message.contains("exceeded quota"), reason == "FailedCreate", "{message}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_cluster_without_pods_counts_as_unavailable_unless_it_hibernates() {
+    let world = World::new();
+    let labels =
+        ClusterLabels { namespace: "shop".to_owned(), stator_cluster: "default".to_owned() };
+    let metric = || world.context.metrics.available.get(&labels).map(|gauge| gauge.get());
+    world.bring_up().await;
+    assert_eq!(metric(), Some(1));
+    remove_all(&world, PODS);
+    world.pass().await;
+    world.pass().await;
+    assert_eq!(metric(), Some(0));
+    world.annotate(HIBERNATION_ANNOTATION, Some("on"));
+    world.pass().await;
+    assert_eq!(metric(), None);
+}
