@@ -50,7 +50,10 @@ const LAST_LINES: usize = 15;
 /// A free port, reserved until this process ends.
 ///
 /// The reservation is a UDP socket with the same number, as in every other suite. So no test takes the port of a stopped node.
-fn free_port() -> Result<u16> {
+///
+/// # Errors
+/// If all ports are taken.
+pub fn free_port() -> Result<u16> {
     for _ in PORTS {
         let place = OsRandom.below(u64::from(PORTS.end - PORTS.start));
         let address = ("127.0.0.1", PORTS.start + u16::try_from(place)?);

@@ -18,6 +18,7 @@ TABLE = "orders"
 KEYS = 6
 
 url = os.environ["AWS_ENDPOINT_URL_DYNAMODB"]
+is_forwarded = urlparse(url).hostname in ("127.0.0.1", "localhost")
 acknowledged = [0] * KEYS
 counts = {"errors": 0, "reads": 0, "writes": 0}
 lock = threading.Lock()
@@ -37,14 +38,16 @@ def failed(who, error):
 
 
 def boto():
-    config = Config(retries={"mode": "standard", "total_max_attempts": 8}, connect_timeout=3, read_timeout=20)
+    # A Service drops a pod before it stops. A port-forward fails first, and then refuses connections while kubectl restarts.
+    attempts = 14 if is_forwarded else 8
+    config = Config(retries={"mode": "standard", "total_max_attempts": attempts}, connect_timeout=3, read_timeout=20)
     return boto3.client("dynamodb", config=config)
 
 
 def native():
     """The DAX client, or None if the addresses of the nodes cannot be reached from here."""
     parsed = urlparse(url)
-    if parsed.hostname in ("127.0.0.1", "localhost"):
+    if is_forwarded:
         return None
     from amazondax import AmazonDaxClient
 

@@ -6,7 +6,8 @@
 //! The suite skips [`long_run`], which belongs to `cargo xtask test --long`.
 //!
 //! The environment must have kubectl and helm on the `PATH`, and may set:
-//! - `STATOR_PYTHON`: a Python with boto3, and with the AWS CLI beside it (default: `python3`);
+//! - `STATOR_PYTHON`: a Python with the packages of `tests/requirements.txt` (default: `python3`);
+//! - `STATOR_PORT_FORWARD`: use port-forwards even where the names of Services resolve;
 //! - `STATOR_IMAGE_TAG` (default: that of the chart);
 //! - `STATOR_NEXT_STORAGE_NODE_IMAGE`: another image for a rolling update. Without it, the test changes resources instead;
 //! - `STATOR_S3_ENDPOINT`: the URL at which pods reach an `s3-server` with the bucket `backups`. Tests of backups need it;
