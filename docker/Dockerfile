@@ -3,6 +3,7 @@
 #   docker build -f docker/Dockerfile --target storage-node -t local/stator-storage-node:0.3.0 .
 #   docker build -f docker/Dockerfile --target dax-proxy    -t local/stator-dax-proxy:0.3.0 .
 #   docker build -f docker/Dockerfile --target operator     -t local/stator-operator:0.3.0 .
+#   docker build -f docker/Dockerfile --target dev          -t local/stator-dev:0.3.0 .
 FROM rust:1.95-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends cmake && rm -rf /var/lib/apt/lists/*
 WORKDIR /source
@@ -20,6 +21,11 @@ FROM base AS storage-node
 COPY --from=build --chown=65532:65532 /data /data
 COPY --from=build /programs/storage-node /usr/local/bin/storage-node
 ENTRYPOINT ["/usr/local/bin/storage-node"]
+
+FROM storage-node AS dev
+ENV STATOR_LISTEN=0.0.0.0:8000 STATOR_DATA_DIR=/data
+EXPOSE 8000
+ENTRYPOINT ["/usr/local/bin/storage-node", "dev", "--allow-remote"]
 
 FROM base AS dax-proxy
 COPY --from=build --chown=65532:65532 /data /data

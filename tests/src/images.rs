@@ -29,7 +29,7 @@ pub struct Program {
     pub target: String,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Image {
     /// `local/name:tag`. There is no registry `local`, so a missing image is never pulled from anywhere.
     pub reference: String,
@@ -39,6 +39,12 @@ pub struct Image {
     pub entrypoint: Vec<String>,
     /// Whether it has the public CA roots, for connections to object stores and to DynamoDB.
     pub has_roots: bool,
+    /// `NAME=value`, in addition to `PATH`.
+    pub environment: &'static [&'static str],
+    /// Exposed TCP ports.
+    pub ports: &'static [u16],
+    /// Empty top-level directories that every user can write, as `/tmp`.
+    pub writable: &'static [&'static str],
 }
 
 /// The image of one of Stator's services: `/usr/local/bin/<program>` is its entrypoint.
@@ -50,6 +56,22 @@ pub fn service(program: &str, binary: PathBuf, tag: &str) -> Image {
         programs: vec![Program { source: binary, target: target.clone() }],
         entrypoint: vec![target],
         has_roots: true,
+        ..Image::default()
+    }
+}
+
+/// The image for local use. It runs `storage-node dev`, and the container's arguments are further flags.
+#[must_use]
+pub fn dev(storage_node: PathBuf, tag: &str) -> Image {
+    let mut image = service("storage-node", storage_node, tag);
+    image.entrypoint.extend(["dev", "--allow-remote"].map(str::to_owned));
+    Image {
+        reference: format!("local/stator-dev:{tag}"),
+        // Variables, so that flags can override them.
+        environment: &["STATOR_LISTEN=0.0.0.0:8000", "STATOR_DATA_DIR=/data"],
+        ports: &[8000],
+        writable: &["data", "tmp"],
+        ..image
     }
 }
 
@@ -81,7 +103,7 @@ pub fn from_machine(reference: &str, programs: &[&str], entrypoint: &[&str]) -> 
         reference: reference.to_owned(),
         programs,
         entrypoint: entrypoint.iter().map(|word| (*word).to_owned()).collect(),
-        has_roots: false,
+        ..Image::default()
     })
 }
 

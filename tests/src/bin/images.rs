@@ -28,7 +28,7 @@ struct Arguments {
     /// Where the archives go, one `<program>.tar` each.
     #[arg(long)]
     out: PathBuf,
-    /// The programs to pack.
+    /// The programs to pack. `dev` is the image of storage-node for local use.
     #[arg(required = true)]
     programs: Vec<String>,
 }
@@ -46,7 +46,10 @@ fn main() -> ExitCode {
 fn run(arguments: &Arguments) -> Result<()> {
     fs::create_dir_all(&arguments.out).with_context(|| arguments.out.display().to_string())?;
     for program in &arguments.programs {
-        let image = images::service(program, arguments.binaries.join(program), &arguments.tag);
+        let image = match program.as_str() {
+            "dev" => images::dev(arguments.binaries.join("storage-node"), &arguments.tag),
+            _ => images::service(program, arguments.binaries.join(program), &arguments.tag),
+        };
         pack(&image, &arguments.out.join(format!("{program}.tar")))?;
     }
     pack(&images::pause()?, &arguments.out.join("pause.tar"))

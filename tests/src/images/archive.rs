@@ -46,6 +46,9 @@ fn configuration(image: &Image, layer: &[u8]) -> Result<Vec<u8>> {
         "aarch64" => "arm64",
         other => other,
     };
+    let environment = [&["PATH=/usr/local/bin:/bin"], image.environment].concat();
+    let ports: BTreeMap<_, _> =
+        image.ports.iter().map(|port| (format!("{port}/tcp"), json!({}))).collect();
     serde_json::to_vec(&json!({
         "architecture": architecture,
         "os": "linux",
@@ -53,7 +56,8 @@ fn configuration(image: &Image, layer: &[u8]) -> Result<Vec<u8>> {
         "created": "1970-01-01T00:00:00Z",
         "config": {
             "Entrypoint": image.entrypoint,
-            "Env": ["PATH=/usr/local/bin:/bin"],
+            "Env": environment,
+            "ExposedPorts": ports,
             "User": USER,
             "WorkingDir": "/",
         },
@@ -79,6 +83,10 @@ fn layer(image: &Image) -> Result<Vec<u8>> {
     directories.dedup();
     for directory in directories {
         let mut header = header(EntryType::Directory, 0, 0o755);
+        layer.append_data(&mut header, format!("{directory}/"), std::io::empty())?;
+    }
+    for directory in image.writable {
+        let mut header = header(EntryType::Directory, 0, 0o1777);
         layer.append_data(&mut header, format!("{directory}/"), std::io::empty())?;
     }
     for (target, source) in files {

@@ -6,11 +6,19 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
+/// Before 2.34, glibc loads these at run time to resolve host names, so ldd does not list them.
+const RESOLVERS: [&str; 3] = ["libnss_dns.so.2", "libnss_files.so.2", "libresolv.so.2"];
+
 /// Absolute paths of the libraries and of the loader. Empty for a static program.
 pub(super) fn of(program: &Path) -> Result<BTreeSet<PathBuf>> {
     let output = Command::new("ldd").arg(program).env("LC_ALL", "C").output().context("ldd")?;
     // ldd fails for a static program, and says so.
-    Ok(parse(&String::from_utf8_lossy(&output.stdout)))
+    let mut libraries = parse(&String::from_utf8_lossy(&output.stdout));
+    if let Some(libc) = libraries.iter().find(|library| library.ends_with("libc.so.6")) {
+        let resolvers = RESOLVERS.map(|name| libc.with_file_name(name));
+        libraries.extend(resolvers.into_iter().filter(|library| library.is_file()));
+    }
+    Ok(libraries)
 }
 
 fn parse(output: &str) -> BTreeSet<PathBuf> {

@@ -1,0 +1,12 @@
+# One node for local development, at http://localhost:8000. Other services of this file reach it at http://stator:8000.
+services:
+  stator:
+    image: local/stator-dev:0.3.0
+    pull_policy: never
+    # More flags of `storage-node dev`.
+    command: [--shared-db]
+    # The node accepts any signature, so publish its port on loopback only.
+    ports: ["127.0.0.1:8000:8000"]
+    volumes: ["data:/data"]
+volumes:
+  data: {}
