@@ -6,13 +6,16 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 import tarfile
 
 import pytest
 import yaml
+from conftest import ROOT
 from test_package_services import one, package, run
 
 PROGRAMS = ["storage-node", "dax-proxy", "stator-operator", "stator"]
+COMPOSE = yaml.safe_load((ROOT / "docker/compose.yaml").read_text())["services"]["stator"]
 
 
 @pytest.fixture(scope="module")
@@ -54,7 +57,7 @@ def commands(prefix, words):
 def test_every_file_has_its_checksum(out):
     sums = dict(reversed(line.split()) for line in (out / "SHA256SUMS").read_text().splitlines())
     files = [file for file in out.iterdir() if file.name != "SHA256SUMS"]
-    assert len(files) == 6
+    assert len(files) == 7
     assert sums == {file.name: hashlib.sha256(file.read_bytes()).hexdigest() for file in files}
 
 
@@ -121,8 +124,56 @@ def test_the_plain_yaml_is_the_chart_in_one_namespace_and_names_the_images(out):
     for image in out.glob("*.image.tar"):
         with tarfile.open(image) as archive:
             references.update(json.load(archive.extractfile("manifest.json"))[0]["RepoTags"])
-    assert len(references) == 3
-    assert references == set(re.findall(r"local/stator-[\w.:-]+", text))
+    assert len(references) == 4
+    assert references == {*re.findall(r"local/stator-[\w.:-]+", text), COMPOSE["image"]}
+
+
+def unpack_image(file, root):
+    """Returns the settings of its containers."""
+    with tarfile.open(file) as archive:
+        [manifest] = json.load(archive.extractfile("manifest.json"))
+        layer = archive.extractfile(manifest["Layers"][0]).read()
+        subprocess.run(["tar", "--extract", "--directory", root], input=layer, check=True)
+        root.chmod(0o755)
+        return json.load(archive.extractfile(manifest["Config"]))["config"]
+
+
+def test_an_image_has_the_resolver_libraries_that_older_glibc_loads_at_run_time(out, tmp_path):
+    unpack_image(one(out, "stator-dax-proxy-*.image.tar"), tmp_path)
+    libraries = os.listdir(one(tmp_path, "**/libc.so.6").parent)
+    assert {"libnss_dns.so.2", "libnss_files.so.2", "libresolv.so.2"} <= set(libraries)
+
+
+# Like a published port, it does not connect to 127.0.0.1.
+CONTAINER_CLIENT = """
+import socket, sys, time, boto3
+from conftest import conformance
+while socket.socket().connect_ex(("127.0.0.2", int(sys.argv[1]))):
+    time.sleep(0.05)
+url = f"http://127.0.0.2:{sys.argv[1]}"
+table = conformance.create_table(conformance.make_client(url, retries={"total_max_attempts": 10}))
+other = boto3.client("dynamodb", "eu-west-3", endpoint_url=url, aws_access_key_id="a", aws_secret_access_key="b")
+assert other.list_tables()["TableNames"] == [table]
+"""
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="chroot and a network namespace need root")
+def test_the_image_for_local_use_serves_as_the_compose_file_starts_it(out, tmp_path):
+    image = unpack_image(one(out, "stator-dev-*.image.tar"), tmp_path)
+    assert f"ENTRYPOINT {json.dumps(image['Entrypoint'])}" in (ROOT / "docker/Dockerfile").read_text()
+    host, _, port = COMPOSE["ports"][0].split(":")
+    assert (host, list(image["ExposedPorts"])) == ("127.0.0.1", [f"{port}/tcp"])
+    command = ["unshare", "--net", "sh", "-c", 'ip link set lo up && echo up && exec "$@" >&2', "sh"]
+    command += ["env", "-i", *image["Env"], shutil.which("chroot"), f"--userspec={image['User']}", tmp_path]
+    with subprocess.Popen([*command, *image["Entrypoint"], *COMPOSE["command"]], stdout=subprocess.PIPE) as container:
+        try:
+            assert container.stdout.readline() == b"up\n"
+            client = ["nsenter", "--net", f"--target={container.pid}", sys.executable, "-c", CONTAINER_CLIENT, port]
+            subprocess.run(client, cwd=ROOT / "tests/tools", env={"PATH": os.environ["PATH"]}, timeout=60, check=True)
+        finally:
+            container.terminate()
+    assert container.returncode == 0
+    assert os.listdir(tmp_path / COMPOSE["volumes"][0].partition(":/")[2])
 
 
 def test_a_release_is_compressed_and_readable_whatever_the_umask(small_programs, tmp_path):
@@ -154,6 +205,7 @@ def test_a_release_program_of_40_mb_is_refused(small_programs, tmp_path):
 def test_what_cannot_be_packed_is_named(small_programs, tmp_path):
     out = tmp_path / "out"
     assert 'not for "wasm32-wasip1"' in refusal(out, "--target", "wasm32-wasip1")
+    assert "are for Linux" in refusal(out, "--target", "aarch64-apple-darwin", "--only", "deb")
     assert "needs helm" in refusal(out, env=os.environ | {"STATOR_HELM": str(tmp_path / "absent")})
     program = small_programs / "stator"
     of_another_processor = bytearray(program.read_bytes())

@@ -21,6 +21,25 @@ pub(crate) fn install(package: &str) -> Result<PathBuf> {
 
 /// Installs a subcommand of cargo, whose crate, package and program have the same name. Returns the program.
 pub(crate) fn cargo_tool(name: &str, version: &str) -> Result<PathBuf> {
+    tool(name, version, |root| {
+        run(cargo(&["install", "--locked", "--debug", "--version", version, name, "--root"])
+            .arg(root)
+            // Outside the workspace, whose flags for rustc are not the tool's.
+            .current_dir(std::env::temp_dir()))
+    })
+}
+
+/// Installs the program `cmd/<name>` of a Go module, and returns it.
+pub(crate) fn go_tool(name: &str, version: &str, module: &str) -> Result<PathBuf> {
+    tool(name, version, |root| {
+        ensure!(on_path("go"), "{name} needs micromamba to install it, or Go to build it");
+        let package = format!("{module}/cmd/{name}@v{version}");
+        run(Command::new("go").args(["install", &package]).env("GOBIN", root.join("bin")))
+    })
+}
+
+/// `build` has to put the program into `bin` below the folder that it gets.
+fn tool(name: &str, version: &str, build: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
     if on_path("micromamba") {
         match install(&format!("{name}={version}")) {
             Ok(programs) => return program_in(&programs, name),
@@ -30,10 +49,7 @@ pub(crate) fn cargo_tool(name: &str, version: &str) -> Result<PathBuf> {
     }
     let root = cached(&format!("{name}-{version}"), |root| {
         println!("building {name}, which takes some minutes, and only the first time");
-        run(cargo(&["install", "--locked", "--debug", "--version", version, name, "--root"])
-            .arg(root)
-            // Outside the workspace, whose flags for rustc are not the tool's.
-            .current_dir(std::env::temp_dir()))
+        build(root)
     })?;
     program_in(&root.join("bin"), name)
 }

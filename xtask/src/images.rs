@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 
-use crate::process::{PROGRAMS, build, program_path, run as run_command, workspace_root};
+use crate::process::{PROGRAMS, build, program_path, require, run as run_command, workspace_root};
 
 /// Flags of `cargo xtask images`.
 #[derive(Args)]
@@ -25,23 +25,37 @@ pub(crate) struct Options {
 /// The program that packs the others.
 pub(crate) const PACKER: &str = "images";
 
+/// The images of a release. `dev` runs `storage-node dev`.
+pub(crate) const SHIPPED: [&str; 4] = ["storage-node", "dax-proxy", "operator", "dev"];
+
 pub(crate) fn run(options: &Options) -> Result<()> {
+    check_host()?;
     build(&options.profile, &[&PROGRAMS[..], &[PACKER]].concat())?;
-    pack(options).map(drop)
+    pack(options, &SHIPPED).map(drop)
+}
+
+/// Call it before the build, which takes minutes.
+pub(crate) fn check_host() -> Result<()> {
+    ensure!(
+        cfg!(target_os = "linux"),
+        "the images get this machine's programs and libraries, so it must run Linux; \
+         elsewhere, build them with docker/Dockerfile"
+    );
+    require(&["ldd"])
 }
 
 /// Packs programs that have been built. Returns the paths of the archives.
-pub(crate) fn pack(options: &Options) -> Result<Vec<PathBuf>> {
+pub(crate) fn pack(options: &Options, images: &[&str]) -> Result<Vec<PathBuf>> {
     let binaries = program_path(&options.profile, "storage-node");
     let binaries = binaries.parent().context("a program without a folder")?;
     let out = options.out.clone().unwrap_or_else(|| workspace_root().join("target/images"));
-    run_command(&mut packer(&options.profile, &options.tag, binaries, &out))?;
-    Ok(PROGRAMS.map(|program| out.join(format!("{program}.tar"))).to_vec())
+    run_command(packer(&options.profile, &options.tag, binaries, &out).args(images))?;
+    Ok(images.iter().map(|image| out.join(format!("{image}.tar"))).collect())
 }
 
-/// The command with which the packer of `profile` writes `<program>.tar` into `out`, for each program in `binaries`.
+/// The command with which the packer of `profile` writes `<image>.tar` into `out`, for each further argument.
 pub(crate) fn packer(profile: &str, tag: &str, binaries: &Path, out: &Path) -> Command {
     let mut pack = Command::new(program_path(profile, PACKER));
-    pack.args(["--tag", tag, "--binaries"]).arg(binaries).arg("--out").arg(out).args(PROGRAMS);
+    pack.args(["--tag", tag, "--binaries"]).arg(binaries).arg("--out").arg(out);
     pack
 }

@@ -1,12 +1,15 @@
 //! The phases of `cargo xtask test` that need a Kubernetes cluster.
 
+use std::ffi::OsStr;
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
+use clap::ValueEnum;
 
-use crate::process::{self, cache_directory, program_path};
+use crate::kind::Kind;
+use crate::process::{self, PROGRAMS, cache_directory, program_path, workspace_root};
 use crate::{images, linted, nextest};
 
 /// The tag of the image that the end-to-end suite rolls out.
@@ -15,6 +18,19 @@ const NEXT: &str = "next";
 const LONG_RUN: &str = "test(long_run::)";
 /// The address of the control plane within the private network of the local cluster. No test cuts it off from all nodes.
 const CONTROL_ADDRESS: &str = "192.168.250.1";
+/// The Service in `tests/tests/kube/s3.yaml`.
+const S3_SERVICE: &str = "http://s3.stator-e2e-s3.svc:9000";
+
+/// Where the end-to-end suite runs.
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Target {
+    /// The local Kubernetes. Needs root.
+    Local,
+    /// The local Kubernetes, treated like an outside cluster: through port-forwards, with the backup store in a pod.
+    LocalForwarded,
+    /// A new kind cluster, which is deleted at the end. Needs Docker, kind, kubectl and helm.
+    Kind,
+}
 
 /// Installs the system packages and the programs of the local cluster.
 pub(crate) fn set_up() -> Result<()> {
@@ -29,10 +45,18 @@ pub(crate) fn test_local_cluster(report: &Path) -> Result<()> {
 }
 
 /// Runs the end-to-end suite on a cluster of its own. The user's own local cluster is not touched.
-pub(crate) fn end_to_end(python: &Path, report: &Path) -> Result<()> {
+pub(crate) fn end_to_end(target: Target, python: &Path, report: &Path) -> Result<()> {
     let mut suite = suite("kube", report)?;
     suite.args(["--filterset", &format!("not {LONG_RUN}")]);
-    on_own_cluster("end-to-end", python, &suite)
+    if target != Target::Local {
+        linted::build()?;
+    }
+    match target {
+        Target::Local | Target::LocalForwarded => {
+            on_local_cluster("end-to-end", target, python, &suite)
+        }
+        Target::Kind => on_kind(python, &suite, &report.with_file_name("kind-logs")),
+    }
 }
 
 /// Runs the one test that the suite skips.
@@ -40,31 +64,82 @@ pub(crate) fn long_run(python: &Path, variables: &[(&str, &str)]) -> Result<()> 
     let report = process::target_directory().join("test-reports/kubernetes-soak.xml");
     let mut suite = suite("kube", &report)?;
     suite.args(["--profile=long", "--no-capture", "--filterset", LONG_RUN]);
-    on_own_cluster("reliability", python, suite.envs(variables.iter().copied()))
+    on_local_cluster("reliability", Target::Local, python, suite.envs(variables.iter().copied()))
 }
 
-/// Runs `suite` on a new cluster with this name.
-fn on_own_cluster(name: &str, python: &Path, suite: &Command) -> Result<()> {
-    let pack = |tag: &str, out: Option<PathBuf>| {
-        images::pack(&images::Options { profile: "dev".to_owned(), tag: tag.to_owned(), out })
+fn pack_images(target: Target) -> Result<Vec<PathBuf>> {
+    let pack = |tag: &str, folder: &str, names: &[&str]| {
+        let out = Some(workspace_root().join("target/images").join(folder));
+        images::pack(
+            &images::Options { profile: "dev".to_owned(), tag: tag.to_owned(), out },
+            names,
+        )
     };
-    let mut archives = pack(env!("CARGO_PKG_VERSION"), None)?;
+    let mut archives = pack(env!("CARGO_PKG_VERSION"), "", &PROGRAMS)?;
     // For a rolling update: the same program in an image with another name.
-    let next = pack(NEXT, Some(process::workspace_root().join("target/images/next")))?;
-    archives.extend(next.into_iter().take(1));
+    archives.extend(pack(NEXT, NEXT, &["storage-node"])?);
+    if target != Target::Local {
+        archives.extend(pack("test", "test", &["s3-server"])?);
+    }
+    Ok(archives)
+}
+
+/// Runs `suite` on a new kind cluster. After a failure, the cluster's logs are in `logs`.
+fn on_kind(python: &Path, suite: &Command, logs: &Path) -> Result<()> {
+    let archives = pack_images(Target::Kind)?;
+    // Ctrl-C ends the running child. This process survives it, and deletes the cluster.
+    ctrlc::set_handler(|| ()).context("no signal handler")?;
+    let kind = Kind::new("e2e")?;
+    let config = workspace_root().join("tests/tests/kube/kind.yaml");
+    let outcome = kind.create(Some(&config)).and_then(|()| {
+        kind.load(&archives)?;
+        from_outside(|program| kind.command(program), suite, python).with_context(|| {
+            match kind.export_logs(logs) {
+                Ok(()) => format!("the cluster's logs are in {}", logs.display()),
+                Err(_) => "kind could not export the cluster's logs".to_owned(),
+            }
+        })
+    });
+    let deleted = kind.delete();
+    outcome.and(deleted)
+}
+
+/// Runs `suite` with no access but the kubeconfig. `command` starts a program with that kubeconfig.
+fn from_outside(command: impl Fn(&OsStr) -> Command, suite: &Command, python: &Path) -> Result<()> {
+    let kubectl = || command("kubectl".as_ref());
+    let manifest = workspace_root().join("tests/tests/kube/s3.yaml");
+    process::run(kubectl().args(["apply", "--filename"]).arg(manifest))?;
+    let wait =
+        ["rollout", "status", "deployment/s3", "--namespace=stator-e2e-s3", "--timeout=180s"];
+    process::run(kubectl().args(wait))?;
+    let mut runner = command(suite.get_program());
+    runner.env("STATOR_PORT_FORWARD", "1");
+    run_suite(runner, suite, python, S3_SERVICE)
+}
+
+/// Runs `suite` on a new local cluster with this name.
+fn on_local_cluster(name: &str, target: Target, python: &Path, suite: &Command) -> Result<()> {
+    let archives = pack_images(target)?;
     let state = cache_directory()?.join(name);
     let cluster = || {
         let mut command = local();
         command.arg("--state").arg(&state);
         command
     };
+    let inside = |program: &OsStr| {
+        let mut command = cluster();
+        command.args(["exec", "--"]).arg(program);
+        command
+    };
     process::run(cluster().arg("down"))
         .context("cannot remove the cluster of an earlier run that failed")?;
     process::run(cluster().arg("up"))?;
     let outcome = process::run(cluster().arg("load-image").args(archives)).and_then(|()| {
+        if target == Target::LocalForwarded {
+            return from_outside(inside, suite, python);
+        }
         let store = S3Server::start(cluster(), &state.join("s3"))?;
-        let mut suite = inside(cluster(), suite, python);
-        process::run(suite.env("STATOR_S3_ENDPOINT", &store.endpoint)).context("end-to-end suite")
+        run_suite(inside(suite.get_program()), suite, python, &store.endpoint)
     });
     if outcome.is_err() {
         println!(
@@ -107,16 +182,15 @@ impl Drop for S3Server {
     }
 }
 
-/// Makes `cluster`, the command of a local cluster, run `suite` inside that cluster.
-fn inside(mut cluster: Command, suite: &Command, python: &Path) -> Command {
-    cluster.args(["exec", "--"]).arg(suite.get_program()).args(suite.get_args());
+/// `runner` starts the program of `suite` with access to a cluster.
+fn run_suite(mut runner: Command, suite: &Command, python: &Path, s3_endpoint: &str) -> Result<()> {
+    runner.args(suite.get_args()).current_dir(workspace_root());
     for (name, value) in suite.get_envs() {
-        cluster.env(name, value.unwrap_or_default());
+        runner.env(name, value.unwrap_or_default());
     }
-    let next = format!("local/stator-{}:{NEXT}", process::PROGRAMS[0]);
-    cluster.current_dir(process::workspace_root());
-    cluster.env("STATOR_PYTHON", python).env("STATOR_NEXT_STORAGE_NODE_IMAGE", next);
-    cluster
+    runner.env("STATOR_PYTHON", python).env("STATOR_S3_ENDPOINT", s3_endpoint);
+    runner.env("STATOR_NEXT_STORAGE_NODE_IMAGE", format!("local/stator-storage-node:{NEXT}"));
+    process::run(&mut runner).context("end-to-end suite")
 }
 
 fn suite(name: &str, report: &Path) -> Result<Command> {

@@ -17,6 +17,7 @@ mod demo;
 mod dependency_cache;
 mod fuzz;
 mod images;
+mod kind;
 mod kubernetes;
 mod linted;
 mod local_kubernetes;
@@ -52,10 +53,12 @@ enum Command {
     Demo(demo::Options),
     /// Install what the tests need, run them, and print how long each phase took. `--long` runs the long tests.
     Test(test::Options),
-    /// Build container images of storage-node, dax-proxy and operator, without Docker.
+    /// Build container images of storage-node, dax-proxy and operator, and one for local use, without Docker.
     Images(images::Options),
-    /// Make what people install: an archive, a Debian package, the chart, plain YAML and the images.
+    /// Make what people install: an archive, a Debian package, the chart, plain YAML, the images and an SBOM.
     Package(package::Options),
+    /// Publish the packages of all platforms: images and chart in a registry, and a release on GitHub.
+    Publish(package::publish::Options),
     /// Run a real Kubernetes on this machine, with three nodes in three zones (`cargo xtask local-kubernetes help`).
     LocalKubernetes(local_kubernetes::Options),
     /// Measure Stator and Redis in the same run, and write docs/explanation/performance.md.
@@ -84,6 +87,7 @@ fn main() -> ExitCode {
         Command::Test(options) => test::run(&options),
         Command::Images(options) => images::run(&options),
         Command::Package(options) => package::run(&options),
+        Command::Publish(options) => package::publish::run(&options),
         Command::LocalKubernetes(options) => local_kubernetes::run(&options),
         Command::Bench(options) => bench::run(&options),
         Command::DaxClients => dax_clients::run(),

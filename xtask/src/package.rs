@@ -7,18 +7,18 @@ mod files;
 mod notices;
 mod platform;
 mod programs;
+pub(crate) mod publish;
+mod sbom;
 mod try_install;
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 
-use crate::process::{
-    self, PROGRAMS, build, build_command, on_path, output_of, profile_folder, target_directory,
-};
+use crate::process::{self, build, build_command, on_path, profile_folder, target_directory};
 use crate::{images, setup};
 
 use files::Scratch;
@@ -35,13 +35,13 @@ pub(crate) struct Options {
     /// Build profile of the programs. Packages of dev programs are for tests: they are large and not compressed.
     #[arg(long, default_value = "release", value_parser = ["dev", "release"])]
     profile: String,
-    /// The Linux platform, such as aarch64-unknown-linux-gnu (default: that of this machine).
+    /// The platform, such as aarch64-unknown-linux-gnu or aarch64-apple-darwin (default: that of this machine).
     #[arg(long, value_name = "TRIPLE")]
     target: Option<String>,
     /// Folder for the files (default: target/packages/<TRIPLE>).
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// Make only these parts (default: all; the images only for the platform of this machine).
+    /// Make only these parts (default: all; deb and images only for Linux, and images only for the platform of this machine).
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Part>,
     /// Pack the programs in this folder instead of building them.
@@ -64,8 +64,10 @@ enum Part {
     Deb,
     /// The chart, and its objects as plain YAML. Needs helm, on the PATH or in STATOR_HELM.
     Chart,
-    /// An image of each service.
+    /// An image of each service, and one for local use.
     Images,
+    /// The crates in the programs, as a CycloneDX document.
+    Sbom,
 }
 
 /// What is being made.
@@ -92,7 +94,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let scratch = Scratch::new(out.join(format!(".partial-{}", std::process::id())))?;
     let made = scratch.path().join("made");
     job.make(scratch.path(), &made)?;
-    publish(&made, &out)
+    deliver(&made, &out)
 }
 
 impl<'a> Job<'a> {
@@ -101,13 +103,19 @@ impl<'a> Job<'a> {
         let mut parts = options.only.clone();
         // An image holds the libraries of this machine.
         if parts.is_empty() {
-            parts.extend([Part::Archive, Part::Deb, Part::Chart]);
-            if platform.runs_here {
+            parts.extend([Part::Archive, Part::Chart, Part::Sbom]);
+            parts.extend(platform.is_linux.then_some(Part::Deb));
+            if platform.is_linux && platform.runs_here {
                 parts.push(Part::Images);
-            } else {
+            } else if platform.is_linux {
                 println!("making no images: those of {} are made there", platform.triple);
             }
         }
+        ensure!(
+            platform.is_linux || !(parts.contains(&Part::Deb) || parts.contains(&Part::Images)),
+            "Debian packages and images are for Linux, not for {}",
+            platform.triple
+        );
         ensure!(
             platform.runs_here || !parts.contains(&Part::Images),
             "images for {} can only be made on such a machine",
@@ -128,6 +136,8 @@ impl<'a> Job<'a> {
         let strip = self.platform.strip();
         let needed = [
             (self.needs_programs(), strip.as_str()),
+            (self.makes(&[Part::Archive]), archive::GNU_TAR),
+            (self.makes(&[Part::Images]), "ldd"),
             (self.makes(&[Part::Deb]), "dpkg-deb"),
             (self.makes(&[Part::Deb]), "readelf"),
         ];
@@ -155,7 +165,9 @@ impl<'a> Job<'a> {
             process::run(&mut command)?;
         }
         // These run on this machine and are not shipped, so the quick profile will do.
-        build("dev", &[MANUALS, images::PACKER])
+        let mut tools = vec![MANUALS];
+        tools.extend(self.makes(&[Part::Images]).then_some(images::PACKER));
+        build("dev", &tools)
     }
 
     /// The folder of the programs to pack.
@@ -178,6 +190,9 @@ impl<'a> Job<'a> {
         }
         if self.makes(&[Part::Archive, Part::Deb]) {
             files::lay_out_common(&stripped, &common)?;
+            if self.platform.is_linux {
+                files::write_set_up(&common)?;
+            }
             let notices = notices::third_party(&self.platform)?;
             files::write(&common.join("share/doc/stator/third-party-licences"), notices)?;
         }
@@ -188,14 +203,17 @@ impl<'a> Job<'a> {
             debian::make(&common, scratch, &self.platform, is_release, made)?;
         }
         if self.makes(&[Part::Chart]) {
-            chart::make(made)?;
+            chart::make(&chart::source(), made)?;
+        }
+        if self.makes(&[Part::Sbom]) {
+            files::write(&made.join(self.platform.sbom_file()), sbom::text(&self.platform)?)?;
         }
         if self.makes(&[Part::Images]) {
-            process::run(images::packer("dev", VERSION, &stripped, scratch).stdout(Stdio::null()))?;
-            for program in PROGRAMS {
-                let architecture = self.platform.debian;
-                let name = format!("stator-{program}-{VERSION}-{architecture}.image.tar");
-                fs::rename(scratch.join(format!("{program}.tar")), made.join(name))?;
+            let mut packer = images::packer("dev", VERSION, &stripped, scratch);
+            process::run(packer.args(images::SHIPPED).stdout(Stdio::null()))?;
+            for image in images::SHIPPED {
+                let name = self.platform.image_file(image);
+                fs::rename(scratch.join(format!("{image}.tar")), made.join(name))?;
             }
         }
         Ok(())
@@ -203,11 +221,10 @@ impl<'a> Job<'a> {
 }
 
 /// Moves finished files to `out`, and their checksums last.
-fn publish(made: &Path, out: &Path) -> Result<()> {
+fn deliver(made: &Path, out: &Path) -> Result<()> {
     let mut names = files::below(made)?;
-    let sums = output_of(Command::new("sha256sum").current_dir(made).args(&names))?;
-    files::write(&made.join("SHA256SUMS"), sums)?;
-    names.push("SHA256SUMS".into());
+    files::write_checksums(made)?;
+    names.push(files::CHECKSUMS.into());
     println!("in {}:", out.display());
     for name in names {
         let target = out.join(&name);

@@ -149,6 +149,13 @@ pub(crate) fn on_path(name: &str) -> bool {
         .is_some_and(|path| std::env::split_paths(&path).any(|folder| folder.join(name).is_file()))
 }
 
+/// Fails with the names of all `programs` that are not on the `PATH`.
+pub(crate) fn require(programs: &[&str]) -> Result<()> {
+    let missing: Vec<_> = programs.iter().copied().filter(|name| !on_path(name)).collect();
+    ensure!(missing.is_empty(), "not on the PATH: {}", missing.join(", "));
+    Ok(())
+}
+
 /// The `PATH` with this folder first.
 pub(crate) fn path_with(folder: &Path) -> Result<OsString> {
     let path = std::env::var_os("PATH").unwrap_or_default();

@@ -62,8 +62,8 @@ pub(crate) fn for_local_kubernetes() -> Result<()> {
     );
     ensure!(
         is_root(),
-        "a local Kubernetes needs root, because it creates namespaces and control groups; `cargo xtask test --only \
-         build,rust,conformance,conformance-cluster,dax-clients,tools` runs all phases that do not need it"
+        "a local Kubernetes needs root, because it creates namespaces and control groups; `cargo xtask test --on kind` \
+         uses Docker instead, and `--only build,rust,conformance,conformance-cluster,dax-clients,tools` runs all phases that do not need it"
     );
     if on_path("micromamba") {
         return Ok(());

@@ -9,12 +9,18 @@ mod report;
 mod schedule;
 mod suites;
 
-use anyhow::{Result, ensure};
-use clap::Args;
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use clap::{Args, ValueEnum as _};
 
 use self::phase::Phase;
 use self::report::Stopwatch;
-use crate::setup;
+use crate::kubernetes::Target;
+use crate::{kind, process, setup};
+
+const TARGET_VARIABLE: &str = "STATOR_TEST_ON";
 
 /// Flags of `cargo xtask test`.
 #[derive(Args)]
@@ -25,6 +31,9 @@ pub(crate) struct Options {
     /// Run only these phases, of either run.
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Phase>,
+    /// The cluster of the phase `kubernetes`.
+    #[arg(long, value_enum, env = TARGET_VARIABLE, default_value = "local")]
+    on: Target,
     /// Run one phase in this process. The run starts its phases with this.
     #[arg(long, value_enum, hide = true)]
     phase: Option<Phase>,
@@ -33,10 +42,22 @@ pub(crate) struct Options {
 /// Runs the phases, and prints their times and the slowest tests.
 pub(crate) fn run(options: &Options) -> Result<()> {
     if let Some(phase) = options.phase {
-        return phase.run();
+        return phase.run(options.on);
     }
+    export(options.on)?;
     let stopwatch = Stopwatch::start();
-    let stages = schedule::select(options.long, &options.only);
+    let mut stages = schedule::select(options.long, &options.only);
+    ensure!(
+        options.on == Target::Local
+            || stages.iter().flatten().flatten().any(|phase| *phase == Phase::Kubernetes),
+        "--on applies to the phase kubernetes, which is not part of this run"
+    );
+    if options.on == Target::Kind {
+        kind::check_tools()?;
+        // The tests of faults enter the nodes with it.
+        process::require(&["docker"])?;
+        stages.retain(|stage| *stage != [[Phase::Setup]]);
+    }
     setup::build_tools()?;
     if stages.iter().flatten().flatten().any(|phase| *phase == Phase::Setup) {
         // Checked before the build, which takes minutes.
@@ -54,4 +75,15 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         junit::folder().display()
     );
     Ok(())
+}
+
+/// Puts `target` into the environment, which the phases inherit. `set_var` is unsafe, so this restarts the program if necessary.
+fn export(target: Target) -> Result<()> {
+    let value = target.to_possible_value().context("a cluster without a name")?;
+    if std::env::var(TARGET_VARIABLE).as_deref().unwrap_or("local") == value.get_name() {
+        return Ok(());
+    }
+    let mut xtask = Command::new(std::env::current_exe()?);
+    xtask.args(std::env::args_os().skip(1)).env(TARGET_VARIABLE, value.get_name());
+    Err(xtask.exec()).context("cannot restart xtask")
 }

@@ -6,11 +6,12 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::package::publish;
 use crate::process::{on_path, path_with, program_path, run, workspace_root};
-use crate::python;
 use crate::setup::{self, Needed};
+use crate::{conda, python};
 
-const NEEDED: [Needed; 6] = [
+const NEEDED: [Needed; 7] = [
     Needed {
         what: "Chromium",
         package: "chromium fonts-dejavu-core",
@@ -24,6 +25,7 @@ const NEEDED: [Needed; 6] = [
     Needed { what: "man", package: "man-db", found: || on_path("man") },
     Needed { what: "systemd-analyze", package: "systemd", found: || on_path("systemd-analyze") },
     Needed { what: "ShellCheck", package: "shellcheck", found: || on_path("shellcheck") },
+    Needed { what: "ip", package: "iproute2", found: || on_path("ip") },
     setup::NODE_JS,
 ];
 
@@ -37,7 +39,13 @@ const SCRIPTS: [&str; 4] = [
 ];
 
 pub(crate) fn install() -> Result<()> {
-    setup::packages(&NEEDED)
+    setup::packages(&NEEDED)?;
+    actionlint()?;
+    publish::crane().map(drop)
+}
+
+fn actionlint() -> Result<PathBuf> {
+    conda::go_tool("actionlint", "1.7.12", "github.com/rhysd/actionlint")
 }
 
 /// Lints, then tests, and writes a JUnit report to `report`. The programs must have been built.
@@ -52,6 +60,8 @@ pub(crate) fn test(report: &Path) -> Result<()> {
         .env("STATOR_CLI", program_path("dev", "stator"))
         .env("STATOR_OPERATOR", program_path("dev", "operator"))
         .env("STATOR_XTASK", program_path("dev", "xtask"))
+        .env("STATOR_ACTIONLINT", actionlint()?)
+        .env("STATOR_CRANE", publish::crane()?)
         .env("STATOR_HELM", helm()?))
 }
 

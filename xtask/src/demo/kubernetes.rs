@@ -8,13 +8,14 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::ValueEnum;
 
 use super::Serving;
+use crate::kind::{self, Kind};
 use crate::process::{
-    OwnedChild, PROGRAMS, build, cache_directory, on_path, program_path, run, workspace_root,
+    OwnedChild, PROGRAMS, build, cache_directory, on_path, output_of, program_path, require, run,
+    workspace_root,
 };
 use crate::{images, setup};
 
 const NAMESPACE: &str = "stator-demo";
-const KIND_CLUSTER: &str = "stator-demo";
 const TAG: &str = "demo";
 /// Where `kubectl port-forward` listens, for clusters whose Services cannot be reached from this machine.
 const FORWARD: &str = "127.0.0.1:18111";
@@ -34,11 +35,17 @@ pub(crate) enum Target {
 }
 
 /// A cluster and how to run programs against it.
-struct Cluster {
-    target: Target,
-    /// Folder for the files of a local cluster. The user's own local cluster has another one.
+enum Cluster {
+    Local(Local),
+    Kind(Kind),
+    /// The context that was current at the start. The user may switch to another one meanwhile.
+    Context(String),
+}
+
+struct Local {
+    /// Folder for the cluster's files. The user's own local cluster has another one.
     state: PathBuf,
-    /// The program that runs a local cluster. It is built together with the images.
+    /// The program that runs the cluster. It is built together with the images.
     program: PathBuf,
 }
 
@@ -50,29 +57,18 @@ pub(super) fn demo(
     python: &Path,
     serving: &Serving<'_>,
 ) -> Result<()> {
-    let cluster = Cluster {
-        target: resolve(target),
-        state: cache_directory()?.join("demo"),
-        program: program_path(profile, "local-kubernetes"),
-    };
-    if cluster.target == Target::Local {
-        println!("the cluster is three kube nodes in namespaces of this machine");
-        setup::for_local_kubernetes()?;
-    }
-    let archives = if cluster.target == Target::Current {
+    let cluster = Cluster::choose(target, profile)?;
+    let archives = if matches!(cluster, Cluster::Context(_)) {
         Vec::new()
     } else {
         build(profile, &[&PROGRAMS[..], &[images::PACKER, "local-kubernetes"]].concat())?;
         println!("packing images");
-        images::pack(&images::Options {
-            profile: profile.to_owned(),
-            tag: TAG.to_owned(),
-            out: None,
-        })?
+        let options =
+            images::Options { profile: profile.to_owned(), tag: TAG.to_owned(), out: None };
+        images::pack(&options, &PROGRAMS)?
     };
     let outcome = cluster
-        .up()
-        .and_then(|()| cluster.load(&archives))
+        .up(&archives)
         .and_then(|()| cluster.install(manifest))
         .and_then(|table| cluster.use_table(&table, manifest, python, serving));
     // Also after a failure and after Ctrl-C.
@@ -80,34 +76,58 @@ pub(super) fn demo(
     outcome.and(down)
 }
 
-fn resolve(target: Target) -> Target {
-    if target != Target::Auto {
-        return target;
-    }
-    let docker = Command::new("docker")
-        .arg("info")
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .status()
-        .is_ok_and(|status| status.success());
-    if docker && on_path("kind") { Target::Kind } else { Target::Local }
+fn has_kind() -> bool {
+    let mut docker = Command::new("docker");
+    docker.arg("info").stdout(Stdio::null()).stderr(Stdio::null());
+    on_path("kind") && docker.status().is_ok_and(|status| status.success())
 }
 
-impl Cluster {
-    fn local(&self) -> Command {
+impl Local {
+    fn command(&self) -> Command {
         let mut command = Command::new(&self.program);
         command.arg("--state").arg(&self.state);
         command
     }
+}
+
+impl Cluster {
+    /// Checks what the cluster needs of this machine, and creates nothing.
+    fn choose(target: Target, profile: &str) -> Result<Self> {
+        match target {
+            Target::Auto if has_kind() => Self::choose(Target::Kind, profile),
+            Target::Auto | Target::Local => {
+                println!("the cluster is three kube nodes in namespaces of this machine");
+                setup::for_local_kubernetes()?;
+                let program = program_path(profile, "local-kubernetes");
+                Ok(Self::Local(Local { state: cache_directory()?.join("demo"), program }))
+            }
+            Target::Kind => {
+                kind::check_tools()?;
+                Kind::new("demo").map(Self::Kind)
+            }
+            Target::Current => {
+                require(&["kubectl", "helm"])?;
+                let name = output_of(Command::new("kubectl").args(["config", "current-context"]))?;
+                Ok(Self::Context(name.trim_end().to_owned()))
+            }
+        }
+    }
 
     /// A command that can reach the cluster. On a local cluster it can also resolve the names of Services.
     fn command(&self, program: &str) -> Command {
-        if self.target == Target::Local {
-            let mut command = self.local();
-            command.args(["exec", "--", program]);
-            command
-        } else {
-            Command::new(program)
+        match self {
+            Self::Local(local) => {
+                let mut command = local.command();
+                command.args(["exec", "--", program]);
+                command
+            }
+            Self::Kind(kind) => kind.command(program),
+            Self::Context(context) => {
+                let mut command = Command::new(program);
+                command.env("HELM_KUBECONTEXT", context);
+                command.args((program == "kubectl").then(|| format!("--context={context}")));
+                command
+            }
         }
     }
 
@@ -117,28 +137,15 @@ impl Cluster {
         command
     }
 
-    fn up(&self) -> Result<()> {
-        match self.target {
-            Target::Local => {
-                run(self.local().arg("setup"))?;
-                run(self.local().arg("up"))
+    fn up(&self, archives: &[PathBuf]) -> Result<()> {
+        match self {
+            Self::Local(local) => {
+                run(local.command().arg("setup"))?;
+                run(local.command().arg("up"))?;
+                run(local.command().arg("load-image").args(archives))
             }
-            Target::Kind => {
-                run(Command::new("kind").args(["create", "cluster", "--name", KIND_CLUSTER]))
-            }
-            Target::Current | Target::Auto => Ok(()),
-        }
-    }
-
-    fn load(&self, archives: &[PathBuf]) -> Result<()> {
-        match self.target {
-            Target::Local => run(self.local().arg("load-image").args(archives)),
-            Target::Kind => archives.iter().try_for_each(|archive| {
-                run(Command::new("kind")
-                    .args(["load", "image-archive", "--name", KIND_CLUSTER])
-                    .arg(archive))
-            }),
-            Target::Current | Target::Auto => Ok(()),
+            Self::Kind(kind) => kind.create(None).and_then(|()| kind.load(archives)),
+            Self::Context(_) => Ok(()),
         }
     }
 
@@ -154,7 +161,7 @@ impl Cluster {
             "--timeout",
             "5m",
         ]);
-        if self.target == Target::Current {
+        if matches!(self, Self::Context(_)) {
             println!(
                 "the nodes must have the images of this chart: cargo xtask images builds them, and \
                  docs/how-to/install.md says how"
@@ -162,7 +169,7 @@ impl Cluster {
         } else {
             helm.args(["--set", &format!("images.tag={TAG}")]);
         }
-        if self.target == Target::Kind {
+        if matches!(self, Self::Kind(_)) {
             helm.args(["--set", "storageCluster.podAntiAffinityType=preferred"]);
         }
         run(&mut helm)?;
@@ -188,7 +195,7 @@ impl Cluster {
         serving: &Serving<'_>,
     ) -> Result<()> {
         let mut forward = Vec::new();
-        let endpoint = if self.target == Target::Local {
+        let endpoint = if matches!(self, Self::Local(_)) {
             format!("http://dax.{NAMESPACE}.svc.cluster.local:8111")
         } else {
             forward.push(self.forward()?);
@@ -212,10 +219,13 @@ impl Cluster {
         println!("\nserving until Ctrl-C, in namespace {NAMESPACE}");
         println!("  DynamoDB API, cached  {endpoint}");
         println!("  key                   kubectl --namespace {NAMESPACE} get secret default-root");
-        if self.target == Target::Local {
+        if let Self::Kind(kind) = self {
+            println!("  for kubectl           export KUBECONFIG={}", kind.kubeconfig().display());
+        }
+        if let Self::Local(local) = self {
             println!(
                 "  a shell inside        cargo xtask local-kubernetes --state {} exec -- bash",
-                self.state.display()
+                local.state.display()
             );
         }
         println!("edit {} to change the table", manifest.display());
@@ -250,15 +260,13 @@ impl Cluster {
     }
 
     fn down(&self) -> Result<()> {
-        if matches!(self.target, Target::Local | Target::Kind) {
+        if !matches!(self, Self::Context(_)) {
             println!("\nremoving the cluster with its data");
         }
-        match self.target {
-            Target::Local => run(self.local().arg("down")),
-            Target::Kind => {
-                run(Command::new("kind").args(["delete", "cluster", "--name", KIND_CLUSTER]))
-            }
-            Target::Current | Target::Auto => {
+        match self {
+            Self::Local(local) => run(local.command().arg("down")),
+            Self::Kind(kind) => kind.delete(),
+            Self::Context(_) => {
                 println!("the chart and namespace {NAMESPACE} stay in your cluster");
                 Ok(())
             }

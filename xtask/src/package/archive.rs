@@ -5,9 +5,11 @@ use std::process::Command;
 
 use anyhow::Result;
 
+use super::files;
 use super::platform::Platform;
-use super::{VERSION, files};
 use crate::process::run;
+
+pub(super) const GNU_TAR: &str = if cfg!(target_os = "macos") { "gtar" } else { "tar" };
 
 pub(super) fn make(
     common: &Path,
@@ -16,15 +18,17 @@ pub(super) fn make(
     compress: bool,
     made: &Path,
 ) -> Result<()> {
-    let name = format!("stator-{VERSION}-{}", platform.triple);
+    let name = platform.stem();
     let tree = scratch.join(&name);
     files::link_tree(common, &tree)?;
-    files::write_units(&tree.join("lib/systemd/system"), "/usr/local/bin")?;
-    // `set-up` copies them to /etc, so that a later archive does not overwrite what was edited.
-    files::write_settings(&tree.join("share/stator"))?;
+    if platform.is_linux {
+        files::write_units(&tree.join("lib/systemd/system"), "/usr/local/bin")?;
+        // `set-up` copies them to /etc, so that a later archive does not overwrite what was edited.
+        files::write_settings(&tree.join("share/stator"))?;
+    }
     files::settle_modes(&tree)?;
     let ending = if compress { "tar.gz" } else { "tar" };
-    run(Command::new("tar")
+    run(Command::new(GNU_TAR)
         .current_dir(scratch)
         .args(["--create", "--auto-compress", "--sort=name", "--owner=root:0", "--group=root:0"])
         .arg("--file")

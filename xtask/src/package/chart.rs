@@ -1,9 +1,9 @@
 //! The chart as a file, and its objects as plain YAML for clusters without helm.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use super::{VERSION, files};
 use crate::process::{output_of, workspace_root};
@@ -26,18 +26,35 @@ pub(super) fn check_helm() -> Result<()> {
     )
 }
 
-pub(super) fn make(made: &Path) -> Result<()> {
-    let chart = workspace_root().join("charts/stator");
-    output_of(helm().arg("package").arg(&chart).arg("--destination").arg(made))?;
+pub(super) fn source() -> PathBuf {
+    workspace_root().join("charts/stator")
+}
+
+/// Returns a copy of the chart in `scratch` that pulls its images from `registry` by default.
+pub(super) fn with_registry(registry: &str, scratch: &Path) -> Result<PathBuf> {
+    const UNSET: &str = "\n  registry: \"\"\n";
+    let (source, copy) = (source(), scratch.join("chart"));
+    for file in files::below(&source)? {
+        files::write(&copy.join(&file), std::fs::read(source.join(&file))?)?;
+    }
+    let values = files::source("charts/stator/values.yaml")?;
+    ensure!(values.matches(UNSET).count() == 1, "cannot find images.registry in values.yaml");
+    let values = values.replace(UNSET, &format!("\n  registry: {registry:?}\n"));
+    files::write(&copy.join("values.yaml"), values)?;
+    Ok(copy)
+}
+
+pub(super) fn make(chart: &Path, made: &Path) -> Result<()> {
+    output_of(helm().arg("package").arg(chart).arg("--destination").arg(made))?;
     let objects = output_of(
         helm()
             .args(["template", "stator", "--namespace", NAMESPACE, "--kube-version", KUBERNETES])
-            .arg(&chart),
+            .arg(chart),
     )?;
     files::write(&made.join(format!("stator-{VERSION}.yaml")), in_namespace(&objects))
 }
 
-fn helm() -> Command {
+pub(super) fn helm() -> Command {
     Command::new(std::env::var_os("STATOR_HELM").unwrap_or_else(|| "helm".into()))
 }
 

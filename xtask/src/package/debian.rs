@@ -6,9 +6,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result};
 
-use super::VERSION;
 use super::files::{self, SERVICES, source, write};
-use super::platform::Platform;
+use super::platform::{Platform, debian_version};
 use super::programs::SHIPPED;
 use crate::process::{output_of, run};
 
@@ -21,14 +20,12 @@ pub(super) fn make(
 ) -> Result<()> {
     let root = scratch.join("debian");
     lay_out(common, &root)?;
-    // A version with `~` sorts before the release, as one with `-` does for cargo.
-    let version = VERSION.replace('-', "~");
-    describe(&root, &version, platform)?;
+    describe(&root, &debian_version(), platform)?;
     files::settle_modes(&root)?;
     run(Command::new("dpkg-deb")
         .args(["--root-owner-group", if compress { "-Zxz" } else { "-Znone" }, "--build"])
         .arg(root)
-        .arg(made.join(format!("stator_{version}_{}.deb", platform.debian)))
+        .arg(made.join(platform.deb_file()))
         .stdout(Stdio::null()))
 }
 

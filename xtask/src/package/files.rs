@@ -9,10 +9,12 @@ use anyhow::{Context, Result};
 
 use super::MANUALS;
 use super::programs::{SHIPPED, Shipped};
-use crate::process::{program_path, run, workspace_root};
+use crate::process::{output_of, program_path, run, workspace_root};
 
 /// Each has a unit `stator-<name>.service` and settings in `/etc/stator/<name>.env`.
 pub(super) const SERVICES: [&str; 2] = ["storage-node", "dax-proxy"];
+
+pub(super) const CHECKSUMS: &str = "SHA256SUMS";
 
 /// A folder that is removed when this is dropped.
 pub(super) struct Scratch(PathBuf);
@@ -47,7 +49,10 @@ pub(super) fn lay_out_common(stripped: &Path, prefix: &Path) -> Result<()> {
     run(Command::new(program_path("dev", MANUALS)).arg(&share))?;
     write(&share.join("man/man1/kubectl-stator.1"), ".so man1/stator.1\n")?;
     write(&share.join("doc/stator/copyright"), source("LICENSE")?)?;
-    write(&share.join("doc/stator/install.md"), source("docs/how-to/install.md")?)?;
+    write(&share.join("doc/stator/install.md"), source("docs/how-to/install.md")?)
+}
+
+pub(super) fn write_set_up(prefix: &Path) -> Result<()> {
     let set_up = prefix.join("lib/stator/set-up");
     write(&set_up, source("packaging/set-up")?)?;
     make_executable(&set_up)
@@ -97,8 +102,30 @@ pub(super) fn settle_modes(tree: &Path) -> Result<()> {
 
 /// Copies a tree without copying the content of its files.
 pub(super) fn link_tree(from: &Path, to: &Path) -> Result<()> {
-    create_folder(to.parent().context("a tree without a folder")?)?;
-    run(Command::new("cp").args(["--archive", "--link"]).args([from, to]))
+    create_folder(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let (kind, target) = (entry.file_type()?, to.join(entry.file_name()));
+        if kind.is_dir() {
+            link_tree(&entry.path(), &target)?;
+        } else if kind.is_symlink() {
+            symlink(fs::read_link(entry.path())?, target)?;
+        } else {
+            fs::hard_link(entry.path(), target)?;
+        }
+    }
+    Ok(())
+}
+
+/// One line for each of the files, as `sha256sum` prints it.
+pub(super) fn checksums(folder: &Path, names: &[PathBuf]) -> Result<String> {
+    let (program, flags): (_, &[&str]) =
+        if cfg!(target_os = "macos") { ("shasum", &["-a", "256"]) } else { ("sha256sum", &[]) };
+    output_of(Command::new(program).current_dir(folder).args(flags).args(names))
+}
+
+pub(super) fn write_checksums(folder: &Path) -> Result<()> {
+    write(&folder.join(CHECKSUMS), checksums(folder, &below(folder)?)?)
 }
 
 /// The regular files below a folder, relative to it and sorted.

@@ -12,9 +12,7 @@ use crate::process::{cargo, output_of};
 
 /// Lists each crate with its licence. Then follows each text once, below the crates that have it.
 pub(super) fn third_party(platform: &Platform) -> Result<String> {
-    let mut tree = cargo(&["tree", "--locked", "--prefix=none", "--edges=normal,no-proc-macro"]);
-    tree.args(["--format={p}|{l}|", "--target", &platform.triple]);
-    let tree = output_of(tree.args(PACKAGES.map(|package| format!("--package={package}"))))?;
+    let tree = tree(platform)?;
     let registries = registries()?;
     let mut notices = "Stator's programs contain code of these crates.\n\n".to_owned();
     let mut texts = BTreeMap::<String, BTreeSet<&str>>::new();
@@ -32,8 +30,15 @@ pub(super) fn third_party(platform: &Platform) -> Result<String> {
     Ok(notices)
 }
 
+/// The input of [`crates`].
+pub(super) fn tree(platform: &Platform) -> Result<String> {
+    let mut tree = cargo(&["tree", "--locked", "--prefix=none", "--edges=normal,no-proc-macro"]);
+    tree.args(["--format={p}|{l}|", "--target", &platform.triple]);
+    output_of(tree.args(PACKAGES.map(|package| format!("--package={package}"))))
+}
+
 /// Name, version and licence. Our own crates have their path behind the version, and are left out.
-fn crates(tree: &str) -> BTreeSet<(&str, &str, &str)> {
+pub(super) fn crates(tree: &str) -> BTreeSet<(&str, &str, &str)> {
     let of_lines = tree.lines().filter_map(|line| {
         let mut columns = line.split('|');
         let (name, version) = columns.next()?.split_once(" v")?;

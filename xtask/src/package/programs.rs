@@ -38,7 +38,10 @@ pub(super) fn strip(from: &Path, to: &Path, platform: &Platform, is_release: boo
     for Shipped { built: name, .. } in SHIPPED {
         let (source, target) = (from.join(name), to.join(name));
         check_platform(&source, platform)?;
-        run(Command::new(platform.strip()).arg("-o").arg(&target).arg("--").arg(&source))?;
+        run(Command::new(platform.strip())
+            .arg("-o")
+            .arg(&target)
+            .arg(std::path::absolute(&source)?))?;
         let size = files::megabytes(&target)?;
         println!("{name} has {size:.1} MB");
         ensure!(
@@ -55,7 +58,7 @@ fn check_platform(program: &Path, platform: &Platform) -> Result<()> {
         .and_then(|mut file| file.read_exact(&mut header))
         .with_context(|| format!("cannot read {}", program.display()))?;
     ensure!(
-        header.starts_with(b"\x7fELF") && header.ends_with(&platform.elf_machine.to_le_bytes()),
+        platform.matches(&header),
         "{} is no program for {}",
         program.display(),
         platform.triple

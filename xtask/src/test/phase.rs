@@ -25,7 +25,7 @@ pub(super) enum Phase {
     DaxClients,
     /// The console in Chromium, the command line, alerts in Prometheus, packages, the demo, examples and tutorials.
     Tools,
-    /// The end-to-end suite on the local Kubernetes.
+    /// The end-to-end suite, on the cluster that `--on` selects.
     Kubernetes,
     /// Long: licences, bans and sources of dependencies.
     Deny,
@@ -60,7 +60,7 @@ impl Phase {
         self.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned())
     }
 
-    pub(super) fn run(self) -> Result<()> {
+    pub(super) fn run(self, target: kubernetes::Target) -> Result<()> {
         match self {
             Self::Build => suites::build(),
             Self::Downloads => suites::downloads(),
@@ -70,7 +70,7 @@ impl Phase {
             Self::ConformanceCluster => suites::conformance("conformance-cluster", &["--cluster"]),
             Self::DaxClients => suites::dax_python().and_then(|()| dax_clients::run_once()),
             Self::Tools => tools::test(&junit::file("tools")),
-            Self::Kubernetes => suites::kubernetes(),
+            Self::Kubernetes => suites::kubernetes(target),
             Self::Deny => long::deny(),
             Self::Doc => long::doc(),
             Self::Releases => long::releases(),

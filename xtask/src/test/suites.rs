@@ -40,7 +40,7 @@ pub(super) fn dax_python() -> Result<()> {
     run(&mut pytest("dax", "dax-clients")?)
 }
 
-pub(super) fn kubernetes() -> Result<()> {
+pub(super) fn kubernetes(target: kubernetes::Target) -> Result<()> {
     let python = python::environment(python::TESTS)?.join("python");
-    kubernetes::end_to_end(&python, &junit::file("kubernetes"))
+    kubernetes::end_to_end(target, &python, &junit::file("kubernetes"))
 }
