@@ -1,11 +1,14 @@
 //! CSV as the service reads it, and as spreadsheets and people write it.
 
+mod formula;
 mod header;
 mod rows;
 mod split;
+mod types;
 mod write;
 
 pub(crate) use rows::CsvRows;
+pub use types::ColumnType;
 pub use write::{Columns, CsvStyle, CsvWriter};
 
 /// How a CSV file is written, as far as it does not tell itself.
@@ -20,15 +23,13 @@ pub struct CsvOptions {
     pub short_rows: bool,
     /// Undoes the apostrophes of [`CsvStyle::Spreadsheet`].
     pub apostrophes: bool,
+    /// Types by column name. Key attributes always have their declared type.
+    pub types: Vec<(String, ColumnType)>,
+    /// In a column without a type, a value that looks like a number, boolean, null, list, map or set becomes one.
+    pub infer_types: bool,
+    /// For callers that show [`Rows::notices`](crate::Rows::notices). Otherwise a repeated header that could be an item is a bad row.
+    pub skip_repeated_headers: bool,
 }
 
 /// Possible delimiters. A space comes last, because it also stands in titles and names.
 const DELIMITERS: &[u8] = b",;\t|: ";
-
-/// Characters with which a spreadsheet begins a formula, also if the cell is in quotes.
-const FORMULA_STARTS: [char; 6] = ['=', '+', '-', '@', '\t', '\r'];
-
-/// Whether the text is one that gets an apostrophe in front, or that one more was put before.
-fn is_like_formula(text: &str) -> bool {
-    text.trim_start_matches('\'').starts_with(FORMULA_STARTS)
-}

@@ -23,6 +23,12 @@ pub enum Remedy {
     Windows1252,
     /// [`CsvOptions::short_rows`](crate::CsvOptions::short_rows).
     ShortRows,
+    /// [`CsvOptions::types`](crate::CsvOptions::types).
+    ColumnTypes,
+    /// [`CsvOptions::infer_types`](crate::CsvOptions::infer_types).
+    InferTypes,
+    /// Any [`Format`](crate::Format) but `Unknown`.
+    Format,
 }
 
 /// Why nothing, or nothing more, can be read from a file.
@@ -30,10 +36,10 @@ pub enum Remedy {
 #[non_exhaustive]
 pub enum FileError {
     /// The source failed, or what it gave is damaged. Another attempt may help.
-    #[error("{0}")]
+    #[error(transparent)]
     Unreadable(#[from] io::Error),
     /// The file is whole, and not what was expected.
-    #[error("{0}")]
+    #[error(transparent)]
     Unsuitable(#[from] Fault),
 }
 
@@ -74,4 +80,12 @@ pub(crate) fn shown(text: &str) -> String {
         Some((end, _)) => format!("{:?}…", text.get(..end).unwrap_or_default()),
         None => format!("{text:?}"),
     }
+}
+
+/// The first few entries, separated by commas.
+pub(crate) fn listed(mut entries: impl Iterator<Item = String>) -> String {
+    const ENTRIES_MAX: usize = 10;
+    let mut first: Vec<String> = entries.by_ref().take(ENTRIES_MAX).collect();
+    first.extend(entries.next().map(|_| "…".to_owned()));
+    first.join(", ")
 }

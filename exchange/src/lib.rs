@@ -18,9 +18,9 @@ mod table_keys;
 mod window;
 
 pub use compression::Compression;
-pub use csv::{Columns, CsvOptions, CsvStyle, CsvWriter};
+pub use csv::{ColumnType, Columns, CsvOptions, CsvStyle, CsvWriter};
 pub use fault::{Fault, FileError, Remedy};
-pub use json::{write_plain_item, write_plain_value};
+pub use json::{parse_plain_value, write_plain_item, write_plain_value};
 pub use put_condition::PutCondition;
 pub use read::{Format, ReadOptions, Row, Rows, read};
 pub use table_keys::TableKeys;

@@ -7,9 +7,9 @@ use stator_model::Item;
 
 use crate::compression::{Compression, unpacked};
 use crate::csv::{CsvOptions, CsvRows};
-use crate::fault::{Fault, FileError};
+use crate::fault::{Fault, FileError, Remedy};
 use crate::ion::IonRows;
-use crate::json::JsonRows;
+use crate::json::{JsonRows, detect};
 use crate::put_condition::PutCondition;
 use crate::table_keys::TableKeys;
 use crate::window::Window;
@@ -18,10 +18,14 @@ use crate::window::Window;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Format {
     /// Items with types: `{"id":{"S":"a"}}`. They may be lines of an export, full or incremental; answers to Scan, Query or
-    /// GetItem; an array; or requests for BatchWriteItem.
+    /// GetItem; an array; requests for BatchWriteItem; a NoSQL Workbench model; or a Data Pipeline export.
     DynamoDbJson,
     /// JSON without types: `{"id":"a","n":1}`, as lines or an array. Strings become S, numbers N.
     PlainJson,
+    /// JSON with or without types, as its first items show.
+    AnyJson,
+    /// As [`Self::AnyJson`], but a file that does not begin like JSON is refused as a whole.
+    Unknown,
     /// A table in text.
     Csv(CsvOptions),
     /// Ion in its text form.
@@ -37,7 +41,7 @@ pub struct ReadOptions {
     pub compression: Option<Compression>,
     /// The encoding of text without a byte-order mark.
     pub encoding: Encoding,
-    /// Whose items are read if a file has BatchWriteItem requests for several tables. If absent, those of the first table.
+    /// Whose items are read if a file has BatchWriteItem requests or a model for several tables. If absent, those of the first table.
     pub requests_for: Option<String>,
 }
 
@@ -61,6 +65,7 @@ pub struct Row {
 pub struct Rows<'s> {
     /// `None` after its end.
     reader: Option<Box<dyn RowReader + Send + 's>>,
+    notices: Vec<Fault>,
 }
 
 /// Finds the rows of one format.
@@ -69,6 +74,11 @@ pub(crate) trait RowReader {
     fn next_row(&mut self) -> Option<Row>;
 
     fn take_failure(&mut self) -> Option<io::Error>;
+
+    /// See [`Rows::notices`].
+    fn notices(&self) -> Vec<Fault> {
+        Vec::new()
+    }
 
     /// See [`Rows::last_text`].
     fn last_text(&self) -> &[u8] {
@@ -97,17 +107,31 @@ pub fn read<'s>(
         TextError::Unreadable(error) => FileError::Unreadable(error),
         other => FileError::Unsuitable(Fault::new(format!("the file {other}"))),
     })?;
-    let window = Window::new(Box::new(text));
+    let mut window = Window::new(Box::new(text));
+    if format == Format::Unknown && !detect::is_json(&mut window) {
+        let fault = Fault::new("the format is not known, and the file does not begin like JSON");
+        return Err(fault.with_remedy(Remedy::Format).into());
+    }
     let reader: Box<dyn RowReader + Send + 's> = match format {
-        Format::DynamoDbJson => Box::new(JsonRows::new(window, requests_for)),
-        Format::PlainJson => Box::new(JsonRows::plain(window)),
+        Format::AnyJson | Format::Unknown if detect::is_plain(&mut window, keys) => {
+            Box::new(JsonRows::plain(window, keys))
+        }
+        Format::DynamoDbJson | Format::AnyJson | Format::Unknown => {
+            Box::new(JsonRows::new(window, requests_for))
+        }
+        Format::PlainJson => Box::new(JsonRows::plain(window, keys)),
         Format::Csv(options) => Box::new(CsvRows::new(window, options, keys)?),
         Format::Ion => Box::new(IonRows::new(window)?),
     };
-    Ok(Rows { reader: Some(reader) })
+    Ok(Rows { reader: Some(reader), notices: Vec::new() })
 }
 
 impl Rows<'_> {
+    /// What the user should know although no row is bad. Empty until the last row is read.
+    pub fn notices(&self) -> &[Fault] {
+        &self.notices
+    }
+
     /// The text of the last row, for a report on it. Of a broken row, a part may be missing. CSV has none.
     pub fn last_text(&self) -> &[u8] {
         self.reader.as_ref().map_or(&[], |reader| reader.last_text().trim_ascii())
@@ -131,6 +155,7 @@ impl Iterator for Rows<'_> {
             return Some(Ok(row));
         }
         let failure = reader.take_failure();
+        self.notices = reader.notices();
         self.reader = None;
         failure.map(|error| Err(FileError::Unreadable(error)))
     }

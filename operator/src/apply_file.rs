@@ -127,7 +127,7 @@ fn read(value: Value, say: &mut (dyn FnMut(String) + Send)) -> Result<Option<Tab
         return Err("metadata: is missing or empty".to_owned());
     }
     let mut table: Table =
-        serde_json::from_value(value.clone()).map_err(|error| error.to_string())?;
+        serde_path_to_error::deserialize(&value).map_err(|error| error.to_string())?;
     // It describes the table in the cluster that the manifest was exported from.
     table.status = None;
     if table.spec.stator.as_ref().is_some_and(|stator| stator.restore.is_some()) {
@@ -383,6 +383,14 @@ mod tests {
         );
         let said = applied(&OneTable::default(), &text).await.unwrap();
         assert_eq!(said[0], "table orders is created");
+    }
+
+    #[tokio::test]
+    async fn a_value_of_the_wrong_type_is_named_by_its_path() {
+        let text = format!("{ORDERS}  provisionedThroughput: {{readCapacityUnits: \"1200\"}}\n");
+        let error = applied(&OneTable::default(), &text).await.unwrap_err().to_string();
+        let expected = "document 1: spec.provisionedThroughput.readCapacityUnits: invalid type";
+        assert!(error.starts_with(expected), "{error}");
     }
 
     #[tokio::test]

@@ -1,6 +1,7 @@
 //! Calls of the DynamoDB API and of the admin API: signed, and retried when that can help.
 
 mod advice;
+mod outage;
 
 use std::time::Duration;
 
@@ -19,6 +20,7 @@ use stator_model::error::{ApiError, ErrorCode};
 use tokio::time::{Instant, sleep};
 
 pub use self::advice::advice;
+pub use self::outage::Outage;
 
 /// How long one attempt may take. A node answers within five seconds, even if a leader has just died.
 pub(crate) const ATTEMPT_MAX: Duration = Duration::from_secs(30);
@@ -33,6 +35,7 @@ pub struct Client {
     pub endpoint: String,
     /// As messages call the endpoint.
     pub name: String,
+    pub region: String,
     pub signer: Signer,
     pub clock: SharedClock,
     pub patience: Patience,
@@ -57,7 +60,7 @@ pub enum CallError {
     #[error("{0}")]
     Declined(String),
     #[error("{endpoint} does not answer: {reason}")]
-    Unreachable { endpoint: String, reason: String },
+    Unreachable { endpoint: String, reason: String, outage: Outage },
     /// Something answers, and does not know the path or sends something else.
     #[error("{endpoint} does not serve {path}")]
     NotServed { endpoint: String, path: String },
@@ -67,6 +70,12 @@ impl CallError {
     #[must_use]
     pub fn has_code(&self, code: ErrorCode) -> bool {
         matches!(self, Self::Refused(error) if error.code == code)
+    }
+
+    fn may_have_been_executed(&self) -> bool {
+        matches!(self, Self::Unreachable { outage: Outage::NoAnswer, .. })
+            || self.has_code(ErrorCode::InternalServerError)
+            || self.has_code(ErrorCode::ServiceUnavailable)
     }
 }
 
@@ -85,7 +94,26 @@ impl Client {
     /// # Errors
     /// [`CallError`], after as many retries as the client's [`Patience`] allows if they could have helped.
     pub async fn call(&self, operation: &str, body: Vec<u8>) -> Result<Bytes, CallError> {
-        let body = Bytes::from(body);
+        self.retry(operation, body.into(), true).await
+    }
+
+    /// Calls an operation that must not be executed twice. An error has a [`CallError`] as its cause.
+    pub(crate) async fn change(&self, operation: &str, request: &Value) -> Result<Value> {
+        match self.retry(operation, request.to_string().into(), false).await {
+            Ok(answer) => Ok(serde_json::from_slice(&answer).map_err(|_| self.not_served("/"))?),
+            Err(error) if error.may_have_been_executed() => {
+                Err(error).context(format!("it is unknown whether {operation} took effect"))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn retry(
+        &self,
+        operation: &str,
+        body: Bytes,
+        is_idempotent: bool,
+    ) -> Result<Bytes, CallError> {
         let is_patient = self.patience == Patience::Long;
         let until = Instant::now() + Duration::from_secs(if is_patient { 120 } else { 10 });
         let mut pause = Pause::default();
@@ -95,8 +123,9 @@ impl Client {
                 Err(failure) => failure,
             };
             let may_help = match &failure {
+                _ if !is_idempotent && failure.may_have_been_executed() => false,
                 CallError::Refused(error) => error.code.is_retryable(),
-                CallError::Unreachable { .. } => is_patient,
+                CallError::Unreachable { outage, .. } => is_patient && *outage != Outage::Tls,
                 CallError::Declined(_) | CallError::NotServed { .. } => false,
             };
             if !may_help || Instant::now() >= until {
@@ -176,9 +205,11 @@ impl Client {
         }
 
         let signed = self.signed(request.uri(format!("{}{path}", self.endpoint)), body);
-        let request = signed.map_err(|error| self.unreachable(format!("{error:#}")))?;
+        let request =
+            signed.map_err(|error| self.unreachable(format!("{error:#}"), Outage::NoConnection))?;
         let answer = Box::pin(self.http.send(request, Instant::now() + limit)).await;
-        let answer = answer.map_err(|error| self.unreachable(with_causes(&error)))?;
+        let answer =
+            answer.map_err(|error| self.unreachable(with_causes(&error), Outage::of(&error)))?;
         let (parts, body) = answer.into_parts();
         if parts.status.is_success() {
             return Ok(body);
@@ -197,8 +228,8 @@ impl Client {
         Ok(Request::from_parts(parts, body))
     }
 
-    fn unreachable(&self, reason: String) -> CallError {
-        CallError::Unreachable { endpoint: self.name.clone(), reason }
+    fn unreachable(&self, reason: String, outage: Outage) -> CallError {
+        CallError::Unreachable { endpoint: self.name.clone(), reason, outage }
     }
 
     fn not_served(&self, path: &str) -> CallError {

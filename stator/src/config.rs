@@ -1,32 +1,40 @@
 //! The flags.
 
+mod backups;
 mod cluster;
 mod connection;
 mod items;
 mod plan;
+mod tables;
 
 use std::env;
 use std::path::{Path, PathBuf};
 
-use clap::parser::ValueSource;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 use jiff::Timestamp;
+use stator_exchange::ColumnType;
 
+pub use self::backups::{BackupOptions, BackupsOptions, DeleteBackupOptions, RestoreOptions};
 pub use self::cluster::{
     ChooseStateOptions, ConsoleOptions, DrainOptions, LogsOptions, ReportOptions, StatusOptions,
     TablesOptions,
 };
 pub use self::connection::{Connection, DEFAULT_ENDPOINT, Invocation, KubernetesOptions};
 pub use self::items::{
-    GetOptions, ItemOutput, ListOptions, PutOptions, QueryOptions, ScanOptions, SortKeyOptions,
+    DeleteOptions, GetOptions, ItemOutput, ListOptions, PutOptions, QueryOptions, ScanOptions,
+    SortKeyOptions, SqlOptions, UpdateOptions,
 };
 pub use self::plan::PlanOptions;
+pub use self::tables::{
+    Capacity, CreateTableOptions, DeleteTableOptions, IndexArgument, KeyArgument, Switch,
+    TableSettingsOptions, UpdateTableOptions,
+};
 
 /// The name under which kubectl finds this program.
 const PLUGIN_NAME: &str = "kubectl-stator";
 
 const EXIT_CODES: &str = "Exit codes: 0 success, 1 failure, 2 usage error, 3 negative result: \
-                          no such item, the item exists, or the cluster needs attention.";
+                          no such item, a condition is not met, or the cluster needs attention.";
 
 /// A client for DynamoDB-compatible tables.
 #[derive(Debug, Parser)]
@@ -45,14 +53,27 @@ pub enum Command {
     Status(StatusOptions),
     /// List the tables, or describe one.
     Tables(TablesOptions),
+    /// Create a table, and wait until it is active.
+    CreateTable(CreateTableOptions),
+    /// Change the settings or the global indexes of a table.
+    UpdateTable(UpdateTableOptions),
+    /// Delete a table with all its items.
+    DeleteTable(DeleteTableOptions),
     /// Read one item.
     Get(GetOptions),
     /// Write one or more items.
     Put(PutOptions),
+    /// Change attributes of one item, and print the result.
+    Update(UpdateOptions),
+    /// Delete one item.
+    Delete(DeleteOptions),
     /// Read the items of one partition key, from the table or from an index.
     Query(QueryOptions),
     /// Scan a table or an index.
     Scan(ScanOptions),
+    /// Run a PartiQL statement, or several as one transaction.
+    #[command(visible_alias = "partiql")]
+    Sql(SqlOptions),
     /// Open the console in a browser.
     Console(ConsoleOptions),
     /// Show the logs of the pods, in chronological order.
@@ -69,6 +90,14 @@ pub enum Command {
     Import(ImportOptions),
     /// Export a table to a file.
     Export(ExportOptions),
+    /// Back up a table, and print the backup's ARN.
+    Backup(BackupOptions),
+    /// List the backups.
+    Backups(BackupsOptions),
+    /// Delete a backup.
+    DeleteBackup(DeleteBackupOptions),
+    /// Restore a backup, or a table as it was at some time, into a new table.
+    Restore(RestoreOptions),
     /// Restore all tables of a lost cluster into a new one, from its backup store.
     Recover(RecoverOptions),
 }
@@ -88,17 +117,7 @@ impl Cli {
         let is_plugin = Path::new(&program).file_stem().is_some_and(|name| name == PLUGIN_NAME);
         let name = if is_plugin { "kubectl stator" } else { "stator" };
         let matches = Self::command().bin_name(name).get_matches();
-        let mut cli = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-        // As in AWS tools, the variable for all services counts if that for DynamoDB does not.
-        let is_open = match matches.value_source("endpoint") {
-            Some(ValueSource::CommandLine) => false,
-            Some(ValueSource::EnvVariable) => cli.connection.endpoint.is_empty(),
-            _ => true,
-        };
-        if is_open {
-            let general = env::var("AWS_ENDPOINT_URL").ok().filter(|url| !url.is_empty());
-            cli.connection.endpoint = general.unwrap_or_else(|| DEFAULT_ENDPOINT.to_owned());
-        }
+        let cli = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         (cli, Invocation::new(is_plugin, &matches))
     }
 }
@@ -106,12 +125,15 @@ impl Cli {
 #[derive(Debug, Args)]
 pub struct ImportOptions {
     /// The table. It must exist.
-    #[arg(long, short)]
-    pub table: String,
+    #[arg(value_name = "TABLE")]
+    first: PathBuf,
     /// The files; `-` is standard input.
-    #[arg(required = true)]
-    pub files: Vec<PathBuf>,
-    /// The input format. Default: inferred from the file extension.
+    #[arg(required_unless_present = "table")]
+    files: Vec<PathBuf>,
+    /// The table, in place of the first argument.
+    #[arg(long, short)]
+    table: Option<String>,
+    /// The input format. Default: inferred from the file extension, otherwise JSON with or without types.
     #[arg(long, value_enum)]
     pub format: Option<FileFormat>,
     /// CSV: the field delimiter, `tab` for a tab. Default: auto-detected.
@@ -120,6 +142,12 @@ pub struct ImportOptions {
     /// CSV: the names of the columns, separated by commas. The first line is then an item.
     #[arg(long, value_delimiter = ',')]
     pub columns: Option<Vec<String>>,
+    /// CSV: the types of columns, such as total=N,paid=BOOL. Types: S, N, B, BOOL, L, M, SS, NS, BS, JSON.
+    #[arg(long, value_name = "NAME=TYPE", value_delimiter = ',', value_parser = column_type)]
+    pub types: Vec<(String, ColumnType)>,
+    /// CSV: read values that look like numbers, booleans or JSON as such. Default: they are strings.
+    #[arg(long)]
+    pub infer_types: bool,
     /// CSV: accept rows with fewer values than columns, as if the others were empty.
     #[arg(long)]
     pub short_rows: bool,
@@ -129,6 +157,12 @@ pub struct ImportOptions {
     /// Read the file as Windows-1252 instead of Unicode.
     #[arg(long)]
     pub windows_1252: bool,
+    /// Keep existing items. Default: overwrite them.
+    #[arg(long)]
+    pub if_absent: bool,
+    /// Continue an import that stopped: skip this many rows, counted over all files.
+    #[arg(long, value_name = "ROWS", default_value_t = 0)]
+    pub skip_rows: u64,
     /// Write a line for each rejected row to this file: file, line and reason, separated by tabs.
     #[arg(long)]
     pub rejects: Option<PathBuf>,
@@ -140,11 +174,24 @@ pub struct ImportOptions {
     pub dry_run: bool,
 }
 
+impl ImportOptions {
+    pub(crate) fn table(&self) -> String {
+        self.table.clone().unwrap_or_else(|| self.first.to_string_lossy().into_owned())
+    }
+
+    pub(crate) fn files(&self) -> impl Iterator<Item = &PathBuf> {
+        self.table.is_some().then_some(&self.first).into_iter().chain(&self.files)
+    }
+}
+
 #[derive(Debug, Args)]
 pub struct ExportOptions {
     /// The table.
-    #[arg(long, short)]
-    pub table: String,
+    #[arg(value_name = "TABLE", required_unless_present = "table")]
+    pub name: Option<String>,
+    /// The table, in place of the argument.
+    #[arg(long, short, conflicts_with = "name")]
+    pub table: Option<String>,
     /// The file. It must not exist, unless `--force` is given. Default: standard output. A name that ends with `.gz` is compressed.
     #[arg(long, short)]
     pub out: Option<PathBuf>,
@@ -209,6 +256,11 @@ fn time(text: &str) -> Result<f64, String> {
         "a date and time with its zone, such as 2026-05-01T12:00:00Z or 2026-05-01T14:00:00+02:00"
     })?;
     Ok(time.as_duration().as_secs_f64())
+}
+
+fn column_type(text: &str) -> Result<(String, ColumnType), &'static str> {
+    let (name, column_type) = text.rsplit_once('=').ok_or("write NAME=TYPE, such as total=N")?;
+    Ok((name.trim().to_owned(), column_type.trim().parse()?))
 }
 
 fn delimiter(text: &str) -> Result<u8, String> {

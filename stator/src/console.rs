@@ -21,7 +21,7 @@ use tokio::process::Command;
 use tokio::time::{Instant, timeout};
 
 use self::relay::Relay;
-use crate::client::{ATTEMPT_MAX, CallError, with_causes};
+use crate::client::{ATTEMPT_MAX, CallError, Outage, with_causes};
 use crate::config::ConsoleOptions;
 use crate::output::{print, say};
 use crate::target::{Address, Route, Target};
@@ -88,6 +88,7 @@ async fn settings(route: &Route) -> Result<Settings> {
 async fn ask(route: &Route, address: &Address, request: Request<Bytes>) -> Result<Response<Bytes>> {
     let answer = Box::pin(route.http.send(request, Instant::now() + ATTEMPT_MAX)).await;
     Ok(answer.map_err(|error| CallError::Unreachable {
+        outage: Outage::of(&error),
         endpoint: address.name.clone(),
         reason: with_causes(&error),
     })?)

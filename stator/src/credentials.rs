@@ -1,4 +1,4 @@
-//! Who calls: access keys and Regions from the places where AWS tools keep them.
+//! Who calls: access keys, Regions and endpoints from the places where AWS tools keep them.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -8,6 +8,8 @@ use anyhow::{Context as _, Result, bail};
 use http::Uri;
 use stator_kit::sigv4::{AccessKey, Secret};
 use stator_kit::text::read;
+
+use crate::config::DEFAULT_ENDPOINT;
 
 const DEFAULT_PROFILE: &str = "default";
 const DEFAULT_REGION: &str = "us-east-1";
@@ -41,10 +43,15 @@ impl Profiles {
     }
 
     /// Adds the settings of an INI file. In `config` a profile is called `profile NAME`, in `credentials` just `NAME`.
+    /// A setting that is indented under `dynamodb =` gets the name `dynamodb.SETTING`.
     fn add(&mut self, text: &str) {
         let mut name = None;
-        for line in text.lines().map(str::trim) {
+        let mut parent: Option<(usize, String)> = None;
+        for line in text.lines() {
+            let indent = line.len() - line.trim_start().len();
+            let line = line.trim();
             if let Some(section) = line.strip_prefix('[').and_then(|rest| rest.split(']').next()) {
+                parent = None;
                 let section = section.trim();
                 let plain = section.strip_prefix("profile ").unwrap_or(section).trim();
                 name = Some(plain.trim_matches('"').to_owned());
@@ -52,7 +59,12 @@ impl Profiles {
                 && !line.starts_with(['#', ';'])
             {
                 let profile = self.by_name.entry(name.clone()).or_default();
-                profile.insert(key.trim().to_ascii_lowercase(), value.trim().to_owned());
+                let (mut key, value) = (key.trim().to_ascii_lowercase(), value.trim());
+                match &parent {
+                    Some((outer, parent)) if indent > *outer => key = format!("{parent}.{key}"),
+                    _ => parent = value.is_empty().then(|| (indent, key.clone())),
+                }
+                profile.insert(key, value.to_owned());
             }
         }
     }
@@ -97,12 +109,29 @@ pub fn access_key(
 /// The Region to sign for.
 #[must_use]
 pub fn region(given: Option<String>, profiles: &Profiles, profile: Option<&str>) -> String {
-    let variable = |name| env::var(name).ok().filter(|value| !value.is_empty());
     given
         .or_else(|| variable("AWS_REGION"))
         .or_else(|| variable("AWS_DEFAULT_REGION"))
         .or_else(|| profiles.setting(profile, "region").map(str::to_owned))
         .unwrap_or_else(|| DEFAULT_REGION.to_owned())
+}
+
+/// The endpoint if no flag names one, in the order of the AWS CLI.
+pub(crate) fn configured_endpoint(profiles: &Profiles, profile: Option<&str>) -> String {
+    let setting = |key| profiles.setting(profile, key).map(str::to_owned);
+    let of_service = || {
+        let section = format!("services {}", setting("services")?);
+        profiles.setting(Some(&section), "dynamodb.endpoint_url").map(str::to_owned)
+    };
+    variable("AWS_ENDPOINT_URL_DYNAMODB")
+        .or_else(|| variable("AWS_ENDPOINT_URL"))
+        .or_else(of_service)
+        .or_else(|| setting("endpoint_url"))
+        .unwrap_or_else(|| DEFAULT_ENDPOINT.to_owned())
+}
+
+fn variable(name: &str) -> Option<String> {
+    env::var(name).ok().filter(|value| !value.is_empty())
 }
 
 #[cfg(test)]
@@ -140,6 +169,15 @@ mod tests {
         let ask = |endpoint: &str| access_key(None, &none, None, &endpoint.parse().unwrap());
         assert_eq!(ask("http://127.0.0.1:8000").unwrap().id, "local");
         assert!(ask("http://10.0.0.1:8000").is_err());
+    }
+
+    #[test]
+    fn a_nested_setting_belongs_to_its_parent() {
+        let mut profiles = Profiles::default();
+        profiles.add("[default]\n endpoint_url = a\n s3 =\n   endpoint_url = b\n region = c\n");
+        let found =
+            ["endpoint_url", "s3.endpoint_url", "region"].map(|key| profiles.setting(None, key));
+        assert_eq!(found, [Some("a"), Some("b"), Some("c")]);
     }
 
     #[test]

@@ -45,8 +45,8 @@ pub async fn run(
     options: ExportOptions,
     tasks: &TaskOwner,
 ) -> Result<ExitCode> {
-    let ExportOptions { table, out, force, format, segments, consistent } = options;
-    let table = Table::describe(&client, table).await?;
+    let ExportOptions { name, table, out, force, format, segments, consistent } = options;
+    let table = Table::describe(&client, name.or(table).context("no table is named")?).await?;
     let name = out.as_ref().map(|path| path.display().to_string());
     let format = format.or_else(|| FileFormat::of_name(&name?)).unwrap_or(FileFormat::DynamodbJson);
     let destination = Destination::open(out, force)?;
@@ -75,6 +75,11 @@ pub async fn run(
     scanned?;
     let items = finished.publish()?;
     say(&format!("{} exported", counted(items, "item")));
+    if matches!(format, FileFormat::Csv | FileFormat::Spreadsheet) {
+        say(
+            "CSV has no types: `import` needs --infer-types or --types, and DynamoDB JSON keeps them all",
+        );
+    }
     Ok(ExitCode::SUCCESS)
 }
 

@@ -1,8 +1,9 @@
 //! `stator import`: items from files into a table.
 //!
 //! One thread reads the files ([`reader`]) and gives each item to the writer of its key ([`writer`]). So of two rows with the
-//! same key the later one wins, as if the file were written row by row.
+//! same key the later one wins, as if the file were written row by row. With `--if-absent` the earlier one stays.
 
+mod checkpoint;
 mod reader;
 mod report;
 mod writer;
@@ -19,6 +20,7 @@ use futures::future::join_all;
 use stator_kit::task::TaskOwner;
 use tokio::sync::mpsc;
 
+use self::checkpoint::Position;
 use self::reader::{Files, Source};
 use self::report::Report;
 use self::writer::{Batch, Writer};
@@ -31,20 +33,48 @@ use crate::table::Table;
 /// Batches that wait for one writer. With the one under way that is some 75 items, or a few megabytes.
 const WAITING_MAX: usize = 2;
 
+/// Prints the summary however the import ends. A signal ends it by dropping its future.
+struct Ending<'r> {
+    report: &'r Report,
+    dry_run: bool,
+    is_complete: bool,
+}
+
+impl Drop for Ending<'_> {
+    fn drop(&mut self) {
+        // Before the summary, which flushes the rejects of these rows.
+        let Position { rows, has_pending_rows } = self.report.checkpoint.position();
+        let summary = self.report.summary(self.dry_run);
+        if self.is_complete {
+            return say(&summary);
+        }
+        // Requests without an answer may have written more.
+        let bound = if has_pending_rows { "at least " } else { "" };
+        say(&format!("stopped; {bound}{summary}"));
+        if rows > 0 && !self.dry_run {
+            say(&format!("to continue, repeat the command with --skip-rows {rows}"));
+        }
+    }
+}
+
 /// Imports the files and tells what became of their rows. The exit code is 1 if any row was left out.
 ///
 /// # Errors
-/// The table cannot be written, or a file cannot be read. The message says what was written until then.
+/// The table cannot be written, or a file cannot be read.
 pub async fn run(
     client: Arc<Client>,
     options: ImportOptions,
     tasks: &TaskOwner,
 ) -> Result<ExitCode> {
     check_rejects(&options)?;
-    let table = Table::describe(&client, options.table.clone()).await?;
+    let table = Table::describe(&client, options.table()).await?;
     let sources = Source::all(&options)?;
     let bar = progress::bytes(Source::total_bytes(&sources));
-    let report = Arc::new(Report::new(options.rejects.as_deref(), bar.clone())?);
+    let report = Arc::new(Report::new(options.rejects.as_deref(), options.skip_rows, bar.clone())?);
+    if !options.if_absent && !options.dry_run {
+        report.say("rows overwrite existing items with the same key; --if-absent keeps them");
+    }
+    let mut ending = Ending { report: &report, dry_run: options.dry_run, is_complete: false };
     let writers = if options.dry_run { 0 } else { options.requests };
     let mut queues = Vec::new();
     let mut running = Vec::new();
@@ -54,21 +84,22 @@ pub async fn run(
         let writer = Writer {
             client: Arc::clone(&client),
             table: table.name.clone(),
+            unless_exists: options
+                .if_absent
+                .then(|| table.keys.key_schema.partition_key.name.clone()),
             report: Arc::clone(&report),
         };
         running.push(writer.run(batches));
     }
-    let files = Files { keys: table.keys, report: Arc::clone(&report), bar: bar.clone(), queues };
+    let files = Files { keys: table.keys, report: Arc::clone(&report), bar, queues };
     let read = tasks.spawn_blocking("read files", move || files.read(sources));
     let (written, read) = futures::join!(join_all(running), read);
-    bar.finish_and_clear();
-    let summary = report.summary(options.dry_run);
     let failure = written.into_iter().find_map(Result::err);
     let failure = failure.or(read.context("the files were not read completely")?.err());
     if let Some(failure) = failure {
-        return Err(failure.context(format!("stopped; {summary}")));
+        return Err(failure);
     }
-    say(&summary);
+    ending.is_complete = true;
     Ok(if report.left_out() == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
@@ -80,7 +111,7 @@ fn check_rejects(options: &ImportOptions) -> Result<()> {
         Some((metadata.dev(), metadata.ino()))
     };
     if let Some(path) = options.rejects.as_deref().filter(|path| path.is_file())
-        && options.files.iter().any(|file| identity(file) == identity(path))
+        && options.files().any(|file| identity(file) == identity(path))
     {
         bail!(
             "--rejects would overwrite {}, which is an input file: name another file",

@@ -1,8 +1,12 @@
-//! `stator get`, `put`, `query` and `scan`.
+//! `stator get`, `put`, `update`, `delete`, `query`, `scan` and `sql`.
 
+mod change;
+mod expression;
 mod file;
 mod list;
+mod listing;
 mod shown;
+mod sql;
 mod typed;
 
 use std::path::Path;
@@ -11,19 +15,23 @@ use std::process::ExitCode;
 use anyhow::{Context as _, Result, anyhow};
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use stator_kit::text::Encoding;
 use stator_model::json::{item_to_json, parse_item};
 use stator_model::{ApiError, ErrorCode, Item};
 
+pub(crate) use self::change::{delete, update};
 use self::file::Input;
 pub(crate) use self::list::{query, scan};
+pub(crate) use self::sql::sql;
 use crate::client::{CallError, Client, Patience};
 use crate::config::{GetOptions, ItemOutput, PutOptions};
 use crate::output::{counted, print, say};
 use crate::run::NO;
 use crate::table::Table;
 use crate::target::Target;
+
+type Request = Map<String, Value>;
 
 pub(crate) async fn get(target: &Target, options: GetOptions) -> Result<ExitCode> {
     #[derive(Deserialize)]
@@ -39,12 +47,7 @@ pub(crate) async fn get(target: &Target, options: GetOptions) -> Result<ExitCode
     };
     let link = target.link(Patience::Short).await?;
     let table = Table::describe(&link.api, table).await?;
-    let schema = table.key(None)?;
-    let given = match input {
-        Some(input) => input.key(&table.keys, &table.name)?,
-        None => typed::key(&words, &schema, schema.attributes.len())?,
-    };
-    let key = key_of(&given, &table)?;
+    let key = whole_key(input, &words, &table)?;
     let request =
         json!({"TableName": table.name, "Key": wire(&key)?, "ConsistentRead": consistent});
     let Answer { item } = link.api.read("GetItem", &request).await?;
@@ -52,12 +55,25 @@ pub(crate) async fn get(target: &Target, options: GetOptions) -> Result<ExitCode
         say(&format!("{} has no item {}", table.name, shown::plain(&key)));
         return Ok(ExitCode::from(NO));
     };
-    let item = parse_item(item.get().as_bytes()).map_err(no_item)?;
+    print_item(item.get(), &table, output).await
+}
+
+async fn print_item(json: &str, table: &Table, output: ItemOutput) -> Result<ExitCode> {
+    let item = parse_item(json.as_bytes()).map_err(no_item)?;
     match output {
-        ItemOutput::Table => print(&shown::attributes(&item, &schema.attributes)).await?,
+        ItemOutput::Table => print(&shown::attributes(&item, &table.key(None)?.attributes)).await?,
         _ => print(&shown::line(&item, output)).await?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn whole_key(input: Option<Input>, words: &[String], table: &Table) -> Result<Item> {
+    let schema = table.key(None)?;
+    let given = match input {
+        Some(input) => input.key(&table.keys, &table.name)?,
+        None => typed::key(words, &schema, schema.attributes.len())?,
+    };
+    key_of(&given, table)
 }
 
 /// Checks all items before it writes the first one.

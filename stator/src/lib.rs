@@ -9,9 +9,11 @@
 //!
 //! Results go to standard output. Progress and messages go to standard error, so that a pipe gets items and nothing else.
 
+mod backups;
 mod choose_state;
 pub mod client;
 pub mod config;
+mod confirm;
 mod console;
 pub mod credentials;
 mod destination;
@@ -31,3 +33,4 @@ mod status;
 pub mod table;
 mod tables;
 mod target;
+mod wait;

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
 
+use crate::output::harmless;
+
 /// How often the time is drawn anew while nothing else changes.
 const TICK: Duration = Duration::from_millis(250);
 
@@ -30,6 +32,11 @@ pub fn items(expected: u64) -> ProgressBar {
     } else {
         drawn(ProgressBar::no_length(), "{spinner} {human_pos} items · {per_sec}")
     }
+}
+
+/// It disappears when it is dropped.
+pub(crate) fn spinner(message: &str) -> ProgressBar {
+    drawn(ProgressBar::no_length(), "{spinner} {msg} · {elapsed}").with_message(harmless(message))
 }
 
 fn drawn(bar: ProgressBar, template: &str) -> ProgressBar {

@@ -16,8 +16,8 @@ use crate::config::{Cli, Command, Invocation};
 use crate::output::say;
 use crate::target::Target;
 use crate::{
-    choose_state, console, drain, export, import, items, logs, plan, recover, report, status,
-    tables,
+    backups, choose_state, console, drain, export, import, items, logs, plan, recover, report,
+    status, tables,
 };
 
 /// The exit code of a command that has worked, and whose answer is no.
@@ -30,7 +30,7 @@ const CLEAN_UP_MAX: Duration = Duration::from_secs(1);
 #[must_use]
 pub fn run(cli: Cli, invocation: Invocation) -> ExitCode {
     let is_on_kubernetes = Target::is_on_kubernetes(&cli.connection, invocation);
-    if is_on_kubernetes && invocation.has_typed_endpoint {
+    if is_on_kubernetes && (invocation.has_typed_endpoint || invocation.has_typed_admin) {
         say("error: --endpoint and --admin cannot be used with a cluster on Kubernetes. \
              For an endpoint, call `stator` without --namespace, --cluster, --context and --kubeconfig");
         return ExitCode::from(WRONG_FLAGS);
@@ -68,6 +68,30 @@ async fn command(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
     match command {
         Command::Status(options) => Box::pin(status::run(&target, options)).await,
         Command::Tables(options) => tables::run(&link(Patience::Short).await?.api, options).await,
+        Command::CreateTable(options) => {
+            tables::create(&link(Patience::Short).await?.api, options).await
+        }
+        Command::UpdateTable(options) => {
+            tables::update(&link(Patience::Short).await?.api, options).await
+        }
+        Command::DeleteTable(options) => {
+            tables::delete(&link(Patience::Short).await?.api, options, &tasks).await
+        }
+        Command::Backup(options) => {
+            backups::create(&link(Patience::Short).await?.api, options).await
+        }
+        Command::Backups(options) => {
+            backups::list(&link(Patience::Short).await?.api, options).await
+        }
+        Command::DeleteBackup(options) => {
+            backups::delete(&link(Patience::Short).await?.api, options, &tasks).await
+        }
+        Command::Restore(options) => {
+            backups::restore(&link(Patience::Short).await?.api, options).await
+        }
+        Command::Update(options) => items::update(&link(Patience::Short).await?.api, options).await,
+        Command::Delete(options) => items::delete(&link(Patience::Short).await?.api, options).await,
+        Command::Sql(options) => items::sql(&link(Patience::Short).await?.api, options).await,
         Command::Get(options) => items::get(&target, options).await,
         Command::Put(options) => items::put(&target, options).await,
         Command::Query(options) => items::query(&link(Patience::Short).await?.api, options).await,
@@ -97,11 +121,7 @@ async fn command(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
 fn failure(error: &anyhow::Error, is_on_kubernetes: bool) -> ExitCode {
     // The reader of the pipe has all that it wants. Errors of sockets are `CallError`s.
     let mut causes = error.chain().filter_map(|cause| cause.downcast_ref::<io::Error>());
-    // The library for CSV keeps only the text of an error.
-    let is_closed = |cause: &io::Error| {
-        cause.kind() == ErrorKind::BrokenPipe || cause.to_string().starts_with("Broken pipe")
-    };
-    if causes.any(is_closed) {
+    if causes.any(|cause| cause.kind() == ErrorKind::BrokenPipe) {
         return ExitCode::SUCCESS;
     }
     say(&format!("error: {error:#}"));

@@ -135,7 +135,7 @@ pub(crate) async fn describe_or_explain(client: &Client, name: &str) -> Result<V
             }
             let Ok(mut others) = names(client).await else { return Err(error.into()) };
             if others.is_empty() {
-                bail!("there is no table {name:?}, nor any other. Is the Region right?");
+                bail!("there is no table {name:?}, nor any other in the Region {}", client.region);
             }
             if others.len() > NAMES_SHOWN_MAX {
                 others.truncate(NAMES_SHOWN_MAX);

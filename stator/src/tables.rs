@@ -1,4 +1,7 @@
-//! `stator tables`: all tables in a list, or one with its indexes.
+//! `stator tables`: all tables in a list, or one with its indexes. The commands that change tables are in [`change`].
+
+mod change;
+mod requests;
 
 use std::process::ExitCode;
 
@@ -7,8 +10,9 @@ use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
 use stator_model::ErrorCode;
 
+pub(crate) use self::change::{create, delete, update, wait_until_active};
 use crate::client::Client;
-use crate::config::{Output, TablesOptions};
+use crate::config::{Capacity, Output, TablesOptions};
 use crate::output::{grid, print, print_json, say, size};
 use crate::recover::time;
 use crate::table::{self, Description, Index};
@@ -25,14 +29,18 @@ pub(crate) async fn run(client: &Client, options: TablesOptions) -> Result<ExitC
         } else {
             // The rest is worth showing to a caller who may not ask for this.
             let expiry = client.read("DescribeTimeToLive", &json!({"TableName": name})).await;
-            print(&details(&described, expiry.ok().as_ref())?).await?;
+            let backups =
+                client.read("DescribeContinuousBackups", &json!({"TableName": name})).await;
+            print(&details(&described, expiry.ok().as_ref(), backups.ok().as_ref())?).await?;
         }
         return Ok(ExitCode::SUCCESS);
     }
     let tables = describe_all(client).await?;
     match output {
         Output::Json => print_json(&tables).await?,
-        Output::Table if tables.is_empty() => say("there are no tables"),
+        Output::Table if tables.is_empty() => {
+            say(&format!("there are no tables in the Region {}", client.region))
+        }
         Output::Table => {
             let rows = tables.iter().map(row).collect::<Result<Vec<_>>>()?;
             let heading = ["NAME", "STATUS", "KEY", "INDEXES", "ITEMS", "SIZE", "CAPACITY"];
@@ -77,7 +85,7 @@ fn row(described: &Value) -> Result<Vec<String>> {
     ])
 }
 
-fn details(described: &Value, expiry: Option<&Value>) -> Result<String> {
+fn details(described: &Value, expiry: Option<&Value>, backups: Option<&Value>) -> Result<String> {
     let table = Description::read(described)?;
     let text = |pointer| described.pointer(pointer).and_then(Value::as_str);
     let is_on = |pointer| described.pointer(pointer) == Some(&Value::Bool(true));
@@ -98,6 +106,10 @@ fn details(described: &Value, expiry: Option<&Value>) -> Result<String> {
         ("Capacity", capacity(described)),
         ("Stream", stream.unwrap_or("off").to_owned()),
         ("Time to live", expiry.to_owned()),
+        (
+            "Point-in-time recovery",
+            backups.and_then(recovery).unwrap_or_else(|| "unknown".to_owned()),
+        ),
         ("Deletion protection", protection.to_owned()),
         ("Created", created.map(time).unwrap_or_default()),
         ("ARN", text("/TableArn").unwrap_or_default().to_owned()),
@@ -124,13 +136,20 @@ fn details(described: &Value, expiry: Option<&Value>) -> Result<String> {
     Ok(format!("{facts}\n{}", grid(&heading, indexes)))
 }
 
+fn recovery(backups: &Value) -> Option<String> {
+    let recovery =
+        backups.pointer("/ContinuousBackupsDescription/PointInTimeRecoveryDescription")?;
+    let at = |name| recovery.get(name).and_then(Value::as_f64).map(time);
+    Some(match (at("EarliestRestorableDateTime"), at("LatestRestorableDateTime")) {
+        _ if recovery.get("PointInTimeRecoveryStatus")? != "ENABLED" => "off".to_owned(),
+        (Some(earliest), Some(latest)) => format!("from {earliest} to {latest}"),
+        _ => "on, but not restorable yet".to_owned(),
+    })
+}
+
 fn capacity(described: &Value) -> String {
-    let units = |kind: &str| {
-        let units = described.pointer(&format!("/ProvisionedThroughput/{kind}CapacityUnits"));
-        units.and_then(Value::as_u64).unwrap_or(0)
-    };
-    match (units("Read"), units("Write")) {
-        (0, 0) => "on demand".to_owned(),
-        (read, write) => format!("{read} RCU, {write} WCU"),
+    match requests::capacity_of(described) {
+        Capacity::OnDemand => "on demand".to_owned(),
+        Capacity::Provisioned { read, write } => format!("{read} RCU, {write} WCU"),
     }
 }

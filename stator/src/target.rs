@@ -14,7 +14,7 @@ use stator_model::admin::{ADMIN_SERVICE_NAME, Commands};
 
 use crate::client::{Client, Patience};
 use crate::config::{Connection, Invocation, KubernetesOptions};
-use crate::credentials::{Profiles, access_key, region};
+use crate::credentials::{Profiles, access_key, configured_endpoint, region};
 use crate::kube::{Installation, PortForward};
 use crate::output::shell_word;
 
@@ -58,13 +58,17 @@ impl Target {
     }
 
     pub(crate) async fn find(
-        connection: Connection,
+        mut connection: Connection,
         invocation: Invocation,
         tasks: TaskOwner,
     ) -> Result<Self> {
         let installation = if Self::is_on_kubernetes(&connection, invocation) {
             Some(Installation::find(&connection.kubernetes).await?)
         } else {
+            if !invocation.has_typed_endpoint {
+                connection.endpoint =
+                    configured_endpoint(&Profiles::of_home()?, connection.profile.as_deref());
+            }
             None
         };
         Ok(Self { connection, invocation, installation, tasks })
@@ -109,6 +113,7 @@ impl Target {
             http: route.http.clone(),
             endpoint: address.url.clone(),
             name: address.name.clone(),
+            region: route.region.clone(),
             signer: Signer::new(key.clone(), route.region.clone(), service),
             clock: Arc::new(SystemWallClock),
             patience,
@@ -121,28 +126,29 @@ impl Target {
     pub(crate) async fn key(&self) -> Result<AccessKey> {
         let Connection { endpoint, profile, key, .. } = &self.connection;
         let Invocation { has_typed_key, has_typed_profile, .. } = self.invocation;
-        let mut given = key.clone().access_key();
         if let Some(installation) = &self.installation
             && !has_typed_key
+            && !has_typed_profile
         {
-            if !has_typed_profile {
-                return installation.root_key().await;
-            }
-            given = None;
+            return installation.root_key().await;
         }
+        let given = key.clone().access_key().filter(|_| has_typed_key || !has_typed_profile);
         let endpoint = endpoint.parse().unwrap_or_default();
         access_key(given, &Profiles::of_home()?, profile.as_deref(), &endpoint)
     }
 
     pub(crate) fn commands(&self) -> Commands {
-        let Connection { endpoint, admin, .. } = &self.connection;
+        let Connection { endpoint, admin, profile, .. } = &self.connection;
         let admin_flag = format!("--admin {}", shell_word(admin.as_ref().unwrap_or(endpoint)));
         let Some(installation) = &self.installation else {
-            let stator = match admin {
+            let mut stator = match admin {
                 Some(_) => format!("stator {admin_flag}"),
                 None if !self.invocation.has_typed_endpoint => "stator".to_owned(),
                 None => format!("stator --endpoint {}", shell_word(endpoint)),
             };
+            if let Some(profile) = profile.as_ref().filter(|_| self.invocation.has_typed_profile) {
+                stator += &format!(" --profile {}", shell_word(profile));
+            }
             return Commands { stator, kubectl: None, admin_flag };
         };
         let flags = installation.kubectl.shown_flags();

@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import pathlib
 import signal
 import tarfile
 import urllib.parse
@@ -32,6 +33,30 @@ def stator(admin):
 
 def nodes(stator):
     return {node["name"]: node for node in stator.json("status", code=None)["cluster"]["nodes"]}
+
+
+def test_a_profile_counts_as_in_the_aws_cli(cluster: conformance.Cluster, tmp_path: pathlib.Path) -> None:
+    key = f"aws_access_key_id = {conformance.ACCESS_KEY}\naws_secret_access_key = {conformance.SECRET_KEY}\n"
+    (tmp_path / "config").write_text(
+        f"[profile plain]\nendpoint_url = {cluster.url}\ns3 =\n  endpoint_url = wrong\n{key}"
+        f"[profile nested]\nendpoint_url = wrong\nservices = ours\n{key}"
+        f"[services ours]\ndynamodb =\n  endpoint_url = {cluster.url}\ns3 =\n  endpoint_url = wrong\n"
+    )
+    variables = {"AWS_CONFIG_FILE": str(tmp_path / "config"), "AWS_ACCESS_KEY_ID": "unknown"}
+    Stator(**variables)("tables", "--profile=plain", "--endpoint", cluster.url)
+    for profile in ["plain", "nested"]:
+        Stator(**variables)("tables", "--profile", profile)
+    assert "UnrecognizedClient" in Stator(**variables, AWS_PROFILE="plain")("tables", code=1).err
+    overridden = Stator("--profile=plain", **variables, AWS_ENDPOINT_URL="other")
+    assert '"other" is not' in overridden("tables", code=1).err
+    overridden("tables", "--endpoint-url", cluster.url)
+
+
+def test_a_wrong_scheme_or_port_gets_its_own_hint(cluster: conformance.Cluster) -> None:
+    api, rpc = cluster.ports[0][:2]
+    # On a busy machine an attempt can time out instead.
+    eventually(lambda: "write http://" in Stator("--endpoint", f"https://127.0.0.1:{api}")("tables", code=1).err)
+    eventually(lambda: "the RPC port" in Stator("--endpoint", f"http://127.0.0.1:{rpc}")("tables", code=1).err)
 
 
 def test_status_says_what_is_wrong_and_what_to_do(stator, cluster):

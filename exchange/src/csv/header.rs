@@ -1,19 +1,21 @@
 //! Finds out how a CSV file is written: its delimiter, and the names of its columns.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::slice;
 
 use memchr::memchr2;
 use stator_model::ScalarType;
 
+use super::formula::unescape;
 use super::split::{Cell, Quotes, Split, split};
-use super::{CsvOptions, DELIMITERS, is_like_formula};
+use super::{ColumnType, CsvOptions, DELIMITERS};
 use crate::fault::{Fault, shown};
+use crate::read::Row;
 use crate::table_keys::TableKeys;
 use crate::window::Window;
 
 /// What is known of a file before its first item.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Layout {
     pub(super) delimiter: u8,
     pub(super) columns: Vec<Column>,
@@ -21,6 +23,10 @@ pub(super) struct Layout {
     pub(super) is_named_by_file: bool,
     /// A space follows each delimiter and is no part of the value.
     pub(super) is_padded: bool,
+    /// A bad row for each line above the header that could hold an item.
+    pub(super) misplaced: VecDeque<Row>,
+    /// The other lines above the header, except blank ones.
+    pub(super) titles: Vec<u64>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -29,6 +35,8 @@ pub(super) struct Column {
     pub(super) name: String,
     /// The type of a key attribute.
     pub(super) key_type: Option<ScalarType>,
+    /// From [`CsvOptions::types`].
+    pub(super) given_type: Option<ColumnType>,
 }
 
 /// The line with the names, and where in the text it ends.
@@ -66,32 +74,65 @@ pub(super) fn find_layout(
         let delimiter = candidates.iter().find(fits).or_else(|| candidates.first()).copied();
         return Ok(Layout {
             delimiter: delimiter.unwrap_or(b','),
-            columns: columns(names.clone(), keys)?,
-            is_named_by_file: false,
-            is_padded: false,
+            columns: columns(names.clone(), keys, options)?,
+            ..Layout::default()
         });
     }
     if sample.text.trim_ascii().is_empty() {
-        return Ok(Layout {
-            delimiter: b',',
-            columns: Vec::new(),
-            is_named_by_file: true,
-            is_padded: false,
-        });
+        return Ok(Layout { delimiter: b',', ..Layout::default() });
     }
-    let mut headers = candidates.iter().map(|delimiter| (*delimiter, sample.header(*delimiter)));
-    let Some((delimiter, Some(header))) = headers.find(|(_, header)| header.is_some()) else {
+    let headers =
+        candidates.iter().filter_map(|delimiter| Some((*delimiter, sample.header(*delimiter)?)));
+    // A later value may contain the key's name between other delimiters. A title may contain it between spaces or colons.
+    let first = headers.min_by_key(|(delimiter, header)| (b": ".contains(delimiter), header.end));
+    let Some((delimiter, header)) = first else {
         return Err(sample.without_header(told));
     };
     let used = sample.text.get(..header.end).unwrap_or_default();
     std::str::from_utf8(used).map_err(|error| Fault::not_utf8(used, error))?;
-    window.advance(header.end);
+    let above: Vec<Header> =
+        sample.lines(delimiter).take_while(|line| line.end < header.end).collect();
+    let (mut misplaced, mut titles, mut start) = (Vec::new(), Vec::new(), 0);
+    for line in above {
+        if could_be_row(&line.names, &header.names, keys, options) {
+            misplaced.push(window.line());
+        } else if line.names.iter().any(|value| !value.is_empty()) {
+            titles.push(window.line());
+        }
+        window.advance(line.end - start);
+        start = line.end;
+    }
+    let fault = Fault::new(format!(
+        "the row is above the header, which is line {}; put the header first",
+        window.line()
+    ));
+    window.advance(header.end - start);
     Ok(Layout {
         delimiter,
-        columns: columns(header.names, keys)?,
+        columns: columns(header.names, keys, options)?,
         is_named_by_file: true,
         is_padded: header.is_padded,
+        misplaced: misplaced
+            .into_iter()
+            .map(|line| Row { line, item: Err(fault.clone()) })
+            .collect(),
+        titles,
     })
+}
+
+/// A title has a single value, and would not make an item. A line with wrong quotes has no `values`.
+fn could_be_row(
+    values: &[String],
+    names: &[String],
+    keys: &TableKeys,
+    options: &CsvOptions,
+) -> bool {
+    let has =
+        |key: &str| names.iter().zip(values).any(|(name, value)| name == key && !value.is_empty());
+    let is_complete = options.short_rows || names.iter().skip(values.len()).all(String::is_empty);
+    values.is_empty()
+        || values.iter().filter(|value| !value.is_empty()).count() > 1
+        || (is_complete && keys.key_schema.attributes().all(|key| has(&key.name)))
 }
 
 /// Skips the line `sep=;`, with which Excel is told the delimiter, and returns what it says.
@@ -108,7 +149,11 @@ fn separator_line(window: &mut Window<'_>) -> Option<u8> {
     Some(delimiter)
 }
 
-fn columns(names: Vec<String>, keys: &TableKeys) -> Result<Vec<Column>, Fault> {
+fn columns(
+    names: Vec<String>,
+    keys: &TableKeys,
+    options: &CsvOptions,
+) -> Result<Vec<Column>, Fault> {
     let mut seen = BTreeMap::new();
     for (at, name) in names.iter().enumerate().filter(|(_, name)| !name.is_empty()) {
         if let Some(twin) = seen.insert(name, at) {
@@ -120,7 +165,26 @@ fn columns(names: Vec<String>, keys: &TableKeys) -> Result<Vec<Column>, Fault> {
             )));
         }
     }
-    let column = |name: String| Column { key_type: keys.type_of(&name), name };
+    for (name, given) in &options.types {
+        if !seen.contains_key(name) {
+            return Err(Fault::new(format!(
+                "a type is given for {}, but there is no such column",
+                shown(name)
+            )));
+        }
+        if let Some(declared) = keys.type_of(name).filter(|key| ColumnType::Scalar(*key) != *given)
+        {
+            return Err(Fault::new(format!(
+                "the column {} is a key of type {}, and cannot get another type",
+                shown(name),
+                declared.as_str()
+            )));
+        }
+    }
+    let column = |name: String| {
+        let given = options.types.iter().rfind(|(column, _)| *column == name);
+        Column { key_type: keys.type_of(&name), given_type: given.map(|(_, given)| *given), name }
+    };
     Ok(names.into_iter().map(column).collect())
 }
 
@@ -182,10 +246,7 @@ impl Sample<'_> {
     fn name(&self, text: &[u8], cell: &Cell) -> String {
         let name = String::from_utf8_lossy(text.get(cell.start..cell.end).unwrap_or_default());
         let name = name.trim().replace("\"\"", "\"");
-        match name.strip_prefix('\'') {
-            Some(rest) if self.options.apostrophes && is_like_formula(rest) => rest.to_owned(),
-            _ => name,
-        }
+        if self.options.apostrophes { unescape(&name) } else { name }
     }
 
     /// Why no line names the columns.
@@ -271,6 +332,7 @@ mod tests {
         check("sep=;\r\nid;n\r\na;1", b';', &["id", "n"], "a;1");
         check(" id , \"n\" \n", b',', &["id", "n"], "");
         check("The id and n of all,,\n,,\n\"id\",n,x\na,1,", b',', &["id", "n", "x"], "a,1,");
+        check("id;n;x\na;1;b,id,n\n", b';', &["id", "n", "x"], "a;1;b,id,n\n");
         check("", b',', &[], "");
     }
 

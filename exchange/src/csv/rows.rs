@@ -2,16 +2,17 @@
 
 use std::borrow::Cow;
 use std::io;
+use std::mem::take;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use memchr::memchr;
-use stator_model::{AttributeValue, Item, Number, NumberError, ScalarType};
+use stator_model::{AttributeValue, Item, ScalarType};
 
+use super::formula::unescape;
 use super::header::{Column, Layout, delimiter_name, find_layout};
 use super::split::{CELLS_MAX, Cell, Quotes, Split, split};
-use super::{CsvOptions, is_like_formula};
-use crate::fault::{Fault, Remedy, shown};
+use super::types::infer;
+use super::{ColumnType, CsvOptions};
+use crate::fault::{Fault, Remedy, listed, shown};
 use crate::read::{Row, RowReader};
 use crate::table_keys::TableKeys;
 use crate::window::{ROW_BYTES_MAX, Window};
@@ -24,6 +25,22 @@ pub(crate) struct CsvRows<'s> {
     options: CsvOptions,
     /// The cells of the record at the beginning of the window.
     cells: Vec<Cell>,
+    seen: Seen,
+}
+
+/// What the notices report.
+#[derive(Default)]
+struct Seen {
+    columns: Vec<SeenValues>,
+    /// The line of the first repeated header, and their number.
+    repeated_headers: Option<(u64, u64)>,
+}
+
+/// What the values of a column without a type look like.
+#[derive(Clone, Copy, Default)]
+struct SeenValues {
+    strings: bool,
+    other_types: bool,
 }
 
 impl<'s> CsvRows<'s> {
@@ -35,7 +52,11 @@ impl<'s> CsvRows<'s> {
         let layout = find_layout(&mut window, &options, keys)?;
         let last_named = layout.columns.iter().rposition(|column| !column.name.is_empty());
         let columns_min = last_named.map_or(0, |at| at + 1);
-        Ok(CsvRows { window, layout, columns_min, options, cells: Vec::new() })
+        let seen = Seen {
+            columns: vec![SeenValues::default(); layout.columns.len()],
+            repeated_headers: None,
+        };
+        Ok(CsvRows { window, layout, columns_min, options, cells: Vec::new(), seen })
     }
 
     /// Cuts the next record into cells, and returns its length.
@@ -84,16 +105,25 @@ impl<'s> CsvRows<'s> {
     }
 
     /// `None` for a row that has no item and no fault.
-    fn item(&self, record: &[u8]) -> Option<Result<Item, Fault>> {
+    fn item(&self, record: &[u8], seen: &mut Seen) -> Option<Result<Item, Fault>> {
         let text = match std::str::from_utf8(record) {
             Ok(text) => text,
             Err(error) => return Some(Err(Fault::not_utf8(record, error))),
         };
         let is_blank = self.cells.iter().all(|cell| raw(text, cell).trim().is_empty());
-        if is_blank || self.is_header(text) {
+        if is_blank {
             return None;
         }
-        Some(self.check_form(text).and_then(|()| self.attributes(text)))
+        if self.is_header(text) {
+            if !self.options.skip_repeated_headers
+                && self.attributes(text, &mut seen.columns).is_ok()
+            {
+                return Some(Err(Fault::new("the row repeats the header; remove it")));
+            }
+            seen.repeated_headers.get_or_insert_with(|| (self.window.line(), 0)).1 += 1;
+            return None;
+        }
+        Some(self.check_form(text).and_then(|()| self.attributes(text, &mut seen.columns)))
     }
 
     fn is_header(&self, text: &str) -> bool {
@@ -133,9 +163,11 @@ impl<'s> CsvRows<'s> {
         Ok(())
     }
 
-    fn attributes(&self, text: &str) -> Result<Item, Fault> {
+    fn attributes(&self, text: &str, seen: &mut [SeenValues]) -> Result<Item, Fault> {
         let mut item = Item::new();
-        for (at, (column, cell)) in self.layout.columns.iter().zip(&self.cells).enumerate() {
+        for (at, ((column, cell), seen)) in
+            self.layout.columns.iter().zip(&self.cells).zip(seen).enumerate()
+        {
             let value = self.value(text, cell, at > 0);
             // The service leaves out empty values, too.
             if value.is_empty() {
@@ -151,11 +183,39 @@ impl<'s> CsvRows<'s> {
                     shown(&value)
                 )));
             }
-            if let Some(value) = typed(column, value)? {
+            let value = match column.key_type.map(ColumnType::Scalar).or(column.given_type) {
+                Some(column_type) => typed(column, column_type, &value)?,
+                None => Some(self.untyped(value, seen)),
+            };
+            if let Some(value) = value {
                 item.insert(column.name.clone(), value);
             }
         }
         Ok(item)
+    }
+
+    fn untyped(&self, text: Cow<'_, str>, seen: &mut SeenValues) -> AttributeValue {
+        let infers = self.options.infer_types;
+        let inferred = if infers || !seen.other_types { infer(&text) } else { None };
+        seen.other_types |= inferred.is_some();
+        seen.strings |= inferred.is_none();
+        inferred.filter(|_| infers).unwrap_or_else(|| AttributeValue::S(text.into_owned()))
+    }
+
+    fn notice_on_types(&self) -> Option<Fault> {
+        let infers = self.options.infer_types;
+        let columns = self.layout.columns.iter().zip(&self.seen.columns);
+        let doubtful = columns.filter(|(_, seen)| seen.other_types && (seen.strings || !infers));
+        let names = listed(doubtful.map(|(column, _)| shown(&column.name)));
+        let (text, remedy) = if infers {
+            ("some values were read as strings and some as other types", Remedy::ColumnTypes)
+        } else {
+            (
+                "values that look like numbers, booleans or JSON were read as strings",
+                Remedy::InferTypes,
+            )
+        };
+        (!names.is_empty()).then(|| Fault::new(format!("{text} in {names}")).with_remedy(remedy))
     }
 
     fn value<'t>(&self, text: &'t str, cell: &Cell, is_behind_delimiter: bool) -> Cow<'t, str> {
@@ -167,17 +227,15 @@ impl<'s> CsvRows<'s> {
             Quotes::None | Quotes::Around => Cow::Borrowed(value),
             Quotes::AroundAndInside => Cow::Owned(value.replace("\"\"", "\"")),
         };
-        match value.strip_prefix('\'') {
-            Some(rest) if self.options.apostrophes && is_like_formula(rest) => {
-                Cow::Owned(rest.to_owned())
-            }
-            _ => value,
-        }
+        if self.options.apostrophes { Cow::Owned(unescape(&value)) } else { value }
     }
 }
 
 impl RowReader for CsvRows<'_> {
     fn next_row(&mut self) -> Option<Row> {
+        if let Some(row) = self.layout.misplaced.pop_front() {
+            return Some(row);
+        }
         loop {
             let line = self.window.line();
             let record = self.next_record()?;
@@ -189,7 +247,9 @@ impl RowReader for CsvRows<'_> {
                 }
                 Ok(length) => {
                     let record = self.window.rest().get(..length).unwrap_or_default();
-                    let item = self.item(record);
+                    let mut seen = take(&mut self.seen);
+                    let item = self.item(record, &mut seen);
+                    self.seen = seen;
                     self.window.advance(length);
                     item
                 }
@@ -198,6 +258,18 @@ impl RowReader for CsvRows<'_> {
                 return Some(Row { line, item });
             }
         }
+    }
+
+    fn notices(&self) -> Vec<Fault> {
+        let titles =
+            self.layout.titles.iter().map(|line| format!("line {line} was skipped as a title"));
+        let headers = self.seen.repeated_headers.map(|(line, count)| match count {
+            1 => format!("line {line} repeats the header, and was skipped"),
+            _ => format!(
+                "{count} lines repeat the header, and were skipped; the first is line {line}"
+            ),
+        });
+        titles.chain(headers).map(Fault::new).chain(self.notice_on_types()).collect()
     }
 
     fn take_failure(&mut self) -> Option<io::Error> {
@@ -222,33 +294,23 @@ fn raw<'t>(text: &'t str, cell: &Cell) -> &'t str {
     text.get(cell.start..cell.end).unwrap_or_default()
 }
 
-/// The value of a cell: a string, except for key attributes. `None` for a key of blanks only.
-fn typed(column: &Column, value: Cow<'_, str>) -> Result<Option<AttributeValue>, Fault> {
-    let key_type = match column.key_type {
-        None | Some(ScalarType::S) => return Ok(Some(AttributeValue::S(value.into_owned()))),
-        Some(other) => other,
-    };
-    let text = value.trim();
-    if text.is_empty() {
+/// `None` for blanks in a column that does not hold strings.
+fn typed(
+    column: &Column,
+    column_type: ColumnType,
+    text: &str,
+) -> Result<Option<AttributeValue>, Fault> {
+    if column_type != ColumnType::Scalar(ScalarType::S) && text.trim().is_empty() {
         return Ok(None);
     }
-    let wrong = |why: &str| {
-        Fault::new(format!("the value {} of the key {} {why}", shown(text), shown(&column.name)))
-    };
-    Ok(Some(match key_type {
-        ScalarType::N => AttributeValue::N(Number::parse(text).map_err(|error| match error {
-            NumberError::Syntax(_) if text.contains(',') => wrong(
-                "is not a number: write a point before the fraction, and nothing between thousands",
-            ),
-            NumberError::Syntax(_) => wrong("is not a number"),
-            other => wrong(&format!("cannot be stored: {other}")),
-        })?),
-        _ => {
-            let bytes =
-                BASE64.decode(text).map_err(|_| wrong("is not base64, as binary keys are"))?;
-            AttributeValue::B(bytes.into())
-        }
-    }))
+    column_type.parse(text).map(Some).map_err(|why| {
+        let role = if column.key_type.is_some() { "key" } else { "column" };
+        Fault::new(format!(
+            "the value {} of the {role} {} {why}",
+            shown(text.trim()),
+            shown(&column.name)
+        ))
+    })
 }
 
 #[cfg(test)]

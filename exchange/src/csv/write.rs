@@ -1,13 +1,14 @@
 //! Items as a CSV file for people.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::io::{self, Write};
+use std::io::{self, BufWriter, Write};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use stator_model::{AttributeValue, Item, KeySchema};
 
-use super::is_like_formula;
+use super::formula::escape;
 use crate::json::write_plain_value;
 
 /// For whom a CSV file is.
@@ -55,11 +56,10 @@ impl Columns {
 /// A string is written as its text, a number as its digits, and a binary value as base64. Any other value becomes JSON: `true`, `null`,
 /// `["a","b"]`. An absent attribute is an empty value, and so is an empty string.
 pub struct CsvWriter<W: Write> {
-    out: ::csv::Writer<W>,
+    out: BufWriter<W>,
     columns: Vec<String>,
     style: CsvStyle,
     left_out: u64,
-    cell: Vec<u8>,
 }
 
 impl<W: Write> CsvWriter<W> {
@@ -71,16 +71,9 @@ impl<W: Write> CsvWriter<W> {
         if style == CsvStyle::Spreadsheet {
             out.write_all("\u{feff}".as_bytes())?;
         }
-        let mut out = ::csv::Writer::from_writer(out);
-        for name in &columns {
-            if style == CsvStyle::Spreadsheet && is_like_formula(name) {
-                out.write_field(format!("'{name}"))?;
-            } else {
-                out.write_field(name)?;
-            }
-        }
-        out.write_record(None::<&[u8]>)?;
-        Ok(CsvWriter { out, columns, style, left_out: 0, cell: Vec::new() })
+        let mut out = BufWriter::new(out);
+        write_row(columns.iter().map(|name| styled(name.into(), style)), &mut out)?;
+        Ok(CsvWriter { out, columns, style, left_out: 0 })
     }
 
     /// Writes a row. Attributes without a column are left out, and counted.
@@ -89,16 +82,13 @@ impl<W: Write> CsvWriter<W> {
     /// Those of the output.
     pub fn write(&mut self, item: &Item) -> io::Result<()> {
         let mut written = 0;
-        for name in &self.columns {
-            self.cell.clear();
-            if let Some(value) = item.get(name) {
-                written += 1;
-                write_cell(value, self.style, &mut self.cell);
-            }
-            self.out.write_field(&self.cell)?;
-        }
+        let cells = self.columns.iter().map(|name| {
+            let Some(value) = item.get(name) else { return Cow::Borrowed("") };
+            written += 1;
+            cell(value, self.style)
+        });
+        write_row(cells, &mut self.out)?;
         self.left_out += u64::try_from(item.len().saturating_sub(written)).unwrap_or(0);
-        self.out.write_record(None::<&[u8]>)?;
         Ok(())
     }
 
@@ -116,17 +106,42 @@ impl<W: Write> CsvWriter<W> {
     }
 }
 
-fn write_cell(value: &AttributeValue, style: CsvStyle, out: &mut Vec<u8>) {
-    let guard = |text: &str, out: &mut Vec<u8>| {
-        if style == CsvStyle::Spreadsheet && is_like_formula(text) {
-            out.push(b'\'');
+fn write_row<'t>(
+    cells: impl Iterator<Item = Cow<'t, str>>,
+    out: &mut impl Write,
+) -> io::Result<()> {
+    for (at, cell) in cells.enumerate() {
+        if at > 0 {
+            out.write_all(b",")?;
         }
-        out.extend_from_slice(text.as_bytes());
+        // Some spreadsheets also split at semicolons and tabs.
+        if cell.contains(['"', ',', ';', '\t', '\r', '\n']) {
+            write!(out, "\"{}\"", cell.replace('"', "\"\""))?;
+        } else {
+            out.write_all(cell.as_bytes())?;
+        }
+    }
+    out.write_all(b"\n")
+}
+
+fn cell(value: &AttributeValue, style: CsvStyle) -> Cow<'_, str> {
+    let json = || {
+        let mut json = Vec::new();
+        write_plain_value(value, &mut json);
+        Cow::Owned(String::from_utf8_lossy(&json).into_owned())
     };
     match value {
-        AttributeValue::S(text) => guard(text, out),
-        AttributeValue::B(bytes) => guard(&BASE64.encode(bytes), out),
-        other => write_plain_value(other, out),
+        AttributeValue::S(text) => styled(text.into(), style),
+        AttributeValue::B(bytes) => styled(BASE64.encode(bytes).into(), style),
+        AttributeValue::N(_) => json(),
+        _ => styled(json(), style),
+    }
+}
+
+fn styled(text: Cow<'_, str>, style: CsvStyle) -> Cow<'_, str> {
+    match style {
+        CsvStyle::Exact => text,
+        CsvStyle::Spreadsheet => escape(&text).into(),
     }
 }
 
@@ -190,6 +205,8 @@ mod tests {
             }).collect();
             let style = if is_for_spreadsheets { CsvStyle::Spreadsheet } else { CsvStyle::Exact };
             let file = written(&items, style);
+            let mut cells = file.split([';', '\t', '\r', '\n']).map(|cell| cell.trim_start_matches('"'));
+            prop_assert!(!is_for_spreadsheets || !cells.any(|cell| cell.starts_with(['=', '+', '-', '@'])));
             let options = CsvOptions { apostrophes: is_for_spreadsheets, ..CsvOptions::default() };
             let rows = read(file.as_bytes(), &keys(), ReadOptions::new(Format::Csv(options))).unwrap();
             let found: Vec<Item> = rows.map(|row| row.unwrap().item.unwrap()).collect();

@@ -76,6 +76,12 @@ fn write_name(name: &str, out: &mut Vec<u8>) {
         && !["null", "true", "false", "nan"].contains(&name);
     if is_plain {
         out.extend_from_slice(name.as_bytes());
+    } else if name
+        .strip_prefix('$')
+        .is_some_and(|rest| rest.bytes().all(|byte| byte.is_ascii_digit()))
+    {
+        // Amazon's C reader takes `"$1"` for a symbol ID.
+        out.extend_from_slice(format!("'{name}'").as_bytes());
     } else {
         write_text(name, out);
     }

@@ -7,6 +7,7 @@ use stator_model::{ApiError, ErrorCode};
 
 use super::item::members;
 use super::plain::add_types;
+use super::type_names::TYPES;
 use crate::fault::{Fault, Remedy, shown};
 use crate::window::Window;
 
@@ -48,7 +49,6 @@ pub(super) fn explain(text: &[u8], error: ApiError) -> Fault {
 
 /// Whether the JSON is an object with the name of a type, as `{"S":"a"}`.
 fn has_type(value: &[u8]) -> bool {
-    const TYPES: [&str; 10] = ["S", "N", "B", "SS", "NS", "BS", "M", "L", "BOOL", "NULL"];
     members(value).iter().any(|(name, _)| TYPES.contains(&name.as_str()))
 }
 

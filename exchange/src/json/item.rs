@@ -7,6 +7,7 @@ use stator_model::Item;
 use stator_model::json::parse_item;
 
 use super::explain::explain;
+use super::type_names::from_data_pipeline;
 use crate::fault::Fault;
 
 /// Reads an item that stands alone, or as a line of an export has it: `{"Item":{…}}`. It spares the time to find out what else it may
@@ -39,6 +40,15 @@ pub(super) fn read_item(text: &[u8]) -> Result<Item, Fault> {
         return Ok(item);
     }
     let mut outer = members(text);
+    let is_lower_case = |value| {
+        members(value).first().is_some_and(|(name, _)| ["s", "n", "b"].contains(&name.as_str()))
+    };
+    // Every item of Data Pipeline has such a value: its key.
+    if outer.iter().any(|(_, value)| is_lower_case(value))
+        && let Some(item) = from_data_pipeline(text).and_then(|typed| parse_item(&typed).ok())
+    {
+        return Ok(item);
+    }
     if let Some(request) = find(&outer, "PutRequest") {
         outer = members(request);
     }
@@ -50,6 +60,8 @@ pub(super) fn read_item(text: &[u8]) -> Result<Item, Fault> {
     if has("DeleteRequest") || (has("Keys") && has("Metadata")) {
         return Err(Fault::new("this record deletes an item, and an import only puts items"));
     }
+    let typed = from_data_pipeline(text);
+    let text = typed.as_deref().unwrap_or(text);
     parse_item(text).map_err(|error| explain(text, error))
 }
 
@@ -70,6 +82,17 @@ pub(super) fn members(text: &[u8]) -> Vec<Member<'_>> {
     members
 }
 
+/// The elements of a JSON list. Empty for any other JSON.
+pub(super) fn elements(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut rest = text.strip_prefix(b"[").unwrap_or_default();
+    std::iter::from_fn(move || {
+        let (IgnoredAny, length) = first_value(rest)?;
+        let (element, behind) = rest.split_at_checked(length)?;
+        rest = behind.trim_ascii_start().strip_prefix(b",").unwrap_or_default();
+        Some(element)
+    })
+}
+
 /// The member at the beginning of `text`, and what follows it.
 fn member(text: &[u8]) -> Option<(Member<'_>, &[u8])> {
     let (name, length) = first_value::<String>(text)?;
@@ -86,7 +109,7 @@ fn first_value<'t, T: Deserialize<'t>>(text: &'t [u8]) -> Option<(T, usize)> {
     Some((value, values.byte_offset()))
 }
 
-fn find<'t>(members: &[Member<'t>], name: &str) -> Option<&'t [u8]> {
+pub(super) fn find<'t>(members: &[Member<'t>], name: &str) -> Option<&'t [u8]> {
     members.iter().find(|(found, _)| found == name).map(|(_, value)| *value)
 }
 

@@ -3,8 +3,47 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use memchr::memchr2;
-use stator_model::json::{Object, write_list, write_text};
+use serde::de::IgnoredAny;
+use stator_model::json::{Object, parse_item, write_list, write_text};
 use stator_model::{AttributeValue, Item, Number};
+
+use super::explain::explain;
+use crate::csv::ColumnType;
+use crate::fault::{Fault, shown};
+use crate::table_keys::TableKeys;
+
+/// Reads one value of JSON without types. Numbers keep their digits.
+///
+/// # Errors
+/// The text is not JSON, or no attribute can have this value.
+pub fn parse_plain_value(text: &str) -> Result<AttributeValue, Fault> {
+    let not_json = || Fault::new(format!("{} is not JSON", shown(text)));
+    serde_json::from_str::<IgnoredAny>(text).map_err(|_| not_json())?;
+    let mut typed = Vec::new();
+    add_types(format!("{{\"value\":{text}}}").as_bytes(), &mut typed);
+    parse_item(&typed).map_err(Fault::refused)?.remove("value").ok_or_else(not_json)
+}
+
+/// Strings get the type that a key needs: plain JSON has no binary values, and often has long numbers in quotes.
+pub(super) fn read_plain_item(text: &[u8], keys: &TableKeys) -> Result<Item, Fault> {
+    let mut typed = Vec::with_capacity(text.len() * 2);
+    add_types(text, &mut typed);
+    let mut item = parse_item(&typed).map_err(|error| explain(&typed, error))?;
+    for key in &keys.attribute_definitions {
+        if let Some(value) = item.get_mut(&key.attribute_name)
+            && let AttributeValue::S(text) = &*value
+        {
+            *value = ColumnType::Scalar(key.attribute_type).parse(text).map_err(|why| {
+                Fault::new(format!(
+                    "the value {} of the key {} {why}",
+                    shown(text),
+                    shown(&key.attribute_name)
+                ))
+            })?;
+        }
+    }
+    Ok(item)
+}
 
 /// Appends an item as JSON without types: `{"id":"a","n":1}`.
 ///
@@ -114,7 +153,7 @@ fn string_length(text: &[u8]) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use stator_model::json::{item_to_json, parse_item};
+    use stator_model::json::item_to_json;
 
     use super::*;
 

@@ -9,21 +9,23 @@ use memchr::memchr2;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Deserializer;
 use stator_model::Item;
-use stator_model::json::parse_item;
 
-use super::explain::{broken_syntax, error_place, explain, no_object};
+use super::explain::{broken_syntax, error_place, no_object};
 use super::item::{quick_item, read_item};
-use super::plain::add_types;
+use super::plain::read_plain_item;
 use super::put_condition::condition;
+use super::workbench::{self, Selection};
 use crate::fault::{Fault, shown};
 use crate::put_condition::PutCondition;
 use crate::read::{Row, RowReader};
 use crate::recovery::skip_broken;
+use crate::table_keys::TableKeys;
 use crate::window::{ROW_BYTES_MAX, Window};
 
 pub(crate) struct JsonRows<'s> {
     window: Window<'s>,
-    is_plain: bool,
+    /// Present for JSON without types.
+    plain_keys: Option<TableKeys>,
     place: Nesting,
     /// The table whose requests are read, once it is known.
     requests_for: Option<String>,
@@ -31,6 +33,9 @@ pub(crate) struct JsonRows<'s> {
     is_mended: bool,
     /// Where the last row begins.
     row_start: u64,
+    /// In a model: the file position of its end, and then those of its unread lists of items, descending.
+    model_stops: Vec<u64>,
+    notice: Option<Fault>,
 }
 
 /// What the window's beginning lies in.
@@ -48,6 +53,8 @@ enum Nesting {
         depth: u32,
         is_read: bool,
     },
+    /// A list of items in a model of NoSQL Workbench.
+    Model,
 }
 
 /// A member of an object, by its value.
@@ -79,17 +86,28 @@ type Found = Option<Result<Item, Fault>>;
 impl<'s> JsonRows<'s> {
     pub(crate) fn new(window: Window<'s>, requests_for: Option<String>) -> JsonRows<'s> {
         let place = Nesting::Top;
-        JsonRows { window, is_plain: false, place, requests_for, is_mended: false, row_start: 0 }
+        JsonRows {
+            window,
+            plain_keys: None,
+            model_stops: Vec::new(),
+            notice: None,
+            place,
+            requests_for,
+            is_mended: false,
+            row_start: 0,
+        }
     }
 
     /// Reads JSON without types.
-    pub(crate) fn plain(window: Window<'s>) -> JsonRows<'s> {
-        JsonRows { is_plain: true, ..JsonRows::new(window, None) }
+    pub(crate) fn plain(window: Window<'s>, keys: &TableKeys) -> JsonRows<'s> {
+        JsonRows { plain_keys: Some(keys.clone()), ..JsonRows::new(window, None) }
     }
 
     fn step(&mut self, byte: u8) -> Result<Found, Broken> {
         match (self.place, byte) {
-            (Nesting::Top, b'{') if self.is_plain => self.element(),
+            (Nesting::Model, b']') => self.next_model_stop(),
+            (Nesting::Model, _) => self.element(),
+            (Nesting::Top, b'{') if self.plain_keys.is_some() => self.element(),
             (Nesting::Top, b'{') => match self.line_item() {
                 Some(item) => Ok(Some(Ok(item))),
                 None => self.object(),
@@ -125,6 +143,14 @@ impl<'s> JsonRows<'s> {
                 self.enter(start, Nesting::Object { depth: depth.saturating_add(1) })
             }
             Member::List { name, start } => {
+                if name == "DataModel" && depth == 0 {
+                    let (IgnoredAny, end) = self.value(start - 1)?;
+                    let model = self.window.rest().get(start - 1..end).unwrap_or_default();
+                    if let Some(selection) = workbench::select(model, self.requests_for.as_deref())
+                    {
+                        return self.enter_model(selection, start - 1, end);
+                    }
+                }
                 // Scan and Query call their list `Items`. Any other name is that of a table.
                 let is_read = name == "Items"
                     || *self.requests_for.get_or_insert_with(|| name.clone()) == name;
@@ -139,6 +165,30 @@ impl<'s> JsonRows<'s> {
                 }))
             }
         }
+    }
+
+    fn enter_model(
+        &mut self,
+        selection: Selection,
+        start: usize,
+        end: usize,
+    ) -> Result<Found, Broken> {
+        let Selection { lists, left_out, is_by_name } = selection;
+        let stops = lists.into_iter().map(|list| start + list).chain([end]).rev();
+        self.model_stops = stops.map(|stop| self.window.bytes_used() + stop as u64).collect();
+        self.next_model_stop()?;
+        if is_by_name {
+            self.notice = left_out;
+            return Ok(None);
+        }
+        Ok(left_out.map(Err))
+    }
+
+    fn next_model_stop(&mut self) -> Result<Found, Broken> {
+        let ahead = self.model_stops.pop().unwrap_or(0).saturating_sub(self.window.bytes_used());
+        let place =
+            if self.model_stops.is_empty() { Nesting::Object { depth: 0 } } else { Nesting::Model };
+        self.enter(usize::try_from(ahead).unwrap_or(usize::MAX), place)
     }
 
     /// The item on the current line, if the line is one. Most files have one item a line, and this is the fastest way to read it.
@@ -190,12 +240,9 @@ impl<'s> JsonRows<'s> {
     /// Reads the item in the object that ends here.
     fn take(&mut self, end: usize) -> Result<Item, Fault> {
         let text = self.window.rest().get(..end).unwrap_or_default();
-        let item = if self.is_plain {
-            let mut typed = Vec::with_capacity(text.len() * 2);
-            add_types(text, &mut typed);
-            parse_item(&typed).map_err(|error| explain(&typed, error))
-        } else {
-            read_item(text)
+        let item = match &self.plain_keys {
+            Some(keys) => read_plain_item(text, keys),
+            None => read_item(text),
         };
         self.window.advance(end);
         item
@@ -340,6 +387,10 @@ impl RowReader for JsonRows<'_> {
                 return Some(Row { line, item });
             }
         }
+    }
+
+    fn notices(&self) -> Vec<Fault> {
+        self.notice.iter().cloned().collect()
     }
 
     fn take_failure(&mut self) -> Option<io::Error> {

@@ -2,7 +2,7 @@
 
 use stator_model::error::ErrorCode;
 
-use super::CallError;
+use super::{CallError, Outage};
 
 /// The next step for a person, if the error does not name it.
 #[must_use]
@@ -13,7 +13,18 @@ pub fn advice(error: &CallError, is_on_kubernetes: bool) -> Option<&'static str>
         CallError::Unreachable { .. } | CallError::NotServed { .. } if is_on_kubernetes => {
             return Some("`kubectl stator status` shows the state of the pods");
         }
-        CallError::Unreachable { .. } => {
+        CallError::Unreachable { outage: Outage::Tls, .. } => {
+            return Some(
+                "if the port has no TLS, write http://. If its certificate has a private CA, add --ca-file",
+            );
+        }
+        CallError::Unreachable { outage: Outage::Closed | Outage::NoAnswer, .. } => {
+            return Some(
+                "something listens there. Check http:// or https://, and the port: the DynamoDB API \
+                 is usually at 8000, and the RPC port 7000 serves only other nodes",
+            );
+        }
+        CallError::Unreachable { outage: Outage::NoConnection, .. } => {
             return Some(
                 "start a node with `storage-node dev`, name another one with --endpoint URL, \
                  or use --namespace for a cluster on Kubernetes",

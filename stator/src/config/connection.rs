@@ -13,10 +13,11 @@ pub const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:8000";
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Endpoint")]
 pub struct Connection {
-    /// The URL of the DynamoDB API; also read from AWS_ENDPOINT_URL. `storage-node dev` and the admin port of `storage-node serve` also serve the admin API.
+    /// The URL of the DynamoDB API; also read from AWS_ENDPOINT_URL and the profile. `storage-node dev` and the admin port of `storage-node serve` also serve the admin API.
     #[arg(
         long,
         global = true,
+        visible_alias = "endpoint-url",
         value_name = "URL",
         env = "AWS_ENDPOINT_URL_DYNAMODB",
         default_value = DEFAULT_ENDPOINT
@@ -28,7 +29,7 @@ pub struct Connection {
     /// The Region to sign for. Default: AWS_REGION, AWS_DEFAULT_REGION, the profile, us-east-1.
     #[arg(long, global = true)]
     pub region: Option<String>,
-    /// A profile of ~/.aws/credentials and ~/.aws/config. An access key in the environment takes precedence.
+    /// A profile of ~/.aws/credentials and ~/.aws/config. The flag takes precedence over an access key in the environment; the variable does not.
     #[arg(long, global = true, env = "AWS_PROFILE")]
     pub profile: Option<String>,
     /// CA certificates (PEM) to verify the endpoint against.
@@ -67,6 +68,7 @@ pub struct KubernetesOptions {
 pub struct Invocation {
     pub is_plugin: bool,
     pub has_typed_endpoint: bool,
+    pub has_typed_admin: bool,
     pub has_typed_key: bool,
     pub has_typed_profile: bool,
 }
@@ -76,7 +78,8 @@ impl Invocation {
         let is_typed = |flag| matches.value_source(flag) == Some(ValueSource::CommandLine);
         Self {
             is_plugin,
-            has_typed_endpoint: is_typed("endpoint") || is_typed("admin"),
+            has_typed_endpoint: is_typed("endpoint"),
+            has_typed_admin: is_typed("admin"),
             has_typed_key: is_typed("aws_access_key_id"),
             has_typed_profile: is_typed("profile"),
         }

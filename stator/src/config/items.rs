@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, ValueEnum};
+use clap::{ArgGroup, Args, ValueEnum};
 
 const GET_EXAMPLES: &str = r#"Examples:
   stator get orders alice o-17
@@ -18,6 +18,20 @@ const QUERY_EXAMPLES: &str = "Examples:
   stator query orders alice
   stator query orders alice --begins-with 2026-05 --descending --limit 10
   stator query orders open --index byStatus --from 100 --to 200 -o json";
+
+const SCAN_EXAMPLES: &str = r#"Examples:
+  stator scan orders --filter "status = 'open' AND total > 100" --attributes orderId,total
+  stator scan orders --filter 'attribute_not_exists(`paid-at`)' --count"#;
+
+const UPDATE_EXAMPLES: &str = r#"Examples:
+  stator update orders alice o-17 --set status=paid --add version=1 --remove note
+  stator update orders alice o-17 --set total:=24.90 --if "status = 'open'"
+
+NAME is a top-level attribute. `stator sql` changes nested attributes and sets."#;
+
+const SQL_EXAMPLES: &str = r#"Examples:
+  stator sql "SELECT * FROM orders WHERE customerId = 'alice'"
+  stator sql 'SELECT * FROM orders WHERE customerId = ? AND total > ?' -p '"alice"' -p 100"#;
 
 /// How items are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -66,6 +80,66 @@ pub struct PutOptions {
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = UPDATE_EXAMPLES, allow_negative_numbers = true)]
+#[command(group = ArgGroup::new("change").required(true).multiple(true))]
+pub struct UpdateOptions {
+    /// The table.
+    pub table: String,
+    /// The key, as for `get`.
+    pub key: Vec<String>,
+    /// Set an attribute: NAME=TEXT or NAME:=JSON.
+    #[arg(long, value_name = "NAME=VALUE", group = "change")]
+    pub set: Vec<String>,
+    /// Add to a number. An absent attribute counts as 0.
+    #[arg(long, value_name = "NAME=NUMBER", group = "change")]
+    pub add: Vec<String>,
+    /// Remove an attribute.
+    #[arg(long, value_name = "NAME", group = "change")]
+    pub remove: Vec<String>,
+    /// Only if the item meets this condition, written as for `scan --filter`.
+    #[arg(long = "if")]
+    pub condition: Option<String>,
+    /// Create the item if it does not exist.
+    #[arg(long)]
+    pub upsert: bool,
+    /// The output format.
+    #[arg(long, short, value_enum, default_value = "table")]
+    pub output: ItemOutput,
+}
+
+#[derive(Debug, Args)]
+#[command(allow_negative_numbers = true)]
+pub struct DeleteOptions {
+    /// The table.
+    pub table: String,
+    /// The key, as for `get`.
+    pub key: Vec<String>,
+    /// Only if the item meets this condition, written as for `scan --filter`.
+    #[arg(long = "if")]
+    pub condition: Option<String>,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = SQL_EXAMPLES, allow_negative_numbers = true)]
+pub struct SqlOptions {
+    /// The statement. Several arguments run as one transaction.
+    #[arg(required = true, value_name = "STATEMENT")]
+    pub statements: Vec<String>,
+    /// The value of the next `?` of a single statement.
+    #[arg(long = "parameter", short, value_name = "JSON")]
+    pub parameters: Vec<String>,
+    /// Print at most this many items. Default: 100 for table output, unlimited for JSON.
+    #[arg(long, value_name = "ITEMS", value_parser = clap::value_parser!(u64).range(1..))]
+    pub limit: Option<u64>,
+    /// Use strongly consistent reads.
+    #[arg(long)]
+    pub consistent: bool,
+    /// The output format.
+    #[arg(long, short, value_enum, default_value = "table")]
+    pub output: ItemOutput,
+}
+
+#[derive(Debug, Args)]
 #[command(after_help = QUERY_EXAMPLES, allow_negative_numbers = true)]
 pub struct QueryOptions {
     /// The table.
@@ -95,6 +169,7 @@ pub struct SortKeyOptions {
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = SCAN_EXAMPLES)]
 pub struct ScanOptions {
     /// The table.
     pub table: String,
@@ -108,6 +183,15 @@ pub struct ListOptions {
     /// Read this index of the table.
     #[arg(long, short)]
     pub index: Option<String>,
+    /// Only items that meet a DynamoDB condition with inline values. Strings go in quotes, and unusual names in backticks.
+    #[arg(long, value_name = "CONDITION")]
+    pub filter: Option<String>,
+    /// Only these top-level attributes, separated by commas.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    pub attributes: Vec<String>,
+    /// Print only the number of items.
+    #[arg(long, conflicts_with_all = ["attributes", "limit"])]
+    pub count: bool,
     /// At most this many items. Default: 100 for table output, unlimited for JSON.
     #[arg(long, value_name = "ITEMS", value_parser = clap::value_parser!(u64).range(1..))]
     pub limit: Option<u64>,

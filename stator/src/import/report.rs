@@ -10,6 +10,7 @@ use anyhow::{Context as _, Result};
 use indicatif::ProgressBar;
 use parking_lot::Mutex;
 
+use super::checkpoint::Checkpoint;
 use crate::output::{counted, say};
 
 /// Rows that are named on the terminal. The others are only counted there.
@@ -20,10 +21,14 @@ const SHOWN_MAX: u64 = 20;
 pub(super) struct RowOrigin {
     pub(super) file: Arc<str>,
     pub(super) line: u64,
+    /// From [`Checkpoint::begin_row`].
+    pub(super) number: u64,
 }
 
 pub(super) struct Report {
+    pub(super) checkpoint: Checkpoint,
     accepted: AtomicU64,
+    kept: AtomicU64,
     left_out: AtomicU64,
     /// Gets a line for each row that was left out.
     rejects: Option<Mutex<BufWriter<File>>>,
@@ -31,23 +36,41 @@ pub(super) struct Report {
 }
 
 impl Report {
-    pub(super) fn new(rejects: Option<&Path>, bar: ProgressBar) -> Result<Self> {
-        let create = |path: &Path| File::create(path).with_context(|| path.display().to_string());
+    pub(super) fn new(rejects: Option<&Path>, skip_rows: u64, bar: ProgressBar) -> Result<Self> {
+        // An import that continues keeps the rejects of the rows that it skips.
+        let mut options = File::options();
+        options.create(true).write(true).append(skip_rows > 0).truncate(skip_rows == 0);
+        let create = |path: &Path| options.open(path).with_context(|| path.display().to_string());
         let rejects = rejects.map(create).transpose()?;
         let rejects = rejects.map(|file| Mutex::new(BufWriter::new(file)));
-        Ok(Self { accepted: AtomicU64::new(0), left_out: AtomicU64::new(0), rejects, bar })
+        Ok(Self {
+            checkpoint: Checkpoint::new(skip_rows),
+            kept: AtomicU64::new(0),
+            accepted: AtomicU64::new(0),
+            left_out: AtomicU64::new(0),
+            rejects,
+            bar,
+        })
     }
 
     /// Counts items that are in the table, or would be.
-    pub(super) fn accepted(&self, items: usize) {
-        let items = u64::try_from(items).unwrap_or(u64::MAX);
-        let before = self.accepted.fetch_add(items, Ordering::Relaxed);
-        self.bar.set_message(format!("{} items", before + items));
+    pub(super) fn accepted<'r>(&self, rows: impl IntoIterator<Item = &'r RowOrigin>) {
+        for row in rows {
+            self.accepted.fetch_add(1, Ordering::Relaxed);
+            self.checkpoint.finish_row(row.number);
+        }
+        self.bar.set_message(format!("{} items", self.accepted.load(Ordering::Relaxed)));
+    }
+
+    /// Counts a row whose key the table already has.
+    pub(super) fn kept(&self, row: &RowOrigin) {
+        self.kept.fetch_add(1, Ordering::Relaxed);
+        self.checkpoint.finish_row(row.number);
     }
 
     /// Names a row that no item was made of.
     pub(super) fn leave_out(&self, place: &RowOrigin, reason: &str) {
-        let RowOrigin { file, line } = place;
+        let RowOrigin { file, line, .. } = place;
         let number = self.left_out.fetch_add(1, Ordering::Relaxed);
         if number < SHOWN_MAX {
             self.say(&format!("{file}:{line}: {reason}"));
@@ -61,13 +84,16 @@ impl Report {
                 self.say(&format!("the --rejects file cannot be written: {error}"));
             }
         }
+        self.checkpoint.finish_row(place.number);
     }
 
     pub(super) fn left_out(&self) -> u64 {
         self.left_out.load(Ordering::Relaxed)
     }
 
+    /// Also removes the progress bar.
     pub(super) fn summary(&self, dry_run: bool) -> String {
+        self.bar.finish_and_clear();
         if let Some(rejects) = &self.rejects
             && let Err(error) = rejects.lock().flush()
         {
@@ -75,16 +101,17 @@ impl Report {
         }
         let accepted = self.accepted.load(Ordering::Relaxed);
         let what = if dry_run { "could be written" } else { "written" };
-        match self.left_out() {
-            0 => format!("{} {what}", counted(accepted, "item")),
-            left_out => {
-                format!(
-                    "{} {what}, {} left out",
-                    counted(accepted, "item"),
-                    counted(left_out, "row")
-                )
+        let mut summary = format!("{} {what}", counted(accepted, "item"));
+        for (count, noun, outcome) in [
+            (self.kept.load(Ordering::Relaxed), "existing item", "kept"),
+            (self.left_out(), "row", "left out"),
+            (self.checkpoint.rows_skipped(), "row", "skipped"),
+        ] {
+            if count > 0 {
+                summary += &format!(", {} {outcome}", counted(count, noun));
             }
         }
+        summary
     }
 
     pub(super) fn say(&self, text: &str) {
@@ -98,11 +125,12 @@ mod tests {
 
     #[test]
     fn the_summary_counts_one_row_as_one() {
-        let report = Report::new(None, ProgressBar::hidden()).unwrap();
-        report.accepted(1);
+        let report = Report::new(None, 0, ProgressBar::hidden()).unwrap();
+        let row = RowOrigin { file: "a.csv".into(), line: 2, number: 0 };
+        report.accepted([&row]);
         assert_eq!(report.summary(false), "1 item written");
-        report.accepted(1);
-        report.leave_out(&RowOrigin { file: "a.csv".into(), line: 2 }, "it has no key");
+        report.accepted([&row]);
+        report.leave_out(&row, "it has no key");
         assert_eq!(report.summary(true), "2 items could be written, 1 row left out");
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use anyhow::Result;
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use stator_model::ErrorCode;
 use stator_model::json::{Object, write_text};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -57,6 +58,8 @@ impl Batch {
 pub(super) struct Writer {
     pub(super) client: Arc<Client>,
     pub(super) table: String,
+    /// The name of the partition key, if existing items are kept.
+    pub(super) unless_exists: Option<String>,
     pub(super) report: Arc<Report>,
 }
 
@@ -77,9 +80,15 @@ impl Writer {
     }
 
     async fn write(&self, batch: Batch) -> Result<()> {
-        let written = batch.puts.len();
+        // BatchWriteItem has no conditions.
+        if let Some(key) = &self.unless_exists {
+            for put in &batch.puts {
+                self.write_if_absent(put, key).await?;
+            }
+            return Ok(());
+        }
         match self.write_all(self.request(&batch.puts)).await {
-            Ok(()) => self.report.accepted(written),
+            Ok(()) => self.report.accepted(batch.puts.iter().map(|put| &put.place)),
             // One item may have spoilt it for all.
             Err(Failure::Refused(_)) => {
                 for put in batch.puts {
@@ -93,9 +102,33 @@ impl Writer {
 
     async fn write_alone(&self, put: &Put) -> Result<()> {
         match self.write_all(self.request(std::slice::from_ref(put))).await {
-            Ok(()) => self.report.accepted(1),
+            Ok(()) => self.report.accepted([&put.place]),
             Err(Failure::Refused(reason)) => self.report.leave_out(&put.place, &reason),
             Err(Failure::Fatal(error)) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// A retry may find the item of its first attempt, and count it as kept.
+    async fn write_if_absent(&self, put: &Put, key: &str) -> Result<()> {
+        let mut body = Vec::new();
+        let mut request = Object::begin(&mut body);
+        write_text(&self.table, request.member("TableName"));
+        request.member("Item").extend_from_slice(&put.item);
+        write_text("attribute_not_exists(#key)", request.member("ConditionExpression"));
+        let mut names = Object::begin(request.member("ExpressionAttributeNames"));
+        write_text(key, names.member("#key"));
+        names.end();
+        request.end();
+        match self.client.call("PutItem", body).await {
+            Ok(_) => self.report.accepted([&put.place]),
+            Err(error) if error.has_code(ErrorCode::ConditionalCheckFailedException) => {
+                self.report.kept(&put.place)
+            }
+            Err(error) => match Failure::from(error) {
+                Failure::Refused(reason) => self.report.leave_out(&put.place, &reason),
+                Failure::Fatal(error) => return Err(error),
+            },
         }
         Ok(())
     }
@@ -165,7 +198,7 @@ mod tests {
     use super::*;
 
     fn put(key: &str, size: usize) -> Put {
-        let place = RowOrigin { file: "f".into(), line: 1 };
+        let place = RowOrigin { file: "f".into(), line: 1, number: 0 };
         Put { place, key: key.as_bytes().to_vec(), item: vec![b'x'; size] }
     }
 

@@ -8,10 +8,10 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use stator_exchange::{CsvOptions, Format, ReadOptions, Remedy, Row, Rows, TableKeys, read};
 use stator_kit::task::TaskOwner;
 use stator_kit::text::Encoding;
-use stator_model::{AttributeValue, Item};
+use stator_model::Item;
 
-use super::typed::with_key_types;
 use crate::config::FileFormat;
+use crate::output::say;
 
 const BYTES_MAX: usize = 16 << 20;
 const ITEMS_MAX: usize = 1_000;
@@ -78,17 +78,15 @@ impl Input {
         check: impl Fn(&Item) -> Result<()>,
     ) -> Result<Vec<Item>> {
         let name = self.name.as_deref().unwrap_or("the argument");
-        let format = self.format(keys, table);
-        let is_plain = format == Format::PlainJson;
+        let mut rows = self.rows(keys, table).with_context(|| name.to_owned())?;
         let mut items = Vec::new();
-        for row in self.rows(format, keys, table).with_context(|| name.to_owned())? {
+        for row in &mut rows {
             let Row { line, item } = row.with_context(|| name.to_owned())?;
             let item = item.map_err(|fault| match fault.remedy {
                 Some(Remedy::Windows1252) => anyhow!("{fault} (--windows-1252)"),
                 _ => anyhow!("{fault}"),
             });
             let item = item.and_then(|item| {
-                let item = if is_plain { with_key_types(item, keys)? } else { item };
                 check(&item)?;
                 Ok(item)
             });
@@ -103,27 +101,22 @@ impl Input {
         if items.is_empty() {
             bail!("{name} has no item");
         }
+        for notice in rows.notices() {
+            let is_on_types = notice.remedy == Some(Remedy::InferTypes);
+            let remedy = if is_on_types { " (`import` has --infer-types and --types)" } else { "" };
+            say(&format!("{name}: {notice}{remedy}"));
+        }
         Ok(items)
     }
 
-    /// A key is never a map, so the partition key of the first item tells whether JSON has types.
-    fn format(&self, keys: &TableKeys, table: &str) -> Format {
-        match self.name.as_deref().and_then(FileFormat::of_name) {
-            Some(FileFormat::Csv) => return Format::Csv(CsvOptions::default()),
-            Some(FileFormat::Ion) => return Format::Ion,
-            _ => {}
-        }
-        let first = |format| self.rows(format, keys, table).ok()?.next()?.ok()?.item.ok();
-        let plain = first(Format::PlainJson).unwrap_or_default();
-        let has_types = match plain.get(&keys.key_schema.partition_key.name) {
-            Some(key) => matches!(key, AttributeValue::M(_)),
-            // The items may be wrapped, as in an answer of the API.
-            None => plain.contains_key("Item") || first(Format::DynamoDbJson).is_some(),
+    fn rows(&self, keys: &TableKeys, table: &str) -> Result<Rows<'_>> {
+        let format = match self.name.as_deref().and_then(FileFormat::of_name) {
+            Some(FileFormat::Csv) => {
+                Format::Csv(CsvOptions { skip_repeated_headers: true, ..CsvOptions::default() })
+            }
+            Some(FileFormat::Ion) => Format::Ion,
+            _ => Format::AnyJson,
         };
-        if has_types { Format::DynamoDbJson } else { Format::PlainJson }
-    }
-
-    fn rows(&self, format: Format, keys: &TableKeys, table: &str) -> Result<Rows<'_>> {
         let requests_for = Some(table.to_owned());
         let options =
             ReadOptions { encoding: self.encoding, requests_for, ..ReadOptions::new(format) };

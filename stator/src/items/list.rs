@@ -5,29 +5,27 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use stator_model::json::parse_items;
-use stator_model::{Item, item_size_bytes};
+use stator_model::{Item, KeyAttribute};
 
+use super::expression::Placeholders;
 use super::file::Input;
-use super::{no_item, shown, typed, wire};
+use super::listing::Listing;
+use super::{Request, no_item, typed};
 use crate::client::Client;
-use crate::config::{ItemOutput, ListOptions, QueryOptions, ScanOptions, SortKeyOptions};
-use crate::output::{counted, print, say, terminal_width};
+use crate::config::{ListOptions, QueryOptions, ScanOptions, SortKeyOptions};
+use crate::output::print;
 use crate::table::{Key, Table};
 
-const TABLE_ITEMS_DEFAULT: u64 = 100;
-/// A table is printed when all its items are known. JSON is printed page by page, and has no such limit.
-const TABLE_BYTES_MAX: usize = 64 << 20;
 /// `Limit` of the API is an integer of 32 bits, and no page has more items than this.
 const PAGE_ITEMS_MAX: u64 = 1 << 20;
-
-type Request = Map<String, Value>;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Page {
-    items: Box<RawValue>,
+    items: Option<Box<RawValue>>,
+    count: u64,
     last_evaluated_key: Option<Value>,
 }
 
@@ -40,53 +38,75 @@ pub(crate) async fn query(client: &Client, options: QueryOptions) -> Result<Exit
         Some(json) => typed::without_gaps(json.key(&table.keys, &table.name)?, &key, needed)?,
         None => typed::key(&words, &key, needed)?,
     };
-    let mut request = key_condition(given, &sort_key, &key)?;
+    let mut placeholders = Placeholders::default();
+    let condition = key_condition(given, &sort_key, &key, &mut placeholders)?;
+    let mut request = request(&table, &list, placeholders)?;
+    request.insert("KeyConditionExpression".to_owned(), json!(condition));
     request.insert("ScanIndexForward".to_owned(), json!(!descending));
     print_pages(client, "Query", request, &table, list).await
 }
 
 pub(crate) async fn scan(client: &Client, options: ScanOptions) -> Result<ExitCode> {
     let table = Table::describe(client, options.table).await?;
-    print_pages(client, "Scan", Request::new(), &table, options.list).await
+    let request = request(&table, &options.list, Placeholders::default())?;
+    print_pages(client, "Scan", request, &table, options.list).await
 }
 
-/// The members of Query that say which items. The range is for the first key attribute without a value.
-fn key_condition(mut given: Item, range: &SortKeyOptions, key: &Key) -> Result<Request> {
-    let (mut terms, mut names, mut values) = (Vec::new(), Map::new(), Item::new());
-    for (at, attribute) in key.attributes.iter().enumerate() {
-        let Some(value) = given.remove(&attribute.name) else { break };
-        terms.push(format!("#k{at} = :k{at}"));
-        names.insert(format!("#k{at}"), json!(attribute.name));
-        values.insert(format!(":k{at}"), value);
+/// The range is for the first key attribute without a value.
+fn key_condition(
+    mut given: Item,
+    range: &SortKeyOptions,
+    key: &Key,
+    placeholders: &mut Placeholders,
+) -> Result<String> {
+    let mut terms = Vec::new();
+    for KeyAttribute { name, .. } in &key.attributes {
+        let Some(value) = given.remove(name) else { break };
+        terms.push(format!("{} = {}", placeholders.name(name), placeholders.value(value)));
     }
     let SortKeyOptions { begins_with, from, to } = range;
-    let term = match (begins_with, from, to) {
-        (Some(_), _, _) => Some("begins_with(#sort, :start)"),
-        (None, Some(_), Some(_)) => Some("#sort BETWEEN :from AND :to"),
-        (None, Some(_), None) => Some("#sort >= :from"),
-        (None, None, Some(_)) => Some("#sort <= :to"),
-        (None, None, None) => None,
-    };
-    if let Some(term) = term {
+    if let Some(first) = begins_with.as_ref().or(from.as_ref()).or(to.as_ref()) {
         let Some(attribute) = key.attributes.get(terms.len()) else {
             bail!(
                 "a range needs a sort key that is not given an exact value; the key is {}",
                 key.shown()
             );
         };
-        terms.push(term.to_owned());
-        names.insert("#sort".to_owned(), json!(attribute.name));
-        for (name, text) in [(":start", begins_with), (":from", from), (":to", to)] {
-            if let Some(text) = text {
-                values.insert(name.to_owned(), typed::scalar(text, attribute)?);
-            }
-        }
+        let name = placeholders.name(&attribute.name);
+        let mut value =
+            |text| typed::scalar(text, attribute).map(|value| placeholders.value(value));
+        let first = value(first)?;
+        terms.push(match (from, to) {
+            (None, None) => format!("begins_with({name}, {first})"),
+            (Some(_), Some(to)) => format!("{name} BETWEEN {first} AND {}", value(to)?),
+            (Some(_), None) => format!("{name} >= {first}"),
+            (None, Some(_)) => format!("{name} <= {first}"),
+        });
     }
-    Ok(Request::from_iter([
-        ("KeyConditionExpression".to_owned(), json!(terms.join(" AND "))),
-        ("ExpressionAttributeNames".to_owned(), Value::Object(names)),
-        ("ExpressionAttributeValues".to_owned(), wire(&values)?),
-    ]))
+    Ok(terms.join(" AND "))
+}
+
+/// The members that Query and Scan share.
+fn request(
+    table: &Table,
+    options: &ListOptions,
+    mut placeholders: Placeholders,
+) -> Result<Request> {
+    let ListOptions { index, filter, attributes, count, consistent, .. } = options;
+    let filter = filter.as_ref().map(|text| placeholders.condition(text)).transpose()?;
+    let names: Vec<String> = attributes.iter().map(|name| placeholders.name(name.trim())).collect();
+    let members = [
+        ("TableName", json!(table.name)),
+        ("IndexName", json!(index)),
+        ("ConsistentRead", json!(consistent)),
+        ("FilterExpression", json!(filter)),
+        ("ProjectionExpression", json!((!names.is_empty()).then(|| names.join(", ")))),
+        ("Select", json!(count.then_some("COUNT"))),
+    ];
+    let present = members.into_iter().filter(|(_, value)| !value.is_null());
+    let mut request = present.map(|(name, value)| (name.to_owned(), value)).collect();
+    placeholders.add_to(&mut request)?;
+    Ok(request)
 }
 
 async fn print_pages(
@@ -96,48 +116,27 @@ async fn print_pages(
     table: &Table,
     options: ListOptions,
 ) -> Result<ExitCode> {
-    let ListOptions { index, limit, consistent, output } = options;
+    let ListOptions { index, filter, count, limit, output, .. } = options;
     let mut keys = table.key(index.as_deref())?.attributes;
     keys.extend(table.key(None)?.attributes);
-    request.insert("TableName".to_owned(), json!(table.name));
-    request.insert("ConsistentRead".to_owned(), json!(consistent));
-    request.extend(index.map(|index| ("IndexName".to_owned(), json!(index))));
-    let is_table = output == ItemOutput::Table;
-    let mut left = limit.unwrap_or(if is_table { TABLE_ITEMS_DEFAULT } else { u64::MAX });
-    let (mut kept, mut kept_bytes) = (Vec::new(), 0);
-    let has_more = loop {
-        // One item more than is wanted tells whether there are more.
-        request.insert("Limit".to_owned(), json!(left.min(PAGE_ITEMS_MAX) + 1));
+    let (mut listing, mut total) = (Listing::new(output, limit), 0);
+    while listing.wanted() > 0 {
+        // `Limit` counts items before the filter, so a small one would take many requests.
+        if filter.is_none() && !count {
+            request.insert("Limit".to_owned(), json!(listing.wanted().min(PAGE_ITEMS_MAX)));
+        }
         let page: Page = client.read(operation, &Value::Object(request.clone())).await?;
-        let mut items = parse_items(page.items.get().as_bytes()).map_err(no_item)?;
-        let has_more = items.len() as u64 > left;
-        items.truncate(usize::try_from(left).unwrap_or(usize::MAX));
-        left -= items.len() as u64;
-        if is_table {
-            kept_bytes += items.iter().map(item_size_bytes).sum::<usize>();
-            if kept_bytes > TABLE_BYTES_MAX {
-                bail!("these items are too large for table output: lower --limit, or use -o json");
-            }
-            kept.append(&mut items);
-        } else {
-            print(&items.iter().map(|item| shown::line(item, output)).collect::<String>()).await?;
+        total += page.count;
+        if let Some(items) = page.items {
+            listing.add(parse_items(items.get().as_bytes()).map_err(no_item)?).await?;
         }
-        match page.last_evaluated_key {
-            Some(key) if !has_more => request.insert("ExclusiveStartKey".to_owned(), key),
-            _ => break has_more,
-        };
-    };
-    if is_table {
-        let (text, hidden) = shown::table(&kept, &keys, terminal_width());
-        print(&text).await?;
-        let mut summary = counted(kept.len(), "item");
-        if has_more {
-            summary.push_str(", and there are more: raise --limit, or use -o json");
-        }
-        if hidden > 0 {
-            summary += &format!("; -o json shows {}", counted(hidden, "more attribute"));
-        }
-        say(&summary);
+        let Some(key) = page.last_evaluated_key else { break };
+        request.insert("ExclusiveStartKey".to_owned(), key);
+    }
+    if count {
+        print(&format!("{total}\n")).await?;
+    } else {
+        listing.finish(&keys).await?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -151,16 +150,10 @@ mod tests {
     fn a_range_is_for_the_first_attribute_without_a_value() {
         let given = |words: &[String]| typed::key(words, &table_key(), 1).unwrap();
         let range = SortKeyOptions { from: Some("-1".to_owned()), ..SortKeyOptions::default() };
-        let request = key_condition(given(&["a".to_owned()]), &range, &table_key()).unwrap();
-        assert_eq!(
-            Value::Object(request),
-            json!({
-                "KeyConditionExpression": "#k0 = :k0 AND #sort >= :from",
-                "ExpressionAttributeNames": {"#k0": "id", "#sort": "n"},
-                "ExpressionAttributeValues": {":k0": {"S": "a"}, ":from": {"N": "-1"}},
-            })
-        );
-        let whole = ["a".to_owned(), "1".to_owned()];
-        assert!(key_condition(given(&whole), &range, &table_key()).is_err());
+        let condition = |words: &[String]| {
+            key_condition(given(words), &range, &table_key(), &mut Placeholders::default())
+        };
+        assert_eq!(condition(&["a".to_owned()]).unwrap(), "#id = :v0 AND #n >= :v1");
+        assert!(condition(&["a".to_owned(), "1".to_owned()]).is_err());
     }
 }

@@ -2,11 +2,11 @@
 //!
 //! The table tells the type of a key attribute. Nothing is guessed for other attributes: `zip=01234` is a string.
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Result, anyhow, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::de::IgnoredAny;
-use stator_exchange::{Format, ReadOptions, TableKeys, read};
+use stator_exchange::{TableKeys, parse_plain_value};
 use stator_model::{AttributeValue, Item, KeyAttribute, Number, ScalarType};
 
 use crate::output::shell_word;
@@ -74,19 +74,9 @@ pub(super) fn item(words: &[String], keys: &TableKeys) -> Result<Item> {
             );
         };
         match (name.strip_suffix(':'), key_attribute(name, keys)) {
-            (Some(name), _) => add(&mut item, name, json(name, text, keys)?)?,
+            (Some(name), _) => add(&mut item, name, json(name, text)?)?,
             (None, Some(attribute)) => add(&mut item, name, scalar(text, &attribute)?)?,
             (None, None) => add(&mut item, name, AttributeValue::string(text))?,
-        }
-    }
-    Ok(item)
-}
-
-/// Gives strings the type that the table's keys need. Plain JSON has no binary values, and often has long numbers in quotes.
-pub(super) fn with_key_types(mut item: Item, keys: &TableKeys) -> Result<Item> {
-    for (name, value) in &mut item {
-        if let (AttributeValue::S(text), Some(attribute)) = (&*value, key_attribute(name, keys)) {
-            *value = scalar(text, &attribute)?;
         }
     }
     Ok(item)
@@ -98,14 +88,11 @@ fn key_attribute(name: &str, keys: &TableKeys) -> Option<KeyAttribute> {
     Some(KeyAttribute { name: name.to_owned(), scalar_type: definition.attribute_type })
 }
 
-fn json(name: &str, text: &str, keys: &TableKeys) -> Result<AttributeValue> {
+fn json(name: &str, text: &str) -> Result<AttributeValue> {
     if serde_json::from_str::<IgnoredAny>(text).is_err() {
         bail!("{name}: {text:?} is not JSON. For a string, write = in place of :=");
     }
-    let wrapped = format!("{{{}:{text}}}", serde_json::to_string(name)?);
-    let row = read(wrapped.as_bytes(), keys, ReadOptions::new(Format::PlainJson))?.next();
-    let mut item = row.context("no value")??.item?;
-    item.remove(name).context("no value")
+    parse_plain_value(text).map_err(|fault| anyhow!("{name}: {fault}"))
 }
 
 fn add(item: &mut Item, name: &str, value: AttributeValue) -> Result<()> {

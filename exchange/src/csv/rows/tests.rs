@@ -43,6 +43,21 @@ fn files_as_spreadsheets_save_them_are_read() {
     assert_eq!(rows(&utf16, CsvOptions::default()), expected);
 }
 
+/// These are the options of ImportTable, which shows no notices.
+#[test]
+fn a_line_that_could_be_an_item_is_never_skipped() {
+    let mut keys = keys();
+    keys.key_schema.sort_key = None;
+    let bad_lines = |file: &str| -> Vec<u64> {
+        let options = ReadOptions::new(Format::Csv(CsvOptions::default()));
+        let rows = read(file.as_bytes(), &keys, options).unwrap().map(Result::unwrap);
+        rows.filter(|row| row.item.is_err()).map(|row| row.line).collect()
+    };
+    assert_eq!(bad_lines("a17,Anna\nb02,Tom\nid,name\nk90,Li\n"), [1, 2]);
+    assert_eq!(bad_lines("People\r\n,\r\na,\r\n\"b\"c,d\r\ne,f,g\r\nid,name\r\nk,l"), [3, 4, 5]);
+    assert_eq!(bad_lines("a\nid\nb\nid\n"), [1, 4]);
+}
+
 #[test]
 fn quotes_hold_delimiters_quotes_and_line_breaks() {
     check(

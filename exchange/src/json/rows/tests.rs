@@ -78,6 +78,51 @@ fn requests_for_one_table_are_read() {
 }
 
 #[test]
+fn a_model_gives_the_items_of_one_table_and_of_its_facets() {
+    let file = format!(
+        r#"{{"ModelName":"m","ModelMetadata":{{"Author":""}},"DataModel":[
+        {{"TableName":"one","NonKeyAttributes":[{{"AttributeName":"l"}}],"TableData":[{A}]}},
+        {{"TableData":[{B}],"TableFacets":[{{"TableData":[]}},{{}},{{"TableData":[
+        {A}]}}],"TableName":"two"}}],"Version":1}}"#
+    );
+    let read = |table: Option<&str>| {
+        let requests_for = table.map(str::to_owned);
+        rows(file.as_bytes(), ReadOptions { requests_for, ..ReadOptions::new(Format::AnyJson) })
+    };
+    assert_eq!(read(Some("two")), [format!("3 {B}"), format!("4 {A}")]);
+    assert_eq!(read(Some("x")), [r#"1 the model has no table "x"; it has "one", "two""#]);
+    assert_eq!(
+        read(None),
+        [r#"1 the model's other tables are left out: "two""#, &format!("2 {A}")]
+    );
+    check(&format!(r#"{{"DataModel":[{{"PutRequest":{{"Item":{A}}}}}]}}"#), &[&format!("1 {A}")]);
+}
+
+#[test]
+fn data_pipeline_has_its_types_renamed_and_its_attributes_not() {
+    check(
+        r#"{"Item":{"s":"a"},"m":{"m":{"s":{"l":[{"bOOL":true},{"nULLValue":true}]}}},"n":{"nS":["1"]}}"#,
+        &[
+            r#"1 {"Item":{"S":"a"},"m":{"M":{"s":{"L":[{"BOOL":true},{"NULL":true}]}}},"n":{"NS":["1"]}}"#,
+        ],
+    );
+    check(
+        r#"{"n":{"n":"x"}}"#,
+        &[r#"1 attribute "n": The parameter cannot be converted to a numeric value: x"#],
+    );
+}
+
+#[test]
+fn types_are_detected_behind_a_bad_row_and_in_a_long_one() {
+    let last =
+        |file: String| rows(file.as_bytes(), ReadOptions::new(Format::AnyJson)).pop().unwrap();
+    let (plain, long) = (r#"{"id":"a"}"#, "x".repeat(300_000));
+    assert_eq!(last(format!("{plain}\n{A}\n{A}")), format!("3 {A}"));
+    assert_eq!(last(format!("{A}\n{plain}\n{plain}")), format!("3 {A}"));
+    assert_eq!(last(format!("{{\"a\":[{{}}],\"id\":\"{long}\"}}\n{plain}")), format!("2 {A}"));
+}
+
+#[test]
 fn attributes_may_be_called_like_lists() {
     let item = r#"{"Items":{"L":[{"S":"a"}]},"RequestItems":{"SS":["a"]},"id":{"S":"a"}}"#;
     check(item, &[&format!("1 {item}")]);

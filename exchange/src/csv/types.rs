@@ -1,0 +1,191 @@
+//! The text of a cell as an attribute value.
+
+use std::str::FromStr;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use serde_json::{Value, json};
+use stator_model::{AttributeValue, Number, NumberError, ScalarType};
+
+use crate::json::{parse_plain_value, strictly_typed, write_plain_value};
+
+/// The type of all values of a column.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ColumnType {
+    Scalar(ScalarType),
+    /// `["a","b"]` or `{"a","b"}`.
+    Set(ScalarType),
+    Bool,
+    /// The members are plain JSON, unless all of them are DynamoDB JSON.
+    List,
+    /// As [`Self::List`].
+    Map,
+    /// Any value in plain JSON.
+    Json,
+}
+
+impl FromStr for ColumnType {
+    type Err = &'static str;
+
+    fn from_str(name: &str) -> Result<Self, Self::Err> {
+        Ok(match name.to_ascii_uppercase().as_str() {
+            "S" => Self::Scalar(ScalarType::S),
+            "N" => Self::Scalar(ScalarType::N),
+            "B" => Self::Scalar(ScalarType::B),
+            "SS" => Self::Set(ScalarType::S),
+            "NS" => Self::Set(ScalarType::N),
+            "BS" => Self::Set(ScalarType::B),
+            "BOOL" => Self::Bool,
+            "L" => Self::List,
+            "M" => Self::Map,
+            "JSON" => Self::Json,
+            _ => return Err("the types are S, N, B, BOOL, L, M, SS, NS, BS and JSON"),
+        })
+    }
+}
+
+impl ColumnType {
+    /// The error continues a sentence about the value: "is not a number".
+    pub(crate) fn parse(self, text: &str) -> Result<AttributeValue, String> {
+        let trimmed = text.trim();
+        let (value, expected) = match self {
+            Self::Scalar(ScalarType::S) => return Ok(AttributeValue::string(text)),
+            Self::Scalar(ScalarType::N) => return number(trimmed),
+            Self::Scalar(ScalarType::B) => {
+                (BASE64.decode(trimmed).ok().map(|bytes| AttributeValue::B(bytes.into())), "base64")
+            }
+            Self::Set(members) => {
+                (set(trimmed, members), "a JSON list of distinct members of the set's type")
+            }
+            Self::Bool => (boolean(trimmed), "true or false"),
+            Self::List => (document(trimmed, "L"), "a JSON list"),
+            Self::Map => (document(trimmed, "M"), "a JSON object"),
+            Self::Json => (parse_plain_value(trimmed).ok(), "JSON"),
+        };
+        value.ok_or_else(|| format!("is not {expected}"))
+    }
+}
+
+/// The value that the text looks like. `None` for a string.
+pub(super) fn infer(text: &str) -> Option<AttributeValue> {
+    match text.as_bytes().first()? {
+        b'[' => document(text, "L"),
+        b'{' if text.starts_with("{\"") => document(text, "M").or_else(|| set(text, ScalarType::S)),
+        b'{' => document(text, "M").or_else(|| set(text, ScalarType::N)),
+        b'-' | b'0'..=b'9' if is_decimal(text) => number(text).ok(),
+        _ if text == "null" => Some(AttributeValue::Null),
+        _ => boolean(text),
+    }
+}
+
+/// `007` and `1e5` are more often codes than numbers.
+fn is_decimal(text: &str) -> bool {
+    let unsigned = text.strip_prefix('-').unwrap_or(text);
+    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, "0"));
+    let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
+    is_digits(whole) && is_digits(fraction) && (whole == "0" || !whole.starts_with('0'))
+}
+
+fn number(text: &str) -> Result<AttributeValue, String> {
+    Number::parse(text).map(AttributeValue::N).map_err(|error| match error {
+        NumberError::Syntax(_) if text.contains(',') => {
+            "is not a number: write a point before the fraction, and nothing between thousands"
+                .to_owned()
+        }
+        NumberError::Syntax(_) => "is not a number".to_owned(),
+        other => format!("cannot be stored: {other}"),
+    })
+}
+
+fn boolean(text: &str) -> Option<AttributeValue> {
+    let is_true = text.eq_ignore_ascii_case("true");
+    (is_true || text.eq_ignore_ascii_case("false")).then_some(AttributeValue::Bool(is_true))
+}
+
+fn document(text: &str, type_name: &str) -> Option<AttributeValue> {
+    let value = strictly_typed(type_name, text).or_else(|| parse_plain_value(text).ok())?;
+    (value.type_name() == type_name).then_some(value)
+}
+
+fn set(text: &str, member_type: ScalarType) -> Option<AttributeValue> {
+    let inside = |open, close| text.strip_prefix(open)?.strip_suffix(close);
+    let inside = inside('[', ']').or_else(|| inside('{', '}'))?;
+    let AttributeValue::L(members) = document(&format!("[{inside}]"), "L")? else { return None };
+    let member = |value: &AttributeValue| match value {
+        AttributeValue::S(text) => Some(json!(text)),
+        other if member_type.matches(other) => {
+            let mut plain = Vec::new();
+            write_plain_value(other, &mut plain);
+            Some(json!(String::from_utf8_lossy(&plain).trim_matches('"')))
+        }
+        _ => None,
+    };
+    let members: Value = members.iter().map(member).collect::<Option<_>>()?;
+    strictly_typed(&format!("{}S", member_type.as_str()), &members.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use stator_model::json::write_value;
+
+    use super::*;
+
+    fn wire(value: AttributeValue) -> String {
+        let mut json = Vec::new();
+        write_value(&value, &mut json);
+        String::from_utf8(json).unwrap()
+    }
+
+    #[test]
+    fn codes_and_prose_stay_strings() {
+        let long = "1".repeat(39);
+        for text in [
+            "007",
+            "1e5",
+            "+49",
+            "1,5",
+            "1.",
+            "-",
+            "1.2.3",
+            " 1",
+            "Null",
+            "[a]",
+            "{a}",
+            "[1],\"b\":[2]",
+            &long,
+        ] {
+            assert_eq!(infer(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn documents_are_inferred_with_types_and_without() {
+        let check = |text, expected| assert_eq!(wire(infer(text).unwrap()), expected);
+        check("-0.50", r#"{"N":"-0.5"}"#);
+        check("TRUE", r#"{"BOOL":true}"#);
+        check("[1]", r#"{"L":[{"N":"1"}]}"#);
+        check(r#"[{"N":"1"}]"#, r#"{"L":[{"N":"1"}]}"#);
+        check(r#"[{"n":"1"}]"#, r#"{"L":[{"M":{"n":{"S":"1"}}}]}"#);
+        check(r#"[{"S":"a","XL":"b"}]"#, r#"{"L":[{"M":{"S":{"S":"a"},"XL":{"S":"b"}}}]}"#);
+        check(r#"{"a","b"}"#, r#"{"SS":["a","b"]}"#);
+        check("{1,2}", r#"{"NS":["1","2"]}"#);
+    }
+
+    #[test]
+    fn a_given_type_is_enforced() {
+        let parse = |name: &str, text| name.parse::<ColumnType>().unwrap().parse(text).map(wire);
+        assert_eq!(parse("json", r#"[{"S":"a"}]"#).unwrap(), r#"{"L":[{"M":{"S":{"S":"a"}}}]}"#);
+        assert_eq!(parse("BS", r#"["AQ=="]"#).unwrap(), r#"{"BS":["AQ=="]}"#);
+        for (name, text) in [
+            ("BOOL", "1"),
+            ("L", "{}"),
+            ("M", "[]"),
+            ("L", "null"),
+            ("SS", "[1]"),
+            ("NS", "[1,1]"),
+            ("SS", "[]"),
+        ] {
+            assert!(parse(name, text).is_err(), "{name} {text}");
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! The flags of the commands that create, change and delete tables.
+
+use std::str::FromStr;
+
+use clap::{ArgGroup, Args, ValueEnum};
+use stator_model::ScalarType;
+
+const CREATE_EXAMPLES: &str = "Examples:
+  stator create-table users id
+  stator create-table orders customerId orderId --index byStatus=status,total:N --ttl expiresAt";
+
+const STREAMS: [&str; 5] = ["keys-only", "new-image", "old-image", "new-and-old-images", "off"];
+const CHANGES: [&str; 7] =
+    ["index", "delete_index", "capacity", "stream", "ttl", "pitr", "deletion_protection"];
+
+#[derive(Debug, Args)]
+#[command(after_help = CREATE_EXAMPLES)]
+pub struct CreateTableOptions {
+    /// The table.
+    pub table: String,
+    /// NAME for a string, NAME:N for a number, or NAME:B for binary.
+    pub partition_key: KeyArgument,
+    /// Written like the partition key.
+    pub sort_key: Option<KeyArgument>,
+    /// Add a local index that projects all attributes.
+    #[arg(long, value_name = "NAME=SORT_KEY")]
+    pub local_index: Vec<IndexArgument>,
+    #[command(flatten)]
+    pub settings: TableSettingsOptions,
+}
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("change").args(CHANGES).required(true).multiple(true))]
+pub struct UpdateTableOptions {
+    /// The table.
+    pub table: String,
+    /// Delete a global index.
+    #[arg(long, value_name = "NAME")]
+    pub delete_index: Vec<String>,
+    #[command(flatten)]
+    pub settings: TableSettingsOptions,
+}
+
+#[derive(Debug, Args)]
+pub struct TableSettingsOptions {
+    /// Add a global index that projects all attributes.
+    #[arg(long, value_name = "NAME=KEY[,SORT_KEY]")]
+    pub index: Vec<IndexArgument>,
+    /// `on-demand`, or read and write capacity units such as 100,20. Global indexes without units get the table's.
+    #[arg(long)]
+    pub capacity: Option<Capacity>,
+    /// What the table's stream records.
+    #[arg(long, value_parser = STREAMS)]
+    pub stream: Option<String>,
+    /// The time-to-live attribute, or `off`.
+    #[arg(long, value_name = "ATTRIBUTE")]
+    pub ttl: Option<String>,
+    /// Point-in-time recovery.
+    #[arg(long, value_enum)]
+    pub pitr: Option<Switch>,
+    /// Refuse to delete the table.
+    #[arg(long, value_enum)]
+    pub deletion_protection: Option<Switch>,
+}
+
+#[derive(Debug, Args)]
+pub struct DeleteTableOptions {
+    /// The table.
+    pub table: String,
+    /// Do not ask for confirmation.
+    #[arg(long, short)]
+    pub yes: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Switch {
+    On,
+    Off,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Capacity {
+    OnDemand,
+    Provisioned { read: u64, write: u64 },
+}
+
+#[derive(Clone, Debug)]
+pub struct KeyArgument {
+    pub name: String,
+    /// Without one, the attribute has the type that another key gives it, or is a string.
+    pub scalar_type: Option<ScalarType>,
+}
+
+#[derive(Clone, Debug)]
+pub struct IndexArgument {
+    pub name: String,
+    pub keys: Vec<KeyArgument>,
+}
+
+impl FromStr for Capacity {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if text == "on-demand" {
+            return Ok(Self::OnDemand);
+        }
+        match text.split_once(',').map(|(read, write)| (read.trim().parse(), write.trim().parse()))
+        {
+            Some((Ok(read @ 1..), Ok(write @ 1..))) => Ok(Self::Provisioned { read, write }),
+            _ => Err("write on-demand, or read and write capacity units such as 100,20"),
+        }
+    }
+}
+
+impl FromStr for KeyArgument {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (name, scalar_type) = match text.rsplit_once(':') {
+            // `id,n` and `n=N` are more likely mistakes than names, and a key cannot be changed later.
+            None if !text.contains([',', '=']) => (text, None),
+            Some((name, "S" | "s")) => (name, Some(ScalarType::S)),
+            Some((name, "N" | "n")) => (name, Some(ScalarType::N)),
+            Some((name, "B" | "b")) => (name, Some(ScalarType::B)),
+            _ => return Err("write each key as NAME, NAME:S, NAME:N or NAME:B"),
+        };
+        Ok(Self { name: name.to_owned(), scalar_type })
+    }
+}
+
+impl FromStr for IndexArgument {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (name, keys) =
+            text.split_once('=').ok_or("write the name and the key, such as byTotal=total:N")?;
+        let keys = keys.split(',').map(|key| key.trim().parse()).collect::<Result<_, _>>()?;
+        Ok(Self { name: name.to_owned(), keys })
+    }
+}
