@@ -2,8 +2,7 @@
 //!
 //! A page reads one partition after the other in hash order ([`evaluate`]). It ends at the end of the range, after `Limit`
 //! evaluated items, before the item that would bring the evaluated bytes over 1 MB (but never before the first). It also ends
-//! when a partition has worked on it for half a second, or after many partitions when half of the request's time is over. So a
-//! page ends even if its filter matches nothing.
+//! shortly before the request's deadline, so a slow page is short and does not fail.
 
 mod evaluate;
 mod routed;
@@ -12,6 +11,7 @@ mod source;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::try_join_all;
@@ -22,16 +22,19 @@ use stator_model::limits::PAGE_SIZE_BYTES_MAX;
 use stator_model::value::{AttributeValue, Item};
 use tokio::time::Instant;
 
-use self::evaluate::PageBudget;
+use self::evaluate::{PageBudget, TIME_SLICE};
 use self::routed::RoutedPage;
 pub use self::source::PageSource;
 use super::Items;
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::bounds::holders_of;
 use crate::cluster::catalog::rows::PartitionRow;
-use crate::cluster::core::routing::{REQUEST_TIMEOUT, RouteError};
+use crate::cluster::core::routing::RouteError;
 use crate::replication::PartitionId;
 use crate::table::keys::{KeyRange, beyond, common, hash_range};
+
+/// A page is late when its request has only this much time left: for one more [`TIME_SLICE`], and the answer.
+const LATE: Duration = Duration::from_secs(1);
 
 /// A page that is late ends only after so many partitions, which is more than a small table has. Many programs read a small table
 /// without looking at `LastEvaluatedKey`. During an election they should get all of it, or an error that their SDK retries.
@@ -191,13 +194,27 @@ impl Items {
         while let Some(partition) = nth(at) {
             at += 1;
             let Some(part) = source.part_in(partition, range) else { continue };
-            let before = page.scanned_count;
-            if self.add_to_page(page, source, partition, part, query, deadline).await?
-                || at == all.len()
-            {
+            let (before, asked) = (page.scanned_count, Instant::now());
+            let stopped = self.add_to_page(page, source, partition, part, query, deadline).await?;
+            let is_late = deadline.saturating_duration_since(Instant::now()) <= LATE;
+            if stopped {
+                // A partition does not say why it stopped. If the page was full, too, the next answer is empty and ends it.
+                let may_have_room = asked.elapsed() >= TIME_SLICE
+                    && page.scanned_count > before
+                    && query.limit.is_none_or(|limit| page.scanned_count < limit);
+                let Some(last) =
+                    page.last_engine_key.as_ref().filter(|_| may_have_room && !is_late)
+                else {
+                    return Ok(page.stop(source)?);
+                };
+                let start = if query.backward { &mut range.1 } else { &mut range.0 };
+                *start = Bound::Excluded(last.to_vec());
+                at -= 1;
+                continue;
+            }
+            if at == all.len() {
                 break;
             }
-            let is_late = deadline.saturating_duration_since(Instant::now()) < REQUEST_TIMEOUT / 2;
             if is_late && at >= READ_BEFORE_ENDING_LATE && page.last_engine_key.is_some() {
                 return Ok(page.stop(source)?);
             }
@@ -236,7 +253,7 @@ impl Items {
         Ok(try_join_all(probes).await?.into_iter().take_while(|is_empty| *is_empty).count())
     }
 
-    /// Adds the items of one partition. Returns whether the page ends here.
+    /// Adds the items of one partition. Returns whether it stopped before the end of `range`.
     async fn add_to_page(
         &self,
         page: &mut Page,
@@ -280,9 +297,6 @@ impl Items {
         // A page may end before the first item of a partition. Its last key is then from an earlier one.
         if let Some(last) = outcome.last_key {
             page.last_engine_key = Some(last);
-        }
-        if outcome.stopped {
-            page.stop(source)?;
         }
         Ok(outcome.stopped)
     }

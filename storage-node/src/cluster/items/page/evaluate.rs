@@ -14,8 +14,9 @@ use crate::table::StoredItem;
 use crate::table::codec_json::item_to_json;
 use crate::table::keys::{KeyRange, borrowed};
 
-/// How long one partition may work on a page before the page ends.
-const PAGE_TIME_MAX: Duration = Duration::from_millis(500);
+/// How long a partition works on a page before it answers, so that the router does not take it for dead. The router then asks
+/// for the rest.
+pub(super) const TIME_SLICE: Duration = Duration::from_millis(500);
 /// Items between two chances for other tasks. Decoding and filtering an item takes a few microseconds.
 const ITEMS_BETWEEN_YIELDS: u32 = 64;
 
@@ -80,7 +81,7 @@ pub(super) async fn evaluate_page(
             out.count += 1;
         }
         out.last_key = Some(key);
-        if out.scanned_count >= room.limit || started.elapsed() > PAGE_TIME_MAX {
+        if out.scanned_count >= room.limit || started.elapsed() > TIME_SLICE {
             out.stopped = true;
             break;
         }

@@ -189,6 +189,34 @@ fn a_page_that_is_short_of_time_ends_early_only_after_many_partitions() {
 }
 
 #[test]
+fn a_stalled_page_ends_early_only_near_its_deadline() {
+    simulate(async {
+        let (nodes, table, _) = filled(100, false, Upkeep::default()).await;
+        let node = &nodes.nodes[0];
+        sleep(Duration::from_secs(1)).await;
+        for (backward, stall_millis, is_whole) in
+            [(false, 3_000, true), (true, 3_000, true), (false, 4_500, false)]
+        {
+            let query = PageQuery { backward, ..PageQuery::default() };
+            let deadline = Instant::now() + Duration::from_secs(5);
+            let mut page = Box::pin(node.items.scan(
+                source(&table, None),
+                (0, u64::MAX),
+                None,
+                &query,
+                deadline,
+            ));
+            // The partition yields after 64 items.
+            assert!(futures::FutureExt::now_or_never(&mut page).is_none());
+            sleep(Duration::from_millis(stall_millis)).await;
+            let page = page.await.unwrap();
+            assert_eq!((page.count == 100, page.last_key.is_none()), (is_whole, is_whole));
+        }
+        nodes.stop().await;
+    });
+}
+
+#[test]
 fn a_page_passes_many_empty_partitions_in_a_few_rounds() {
     simulate(async {
         let (nodes, table, _) = filled(0, false, Upkeep::default()).await;
