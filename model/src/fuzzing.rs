@@ -21,8 +21,10 @@ pub fn item_json(data: &[u8]) {
     if let Ok(item) = json::parse_item(data) {
         let text = json::item_to_json(&item);
         let again = json::parse_item(&text);
-        assert_eq!(again.as_ref(), Ok(&item), "an item does not survive its own JSON");
-        assert!(crate::value::items_data_equal(&item, &item), "an item does not equal itself");
+        assert!(
+            again.is_ok_and(|again| crate::value::items_data_equal(&again, &item)),
+            "an item does not survive its own JSON"
+        );
     }
     if let Ok(request) = PutItemRequest::parse(data) {
         assert_eq!(

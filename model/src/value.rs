@@ -39,7 +39,8 @@ pub(crate) fn nested_too_deep() -> ApiError {
 
 /// A value as DynamoDB types it; the variants carry the API's names.
 ///
-/// Sets keep the order in which they were given and hold no duplicates. `==` compares the order of sets, too, so that
+/// Sets keep the order in which they were given and hold no duplicates; the JSON of answers sorts them.
+/// `==` compares the order of sets, too, so that
 /// tests see the difference. DynamoDB's own equality ignores it: see [`AttributeValue::data_equal`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AttributeValue {

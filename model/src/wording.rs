@@ -91,7 +91,7 @@ pub(crate) const PLACEHOLDER_VALUE: Text = Text {
     classic: "ExpressionAttributeValues contains invalid value: {text} for key {key}",
     current: "{text}",
 };
-/// `ExpressionAttributeValues` of a write without an expression; `are_null` names the expressions that it could have.
+/// `ExpressionAttributeValues` of a request without an expression; `are_null` names the expressions that it could have.
 pub(crate) const VALUES_WITHOUT_EXPRESSION: Text = Text {
     classic: "ExpressionAttributeValues can only be specified when using expressions: {are_null}",
     current: "ExpressionAttributeValues can only be specified when using expressions",
@@ -133,6 +133,14 @@ pub(crate) const ACTION_OPERAND: Text = Text {
               {type}",
     current: "Incorrect operand type for operator or function; operator: {operator}, operand type: \
               {type}, typeSet: ALLOWED_FOR_{operator}_OPERAND",
+};
+/// A condition that cannot be a key condition, whatever the table.
+pub(crate) const NOT_A_KEY_CONDITION: Text =
+    Text { classic: "{text}", current: "Invalid KeyConditionExpression: {text}" };
+/// A function other than `begins_with` in a key condition.
+pub(crate) const KEY_CONDITION_FUNCTION: Text = Text {
+    classic: "Invalid operator used in KeyConditionExpression: {function}",
+    current: "Invalid operator used in KeyConditionExpression",
 };
 /// Conditions on two attributes of a key that has only a partition key.
 pub(crate) const KEY_CONDITION_WITHOUT_SORT_KEY: Text =

@@ -295,6 +295,17 @@ def make_client(endpoint, **config):
     )
 
 
+def client_of(endpoint, region, service="dynamodb"):
+    return boto3.client(
+        service,
+        endpoint_url=endpoint,
+        region_name=region,
+        aws_access_key_id=ACCESS_KEY,
+        aws_secret_access_key=SECRET_KEY,
+        config=Config(retries={"total_max_attempts": 1}),
+    )
+
+
 def create_table(client, partition_key="S", sort_key=None, extra=(), **settings):
     """Makes a table with keys `pk` and, where a type is given, `sk`; waits until it is ACTIVE.
 

@@ -266,12 +266,9 @@ def test_placeholders(client, hash_table, pk, invalid, names, values, message):
 
 def test_placeholders_without_expressions(client, hash_table, pk, invalid):
     values = {":s": {"S": "x"}}
-    for call, absent in (
-        (client.query, "FilterExpression and KeyConditionExpression are null"),
-        (client.scan, "FilterExpression is null"),
-    ):
+    for call in (client.query, client.scan):
         invalid(
-            f"ExpressionAttributeValues can only be specified when using expressions: {absent}",
+            "ExpressionAttributeValues can only be specified when using expressions",
             call,
             TableName=hash_table,
             ExpressionAttributeValues=values,

@@ -96,12 +96,12 @@ def test_projections(client, hash_table, pk, invalid, expression, message):
 @pytest.mark.parametrize(
     ("condition", "message"),
     [
-        ("pk.a = :a", "KeyConditionExpressions cannot have conditions on nested attributes"),
-        ("pk[0] = :a", "KeyConditionExpressions cannot have conditions on nested attributes"),
-        ("NOT pk = :a", "Invalid operator used in KeyConditionExpression: NOT"),
-        ("pk IN (:a)", "Invalid operator used in KeyConditionExpression: IN"),
-        ("pk <> :a", "Invalid operator used in KeyConditionExpression: <>"),
-        ("contains(pk, :a)", "Invalid operator used in KeyConditionExpression: contains"),
+        ("pk.a = :a", "Invalid KeyConditionExpression: KeyConditionExpressions cannot have conditions on nested attributes"),
+        ("pk[0] = :a", "Invalid KeyConditionExpression: KeyConditionExpressions cannot have conditions on nested attributes"),
+        ("NOT pk = :a", "Invalid KeyConditionExpression: Invalid operator used in KeyConditionExpression: NOT"),
+        ("pk IN (:a)", "Invalid KeyConditionExpression: Invalid operator used in KeyConditionExpression: IN"),
+        ("pk <> :a", "Invalid KeyConditionExpression: Invalid operator used in KeyConditionExpression: <>"),
+        ("contains(pk, :a)", "Invalid KeyConditionExpression: Invalid operator used in KeyConditionExpression"),
         ("begins_with(pk, :a)", "Query key condition not supported"),
         ("pk = :a AND b = :a", "Query condition missed key schema element: sk"),
     ],
@@ -236,8 +236,8 @@ def test_values_without_an_expression_that_could_hold_them(client, hash_table, p
     invalid(PREFIX + alone, client.delete_item, Key={"pk": pk}, **values)
     invalid(PREFIX + alone, client.put_item, Item={"pk": pk}, **values)
     invalid(PREFIX + alone, client.update_item, Key={"pk": pk}, **values)
-    invalid(f"{alone}: FilterExpression is null", client.scan, ProjectionExpression="a", **values)
-    invalid(f"{alone}: FilterExpression and KeyConditionExpression are null", client.query, **values)
+    invalid(alone, client.scan, ProjectionExpression="a", **values)
+    invalid(alone, client.query, KeyConditions={"pk": {"ComparisonOperator": "EQ", "AttributeValueList": [pk]}}, **values)
 
 
 def test_names_of_tables(client, invalid):

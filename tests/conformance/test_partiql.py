@@ -839,3 +839,10 @@ def test_bad_transactions(transact, refused, hash_table, sorted_table, pk):
     ):
         answer = refused(transact, *statements)
         assert (answer.code, answer.message) == ("ValidationException", message)
+
+
+def test_overlapping_conditions_come_before_the_missing_key(batch, transact, sorted_table, refused):
+    message = "Overlapping conditions with range keys are not supported in where clause"
+    read = (f"SELECT * FROM \"{sorted_table}\" WHERE pk = 'a' AND colour = 'red' OR pk = 'a' AND sk = 'b'",)
+    assert batch(read)["Responses"] == [{"Error": {"Code": "ValidationError", "Message": message}}]
+    assert refused(transact, read).message == f"Validation failed in TransactStatements[0]: {message}"

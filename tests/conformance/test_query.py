@@ -162,12 +162,17 @@ def test_a_page_ends_at_one_megabyte(client, sorted_table, pk):
         (
             "pk = :pk AND sk > :a AND sk < :a",
             {":a": {"S": "x"}},
-            "KeyConditionExpressions must only contain one condition per key",
+            "Invalid KeyConditionExpression: KeyConditionExpressions must only contain one condition per key",
+        ),
+        (
+            "attribute_type(pk, :pk)",
+            {":pk": {"S": "S"}},
+            "Invalid KeyConditionExpression: Invalid operator used in KeyConditionExpression",
         ),
         (
             "pk = :pk OR sk = :a",
             {":a": {"S": "x"}},
-            "Invalid operator used in KeyConditionExpression: OR",
+            "Invalid KeyConditionExpression: Invalid operator used in KeyConditionExpression: OR",
         ),
         (
             "pk = :pk AND sk = :n",

@@ -3,23 +3,10 @@
 import os
 import uuid
 
-import boto3
 import pytest
-from botocore.config import Config
-from conftest import ACCESS_KEY, REGION, SECRET_KEY, Running, create_table, free_ports
+from conftest import REGION, Running, client_of, create_table, free_ports
 
 OTHER = "eu-west-1"
-
-
-def client_of(endpoint, region, service="dynamodb"):
-    return boto3.client(
-        service,
-        endpoint_url=endpoint,
-        region_name=region,
-        aws_access_key_id=ACCESS_KEY,
-        aws_secret_access_key=SECRET_KEY,
-        config=Config(retries={"total_max_attempts": 1}),
-    )
 
 
 @pytest.fixture

@@ -245,7 +245,7 @@ def test_more_than_a_hundred_actions(client, hash_table, refused):
         answer = refused(function, TransactItems=items)
         assert answer.code == "ValidationException"
         assert answer.message.endswith(
-            "at 'transactItems' failed to satisfy constraint: Member must have length less than or equal to 100"
+            "Value at 'TransactItems' failed to satisfy constraint: Member must have length less than or equal to 100"
         )
 
 

@@ -51,3 +51,12 @@ def test_the_current_words(client, invalid):
         (index, f"Invalid resource arn provided, only table or stream is accepted. Provided resource arn: {index}"),
     ):
         invalid(WRONG + words, client.tag_resource, ResourceArn=arn, Tags=[{"Key": "a", "Value": "b"}])
+
+
+def test_a_wrong_capacity_mode_of_a_write_is_not_counted(client, hash_table, pk, invalid):
+    message = (
+        "Value 'X' at 'returnConsumedCapacity' failed to satisfy constraint: "
+        "Member must satisfy enum value set: [INDEXES, TOTAL, NONE]"
+    )
+    for call, member in ((client.update_item, "Key"), (client.delete_item, "Key"), (client.put_item, "Item")):
+        invalid(message, call, TableName=hash_table, ReturnConsumedCapacity="X", **{member: {"pk": pk}})

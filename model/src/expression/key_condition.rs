@@ -111,11 +111,11 @@ impl KeyConditionExpression {
     pub fn parse(text: &str, context: &ExpressionContext<'_>) -> Result<Self, ApiError> {
         let condition = compile_key_condition(text, context)?;
         let mut conditions = Vec::new();
-        restrict(condition, &mut conditions).map_err(ApiError::request_validation)?;
+        restrict(condition, &mut conditions).map_err(|text| not_a_key_condition(&text))?;
         let mut expression = Self { conditions: Vec::with_capacity(conditions.len()) };
         for condition in conditions {
             if expression.condition(&condition.name).is_some() {
-                return Err(ApiError::request_validation(
+                return Err(not_a_key_condition(
                     "KeyConditionExpressions must only contain one condition per key",
                 ));
             }
@@ -183,6 +183,10 @@ impl KeyConditionExpression {
     }
 }
 
+fn not_a_key_condition(text: &str) -> ApiError {
+    ApiError::request_validation(wording::NOT_A_KEY_CONDITION.fill(&[("text", text)]))
+}
+
 fn missed_key_element(name: &str) -> ApiError {
     ApiError::validation(format!("Query condition missed key schema element: {name}"))
 }
@@ -226,10 +230,10 @@ fn restrict(condition: Condition, found: &mut Vec<AttributeCondition>) -> Result
         Condition::Or(_) => return Err(invalid_operator("OR")),
         Condition::Not(_) => return Err(invalid_operator("NOT")),
         Condition::In(..) => return Err(invalid_operator("IN")),
-        Condition::Exists(_) => return Err(invalid_operator("attribute_exists")),
-        Condition::NotExists(_) => return Err(invalid_operator("attribute_not_exists")),
-        Condition::HasType(..) => return Err(invalid_operator("attribute_type")),
-        Condition::Contains(..) => return Err(invalid_operator("contains")),
+        Condition::Exists(_) => return Err(invalid_function("attribute_exists")),
+        Condition::NotExists(_) => return Err(invalid_function("attribute_not_exists")),
+        Condition::HasType(..) => return Err(invalid_function("attribute_type")),
+        Condition::Contains(..) => return Err(invalid_function("contains")),
         Condition::Compare(comparator, left, right) => match (left, right) {
             (value @ Operand::Value(_), path @ Operand::Path(_)) => {
                 (KeyOperator::Compare(comparator.flipped()), vec![path, value])
@@ -253,6 +257,10 @@ enum KeyOperator {
 
 fn invalid_operator(operator: &str) -> String {
     format!("Invalid operator used in KeyConditionExpression: {operator}")
+}
+
+fn invalid_function(function: &str) -> String {
+    wording::KEY_CONDITION_FUNCTION.fill(&[("function", function)])
 }
 
 fn attribute_condition(

@@ -16,6 +16,7 @@ use serde::Deserializer;
 use serde::de::{DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
 use crate::error::{ApiError, ErrorCode};
+use crate::wording::{self, Wording};
 
 mod refusal;
 mod shapes;
@@ -288,8 +289,15 @@ pub(crate) trait Shape: Sized {
     fn on_array<'de, A: SeqAccess<'de>>(
         self,
         context: &Context,
-        _array: A,
+        mut array: A,
     ) -> Result<Self::Output, A::Error> {
+        // In the current wording, only an empty list in the place of a map gets a text.
+        if Self::EXPECTED == Expected::Map
+            && wording::chosen() == Wording::Current
+            && array.next_element::<IgnoredAny>()?.is_some()
+        {
+            return Err(context.fail(ApiError::without_message(ErrorCode::SerializationException)));
+        }
         Err(context.fail(Self::refusal(context, Given::Array)))
     }
 

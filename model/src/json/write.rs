@@ -5,17 +5,50 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 
 use crate::value::{AttributeValue, Item, item_size_bytes};
 
-/// Appends an item: `{"pk":{"S":"a"},…}`.
+/// The order in which the members of sets are written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SetOrder {
+    /// For answers: strings and binary values by their bytes, numbers by value.
+    Sorted,
+    /// For requests. Tokens hold their digests, on which nodes of all releases must agree.
+    Given,
+}
+
+impl SetOrder {
+    fn write<T: Ord>(self, set: &[T], out: &mut Vec<u8>, write: impl FnMut(&T, &mut Vec<u8>)) {
+        if self == SetOrder::Given || set.is_sorted() {
+            return write_list(set, out, write);
+        }
+        let mut sorted: Vec<&T> = set.iter().collect();
+        sorted.sort_unstable();
+        write_list(sorted, out, write);
+    }
+}
+
+/// Appends an item, with its sets sorted: `{"pk":{"S":"a"},…}`.
 pub fn write_item(item: &Item, out: &mut Vec<u8>) {
+    write_item_in(SetOrder::Sorted, item, out);
+}
+
+/// Appends an attribute value, with its sets sorted: `{"S":"a"}`.
+pub fn write_value(value: &AttributeValue, out: &mut Vec<u8>) {
+    write_value_in(SetOrder::Sorted, value, out);
+}
+
+/// Appends a value of a request.
+pub(crate) fn write_value_as_given(value: &AttributeValue, out: &mut Vec<u8>) {
+    write_value_in(SetOrder::Given, value, out);
+}
+
+fn write_item_in(order: SetOrder, item: &Item, out: &mut Vec<u8>) {
     let mut object = Object::begin(out);
     for (name, value) in item {
-        write_value(value, object.member(name));
+        write_value_in(order, value, object.member(name));
     }
     object.end();
 }
 
-/// Appends an attribute value: `{"S":"a"}`.
-pub fn write_value(value: &AttributeValue, out: &mut Vec<u8>) {
+fn write_value_in(order: SetOrder, value: &AttributeValue, out: &mut Vec<u8>) {
     match value {
         AttributeValue::S(text) => {
             out.extend_from_slice(b"{\"S\":");
@@ -32,11 +65,11 @@ pub fn write_value(value: &AttributeValue, out: &mut Vec<u8>) {
         }
         AttributeValue::Ss(texts) => {
             out.extend_from_slice(b"{\"SS\":");
-            write_list(texts, out, |text, out| write_text(text, out));
+            order.write(texts, out, |text, out| write_text(text, out));
         }
         AttributeValue::Ns(numbers) => {
             out.extend_from_slice(b"{\"NS\":");
-            write_list(numbers, out, |number, out| {
+            order.write(numbers, out, |number, out| {
                 out.push(b'"');
                 number.write_to(out);
                 out.push(b'"');
@@ -44,15 +77,15 @@ pub fn write_value(value: &AttributeValue, out: &mut Vec<u8>) {
         }
         AttributeValue::Bs(values) => {
             out.extend_from_slice(b"{\"BS\":");
-            write_list(values, out, |bytes, out| write_base64(bytes, out));
+            order.write(values, out, |bytes, out| write_base64(bytes, out));
         }
         AttributeValue::M(members) => {
             out.extend_from_slice(b"{\"M\":");
-            write_item(members, out);
+            write_item_in(order, members, out);
         }
         AttributeValue::L(members) => {
             out.extend_from_slice(b"{\"L\":");
-            write_list(members, out, write_value);
+            write_list(members, out, |member, out| write_value_in(order, member, out));
         }
         AttributeValue::Bool(true) => out.extend_from_slice(b"{\"BOOL\":true"),
         AttributeValue::Bool(false) => out.extend_from_slice(b"{\"BOOL\":false"),
@@ -120,6 +153,13 @@ impl<'o> Object<'o> {
     pub fn optional_item(&mut self, name: &str, item: Option<&Item>) {
         if let Some(item) = item {
             write_item(item, self.member(name));
+        }
+    }
+
+    /// As [`Object::optional_item`], for a request: sets keep their order.
+    pub(crate) fn request_item(&mut self, name: &str, item: Option<&Item>) {
+        if let Some(item) = item {
+            write_item_in(SetOrder::Given, item, self.member(name));
         }
     }
 

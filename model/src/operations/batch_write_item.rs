@@ -7,7 +7,7 @@ use serde::de::MapAccess;
 use crate::capacity::ConsumedCapacity;
 use crate::error::ApiError;
 use crate::json::read::{Context, List, MapOf, Member, Members, NewStructure, read_answer};
-use crate::json::write::{Object, item_json_bytes, write_item, write_list};
+use crate::json::write::{Object, item_json_bytes, write_list};
 use crate::json::{AttributeMap, NO_TYPE, SEVERAL_TYPES};
 use crate::limits;
 use crate::operations::constraints::Constraints;
@@ -47,7 +47,7 @@ impl WriteRequest {
         };
         let mut member = Object::begin(out);
         let mut request = Object::begin(member.member(outer));
-        write_item(item, request.member(inner));
+        request.request_item(inner, Some(item));
         request.end();
         member.end();
     }

@@ -254,10 +254,19 @@ impl Constraints {
     }
 
     /// Checks that a transaction has 1 to 100 actions.
-    pub(crate) fn actions<T>(&mut self, path: &str, actions: Option<&[T]>) {
+    pub(crate) fn actions<T>(&mut self, actions: Option<&[T]>) {
+        let (path, max) = ("transactItems", limits::TRANSACTION_ACTIONS_MAX);
         match actions {
             None => self.add_null(path),
-            Some(actions) => self.count(path, actions.len(), 1, limits::TRANSACTION_ACTIONS_MAX),
+            Some(actions) if actions.len() > max => {
+                self.add_unshown(
+                    path,
+                    "[...]",
+                    &format!("have length less than or equal to {max}"),
+                    "TransactItems",
+                );
+            }
+            Some(actions) => self.count(path, actions.len(), 1, max),
         }
     }
 
@@ -279,6 +288,19 @@ impl Constraints {
         } else if count > max {
             let rule = format!("have length less than or equal to {max}");
             self.add(path, "[...]", &rule);
+        }
+    }
+
+    /// As [`Constraints::finish`], for PutItem, UpdateItem and DeleteItem. In the current wording, they do not count the errors
+    /// if only `ReturnConsumedCapacity` is wrong.
+    pub(crate) fn finish_write(self, wire: &DataWire) -> Result<(), ApiError> {
+        let capacity = wire.return_consumed_capacity.as_deref();
+        let is_wrong = |word| <ReturnConsumedCapacity as Parameter>::from_name(word).is_none();
+        match (&*self.broken, wording::chosen()) {
+            ([only], Wording::Current) if capacity.is_some_and(is_wrong) => {
+                Err(ApiError::validation(only.text.clone()))
+            }
+            _ => self.finish(),
         }
     }
 

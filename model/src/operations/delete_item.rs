@@ -51,7 +51,7 @@ impl DeleteItemRequest {
         let mut out = Vec::with_capacity(item_json_bytes(&self.key) + 256);
         let mut object = Object::begin(&mut out);
         object.text("TableName", &self.table_name);
-        object.optional_item("Key", Some(&self.key));
+        object.request_item("Key", Some(&self.key));
         self.condition.write(&mut object);
         self.options.write(&mut object);
         object.end();

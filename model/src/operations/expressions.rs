@@ -177,14 +177,9 @@ impl ExpressionUse<'_> {
         let absent: Vec<&str> = users().map(|(member, _)| *member).collect();
         let verb = if absent.len() == 1 { "is" } else { "are" };
         let are_null = format!("{} {verb} null", absent.join(" and "));
-        let is_write = absent.contains(&"ConditionExpression");
-        Err(ApiError::request_validation(if is_write {
-            wording::VALUES_WITHOUT_EXPRESSION.fill(&[("are_null", &are_null)])
-        } else {
-            format!(
-                "ExpressionAttributeValues can only be specified when using expressions: {are_null}"
-            )
-        }))
+        Err(ApiError::request_validation(
+            wording::VALUES_WITHOUT_EXPRESSION.fill(&[("are_null", &are_null)]),
+        ))
     }
 }
 

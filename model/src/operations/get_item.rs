@@ -83,7 +83,7 @@ impl GetItemRequest {
         let mut out = Vec::with_capacity(item_json_bytes(&self.key) + 192);
         let mut object = Object::begin(&mut out);
         object.text("TableName", &self.table_name);
-        object.optional_item("Key", Some(&self.key));
+        object.request_item("Key", Some(&self.key));
         object.optional_boolean("ConsistentRead", self.consistent_read.then_some(true));
         self.projection.write(&mut object);
         object.capacity_mode(self.return_consumed_capacity);

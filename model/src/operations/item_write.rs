@@ -147,7 +147,7 @@ impl WriteMembers {
                 wire.key.take()
             }
         };
-        constraints.finish()?;
+        constraints.finish_write(&wire)?;
         wire.check_values_and_expressions().map_err(ApiError::in_item_write)?;
         Ok(WriteMembers {
             table_name,

@@ -37,7 +37,7 @@ impl Object<'_> {
             }
             object.end();
         }
-        self.optional_item("ExpressionAttributeValues", values.as_ref());
+        self.request_item("ExpressionAttributeValues", values.as_ref());
     }
 
     /// Writes those `Return…` parameters of a write that are not `NONE`.

@@ -120,7 +120,7 @@ impl PageOptions {
             object.whole("Limit", u64::from(limit));
         }
         object.optional_boolean("ConsistentRead", self.consistent_read.then_some(true));
-        object.optional_item("ExclusiveStartKey", self.exclusive_start_key.as_ref());
+        object.request_item("ExclusiveStartKey", self.exclusive_start_key.as_ref());
         object.capacity_mode(self.return_consumed_capacity);
     }
 }

@@ -52,7 +52,7 @@ impl PutItemRequest {
         let mut out = Vec::with_capacity(item_json_bytes(&self.item) + 256);
         let mut object = Object::begin(&mut out);
         object.text("TableName", &self.table_name);
-        object.optional_item("Item", Some(&self.item));
+        object.request_item("Item", Some(&self.item));
         self.condition.write(&mut object);
         self.options.write(&mut object);
         object.end();

@@ -88,7 +88,7 @@ impl TransactGetItemsRequest {
         let wire = PartsWire::read(body, &Context::default(), parts, accepted)?;
         let mut constraints = Constraints::default();
         let return_consumed_capacity = wire.capacity(&mut constraints);
-        constraints.actions("transactItems", wire.parts.as_deref());
+        constraints.actions(wire.parts.as_deref());
         let gets = wire.parts.unwrap_or_default();
         for (number, get) in (1..).zip(&gets) {
             let path = format!("transactItems.{number}.member.get");
@@ -122,7 +122,7 @@ impl TransactGetItemsRequest {
         write_list(&self.transact_items, object.member("TransactItems"), |get, out| {
             let mut outer = Object::begin(out);
             let mut object = Object::begin(outer.member("Get"));
-            object.optional_item("Key", Some(&get.key));
+            object.request_item("Key", Some(&get.key));
             object.text("TableName", &get.table_name);
             object.optional_text("ProjectionExpression", get.projection_expression.as_deref());
             object.placeholders(&get.expression_attribute_names, &None);

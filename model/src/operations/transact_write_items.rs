@@ -185,7 +185,7 @@ impl TransactWriteItemsRequest {
         let mut constraints = Constraints::default();
         let return_consumed_capacity = wire.capacity(&mut constraints);
         let return_item_collection_metrics = wire.collection_metrics(&mut constraints);
-        constraints.actions("transactItems", wire.parts.as_deref());
+        constraints.actions(wire.parts.as_deref());
         let actions = wire.parts.unwrap_or_default();
         for (number, action) in (1..).zip(&actions) {
             action.constrain(number, &mut constraints);
@@ -285,7 +285,7 @@ fn write_action(item: &TransactWriteItem, out: &mut Vec<u8>) {
         TransactWriteAction::Put { .. } => "Item",
         _ => "Key",
     };
-    object.optional_item(name, Some(item.action.key_or_item()));
+    object.request_item(name, Some(item.action.key_or_item()));
     object.text("TableName", &item.table_name);
     if let TransactWriteAction::Update { update_expression, .. } = &item.action {
         object.text("UpdateExpression", update_expression);

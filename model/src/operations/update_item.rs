@@ -72,7 +72,7 @@ impl UpdateItemRequest {
         let mut out = Vec::with_capacity(item_json_bytes(&self.key) + 256);
         let mut object = Object::begin(&mut out);
         object.text("TableName", &self.table_name);
-        object.optional_item("Key", Some(&self.key));
+        object.request_item("Key", Some(&self.key));
         object.optional_text("UpdateExpression", self.update_expression.as_deref());
         object.attribute_updates(self.attribute_updates.as_ref());
         self.condition.write(&mut object);

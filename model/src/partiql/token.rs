@@ -69,7 +69,7 @@ pub fn statement_digest(statement: &str, parameters: &[AttributeValue]) -> u64 {
     for parameter in parameters {
         // This byte never occurs in UTF-8, so it separates text and parameters.
         bytes.push(0xff);
-        json::write_value(parameter, &mut bytes);
+        json::write::write_value_as_given(parameter, &mut bytes);
     }
     xxhash_rust::xxh3::xxh3_64(&bytes)
 }
@@ -77,6 +77,13 @@ pub fn statement_digest(statement: &str, parameters: &[AttributeValue]) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_digest_of_an_unsorted_set_is_that_of_earlier_releases() {
+        let set = AttributeValue::Ss(vec!["b".to_owned(), "a".to_owned()]);
+        let earlier = xxhash_rust::xxh3::xxh3_64(b"?\xff{\"SS\":[\"b\",\"a\"]}");
+        assert_eq!(statement_digest("?", &[set]), earlier);
+    }
 
     #[test]
     fn a_token_comes_back_for_its_own_statement_only() {

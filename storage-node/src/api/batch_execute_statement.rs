@@ -8,7 +8,7 @@ use stator_model::capacity::write_units;
 use stator_model::error::{ApiError, ErrorCode};
 use stator_model::json::{Object, write_item, write_list};
 use stator_model::operations::{
-    Authorized, BatchExecuteStatementRequest, ReturnConsumedCapacity,
+    Authorized, BatchExecuteStatementRequest, Operation, ReturnConsumedCapacity,
     ReturnValuesOnConditionCheckFailure, StatementRequest, batch_statement_error_code,
 };
 use stator_model::partiql::{Select, Statement, WriteKind};
@@ -18,7 +18,7 @@ use super::call::{Call, Gate};
 use super::consumed::{ByTable, Consumed, write_reports};
 use super::memory::{ITEM_COST_BYTES, grow_reservation};
 use super::partiql::{
-    EXISTS_ALONE, parse_statement, plan_write, returned, run_write, select, shaped,
+    EXISTS_ALONE, not_one_item, parse_statement, plan_write, returned, run_write, select, shaped,
 };
 use super::read_source::table_with;
 use super::request::{NamedItems, duplicate_keys};
@@ -178,10 +178,7 @@ async fn read_one(
 ) -> Result<(Option<Vec<u8>>, Consumed), ApiError> {
     let table = &target.table;
     if read.index.is_some() || target.statement.target(&table.key_schema).is_none() {
-        return Err(ApiError::validation(
-            "Select statements within BatchExecuteStatement must specify the primary key in the \
-             where clause.",
-        ));
+        return Err(not_one_item(Operation::BatchExecuteStatement, table, read));
     }
     let selected = select(&target.call, table, read, consistent, None, None).await?;
     let item = shaped(read, selected.items_json)?;

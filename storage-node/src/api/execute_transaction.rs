@@ -9,14 +9,14 @@ use bytes::Bytes;
 use stator_model::error::{ApiError, CancellationCode, CancellationReason, ErrorCode};
 use stator_model::json::write_item;
 use stator_model::key::PrimaryKey;
-use stator_model::operations::{Authorized, ExecuteTransactionRequest, ReturnValues};
+use stator_model::operations::{Authorized, ExecuteTransactionRequest, Operation, ReturnValues};
 use stator_model::partiql::{
     ItemWritePlan, Select, Statement, WriteKind, key_mismatch, select_columns, statement_digest,
 };
 
 use super::call::{Call, Gate};
 use super::get_item::unreadable;
-use super::partiql::{duplicate_item, item_write, parse_statement, plan_write};
+use super::partiql::{duplicate_item, item_write, not_one_item, parse_statement, plan_write};
 use super::request::{NamedItems, active_table};
 use super::respond::Body;
 use super::transact_capacity;
@@ -107,10 +107,7 @@ async fn read(
         keys.add(match select.single_key(&table.key_schema) {
             Ok(Some(key)) => Ok((Arc::clone(table), key)),
             Ok(None) => {
-                let error = ApiError::validation(
-                    "Select statements within ExecuteTransaction must specify the primary key in \
-                     the where clause.",
-                );
+                let error = not_one_item(Operation::ExecuteTransaction, table, select);
                 return Err(in_statement(at, error));
             }
             Err(error) => Err(error),

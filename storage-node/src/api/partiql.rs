@@ -9,7 +9,7 @@ use stator_model::operations::{Authorized, ReturnValues, ReturnValuesOnCondition
 use stator_model::partiql::{ItemWritePlan, Statement, WriteKind};
 use stator_model::value::AttributeValue;
 
-pub(super) use self::select::{Selected, select, shaped};
+pub(super) use self::select::{Selected, not_one_item, select, shaped};
 use super::call::Call;
 use super::write::{self, WriteTerms};
 use crate::cluster::message::WriteOutcome;

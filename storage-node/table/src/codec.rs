@@ -251,11 +251,11 @@ impl<'a> Reader<'a> {
         std::str::from_utf8(self.take(len)?).map_err(|_| CodecError::Corrupt("number is not text"))
     }
 
-    fn number(&mut self) -> Result<Number, CodecError> {
+    pub(crate) fn number(&mut self) -> Result<Number, CodecError> {
         Number::parse(self.number_text()?).map_err(|_| CodecError::Corrupt("not a number"))
     }
 
-    fn list<T>(
+    pub(crate) fn list<T>(
         &mut self,
         mut one: impl FnMut(&mut Self) -> Result<T, CodecError>,
     ) -> Result<Vec<T>, CodecError> {

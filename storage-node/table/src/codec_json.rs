@@ -3,6 +3,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use stator_model::json::write_list;
 use stator_model::value::Item;
 
 use crate::codec::{
@@ -59,24 +60,19 @@ fn value(reader: &mut Reader<'_>, out: &mut Vec<u8>, depth: u32) -> Result<(), C
         }
         TAG_SS => {
             out.extend_from_slice(b"{\"SS\":");
-            list(reader, out, |reader, out| {
-                string(reader.text()?, out);
-                Ok(())
-            })?;
+            write_list(sorted(reader.list(Reader::text)?), out, string);
         }
         TAG_NS => {
             out.extend_from_slice(b"{\"NS\":");
-            list(reader, out, |reader, out| {
-                string(reader.number_text()?, out);
-                Ok(())
-            })?;
+            write_list(sorted(reader.list(Reader::number)?), out, |number, out| {
+                out.push(b'"');
+                number.write_to(out);
+                out.push(b'"');
+            });
         }
         TAG_BS => {
             out.extend_from_slice(b"{\"BS\":");
-            list(reader, out, |reader, out| {
-                base64(reader.bytes()?, out);
-                Ok(())
-            })?;
+            write_list(sorted(reader.list(Reader::bytes)?), out, base64);
         }
         TAG_M => {
             out.extend_from_slice(b"{\"M\":");
@@ -96,6 +92,12 @@ fn value(reader: &mut Reader<'_>, out: &mut Vec<u8>, depth: u32) -> Result<(), C
     }
     out.push(b'}');
     Ok(())
+}
+
+/// Sets are stored in the order in which they were written.
+fn sorted<T: Ord>(mut set: Vec<T>) -> Vec<T> {
+    set.sort_unstable();
+    set
 }
 
 fn list(

@@ -64,6 +64,7 @@ fn it_is_a_condition_first() {
 
 #[test]
 fn operators_that_no_key_condition_has() {
+    speak(Wording::Classic);
     for (text, operator) in [
         ("pk > bb AND size(bb) > cc OR pk > cc", "OR"),
         ("NOT pk > bb", "NOT"),
@@ -80,6 +81,7 @@ fn operators_that_no_key_condition_has() {
 
 #[test]
 fn shapes_that_no_key_condition_has() {
+    speak(Wording::Classic);
     let invalid = "Invalid condition in KeyConditionExpression: ";
     for text in ["size(bb) > aa AND aa.b > bb", "aa > size(bb.d)"] {
         check_error(text, "KeyConditionExpressions cannot contain nested operations");

@@ -8,7 +8,7 @@ use super::{
     AttributeUpdates, AttributeValueUpdate, Condition, Conditions, Expected, ExpectedAttributeValue,
 };
 use crate::json::read::{List, Member, Members};
-use crate::json::write::{Object, write_list, write_text, write_value};
+use crate::json::write::{Object, write_list, write_text, write_value_as_given};
 use crate::json::{OptionalValue, Value};
 use crate::operations::constraints::Constraints;
 use crate::operations::parameters::{ComparisonOperator, ConditionalOperator};
@@ -202,7 +202,7 @@ impl Object<'_> {
         for (name, attribute) in expected {
             let mut entry = Object::begin(map.member(name));
             if let Some(value) = &attribute.value {
-                write_value(value, entry.member("Value"));
+                write_value_as_given(value, entry.member("Value"));
             }
             entry.optional_boolean("Exists", attribute.exists);
             entry.optional_text(
@@ -222,7 +222,7 @@ impl Object<'_> {
         for (name, update) in updates {
             let mut entry = Object::begin(map.member(name));
             if let Some(value) = &update.value {
-                write_value(value, entry.member("Value"));
+                write_value_as_given(value, entry.member("Value"));
             }
             entry.text("Action", update.action.as_str());
             entry.end();
@@ -232,7 +232,7 @@ impl Object<'_> {
 
     fn value_list(&mut self, values: Option<&[AttributeValue]>) {
         if let Some(values) = values {
-            write_list(values, self.member("AttributeValueList"), write_value);
+            write_list(values, self.member("AttributeValueList"), write_value_as_given);
         }
     }
 }

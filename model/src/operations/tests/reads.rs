@@ -205,6 +205,7 @@ fn broken_starting_keys_are_named_but_for_numbers() {
 
 #[test]
 fn orphan_values_list_all_expressions_of_the_operation() {
+    speak(Wording::Classic);
     assert_eq!(
         text(scan(&[VALUES]).unwrap_err()),
         "ExpressionAttributeValues can only be specified when using expressions: FilterExpression \

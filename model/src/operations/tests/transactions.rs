@@ -69,7 +69,7 @@ fn requests_survive_the_wire() {
 fn a_transaction_has_one_to_a_hundred_actions() {
     let too_few = "1 validation error detected: Value '[]' at 'transactItems' failed to satisfy \
                    constraint: Member must have length greater than or equal to 1";
-    let too_many = "1 validation error detected: Value '[...]' at 'transactItems' failed to \
+    let too_many = "1 validation error detected: Value at 'TransactItems' failed to \
                     satisfy constraint: Member must have length less than or equal to 100";
     let absent = "1 validation error detected: Value null at 'transactItems' failed to satisfy \
                   constraint: Member must not be null";
@@ -224,4 +224,16 @@ fn a_list_in_the_place_of_an_action_is_refused_by_the_name_of_its_class() {
         let class = format!("com.amazonaws.dynamodb.v20120810.{member}");
         assert_eq!(error.message, Some(format!("Unrecognized collection type class {class}")));
     }
+}
+
+/// A retry may reach a node of another release.
+#[test]
+fn the_parameters_of_a_token_keep_the_order_of_sets() {
+    let set = r#"{"SS":["b","a"]}"#;
+    let put =
+        format!(r#""TableName":"Thread","Item":{{"s":{set}}},"ConditionExpression":"s = :s""#);
+    let values = format!(r#""ExpressionAttributeValues":{{":s":{set}}}"#);
+    let request = body(&[&format!(r#""TransactItems":[{{"Put":{{{put},{values}}}}}]"#)]);
+    let parameters = TransactWriteItemsRequest::parse(&request).unwrap().parameters();
+    assert_eq!(String::from_utf8_lossy(&parameters).matches(set).count(), 2);
 }

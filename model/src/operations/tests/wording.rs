@@ -186,7 +186,7 @@ fn placeholders_without_an_expression() {
     );
     assert_eq!(
         scan(&[TABLE, values]),
-        "ExpressionAttributeValues can only be specified when using expressions: FilterExpression is null"
+        "ExpressionAttributeValues can only be specified when using expressions"
     );
 }
 

@@ -7,6 +7,7 @@ use stator_model::error::ApiError;
 use stator_model::expression::{ExpressionKind, ProjectionExpression, SortCondition};
 use stator_model::key::{KeySchema, partition_hash};
 use stator_model::limits::PAGE_SIZE_BYTES_MAX;
+use stator_model::operations::Operation;
 use stator_model::partiql::{
     ExpressionTexts, KeyRead, NextToken, Select, SelectPlan, select_columns,
 };
@@ -64,26 +65,55 @@ pub(in crate::api) async fn select(
     match plan {
         SelectPlan::Scan(texts) => reader.scan(texts, token).await,
         SelectPlan::Queries { reads, instead, partition_descending, sort_descending } => {
-            let ranges = |reads: Vec<KeyRead>| {
-                let ranges = reads.into_iter().map(|read| Range::of(read, &source));
-                let mut ranges: Vec<Range> = ranges.collect();
-                ranges.sort_by(|left, right| {
-                    order(left, right, partition_descending, sort_descending)
-                });
-                ranges
-            };
-            let mut ranges_read = ranges(reads);
-            if do_overlap(&ranges_read, sort_descending) {
-                if instead.is_empty() {
-                    return Err(ApiError::validation(
-                        "Overlapping conditions with range keys are not supported in where clause",
-                    ));
-                }
-                ranges_read = ranges(instead);
-            }
-            reader.queries(ranges_read, sort_descending, token).await
+            let ranges =
+                disjoint_ranges(&source, reads, instead, partition_descending, sort_descending)?;
+            reader.queries(ranges, sort_descending, token).await
         }
     }
+}
+
+/// The error for a `SELECT` of a batch or transaction that does not name one item. Overlapping conditions are reported first.
+pub(in crate::api) fn not_one_item(
+    operation: Operation,
+    table: &Table,
+    select: &Select,
+) -> ApiError {
+    let source = Source { table, index: None, schema: Some(table.key_schema.clone()) };
+    if select.index.is_none()
+        && let Ok(SelectPlan::Queries { reads, instead, .. }) = select.plan(&table.key_schema)
+        && let Err(overlap) = disjoint_ranges(&source, reads, instead, false, false)
+    {
+        return overlap;
+    }
+    ApiError::validation(format!(
+        "Select statements within {} must specify the primary key in the where clause.",
+        operation.as_str()
+    ))
+}
+
+/// The ranges of a [`SelectPlan::Queries`], in the order of the answer.
+fn disjoint_ranges(
+    source: &Source<'_>,
+    reads: Vec<KeyRead>,
+    instead: Vec<KeyRead>,
+    partition_descending: bool,
+    sort_descending: bool,
+) -> Result<Vec<Range>, ApiError> {
+    let sorted = |reads: Vec<KeyRead>| {
+        let mut ranges: Vec<_> = reads.into_iter().map(|read| Range::of(read, source)).collect();
+        ranges.sort_by(|left, right| order(left, right, partition_descending, sort_descending));
+        ranges
+    };
+    let ranges = sorted(reads);
+    if !do_overlap(&ranges, sort_descending) {
+        return Ok(ranges);
+    }
+    if instead.is_empty() {
+        return Err(ApiError::validation(
+            "Overlapping conditions with range keys are not supported in where clause",
+        ));
+    }
+    Ok(sorted(instead))
 }
 
 /// The table or index that the statement reads.
