@@ -116,12 +116,18 @@ impl From<Failure> for Answer {
 
 impl From<UpstreamError> for Answer {
     fn from(error: UpstreamError) -> Self {
-        Self::error(&match error {
+        Self::error(&error.into())
+    }
+}
+
+impl From<UpstreamError> for ApiError {
+    fn from(error: UpstreamError) -> Self {
+        match error {
             UpstreamError::NotSent => ApiError::unavailable("The store cannot be reached."),
             // 500 leaves open whether a write has happened, and that is what DynamoDB answers then.
             UpstreamError::Lost => ApiError::internal("The store did not answer in time."),
             UpstreamError::NoMemory => stator_front::throttled(Exhausted),
-        })
+        }
     }
 }
 

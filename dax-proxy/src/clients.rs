@@ -15,7 +15,7 @@ mod sidecars;
 
 use std::sync::Arc;
 
-use stator_front::Front;
+use stator_front::{Front, Sts};
 use stator_kit::memory::Budget;
 use stator_model::{ApiError, Operation};
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -31,6 +31,8 @@ use crate::operations::Proxy;
 pub(crate) struct Clients {
     pub(crate) proxy: Arc<Proxy>,
     pub(crate) front: Front,
+    /// `None` in `dev` and in a sidecar. They do not know the account, so their upstream answers GetCallerIdentity.
+    pub(crate) sts: Option<Sts>,
     /// The Region of the store.
     pub(crate) region: String,
     /// One for each request in flight.

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prometheus_client::registry::Registry;
-use stator_front::Front;
+use stator_front::{Front, Sts};
 use stator_kit::access::CredentialsError;
 use stator_kit::clock::SharedClock;
 use stator_kit::memory::{Budget, cgroup_limit_bytes};
@@ -150,6 +150,7 @@ impl Running {
         let clients = Clients {
             proxy,
             front: Front::new(verifiers.http, Arc::clone(&base.clock), Arc::clone(&base.random)),
+            sts: verifiers.sts.map(|access| Sts { access, account_id: options.account_id.clone() }),
             region,
             permits: Semaphore::new(options.cache.requests_max),
             memory: base.memory.clone(),

@@ -12,7 +12,7 @@ use crate::Front;
 
 /// Whose requests a service takes.
 pub enum Access {
-    /// Anybody's: signatures are not verified. For `dev`, on loopback.
+    /// Anybody's: signatures are not verified. For `dev`.
     AnyCaller,
     /// Those signed with a key that the verifier knows.
     Signed(Verifier),
@@ -32,14 +32,22 @@ impl Front {
     /// # Errors
     /// What the caller is answered. Without [`Access::Signed`], too, a client that forgot to sign is refused.
     pub fn caller<'r>(&self, parts: &'r Parts, body: &[u8]) -> Result<Caller<'r>, ApiError> {
-        let caller = match &self.access {
+        self.verify(&self.access, parts, body).map_err(|error| not_verified(&error))
+    }
+
+    pub(crate) fn verify<'r>(
+        &self,
+        access: &Access,
+        parts: &'r Parts,
+        body: &[u8],
+    ) -> Result<Caller<'r>, SigV4Error> {
+        match access {
             Access::AnyCaller => claimed_region(parts)
                 .map(|claimed_region| Caller { claimed_region, ..self.anonymous() }),
             Access::Signed(verifier) => verifier
                 .verify(parts, body, self.clock.now())
                 .map(|principal| Caller { principal, claimed_region: None }),
-        };
-        caller.map_err(|error| not_verified(&error))
+        }
     }
 
     /// Whether signatures are not verified.

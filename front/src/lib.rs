@@ -9,10 +9,12 @@
 //! 5. [`Front::respond`] writes the answer, compressed if the client takes that.
 //!
 //! Steps 2, 4 and 5 reserve memory for the request in the budget of the service.
+//! A call of another AWS service ([`OtherProtocol`]) goes to [`Front::read_other_call`] instead.
 //! The crate knows neither tables nor what an operation does.
 
 mod access;
 mod cost;
+mod other_services;
 mod request;
 mod response;
 
@@ -28,6 +30,7 @@ use stator_model::Operation;
 
 pub use self::access::{Access, Caller, not_verified};
 pub use self::cost::{REQUEST_COPIES, reserve_for_json, throttled};
+pub use self::other_services::{OtherCall, OtherProtocol, Sts};
 pub use self::request::{ApiCall, Received, content_type, decompressed, operation, read_request};
 pub use self::response::ApiAnswer;
 

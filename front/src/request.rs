@@ -56,8 +56,7 @@ where
     B: Body<Data = Bytes> + Unpin,
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
-    let (deadline, intake) = (Instant::now() + BODY_TIMEOUT, Intake::new(memory, REQUEST_COPIES));
-    let body = read_body_within(body, BODY_SIZE_BYTES_MAX, deadline, &intake).await;
+    let body = read_body(body, memory).await;
     let content_type = match (content_type(headers), &body) {
         (Some(known), _) => known,
         (None, Ok(body)) if !body.is_empty() => return None,
@@ -70,6 +69,15 @@ where
         (Ok(body), Some(operation)) => Ok(ApiCall { operation, body }),
     };
     Some(Received { content_type, call })
+}
+
+pub(crate) async fn read_body<B>(body: B, memory: &Reservation) -> Result<Bytes, BodyError>
+where
+    B: Body<Data = Bytes> + Unpin,
+    B::Error: Into<Box<dyn Error + Send + Sync>>,
+{
+    let (deadline, intake) = (Instant::now() + BODY_TIMEOUT, Intake::new(memory, REQUEST_COPIES));
+    read_body_within(body, BODY_SIZE_BYTES_MAX, deadline, &intake).await
 }
 
 /// The body without its `Content-Encoding`, with memory reserved for its parsed form. Signatures are verified before this.
@@ -121,8 +129,7 @@ async fn decode(headers: &HeaderMap, body: Bytes, memory: &Reservation) -> Resul
 
 /// The content type to answer with; `None` if the request has none, or one that the API does not take.
 pub fn content_type(headers: &HeaderMap) -> Option<HeaderValue> {
-    let given = headers.get(CONTENT_TYPE)?;
-    let essence = given.to_str().ok()?.split(';').next()?.trim();
+    let essence = media_type(headers)?;
     if essence.eq_ignore_ascii_case("application/x-amz-json-1.0") {
         Some(AMZ_JSON)
     } else if essence.eq_ignore_ascii_case("application/json") {
@@ -132,7 +139,12 @@ pub fn content_type(headers: &HeaderMap) -> Option<HeaderValue> {
     }
 }
 
-fn unread(error: &BodyError) -> ApiError {
+/// The content type without its parameters.
+pub(crate) fn media_type(headers: &HeaderMap) -> Option<&str> {
+    Some(headers.get(CONTENT_TYPE)?.to_str().ok()?.split(';').next()?.trim())
+}
+
+pub(crate) fn unread(error: &BodyError) -> ApiError {
     debug!(%error, "a request's body could not be read");
     match error {
         BodyError::TooLarge { .. } => ApiError::without_message(ErrorCode::RequestEntityTooLarge),

@@ -1,7 +1,7 @@
 //! The answers of a service, with the headers that clients look at.
 
 use bytes::Bytes;
-use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, SERVER};
+use http::header::{CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, SERVER};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use http_body_util::Full;
 use stator_kit::http::{CRC32_HEADER, Coding, REQUEST_ID_HEADER, RequestId};
@@ -42,7 +42,7 @@ impl From<Result<Bytes, ApiError>> for ApiAnswer {
 }
 
 /// The HTTP status of a refusal.
-fn status(error: &ApiError) -> StatusCode {
+pub(crate) fn status(error: &ApiError) -> StatusCode {
     StatusCode::from_u16(error.http_status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
@@ -57,6 +57,9 @@ impl Front {
         memory: Reservation,
     ) -> Response<Full<Bytes>> {
         let ApiAnswer { status, body, crc32, request_id } = answer;
+        if status == StatusCode::PAYLOAD_TOO_LARGE {
+            return self.too_large(request_id);
+        }
         let is_long = body.len() >= COMPRESSED_BYTES_MIN;
         let coding = is_long.then(|| Coding::accepted(asked)).flatten();
         let (body, crc32) = match coding {
@@ -86,8 +89,16 @@ impl Front {
         self.text(StatusCode::NOT_FOUND, "<UnknownOperationException/>\n")
     }
 
+    /// DynamoDB answers an oversized request without a body, and closes the connection.
+    pub(crate) fn too_large(&self, request_id: Option<HeaderValue>) -> Response<Full<Bytes>> {
+        let mut response =
+            self.response(StatusCode::PAYLOAD_TOO_LARGE, Bytes::new(), None, request_id);
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        response
+    }
+
     /// `crc32` and `request_id` are made here if they are missing.
-    fn response(
+    pub(crate) fn response(
         &self,
         status: StatusCode,
         body: Bytes,

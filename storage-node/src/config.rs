@@ -41,7 +41,7 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Run one node for local development. It accepts any signature and listens on loopback only.
+    /// Run one node for local development. It accepts any signature, and by default listens on loopback only.
     Dev(DevArgs),
     /// Run a node of a cluster. A cluster begins with one node, or with three or more, and others join it later. The node verifies
     /// every signature.
@@ -148,9 +148,21 @@ pub struct DevArgs {
     /// Data directory. Created when missing.
     #[arg(long, env = "STATOR_DATA_DIR", default_value = ".stator/dev")]
     pub data_dir: PathBuf,
-    /// Address of the DynamoDB API. Must be loopback, unless there is a credentials file.
-    #[arg(long, env = "STATOR_LISTEN", default_value = "127.0.0.1:8000")]
+    /// Address of the DynamoDB API. Must be loopback, unless there is a credentials file or `--allow-remote`.
+    #[arg(
+        long,
+        env = "STATOR_LISTEN",
+        default_value = "127.0.0.1:8000",
+        default_value_if("allow_remote", "true", "0.0.0.0:8000")
+    )]
     pub listen: SocketAddr,
+    /// Serve other hosts too, as in a container: `--listen` defaults to 0.0.0.0:8000. Without a credentials file, anybody who
+    /// reaches the port can read and write all tables.
+    #[arg(long, env = "STATOR_ALLOW_REMOTE")]
+    pub allow_remote: bool,
+    /// Serve the same tables in all Regions, like `-sharedDb` of DynamoDB Local. Existing tables of other Regions are hidden, not deleted.
+    #[arg(long, env = "STATOR_SHARED_DB", conflicts_with = "credentials_file")]
+    pub shared_db: bool,
     /// Address of the ops port: liveness, readiness, metrics, log filter.
     #[arg(long, env = "STATOR_OPS_LISTEN", default_value = "127.0.0.1:9090")]
     pub ops_listen: SocketAddr,
@@ -362,7 +374,9 @@ pub(crate) fn is_address(text: &str) -> bool {
 #[non_exhaustive]
 pub enum ConfigError {
     /// `dev` on an address that others can reach.
-    #[error("dev accepts any caller, so it listens on loopback only, not on {0}; use serve")]
+    #[error(
+        "dev accepts any caller, so it listens on loopback only, not on {0}; add --allow-remote, or use serve"
+    )]
     NotLoopback(IpAddr),
     #[error("--peers names {0} twice")]
     PeerTwice(String),
@@ -387,7 +401,8 @@ impl DevArgs {
     /// # Errors
     /// [`ConfigError`].
     pub fn validate(&self) -> Result<(), ConfigError> {
-        if !self.listen.ip().is_loopback() && self.credentials_file.is_none() {
+        if !self.listen.ip().is_loopback() && self.credentials_file.is_none() && !self.allow_remote
+        {
             return Err(ConfigError::NotLoopback(self.listen.ip()));
         }
         self.backups.mirror.check(self.backups.store().as_ref())?;
@@ -521,6 +536,17 @@ mod tests {
         check(&["--peers=a=h:1", "--insecure", "--rpc-listen=0.0.0.0:1"], "0.0.0.0:1");
         check(&["--peers=a=h:1", "--tls-dir=/t"], "0.0.0.0:7000");
         check(&[THREE, "--insecure"], "0.0.0.0:7000");
+    }
+
+    #[test]
+    fn allow_remote_alone_opens_dev_to_other_hosts() {
+        for (flag, listen) in
+            [("--allow-remote", "0.0.0.0:8000"), ("--shared-db", "127.0.0.1:8000")]
+        {
+            let cli = Cli::try_parse_from(["storage-node", "dev", flag]).unwrap();
+            let Command::Dev(args) = cli.command else { panic!("parsed as serve") };
+            assert_eq!((args.listen, args.validate()), (listen.parse().unwrap(), Ok(())));
+        }
     }
 
     #[test]

@@ -140,6 +140,8 @@ fn dev(args: DevArgs) -> anyhow::Result<NodeOptions> {
     let DevArgs {
         data_dir,
         listen,
+        allow_remote: _,
+        shared_db,
         ops_listen,
         in_memory,
         region,
@@ -153,7 +155,7 @@ fn dev(args: DevArgs) -> anyhow::Result<NodeOptions> {
         upkeep,
     } = args;
     if credentials_file.is_none() {
-        tracing::warn!(%listen, "dev accepts any signature without verifying it, and listens on loopback only");
+        tracing::warn!(%listen, "dev accepts any signature without verifying it: whoever reaches this address can read and write all tables");
     }
     let data = if in_memory { DataDir::Memory } else { DataDir::Disk(data_dir) };
     let backup_place = match (backups.store(), &data) {
@@ -173,6 +175,7 @@ fn dev(args: DevArgs) -> anyhow::Result<NodeOptions> {
         region,
         account_id,
         regions: Regions::Every,
+        shared_db,
         groups: DEV_GROUPS,
         credentials_file,
         security: Security::Insecure,
@@ -244,6 +247,7 @@ fn serve(args: ServeArgs) -> anyhow::Result<NodeOptions> {
         region,
         account_id,
         regions: Regions::Own,
+        shared_db: false,
         groups,
         credentials_file: Some(credentials_file),
         security,

@@ -106,8 +106,9 @@ impl Node {
         let tasks = Tasks::new();
         let credentials = follow_credentials(&options, &tasks.node)?;
         let volume = Arc::new(Volume::open(&options.data)?);
-        let regions_are_apart =
-            options.regions != Regions::Own && keep_recorded(&mut options, &volume)?;
+        let regions_are_apart = options.regions != Regions::Own
+            && keep_recorded(&mut options, &volume)?
+            && !options.shared_db;
         let nodes = AddressBook::new();
         let bootstrap = Bootstrap::open(bootstrap_options(&options, &volume, &nodes))?;
         let Ways { transport, server_tls, mut cut_off } =

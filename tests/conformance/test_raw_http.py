@@ -102,8 +102,14 @@ def test_unknown_members_are_ignored(send):
 
 
 def test_too_large_a_body(send):
-    answer, _ = send(b'{"x": "' + b"a" * (16 * 1024 * 1024) + b'"}', "PutItem")
-    assert answer.status == 413
+    answer, content = send(b"{}".ljust(16 * 1024 * 1024 + 1), "PutItem")
+    assert (answer.status, content, answer.getheader("Connection")) == (413, b"", "close")
+
+
+@pytest.mark.parametrize("operation", ["BatchGetItem", "BatchWriteItem"])
+def test_a_filled_list_in_the_place_of_a_map(send, operation):
+    answer, content = send(b'{"RequestItems": ["a", "b"]}', operation)
+    assert (answer.status, json.loads(content)) == (400, {"__type": "com.amazon.coral.service#SerializationException"})
 
 
 def test_health_needs_no_signature(send, request):

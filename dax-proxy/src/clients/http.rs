@@ -11,7 +11,8 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Status
 use http_body_util::Full;
 use hyper::body::Incoming;
 use stator_front::{
-    ApiAnswer, ApiCall, Received, content_type, decompressed, operation, read_request,
+    ApiAnswer, ApiCall, OtherCall, OtherProtocol, Received, content_type, decompressed, operation,
+    read_request,
 };
 use stator_kit::http::AMZ_JSON;
 use stator_kit::memory::Reservation;
@@ -21,6 +22,7 @@ use super::{Clients, SidecarService};
 use crate::answer::Answer;
 use crate::operations::Call;
 use crate::sidecar::FEED_PATH;
+use crate::upstream::AnswerMemory;
 
 const CACHE: HeaderName = HeaderName::from_static("x-stator-cache");
 
@@ -35,7 +37,10 @@ impl HttpService {
         let (parts, body) = request.into_parts();
         let front = &self.clients.front;
         match (&parts.method, parts.uri.path()) {
-            (&Method::POST, "/") => self.post(&parts, body).await,
+            (&Method::POST, "/") => match OtherProtocol::of(&parts.headers) {
+                None => self.post(&parts, body).await,
+                Some(protocol) => Box::pin(self.other_service(protocol, &parts, body)).await,
+            },
             (&Method::POST, FEED_PATH) => self.sidecars.answer(&self.clients, &parts, body).await,
             (&Method::GET, "/") => {
                 // The store names the host that was asked. Sidecars read the Region from this answer.
@@ -44,6 +49,31 @@ impl HttpService {
                 front.text(StatusCode::OK, text)
             }
             _ => front.not_found(),
+        }
+    }
+
+    async fn other_service(
+        &self,
+        protocol: OtherProtocol,
+        parts: &Parts,
+        body: Incoming,
+    ) -> Response<Full<Bytes>> {
+        let Clients { proxy, front, sts, memory, .. } = &*self.clients;
+        let _place = match self.clients.admit(None) {
+            Ok(place) => place,
+            Err(refusal) => return front.refuse_other(protocol, &refusal),
+        };
+        let memory = memory.reservation();
+        let body = match front.read_other_call(protocol, &parts.headers, body, &memory).await {
+            OtherCall::CallerIdentity(body) => body,
+            OtherCall::Refused(response) => return response,
+        };
+        if let Some(sts) = sts {
+            return front.caller_identity(sts, parts, &body);
+        }
+        match proxy.upstream.pass_as_signed(parts, body, AnswerMemory::Read(&memory)).await {
+            Ok(answer) => front.xml(answer.status, memory.attach(answer.body), answer.request_id),
+            Err(error) => front.refuse_other(protocol, &error.into()),
         }
     }
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use stator_front::Access;
+use stator_front::{Access, Sts};
 use stator_kit::access::{CredentialsError, CredentialsStore};
 use stator_kit::sigv4::{Verifier, VerifierOptions};
 use stator_kit::task::TaskOwner;
@@ -24,6 +24,8 @@ pub(super) struct Credentials {
 /// Verifies callers in each protocol.
 pub(super) struct Verifiers {
     pub(super) http: Access,
+    /// Only with a credentials file.
+    pub(super) sts: Option<Access>,
     /// `None`: any caller is served.
     pub(super) native: Option<Verifier>,
 }
@@ -45,8 +47,11 @@ impl Credentials {
     /// Verifiers for callers who sign for `region`. They see changes of the credentials file.
     pub(super) fn into_verifiers(self, region: &str, tasks: &TaskOwner) -> Verifiers {
         let Some(store) = self.store else {
-            return Verifiers { http: Access::AnyCaller, native: None };
+            return Verifiers { http: Access::AnyCaller, sts: None, native: None };
         };
+        let sts = self.file.is_some().then(|| {
+            Access::Signed(Verifier::new(VerifierOptions::new(region, Sts::SERVICE), store.clone()))
+        });
         if let Some(file) = self.file {
             store.follow(&file, FILES_INTERVAL, tasks);
         }
@@ -54,6 +59,7 @@ impl Credentials {
         let dax = VerifierOptions { window: NATIVE_WINDOW, ..VerifierOptions::new(region, "dax") };
         Verifiers {
             http: Access::Signed(Verifier::new(dynamodb, store.clone())),
+            sts,
             native: Some(Verifier::new(dax, store)),
         }
     }

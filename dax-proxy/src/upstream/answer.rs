@@ -30,10 +30,12 @@ impl StoreAnswer {
     }
 
     /// Whether the answer says that a write has surely not happened, because the store itself has refused it. A 5xx, or
-    /// an answer of something between the proxy and the store, says nothing.
+    /// an answer of something between the proxy and the store, says nothing. A 413 has no body, and is a refusal whoever sends it.
     pub(crate) fn surely_not_executed(&self) -> bool {
-        let refused =
-            matches!(self.status, StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE);
+        if self.status == StatusCode::PAYLOAD_TOO_LARGE {
+            return true;
+        }
+        let refused = self.status == StatusCode::BAD_REQUEST;
         // The running transaction with this token may be the same request, whose first answer was lost.
         let in_progress = ErrorCode::TransactionInProgressException.as_str();
         refused && self.error_name().is_some_and(|name| name != in_progress)
@@ -99,6 +101,7 @@ mod tests {
         assert!(answer(400, refusal).is_error(ErrorCode::ConditionalCheckFailedException));
         assert!(!answer(400, "<html>bad request</html>").surely_not_executed());
         assert!(!answer(500, refusal).surely_not_executed());
+        assert!(answer(413, "").surely_not_executed());
         assert!(!answer(503, "").surely_not_executed());
         assert!(!answer(408, refusal).surely_not_executed());
     }

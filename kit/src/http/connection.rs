@@ -179,7 +179,7 @@ where
         handler(request).map(move |mut response| {
             // hyper adds `close` when it closes the connection. Then this header must not be there, too.
             if !closes && registered.state.verdict.load(Ordering::Acquire) == 0 {
-                response.headers_mut().insert(CONNECTION, KEEP_ALIVE);
+                response.headers_mut().entry(CONNECTION).or_insert(KEEP_ALIVE);
             }
             drop(busy);
             Ok::<_, Infallible>(response)

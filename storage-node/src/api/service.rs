@@ -10,18 +10,20 @@ use axum::Router;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::header::{
-    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
-    ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, ACCESS_CONTROL_REQUEST_HEADERS,
-    ACCESS_CONTROL_REQUEST_METHOD, HOST, HeaderMap, HeaderValue, ORIGIN,
+    ACCEPT, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
+    ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE,
+    ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_REQUEST_METHOD, HOST, HeaderMap, HeaderValue,
+    LOCATION, ORIGIN,
 };
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
-use stator_front::{ApiCall, Front, Received, decompressed, operation, read_request, throttled};
-use stator_kit::clock::WallClock;
+use stator_front::{
+    ApiCall, Front, OtherCall, OtherProtocol, Received, Sts, decompressed, operation, read_request,
+    throttled,
+};
 use stator_kit::memory::{Budget, Reservation};
-use stator_kit::rng::RandomSource;
 use stator_model::error::ApiError;
 use stator_model::operations::Operation;
 use tokio::time::Instant;
@@ -41,6 +43,10 @@ const EXPOSED_HEADERS: HeaderValue =
 
 /// A request to the admin API has at most 64 KiB.
 const ADMIN_REQUEST_BYTES: usize = 64 * 1024;
+
+/// Not a redirect: behind a load balancer or a forwarded port, the node does not know where a browser reaches the admin port.
+const CONSOLE_ELSEWHERE: &str = "This port serves the DynamoDB API. The console is at /console/ on the admin port \
+                                 (--admin-listen, 7001 by default).\n";
 
 /// Finds the databases of other Regions than the node's own.
 pub trait RegionalDatabases: Send + Sync {
@@ -67,6 +73,7 @@ pub struct Api {
     /// Empty until the node is part of a cluster.
     database: Arc<OnceLock<Arc<Database>>>,
     front: Front,
+    sts: Sts,
     /// The Region of `cluster`.
     region: String,
     /// For callers who sign for another Region. Without it they get `cluster`, too.
@@ -81,22 +88,20 @@ impl Api {
     /// The API in front of `cluster`, which may be filled in later.
     pub fn new(
         database: Arc<OnceLock<Arc<Database>>>,
-        access: Access,
+        front: Front,
+        sts: Sts,
         region: String,
         others: Option<Arc<dyn RegionalDatabases>>,
-        clock: Arc<dyn WallClock>,
-        random: Arc<dyn RandomSource>,
         metrics: ApiMetrics,
     ) -> Self {
         let console = stator_console::Settings {
             region: region.clone(),
-            needs_key: matches!(access, Access::Signed(_)),
+            needs_key: !front.takes_any_caller(),
             has_admin_api: false,
             signed_host: None,
         };
-        let front = Front::new(access, clock, random);
         let memory = Budget::default();
-        Self { database, front, region, others, port: Port::Api, console, metrics, memory }
+        Self { database, front, sts, region, others, port: Port::Api, console, metrics, memory }
     }
 
     /// Bounds the memory of requests in flight.
@@ -116,7 +121,15 @@ impl Api {
         let (parts, body) = request.into_parts();
         let may_share = parts.headers.contains_key(ORIGIN) && !matches!(self.port, Port::Admin(_));
         let mut response = match (&parts.method, parts.uri.path()) {
-            (&Method::POST, "/") => self.post(&parts, body).await,
+            (&Method::POST, "/") => match OtherProtocol::of(&parts.headers) {
+                None => self.post(&parts, body).await,
+                Some(protocol) => Box::pin(self.other_service(protocol, &parts, body)).await,
+            },
+            (&Method::GET, "/") if !matches!(self.port, Port::Api) && is_from_browser(&parts) => {
+                let mut response = self.front.text(StatusCode::TEMPORARY_REDIRECT, "");
+                response.headers_mut().insert(LOCATION, HeaderValue::from_static("console/"));
+                response
+            }
             (&Method::GET, "/") => {
                 let text = format!("healthy: {} ", host(&parts).unwrap_or_default());
                 self.front.text(StatusCode::OK, text)
@@ -142,7 +155,11 @@ impl Api {
         body: Incoming,
     ) -> Option<Response<Full<Bytes>>> {
         let admin = match &self.port {
-            Port::Api => return None,
+            Port::Api => {
+                let is_console = parts.uri.path().split('/').nth(1) == Some("console");
+                return is_console
+                    .then(|| self.front.text(StatusCode::NOT_FOUND, CONSOLE_ELSEWHERE));
+            }
             Port::Dev(admin) => admin.as_ref().filter(|_| self.may_administer_dev(parts)),
             Port::Admin(admin) => Some(admin),
         };
@@ -175,6 +192,19 @@ impl Api {
         parts.uri.path().starts_with("/v1/")
             && !stator_console::is_from_other_site(&parts.headers)
             && (self.console.needs_key || stator_console::names_this_machine(&parts.headers))
+    }
+
+    async fn other_service(
+        &self,
+        protocol: OtherProtocol,
+        parts: &Parts,
+        body: Incoming,
+    ) -> Response<Full<Bytes>> {
+        let memory = self.memory.reservation();
+        match self.front.read_other_call(protocol, &parts.headers, body, &memory).await {
+            OtherCall::CallerIdentity(body) => self.front.caller_identity(&self.sts, parts, &body),
+            OtherCall::Refused(response) => response,
+        }
     }
 
     async fn post(&self, parts: &Parts, body: Incoming) -> Response<Full<Bytes>> {
@@ -218,7 +248,7 @@ impl Api {
                 .ok_or_else(|| ApiError::unavailable("This node is not part of a cluster yet"))?,
         };
         let gate = Gate::new(database, &caller.principal, &body, host(parts), memory);
-        let answer = dispatch(operation, &gate).await?;
+        let answer = dispatch(operation, &gate, &self.port).await?;
         // The body must not stay in memory while the answer waits for room.
         drop(body);
         if is_large_read(operation) {
@@ -249,7 +279,13 @@ fn host(parts: &Parts) -> Option<&str> {
     parts.headers.get(HOST)?.to_str().ok()
 }
 
-async fn dispatch(operation: Operation, gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+fn is_from_browser(parts: &Parts) -> bool {
+    let accepted = parts.headers.get(ACCEPT).and_then(|types| types.to_str().ok());
+    // Java's HTTP client asks for `text/html` by default, too, but not for XHTML.
+    accepted.is_some_and(|types| types.contains("application/xhtml+xml"))
+}
+
+async fn dispatch(operation: Operation, gate: &Gate<'_>, port: &Port) -> Result<Bytes, ApiError> {
     match operation {
         Operation::GetItem => super::get_item::run(gate).await,
         Operation::PutItem => super::put_item::run(gate).await,
@@ -266,7 +302,9 @@ async fn dispatch(operation: Operation, gate: &Gate<'_>) -> Result<Bytes, ApiErr
         Operation::ExecuteTransaction => super::execute_transaction::run(gate).await,
         Operation::CreateTable => super::create_table::run(gate).await,
         Operation::UpdateTable => super::update_table::run(gate).await,
-        Operation::DeleteTable => super::delete_table::run(gate).await,
+        Operation::DeleteTable => {
+            super::delete_table::run(gate, matches!(port, Port::Dev(_))).await
+        }
         Operation::DescribeTable => super::describe_table::run(gate).await,
         Operation::ListTables => super::list_tables::run(gate).await,
         Operation::UpdateTimeToLive => super::update_time_to_live::run(gate).await,

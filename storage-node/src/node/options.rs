@@ -48,6 +48,8 @@ pub struct NodeOptions {
     pub account_id: String,
     /// The Regions that callers may sign for.
     pub regions: Regions,
+    /// With [`Regions::Every`]: callers of all Regions get the node's own tables.
+    pub shared_db: bool,
     /// The number of data groups of a new cluster.
     pub groups: u32,
     /// Lists who may call. Without it, anybody may.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use prometheus_client::registry::Registry;
+use stator_front::{Front, Sts};
 use stator_kit::access::CredentialsStore;
 use stator_kit::http::{ServerMetrics, ServerOptions};
 use stator_kit::sigv4::{Verifier, VerifierOptions};
@@ -130,13 +131,13 @@ impl Ports<'_> {
     }
 
     fn api(&self, others: Option<Arc<dyn RegionalDatabases>>, metrics: ApiMetrics) -> Api {
+        let clock = Arc::<CheckedClock>::clone(self.clock);
         Api::new(
             Arc::clone(&self.node.database),
-            self.access("dynamodb"),
+            Front::new(self.access("dynamodb"), clock, Arc::clone(&self.seams.random)),
+            Sts { access: self.access(Sts::SERVICE), account_id: self.options.account_id.clone() },
             self.options.region.clone(),
             others,
-            Arc::<CheckedClock>::clone(self.clock),
-            Arc::clone(&self.seams.random),
             metrics,
         )
         .within(self.budgets.clients.clone())

@@ -64,6 +64,7 @@ impl Member {
             account_id: "000000000000".to_owned(),
             groups: 6,
             regions: Regions::Own,
+            shared_db: false,
             credentials_file: None,
             security: Security::Insecure,
             api_listen: Some(loopback(0)),

@@ -58,6 +58,7 @@ pub(crate) fn dev_of_release(data_dir: PathBuf, newest: FormatLevel) -> NodeOpti
         upkeep: Upkeep::default(),
         newest_level: newest,
         regions: Regions::Every,
+        shared_db: false,
     }
 }
 

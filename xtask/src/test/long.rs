@@ -53,6 +53,8 @@ const STORE_TESTS: [&str; 6] = [
 ];
 const MINIO: &str = "minio-server=2025.01.20.14.49.07";
 const SEAWEEDFS: &str = "seaweedfs=4.18";
+const TERRAFORM: &str = "terraform=1.15.5";
+const TERRAFORM_PROVIDER: &str = "terraform-provider-aws=6.46.0";
 
 /// `cargo deny check advisories` is left out: it needs a database from the internet, and its result changes without a commit.
 pub(super) fn deny() -> Result<()> {
@@ -128,7 +130,20 @@ pub(super) fn stores() -> Result<()> {
         }
         run(tests.args(["--object-store", store]).args(STORE_TESTS))?;
     }
-    Ok(())
+    terraform()
+}
+
+fn terraform() -> Result<()> {
+    if !on_path("micromamba") {
+        println!("Terraform is not tested: it needs micromamba, for conda-forge");
+        return Ok(());
+    }
+    let program = conda::install(TERRAFORM)?.join("terraform");
+    let plugins = conda::install(TERRAFORM_PROVIDER)?.with_file_name("plugins");
+    run(pytest("conformance", "terraform")?
+        .arg("test_terraform.py")
+        .env("STATOR_TERRAFORM", program)
+        .env("STATOR_TERRAFORM_PLUGINS", plugins))
 }
 
 /// Each file has a test that mostly waits, so they run side by side.

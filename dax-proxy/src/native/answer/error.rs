@@ -104,6 +104,11 @@ pub(super) fn encode_refusal(
     request_id: Option<&str>,
     ids: &mut ListIds<'_>,
 ) -> Written<Vec<u8>> {
+    // This refusal has no body.
+    if status == StatusCode::PAYLOAD_TOO_LARGE {
+        let name = stator_model::ErrorCode::RequestEntityTooLarge.as_str();
+        return Ok(begin(&codes(name, status), "", name, status, request_id, 3).finish());
+    }
     let members = Members::parse(json)?;
     let kind = members.text("__type")?.ok_or(Unreadable)?;
     let name = kind.rsplit('#').next().unwrap_or_default();

@@ -33,6 +33,7 @@ pub(super) async fn start() -> Node {
         account_id: "000000000000".to_owned(),
         groups: 2,
         regions: crate::node::Regions::Own,
+        shared_db: false,
         credentials_file: None,
         security: Security::Insecure,
         api_listen: Some(([127, 0, 0, 1], 0).into()),

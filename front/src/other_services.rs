@@ -1,0 +1,208 @@
+//! Calls of other AWS services, which arrive here when a client has one endpoint for all services.
+//!
+//! Only GetCallerIdentity of STS is supported. Every other call gets an error in its own protocol, so that its SDK can parse it.
+
+use std::error::Error;
+
+use bytes::Bytes;
+use http::header::CONTENT_TYPE;
+use http::request::Parts;
+use http::{HeaderMap, HeaderValue, Response, StatusCode};
+use http_body::Body;
+use http_body_util::Full;
+use stator_kit::http::RequestId;
+use stator_kit::memory::Reservation;
+use stator_kit::sigv4::SigV4Error;
+use stator_model::ApiError;
+
+use crate::request::{media_type, read_body, unread};
+use crate::response::status;
+use crate::{Access, Front};
+
+const FORM: &str = "application/x-www-form-urlencoded";
+const JSON_1_1: &str = "application/x-amz-json-1.1";
+const STS_NAMESPACE: &str = "https://sts.amazonaws.com/doc/2011-06-15/";
+/// An error repeats the name of the operation, so the name is bounded.
+const NAME_LENGTH_MAX: usize = 128;
+
+/// A protocol of AWS that DynamoDB does not use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OtherProtocol {
+    /// A form in, XML out: STS and IAM.
+    Query,
+    /// JSON 1.1: Application Auto Scaling, KMS and the control plane of DAX.
+    Json,
+}
+
+impl OtherProtocol {
+    pub fn of(headers: &HeaderMap) -> Option<Self> {
+        let (protocol, expected) = match target(headers) {
+            Some(target) if target.starts_with("DynamoDB") => return None,
+            Some(_) => (Self::Json, JSON_1_1),
+            None => (Self::Query, FORM),
+        };
+        media_type(headers)?.eq_ignore_ascii_case(expected).then_some(protocol)
+    }
+}
+
+pub enum OtherCall {
+    /// GetCallerIdentity, with its body. The signature is not verified yet.
+    CallerIdentity(Bytes),
+    Refused(Response<Full<Bytes>>),
+}
+
+/// What a service needs to answer GetCallerIdentity.
+pub struct Sts {
+    /// For signatures with the scope [`Sts::SERVICE`].
+    pub access: Access,
+    pub account_id: String,
+}
+
+impl Sts {
+    pub const SERVICE: &str = "sts";
+}
+
+impl Front {
+    /// Reads a `POST /` for another service. As in DynamoDB, an unknown operation is refused before the signature is verified.
+    pub async fn read_other_call<B>(
+        &self,
+        protocol: OtherProtocol,
+        headers: &HeaderMap,
+        body: B,
+        memory: &Reservation,
+    ) -> OtherCall
+    where
+        B: Body<Data = Bytes> + Unpin,
+        B::Error: Into<Box<dyn Error + Send + Sync>>,
+    {
+        let body = match read_body(body, memory).await {
+            Ok(body) => body,
+            Err(error) => return OtherCall::Refused(self.refuse_other(protocol, &unread(&error))),
+        };
+        let (name, code) = match protocol {
+            OtherProtocol::Query => (action(&body), "InvalidAction"),
+            OtherProtocol::Json => (target(headers), "UnknownOperationException"),
+        };
+        match name.filter(|name| is_operation_name(name)) {
+            Some("GetCallerIdentity") if protocol == OtherProtocol::Query => {
+                OtherCall::CallerIdentity(body)
+            }
+            Some(name) => {
+                let text = format!(
+                    "Stator does not support {name}. This endpoint serves DynamoDB, DynamoDB Streams \
+                     and GetCallerIdentity of STS."
+                );
+                OtherCall::Refused(self.error(protocol, StatusCode::BAD_REQUEST, code, &text))
+            }
+            None => OtherCall::Refused(self.not_found()),
+        }
+    }
+
+    /// Verifies and answers GetCallerIdentity, which needs no permission.
+    pub fn caller_identity(&self, sts: &Sts, parts: &Parts, body: &[u8]) -> Response<Full<Bytes>> {
+        let principal = match self.verify(&sts.access, parts, body) {
+            Ok(caller) => caller.principal,
+            Err(error) => {
+                let (status, code) = query_refusal(&error);
+                return self.error(OtherProtocol::Query, status, code, error.message());
+            }
+        };
+        let account = &sts.account_id;
+        let (arn, user) = (escaped(&principal.arn(account)), escaped(principal.name()));
+        self.new_xml(StatusCode::OK, |id| {
+            format!(
+                "<GetCallerIdentityResponse xmlns=\"{STS_NAMESPACE}\"><GetCallerIdentityResult>\
+                 <Arn>{arn}</Arn><UserId>{user}</UserId><Account>{account}</Account>\
+                 </GetCallerIdentityResult><ResponseMetadata><RequestId>{id}</RequestId>\
+                 </ResponseMetadata></GetCallerIdentityResponse>"
+            )
+        })
+    }
+
+    /// Writes an error such as throttling in another protocol.
+    pub fn refuse_other(&self, protocol: OtherProtocol, error: &ApiError) -> Response<Full<Bytes>> {
+        let text = error.message.as_deref().unwrap_or_default();
+        match status(error) {
+            StatusCode::PAYLOAD_TOO_LARGE => self.too_large(None),
+            status => self.error(protocol, status, error.code.as_str(), text),
+        }
+    }
+
+    /// A response of the query protocol.
+    pub fn xml(
+        &self,
+        status: StatusCode,
+        body: Bytes,
+        request_id: Option<HeaderValue>,
+    ) -> Response<Full<Bytes>> {
+        let mut response = self.response(status, body, None, request_id);
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/xml"));
+        response
+    }
+
+    /// `document` gets the request id, which this protocol repeats in the body.
+    fn new_xml(
+        &self,
+        status: StatusCode,
+        document: impl FnOnce(&str) -> String,
+    ) -> Response<Full<Bytes>> {
+        let id = RequestId::generate(self.random.as_ref()).header_value();
+        let body = document(id.to_str().unwrap_or_default());
+        self.xml(status, body.into(), Some(id))
+    }
+
+    fn error(
+        &self,
+        protocol: OtherProtocol,
+        status: StatusCode,
+        code: &str,
+        text: &str,
+    ) -> Response<Full<Bytes>> {
+        match protocol {
+            OtherProtocol::Query => self.new_xml(status, |id| {
+                let side = if status.is_server_error() { "Receiver" } else { "Sender" };
+                format!(
+                    "<ErrorResponse><Error><Type>{side}</Type><Code>{code}</Code>\
+                     <Message>{}</Message></Error><RequestId>{id}</RequestId></ErrorResponse>",
+                    escaped(text)
+                )
+            }),
+            OtherProtocol::Json => {
+                let body = serde_json::json!({"__type": code, "message": text});
+                let mut response = self.text(status, body.to_string());
+                response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(JSON_1_1));
+                response
+            }
+        }
+    }
+}
+
+fn target(headers: &HeaderMap) -> Option<&str> {
+    headers.get("x-amz-target")?.to_str().ok()
+}
+
+fn action(form: &[u8]) -> Option<&str> {
+    str::from_utf8(form).ok()?.split('&').find_map(|pair| pair.strip_prefix("Action="))
+}
+
+fn is_operation_name(name: &str) -> bool {
+    (1..=NAME_LENGTH_MAX).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic())
+}
+
+/// STS has other codes than DynamoDB for the same faults of a signature.
+fn query_refusal(error: &SigV4Error) -> (StatusCode, &'static str) {
+    let code = match error {
+        SigV4Error::IncompleteSignature(_) => {
+            return (StatusCode::BAD_REQUEST, "IncompleteSignature");
+        }
+        SigV4Error::MissingAuthenticationToken => "MissingAuthenticationToken",
+        SigV4Error::UnrecognizedClient => "InvalidClientTokenId",
+        SigV4Error::ExpiredToken => "ExpiredToken",
+        _ => "SignatureDoesNotMatch",
+    };
+    (StatusCode::FORBIDDEN, code)
+}
+
+fn escaped(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+}

@@ -1,0 +1,98 @@
+"""Terraform and its AWS provider, with nothing set but the endpoint, the Region and a key. Part of the long run.
+
+STATOR_TERRAFORM names the program, and STATOR_TERRAFORM_PLUGINS a folder with the provider somewhere below it.
+"""
+
+import os
+import shutil
+import subprocess
+import time
+from pathlib import Path
+
+import pytest
+from botocore.client import BaseClient
+from conftest import ACCESS_KEY, REGION, SECRET_KEY, client_of
+
+pytestmark = pytest.mark.skipif("STATOR_TERRAFORM" not in os.environ, reason="part of the long run")
+
+
+class Terraform:
+    """A copy of one configuration in `terraform/`. Each has two states, chosen by its variable `changed`."""
+
+    def __init__(self, configuration: str, endpoint: str, home: Path) -> None:
+        self.folder = shutil.copytree(Path(__file__).parent / "terraform" / configuration, home / configuration)
+        [provider] = Path(os.environ["STATOR_TERRAFORM_PLUGINS"]).rglob("terraform-provider-aws*")
+        # An override needs no `terraform init` and no registry.
+        (home / ".terraformrc").write_text(
+            f'provider_installation {{\n  dev_overrides {{\n    "hashicorp/aws" = "{provider.parent}"\n  }}\n}}\n'
+        )
+        # Nothing is inherited, so no profile or proxy can lead to a real account.
+        self.environment = {
+            "HOME": str(home),
+            "AWS_ENDPOINT_URL": endpoint,
+            "AWS_REGION": REGION,
+            "AWS_ACCESS_KEY_ID": ACCESS_KEY,
+            "AWS_SECRET_ACCESS_KEY": SECRET_KEY,
+            "AWS_EC2_METADATA_DISABLED": "true",
+            "CHECKPOINT_DISABLE": "1",
+        }
+
+    def run(self, *arguments: str) -> None:
+        command = [os.environ["STATOR_TERRAFORM"], *arguments, "-input=false", "-no-color"]
+        subprocess.run(command, cwd=self.folder, env=self.environment, timeout=600, check=True)
+
+    def apply(self, *, changed: bool) -> None:
+        """Fails unless the next plan is empty."""
+        self.environment["TF_VAR_changed"] = str(changed).lower()
+        self.run("apply", "-auto-approve")
+        self.run("plan", "-detailed-exitcode")
+
+    def destroy(self) -> None:
+        self.run("destroy", "-auto-approve")
+
+
+def managed_tables(client: BaseClient) -> set[str]:
+    return {name for name in client.list_tables()["TableNames"] if name.startswith("terraform-")}
+
+
+@pytest.mark.endpoints("node", "cluster")
+def test_tables(endpoint: str, client: BaseClient, tmp_path: Path) -> None:
+    terraform = Terraform("tables", endpoint, tmp_path)
+    terraform.apply(changed=False)
+    created = client.describe_table(TableName="terraform-orders")["Table"]
+
+    terraform.apply(changed=True)
+    orders = client.describe_table(TableName="terraform-orders")["Table"]
+    assert orders["TableId"] == created["TableId"], "changed in place"
+    assert [index["IndexName"] for index in orders["GlobalSecondaryIndexes"]] == ["by-state"]
+    tags = {tag["Key"]: tag["Value"] for tag in client.list_tags_of_resource(ResourceArn=orders["TableArn"])["Tags"]}
+    assert tags == {"account": orders["TableArn"].split(":")[4], "stage": "second"}
+    [item] = client.scan(TableName="terraform-settings", ConsistentRead=True)["Items"]
+    assert item["names"] == {"SS": ["apple", "fig"]}
+
+    terraform.destroy()
+    assert not managed_tables(client) & {"terraform-orders", "terraform-settings"}
+
+
+@pytest.mark.endpoints("node")
+def test_replica(endpoint: str, client: BaseClient, tmp_path: Path) -> None:
+    table, key = "terraform-global", {"pk": {"S": "a"}}
+    clients = {region: client_of(endpoint, region) for region in (REGION, "eu-west-1", "ap-south-1")}
+
+    def regions() -> set[str]:
+        return {region for region, there in clients.items() if table in managed_tables(there)}
+
+    terraform = Terraform("replica", endpoint, tmp_path)
+    terraform.apply(changed=False)
+    assert regions() == {REGION, "eu-west-1"}
+    client.put_item(TableName=table, Item=key)
+
+    terraform.apply(changed=True)
+    assert regions() == {REGION, "ap-south-1"}
+    deadline = time.monotonic() + 30
+    while "Item" not in clients["ap-south-1"].get_item(TableName=table, Key=key):
+        assert time.monotonic() < deadline, "the item does not reach the new replica"
+        time.sleep(0.1)
+
+    terraform.destroy()
+    assert regions() == set()
