@@ -62,8 +62,8 @@ pub enum StartError {
     Upstream(#[from] UpstreamStartError),
     #[error(transparent)]
     Lease(#[from] LeaseError),
-    #[error("cannot listen on {address}: {source}")]
-    Listen { address: SocketAddr, source: std::io::Error },
+    #[error("cannot listen on {address}: {source}; choose another address with {flag}")]
+    Listen { flag: &'static str, address: SocketAddr, source: std::io::Error },
 }
 
 /// A running proxy.

@@ -1,7 +1,8 @@
 //! The store behind the cache: any DynamoDB endpoint over HTTP or HTTPS.
 //!
 //! The proxy signs every request anew with its own key, as Amazon's cache does with its service role, and gives it a
-//! deadline. What the store answers (status, error code, body) goes to the caller unchanged. Only a sidecar passes requests
+//! deadline. What the store answers (status, error code, body) goes to the caller unchanged, except that a refusal of the
+//! proxy's own key says whose key it is. Only a sidecar passes requests
 //! on with the signature of their caller. Nothing is sent twice: the client's SDK retries, and knows whether it may.
 
 mod answer;

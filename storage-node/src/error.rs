@@ -13,8 +13,9 @@ use crate::identity::{BootstrapError, IdentityError};
 #[non_exhaustive]
 pub enum StartError {
     /// The port is taken, or the process may not use it.
-    #[error("cannot listen on {address}: {source}")]
+    #[error("cannot listen on {address}: {source}; choose another address with {flag}")]
     Listen {
+        flag: &'static str,
         address: SocketAddr,
         #[source]
         source: io::Error,

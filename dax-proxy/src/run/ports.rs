@@ -32,10 +32,10 @@ pub(super) struct Addresses {
 
 impl Ports {
     pub(super) async fn bind(options: &Options) -> Result<Self, StartError> {
-        let (clients, clients_address) = bind(options.listen).await?;
+        let (clients, clients_address) = bind(options.listen, "--listen").await?;
         let (tls, tls_address) = match &options.tls {
             Some(tls) => {
-                let (listener, address) = bind(tls.listen).await?;
+                let (listener, address) = bind(tls.listen, "--tls-listen").await?;
                 let config = ReloadingServerConfig::load(
                     TlsFiles::in_directory(&tls.directory),
                     MutualTls::Off,
@@ -48,12 +48,12 @@ impl Ports {
         };
         let (peers, peers_address) = match &options.cluster {
             Some(cluster) => {
-                let (listener, address) = bind(cluster.listen).await?;
+                let (listener, address) = bind(cluster.listen, "--peer-listen").await?;
                 (Some(listener), Some(address))
             }
             None => (None, None),
         };
-        let (ops, ops_address) = bind(options.ops_listen).await?;
+        let (ops, ops_address) = bind(options.ops_listen, "--ops-listen").await?;
         let addresses = Addresses {
             clients: clients_address,
             tls: tls_address,
@@ -64,8 +64,11 @@ impl Ports {
     }
 }
 
-async fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr), StartError> {
-    let failed = |source| StartError::Listen { address, source };
+async fn bind(
+    address: SocketAddr,
+    flag: &'static str,
+) -> Result<(TcpListener, SocketAddr), StartError> {
+    let failed = |source| StartError::Listen { flag, address, source };
     let listener = TcpListener::bind(address).await.map_err(failed)?;
     let bound = listener.local_addr().map_err(failed)?;
     Ok((listener, bound))

@@ -5,12 +5,19 @@ use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use serde::Deserialize;
 use stator_kit::http::{CRC32_HEADER, REQUEST_ID_HEADER, decoded};
 use stator_model::ErrorCode;
+use stator_model::error::ApiError;
 use tracing::warn;
 
 use super::client::UpstreamError;
 
 /// The longest answer, decompressed: of a BatchGetItem, 16 MB.
 const ANSWER_BYTES_MAX: usize = 17 * 1024 * 1024;
+
+const SIGNATURE_ERRORS: [ErrorCode; 3] = [
+    ErrorCode::InvalidSignatureException,
+    ErrorCode::UnrecognizedClientException,
+    ErrorCode::ExpiredTokenException,
+];
 
 /// An answer of any status.
 #[derive(Clone, Debug)]
@@ -39,6 +46,21 @@ impl StoreAnswer {
         // The running transaction with this token may be the same request, whose first answer was lost.
         let in_progress = ErrorCode::TransactionInProgressException.as_str();
         refused && self.error_name().is_some_and(|name| name != in_progress)
+    }
+
+    /// Rewords a refusal of the proxy's signature, which a client would take for a refusal of its own. The error code stays.
+    pub(super) fn for_own_signature(self) -> Self {
+        let is_refusal = |name: String| SIGNATURE_ERRORS.iter().any(|code| code.as_str() == name);
+        if self.is_success() || !self.error_name().is_some_and(is_refusal) {
+            return self;
+        }
+        let refusal = ApiError::from_json_body(self.status.as_u16(), &self.body);
+        let message = format!(
+            "The upstream refuses the cache's own signature, not yours. Check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and \
+             --region of dax-proxy. The upstream says: {}",
+            refusal.message.unwrap_or_default()
+        );
+        Self { body: ApiError::new(refusal.code, message).to_json_body().into(), ..self }
     }
 
     /// The error's name without its namespace.

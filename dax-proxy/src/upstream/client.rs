@@ -178,7 +178,7 @@ impl Upstream {
     ) -> Result<StoreAnswer, UpstreamError> {
         let mut request = self.request(operation, body)?;
         request.extensions_mut().insert(memory.intake());
-        self.send(request).await
+        self.send(request).await.map(StoreAnswer::for_own_signature)
     }
 
     /// Sends one operation that the proxy needs for itself, once.
@@ -188,7 +188,7 @@ impl Upstream {
         body: Bytes,
     ) -> Result<StoreAnswer, UpstreamError> {
         let request = self.request(operation, body)?;
-        self.send(request).await
+        self.send(request).await.map(StoreAnswer::for_own_signature)
     }
 
     /// Sends a request with the signature of its caller, so path and host name stay as they are.

@@ -74,6 +74,9 @@ pub fn diagnose(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
     if cluster.cluster_id.is_empty() {
         return cluster.nodes.iter().map(outside).collect();
     }
+    if let Some(finding) = of_wrong_authority(cluster) {
+        return vec![finding];
+    }
     let mut found = Vec::new();
     if cluster.needs_state_choice {
         found.push(Severity::Error.finding(
@@ -99,9 +102,37 @@ fn outside(node: &NodeStatus) -> Finding {
     let reason = node.reason.as_deref().unwrap_or("it starts");
     let remedy = match node.state {
         NodeState::NotVoting => "ask another node: it knows the state of the cluster",
+        _ if names_unknown_authority(reason) => {
+            "the nodes have different CAs: compare ca.crt on all of them, starting with this node"
+        }
         _ => "start the other nodes; a new cluster waits for all of them",
     };
     Severity::Error.finding(format!("{} is not part of a cluster: {reason}", node.name), remedy)
+}
+
+/// The node that was asked reaches no peer, and distrusts several. Its view of nodes and groups then says nothing about them.
+fn of_wrong_authority(cluster: &ClusterStatus) -> Option<Finding> {
+    let (peers, reached): (Vec<_>, Vec<_>) =
+        cluster.nodes.iter().partition(|node| node.state == NodeState::Unreachable);
+    let [NodeStatus { name, .. }] = reached.as_slice() else { return None };
+    let distrusted: Vec<&str> = peers
+        .iter()
+        .filter(|peer| peer.reason.as_deref().is_some_and(names_unknown_authority))
+        .map(|peer| peer.name.as_str())
+        .collect();
+    (distrusted.len() >= 2).then(|| {
+        Severity::Error.finding(
+            format!("{name} is cut off: its ca.crt lacks the CA of {}", distrusted.join(", ")),
+            format!(
+                "give {name} the cluster's ca.crt and a certificate from that CA; keep its volume. Ask another node for the state of the cluster"
+            ),
+        )
+    })
+}
+
+/// These are the errors of rustls. `BadSignature` means that two CAs have the same name.
+fn names_unknown_authority(reason: &str) -> bool {
+    reason.contains("UnknownIssuer") || reason.contains("BadSignature")
 }
 
 fn of_groups(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
@@ -209,7 +240,7 @@ fn of_state(node: &NodeStatus, cluster: &ClusterStatus, commands: &Commands) -> 
         (NodeState::Ready, _) if node.reason.is_none() => return None,
         (NodeState::Unreachable, _) if cause == Some(NodeCause::TlsHandshake) => (
             format!("{name} cannot be called: {reason}"),
-            "give it a certificate of the cluster's authority that names the host of its address; keep its volume".to_owned(),
+            "give it a certificate of the cluster's authority that names the host of its address; keep its volume. If it has one, check ca.crt on the node that you asked".to_owned(),
         ),
         (NodeState::Unreachable, Some(kubectl)) => {
             (format!("{name} does not answer"), format!("{kubectl} describe pod {word}"))
@@ -217,7 +248,7 @@ fn of_state(node: &NodeStatus, cluster: &ClusterStatus, commands: &Commands) -> 
         // No node can leave a cluster of three.
         (NodeState::Unreachable, None) if nodes <= 3 => (
             format!("{name} does not answer"),
-            "start it with its volume, and it catches up. If it runs, check the network. Only if its volume is lost, start it with an empty one"
+            "start it with its volume, and it catches up. If it runs, check the network, and the certificate of the node that you asked. Only if its volume is lost, start it with an empty one"
                 .to_owned(),
         ),
         (NodeState::Unreachable, None) => (
@@ -232,7 +263,7 @@ fn of_state(node: &NodeStatus, cluster: &ClusterStatus, commands: &Commands) -> 
         ),
         (NodeState::NotVoting, None) => (
             format!("{name} does not vote: {reason}"),
-            format!("with an empty volume in place: storage-node replace-node {word} {admin_flag} --region {region}"),
+            format!("if its data directory was moved or is not mounted, stop it and put the directory back. If the data is lost: storage-node replace-node {word} {admin_flag} --region {region}"),
         ),
         // The finding about the groups has this, with the nodes that they need.
         _ if cause == Some(NodeCause::NoLeader) && lacks_leader => return None,

@@ -27,6 +27,11 @@ pub enum AdminError {
         "an access key of the cluster is needed: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
     )]
     NoKey,
+    #[error(
+        "the node refuses the signature: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to a key of its credentials file, \
+         --region to its Region, and --admin to its admin port. The node says: {0}"
+    )]
+    WrongKey(String),
     /// No answer came, or none of an admin API.
     #[error("the admin API at {endpoint} does not answer: {reason}")]
     Unreachable { endpoint: String, reason: String },
@@ -106,11 +111,14 @@ impl<'c> AdminClient<'c> {
         }
         if answer.status() != StatusCode::OK {
             let refused = ApiError::from_json_body(answer.status().as_u16(), answer.body());
-            if refused.code == ErrorCode::MissingAuthenticationTokenException {
-                return Err(AdminError::NoKey);
-            }
-            let code = refused.code.as_str().to_owned();
-            return Err(AdminError::Refused(refused.message.unwrap_or(code)));
+            let reason = refused.message.unwrap_or_else(|| refused.code.as_str().to_owned());
+            return Err(match refused.code {
+                ErrorCode::MissingAuthenticationTokenException => AdminError::NoKey,
+                ErrorCode::InvalidSignatureException
+                | ErrorCode::UnrecognizedClientException
+                | ErrorCode::ExpiredTokenException => AdminError::WrongKey(reason),
+                _ => AdminError::Refused(reason),
+            });
         }
         serde_json::from_slice(answer.body()).map_err(|error| unreachable(error.to_string()))
     }

@@ -30,7 +30,8 @@ impl Listeners {
         options: &NodeOptions,
         cut_off: &mut Option<String>,
     ) -> Result<Self, StartError> {
-        let rpc = match bind(options.rpc_listen.filter(|_| cut_off.is_none())).await {
+        let rpc = match bind(options.rpc_listen.filter(|_| cut_off.is_none()), "--rpc-listen").await
+        {
             Err(problem) if options.is_alone() => {
                 tracing::warn!(%problem, "no other node can join this one; it still serves requests");
                 *cut_off = Some(problem.to_string());
@@ -39,36 +40,47 @@ impl Listeners {
             bound => bound?,
         };
         Ok(Self {
-            api: bind(options.api_listen).await?,
+            api: bind(options.api_listen, api_flag(options)).await?,
             rpc,
-            admin: bind(options.admin_listen).await?,
-            replication: bind(options.replication_listen).await?,
-            ops: bind(options.ops_listen).await?,
+            replication: bind(options.replication_listen, "--replication-listen").await?,
+            admin: bind(options.admin_listen, "--admin-listen").await?,
+            ops: bind(options.ops_listen, "--ops-listen").await?,
         })
     }
 
     pub(super) fn addresses(&self, options: &NodeOptions) -> Result<Addresses, StartError> {
-        let of = |listener: &Option<TcpListener>, asked: Option<SocketAddr>| {
+        let of = |listener: &Option<TcpListener>, asked: Option<SocketAddr>, flag| {
             let (Some(listener), Some(address)) = (listener, asked) else {
                 return Ok(None);
             };
-            let address =
-                listener.local_addr().map_err(|source| StartError::Listen { address, source })?;
+            let address = listener.local_addr().map_err(|source| StartError::Listen {
+                flag,
+                address,
+                source,
+            })?;
             Ok::<_, StartError>(Some(address))
         };
         Ok(Addresses {
-            api: of(&self.api, options.api_listen)?,
-            rpc: of(&self.rpc, options.rpc_listen)?,
-            admin: of(&self.admin, options.admin_listen)?,
-            ops: of(&self.ops, options.ops_listen)?,
+            api: of(&self.api, options.api_listen, api_flag(options))?,
+            rpc: of(&self.rpc, options.rpc_listen, "--rpc-listen")?,
+            admin: of(&self.admin, options.admin_listen, "--admin-listen")?,
+            ops: of(&self.ops, options.ops_listen, "--ops-listen")?,
         })
     }
 }
 
-async fn bind(address: Option<SocketAddr>) -> Result<Option<TcpListener>, StartError> {
+/// `serve` and `dev` have different flags for the DynamoDB API.
+fn api_flag(options: &NodeOptions) -> &'static str {
+    if options.admin_listen.is_some() { "--api-listen" } else { "--listen" }
+}
+
+async fn bind(
+    address: Option<SocketAddr>,
+    flag: &'static str,
+) -> Result<Option<TcpListener>, StartError> {
     let Some(address) = address else {
         return Ok(None);
     };
     let listener = TcpListener::bind(address).await;
-    listener.map(Some).map_err(|source| StartError::Listen { address, source })
+    listener.map(Some).map_err(|source| StartError::Listen { flag, address, source })
 }

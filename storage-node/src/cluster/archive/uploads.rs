@@ -38,7 +38,14 @@ impl Archive {
         if self.is_cut_off.load(std::sync::atomic::Ordering::Relaxed) {
             return Err(away("a test has cut it off"));
         }
-        self.store.as_ref().ok_or_else(|| away("it is not configured on this storage node"))
+        self.store.as_ref().ok_or_else(|| {
+            let problem = self.store_state.report().problem;
+            away(
+                problem
+                    .as_deref()
+                    .unwrap_or("this storage node was started without --backup-store"),
+            )
+        })
     }
 
     /// Writes a file that belongs to no history.

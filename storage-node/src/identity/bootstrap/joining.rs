@@ -77,7 +77,8 @@ pub fn applicant_in(payload: &[u8]) -> Option<Applicant> {
 pub fn lost_volume(name: &str, cluster_id: u128) -> String {
     format!(
         "the volume of {name} is empty, but cluster {} already exists and knows this name; \
-         its old data and votes are gone, so it does not vote. To make it a new member and rebuild \
+         without its old data and votes, it does not vote. If the data still exists, check --data-dir and the mount. \
+         Otherwise, to make it a new member and rebuild \
          its replicas, run `storage-node replace-node {name}`. If another process runs under this name, give this one another name",
         hex_id(cluster_id)
     )

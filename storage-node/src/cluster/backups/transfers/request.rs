@@ -4,8 +4,8 @@ use bytes::Bytes;
 use stator_model::error::ApiError;
 use stator_model::operations::{
     BulkOperationDescription, BulkOperationSummary, ExportDescription, ExportPeriod, ExportSummary,
-    ExportTableToPointInTimeRequest, ExportTableToPointInTimeResponse, ImportSummary,
-    ImportTableDescription, ImportTableRequest, ListBulkOperationsRequest,
+    ExportTableToPointInTimeRequest, ExportTableToPointInTimeResponse, IMPORT_FAILED_ITEMS,
+    ImportSummary, ImportTableDescription, ImportTableRequest, ListBulkOperationsRequest,
     ListBulkOperationsResponse, ListExportsRequest, ListExportsResponse, ListImportsRequest,
     ListImportsResponse, StartBulkPutItemsRequest, backup_table_not_found, job_errors,
 };
@@ -137,6 +137,12 @@ impl Backups {
                 .then(|| self.archive.store().ok())
                 .flatten()
                 .map(|store| format!("{store}/{}", faults::folder(row.id)));
+            if import.failure_message.as_deref() == Some(IMPORT_FAILED_ITEMS.1) {
+                let list = import.cloud_watch_log_group_arn.as_deref().unwrap_or("the backup store");
+                import.failure_message = Some(format!(
+                    "Some of the items failed validation checks and were not imported. They are listed in {list}"
+                ));
+            }
             Ok(import)
         });
         described.unwrap_or_else(|| Err(job_errors::import_not_found(arn)))
