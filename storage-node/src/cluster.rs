@@ -38,6 +38,7 @@ pub mod transactions;
 #[cfg(test)]
 mod testing;
 
+pub use self::backups::schedule::{BackupSchedule, Retention, Timetable};
 pub use self::backups::second_store::state::SecondStoreOptions;
 pub use self::catalog::{Catalog, Table};
 pub use self::core::Cluster;

@@ -1,9 +1,10 @@
-//! The subcommands for administrators. `adopt_copy` works on a stopped volume; the others are clients of the admin API.
+//! The subcommands for administrators. `adopt_copy` and `configure` work on local files; the others are clients of the admin API.
 
 pub mod admin_client;
 pub mod adopt_copy;
 pub mod backup_store;
 pub mod choose_state;
+pub mod configure;
 pub mod raise_formats;
 pub mod remove_node;
 pub mod replace_node;

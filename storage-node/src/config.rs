@@ -5,6 +5,7 @@
 
 mod backup_store;
 mod backups;
+mod configure;
 mod mirrors;
 
 use std::net::{IpAddr, SocketAddr};
@@ -19,12 +20,13 @@ use stator_model::wording::Wording;
 
 pub use self::backup_store::{AdoptCopyArgs, BackupStoreArgs, BackupStoreCommand};
 pub use self::backups::BackupArgs;
+pub use self::configure::{ConfigureArgs, ConfigureCommand, Machine};
 pub use self::mirrors::MirrorArgs;
 use crate::cluster::{PartitionLimits, ScrubOptions, Upkeep};
 use crate::throttle::Throttling;
 
 /// The port of node-to-node RPC, unless told otherwise.
-const RPC_PORT: u16 = 7000;
+pub(crate) const RPC_PORT: u16 = 7000;
 
 /// A node of a replicated DynamoDB-compatible database.
 #[derive(Debug, Parser)]
@@ -46,6 +48,8 @@ pub enum Command {
     /// Run a node of a cluster. A cluster begins with one node, or with three or more, and others join it later. The node verifies
     /// every signature.
     Serve(ServeArgs),
+    /// Generate the access key, certificates and node settings of a cluster without Kubernetes. It overwrites no file.
+    Configure(ConfigureArgs),
     /// Raise the format level of a running cluster or `dev`. This cannot be undone: older programs refuse the volumes
     /// afterwards.
     RaiseFormats(RaiseFormatsArgs),
@@ -395,6 +399,8 @@ pub enum ConfigError {
     MirrorInStore(String, String),
     #[error("--backup-copy-store copies the backups in --backup-store, which is not given")]
     CopiesOfNothing,
+    #[error("--backup-schedule needs --backup-store")]
+    ScheduleWithoutStore,
 }
 
 impl DevArgs {
@@ -432,6 +438,9 @@ impl ServeArgs {
         let store = self.backups.store();
         if store.is_none() && self.backups.mirror.mirror().is_some() {
             return Err(ConfigError::CopiesOfNothing);
+        }
+        if store.is_none() && self.backups.backup_schedule.is_some() {
+            return Err(ConfigError::ScheduleWithoutStore);
         }
         self.backups.mirror.check(store.as_ref())?;
         Ok(peers)

@@ -49,6 +49,10 @@ fn run(cli: Cli) -> anyhow::Result<()> {
     let options = match command {
         Command::Dev(args) => dev(args)?,
         Command::Serve(args) => serve(args)?,
+        Command::Configure(args) => {
+            tell(&commands::configure::run(args, &SystemWallClock, &OsRandom)?);
+            return Ok(());
+        }
         Command::RaiseFormats(args) => {
             return say(commands::raise_formats::run(args, &SystemWallClock));
         }
@@ -193,6 +197,7 @@ fn dev(args: DevArgs) -> anyhow::Result<NodeOptions> {
         upkeep: upkeep.upkeep(),
         backups: backup_place,
         recovery_days: backups.recovery_days,
+        backup_schedule: backups.schedule(),
         newest_level: FormatLevel::NEWEST,
     })
 }
@@ -268,6 +273,7 @@ fn serve(args: ServeArgs) -> anyhow::Result<NodeOptions> {
             .map_or(BackupPlace::None, BackupPlace::Store)
             .mirrored_to(backups.mirror.mirror()),
         recovery_days: backups.recovery_days,
+        backup_schedule: backups.schedule(),
         newest_level: FormatLevel::NEWEST,
     })
 }

@@ -14,6 +14,7 @@ import time
 from collections.abc import Iterator
 
 import boto3
+import machines
 import manual
 import pytest
 from botocore.client import BaseClient
@@ -89,32 +90,39 @@ def test_a_first_table_on_a_laptop(tmp_path: pathlib.Path, network: str) -> None
 def test_three_machines_lose_everything_and_get_it_back(
     tmp_path: pathlib.Path, network: str, store: BaseClient
 ) -> None:
-    # A machine is a home directory. As with the real ssh, a command there gets none of the workstation's variables.
+    # A machine is a directory, both root and home. As with the real ssh, it gets none of the workstation's variables.
     homes = tmp_path / "homes"
-    for number in (11, 12, 13):
-        (homes / f"{network}.{number}").mkdir(parents=True)
+    for number in (11, 12, 13, 14):
+        machines.with_package(homes / f"{network}.{number}")
     scripts = {
         "storage-node": program("STATOR_STORAGE_NODE"),
         "ssh": f'cd {shlex.quote(str(homes))}/"$1" && exec env -i PATH="$PATH" HOME="$PWD" bash -c "$2"',
         "scp": f'exec cp "$1" "$2" {shlex.quote(str(homes))}/"${{3%%:*}}/${{3#*:}}"',
+        "sudo": 'exec env DESTDIR="$HOME" "$@"',
+        "systemctl": machines.SYSTEMCTL,
     }
     addresses = {"10.0.0.": f"{network}."}
-    tutorial = manual.steps(
-        "tutorials/three-machines.md", addresses | {"https://s3.example.com": store.meta.endpoint_url}
-    )
+    values = {"https://s3.example.com": store.meta.endpoint_url, " /var/lib/": " var/lib/"}
+    tutorial = manual.steps("tutorials/three-machines.md", addresses | values)
+    (renew,) = manual.under(manual.steps("how-to/secure.md", addresses), "TLS between nodes")
+    add_node = manual.under(manual.steps("how-to/resize.md", addresses), "Without Kubernetes")[0]
+    joined = "until grep '4 of 4 ready' <(stator status --endpoint $STATOR_ADMIN); do sleep 0.2; done"
     # After the tutorial's own restore, the cluster is lost again. The how-to brings it back from the first location.
     locations = {"s3://my-bucket/stator/LOST-CLUSTER-ID": "$LOCATION", "BACKUP-ID": "${BACKUP##*/}"}
     how_to = manual.steps("how-to/recover-a-lost-cluster.md", addresses | locations)
     steps = [
         *manual.without(tutorial, "Stop"),
+        renew,
         *manual.under(tutorial, "Lose everything"),
         *manual.under(how_to, "Without Kubernetes"),
         manual.Step("The items are back", "stator scan orders --consistent", "o-1 20\no-2 35"),
         *manual.under(how_to, "Restore a single table"),
         manual.Step("The single table is there", "stator tables", "orders-copy …"),
+        add_node,
+        manual.Step("The fourth node joins", joined),
         *manual.under(tutorial, "Stop"),
     ]
-    manual.follow(steps, tmp_path, with_commands(tmp_path / "bin", scripts))
+    manual.follow(steps, tmp_path, with_commands(tmp_path / "bin", scripts), seconds=180)
 
 
 def test_a_step_fails_with_its_command_or_with_other_output(tmp_path: pathlib.Path) -> None:

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | [`due`], `driver` | derive the pending work from the catalog, and run it as tasks |
 //! | `backup`, `table_copy` | make a backup |
+//! | `schedule` | request and expire the backups of `--backup-schedule` |
 //! | `archives`, `recovery` | keep the archives of tables: spans and copies |
 //! | `history` | keep the cluster the only writer of its folder in the store |
 //! | `check`, `warnings` | find and report missing files |
@@ -45,6 +46,7 @@ mod request;
 mod restore;
 mod restore_cluster;
 mod retry;
+pub(super) mod schedule;
 pub(super) mod second_store;
 pub(in crate::cluster) mod source;
 mod store_work;
@@ -58,6 +60,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use self::metrics::BackupMetrics;
+use self::schedule::BackupSchedule;
 use self::second_store::state::{SecondStore, SecondStoreOptions};
 use self::store_work::StoreWork;
 use crate::cluster::archive::Archive;
@@ -75,6 +78,7 @@ pub struct Backups {
     second: SecondStore,
     /// Days of recovery for tables that never set it.
     recovery_days: Option<u32>,
+    schedule: Option<BackupSchedule>,
     /// A directory for temporary files.
     scratch: PathBuf,
     metrics: BackupMetrics,
@@ -84,6 +88,7 @@ pub(super) struct BackupsOptions {
     pub(super) timing: StoreTiming,
     pub(super) second_store: SecondStoreOptions,
     pub(super) recovery_days: Option<u32>,
+    pub(super) schedule: Option<BackupSchedule>,
     pub(super) scratch: PathBuf,
 }
 
@@ -92,6 +97,9 @@ impl Room for Backups {
         self.cluster.run("tend backups", &self, async |room| room.tend_backups().await);
         self.cluster.run("watch backup store", &self, async |room| room.watch_backup_store().await);
         self.cluster.run("watch second store", &self, async |room| room.watch_second_store().await);
+        if self.schedule.is_some() {
+            self.cluster.run_as_meta_leader("schedule backups", &self, Self::follow_schedule);
+        }
     }
 }
 
@@ -111,6 +119,7 @@ impl Backups {
             store_work: StoreWork::default(),
             second: SecondStore::new(options.second_store),
             recovery_days: options.recovery_days,
+            schedule: options.schedule,
             scratch: options.scratch,
             metrics,
         })

@@ -83,8 +83,9 @@ impl Database {
     fn assemble(cluster: Arc<Cluster>, options: DatabaseOptions) -> Self {
         let DatabaseOptions { upkeep, metrics, second_store, recovery_days, scratch, .. } = options;
         let (store, problem) = (options.backup_store, options.backup_store_problem);
+        let schedule = options.backup_schedule;
         let of_backups =
-            BackupsOptions { timing: upkeep.store, second_store, recovery_days, scratch };
+            BackupsOptions { timing: upkeep.store, second_store, recovery_days, schedule, scratch };
         let (core, limits, mut rooms) = (&cluster, upkeep.partitions, Started::default());
 
         let throughput = rooms.add(Throughput::new(core, options.throttling, limits));

@@ -7,6 +7,7 @@ use clap::Args;
 
 use super::mirrors::{MirrorArgs, OptionParser};
 use crate::backup_files::store::StoreSettings;
+use crate::cluster::{BackupSchedule, Retention, Timetable};
 
 /// Flags for backups and recovery.
 #[derive(Clone, Args)]
@@ -42,11 +43,27 @@ pub struct BackupArgs {
         value_parser = clap::value_parser!(u32).range(1..=35)
     )]
     pub recovery_days: Option<u32>,
+    /// When to back up all tables, in UTC: five cron fields such as `0 2 * * *`, six with seconds first, or `@hourly`, `@daily`
+    /// or `@weekly`. Use the same on all nodes.
+    #[arg(long, env = "STATOR_BACKUP_SCHEDULE", value_name = "CRON")]
+    pub backup_schedule: Option<Timetable>,
+    /// Number of scheduled backups to keep of each table. Use the same on all nodes.
+    #[arg(long, env = "STATOR_BACKUP_KEEP_NEWEST", value_name = "N", default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..))]
+    pub backup_keep_newest: u32,
+    /// Also keep all scheduled backups of this many days. Use the same on all nodes.
+    #[arg(long, env = "STATOR_BACKUP_KEEP_DAYS", value_name = "N", default_value_t = 0)]
+    pub backup_keep_days: u32,
     #[command(flatten)]
     pub mirror: MirrorArgs,
 }
 
 impl BackupArgs {
+    #[must_use]
+    pub fn schedule(&self) -> Option<BackupSchedule> {
+        let keep = Retention { newest: self.backup_keep_newest, days: self.backup_keep_days };
+        Some(BackupSchedule { timetable: self.backup_schedule.clone()?, keep })
+    }
+
     /// The store, if one is named. An empty variable names none.
     #[must_use]
     pub fn store(&self) -> Option<StoreSettings> {
@@ -66,6 +83,7 @@ impl fmt::Debug for BackupArgs {
         f.debug_struct("BackupArgs")
             .field("store", &self.store())
             .field("recovery_days", &self.recovery_days)
+            .field("schedule", &self.schedule())
             .field("mirror", &self.mirror)
             .finish()
     }

@@ -292,6 +292,7 @@ impl Joining {
             backup_store_problem,
             second_store: self.options.backups.open_second(identity.founding.cluster_id),
             recovery_days: self.options.recovery_days,
+            backup_schedule: self.options.backup_schedule.clone(),
             scratch: self.volume.path().to_owned(),
             metrics: self.cluster_metrics.clone(),
             registry: Arc::clone(&self.registry),

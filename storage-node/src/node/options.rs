@@ -11,7 +11,7 @@ use stator_kit::telemetry::LogFilterHandle;
 
 use super::backups::BackupPlace;
 use super::regions::Regions;
-use crate::cluster::{OwnAddress, UnsupportedSettings, Upkeep};
+use crate::cluster::{BackupSchedule, OwnAddress, UnsupportedSettings, Upkeep};
 use crate::config::Peer;
 use crate::formats::FormatLevel;
 use crate::throttle::Throttling;
@@ -83,6 +83,7 @@ pub struct NodeOptions {
     pub backups: BackupPlace,
     /// Days of recovery for tables that never set it.
     pub recovery_days: Option<u32>,
+    pub backup_schedule: Option<BackupSchedule>,
     /// The newest level of formats that this program knows: [`FormatLevel::NEWEST`], unless a test plays a later release.
     pub newest_level: FormatLevel,
 }

@@ -80,6 +80,7 @@ impl Member {
             index_wait: Duration::ZERO,
             backups: BackupPlace::None,
             recovery_days: None,
+            backup_schedule: None,
             upkeep: Upkeep { expiry_scan: Duration::from_millis(200), ..Upkeep::default() },
         };
         let seams = Seams {

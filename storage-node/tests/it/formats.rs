@@ -55,6 +55,7 @@ pub(crate) fn dev_of_release(data_dir: PathBuf, newest: FormatLevel) -> NodeOpti
         index_wait: Duration::ZERO,
         backups: BackupPlace::None,
         recovery_days: None,
+        backup_schedule: None,
         upkeep: Upkeep::default(),
         newest_level: newest,
         regions: Regions::Every,

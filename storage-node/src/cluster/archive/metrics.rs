@@ -36,15 +36,18 @@ pub(in crate::cluster) enum WarningKind {
     LastBackup,
     /// A check of the store or of its files does not succeed.
     Check,
+    /// A scheduled backup has failed, or cannot begin.
+    Schedule,
 }
 
-const WARNING_KINDS: [(WarningKind, &str); 6] = [
+const WARNING_KINDS: [(WarningKind, &str); 7] = [
     (WarningKind::Stopped, "stopped"),
     (WarningKind::NewHistory, "new_history"),
     (WarningKind::Backup, "backup"),
     (WarningKind::Window, "window"),
     (WarningKind::LastBackup, "last_backup"),
     (WarningKind::Check, "check"),
+    (WarningKind::Schedule, "schedule"),
 ];
 
 #[derive(Clone, Default)]

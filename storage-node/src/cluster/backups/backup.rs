@@ -14,7 +14,7 @@
 
 mod assemble;
 mod held;
-mod plan;
+pub(super) mod plan;
 
 use std::sync::Arc;
 use std::time::Duration;

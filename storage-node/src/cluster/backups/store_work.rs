@@ -71,6 +71,8 @@ pub(in crate::cluster) struct StoreWork {
     pub(in crate::cluster) checked: Mutex<CheckTimes>,
     /// The current warnings, for the status.
     pub(in crate::cluster) warnings: Mutex<Vec<String>>,
+    /// The schedule's contribution to `warnings`.
+    pub(in crate::cluster) schedule_warnings: Mutex<Vec<String>>,
     /// Bytes of the changes since the newest copy, by table, until the driver takes them.
     pub(in crate::cluster) grown: Mutex<BTreeMap<TableId, u64>>,
 }
@@ -83,6 +85,7 @@ impl Default for StoreWork {
             checks: Inbox::default(),
             checked: Mutex::default(),
             warnings: Mutex::default(),
+            schedule_warnings: Mutex::default(),
             grown: Mutex::default(),
         }
     }

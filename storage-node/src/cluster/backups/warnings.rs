@@ -42,6 +42,8 @@ impl Backups {
             let of_checks =
                 self.archive.store_state.probe_failure.lock().clone().into_iter().chain(overdue);
             found.splice(..0, of_checks.map(|text| Warning { kind: WarningKind::Check, text }));
+            let of_schedule = self.store_work.schedule_warnings.lock().clone().into_iter();
+            found.extend(of_schedule.map(|text| Warning { kind: WarningKind::Schedule, text }));
             // The status already reports this one as the store's problem.
             kinds.extend(state.store_fault().map(|_| WarningKind::Stopped));
         }

@@ -12,6 +12,7 @@ use crate::backup_files::BackupStore;
 use crate::checked_clock::CheckedClock;
 use crate::cluster::archive::metrics::ArchiveMetrics;
 use crate::cluster::backups::metrics::BackupMetrics;
+use crate::cluster::backups::schedule::BackupSchedule;
 use crate::cluster::backups::second_store::state::SecondStoreOptions;
 use crate::cluster::core::metrics::TableMetrics;
 use crate::cluster::global::metrics::GlobalMetrics;
@@ -61,6 +62,7 @@ pub struct DatabaseOptions {
     pub second_store: SecondStoreOptions,
     /// Days of recovery for tables that never set it.
     pub recovery_days: Option<u32>,
+    pub backup_schedule: Option<BackupSchedule>,
     /// An existing directory for data that does not fit into memory for a while.
     pub scratch: PathBuf,
     pub metrics: DatabaseMetrics,

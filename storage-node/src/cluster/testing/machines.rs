@@ -365,6 +365,7 @@ impl TestNodes {
                 keep_deleted: Duration::ZERO,
             },
             recovery_days: None,
+            backup_schedule: None,
             scratch: std::env::temp_dir(),
             metrics: DatabaseMetrics::default(),
             registry: Arc::default(),

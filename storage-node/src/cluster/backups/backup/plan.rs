@@ -15,6 +15,7 @@ use crate::cluster::catalog::rows::{
     BackupIdRow, BackupMakerRow, BackupRow, BackupStateRow, ClusterRow, MirrorRow, RecordingRow,
     Row as _, backup_key,
 };
+use crate::cluster::catalog::sizes::Sizes;
 use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::core::change::Change;
 use crate::cluster::tables::describe::seconds;
@@ -22,7 +23,7 @@ use crate::cluster::tables::plan::Planner;
 use crate::formats::{FormatLevel, needs_level};
 
 /// Ten for each table that a cluster can have. Every node holds all their rows in memory.
-pub(super) const BACKUPS_MAX: usize = 25_000;
+pub(in crate::cluster::backups) const BACKUPS_MAX: usize = 25_000;
 /// How long the last backup of a deleted table is kept.
 const SYSTEM_BACKUP_MILLIS: u64 = 35 * 24 * 60 * 60 * 1_000;
 
@@ -69,7 +70,8 @@ impl Planner<'_> {
         while state.backups.contains_key(&id) {
             id.random = id.random.wrapping_add(1).max(1);
         }
-        let row = self.new_backup(id, request.backup_name, BackupMakerRow::User, table, state);
+        let row =
+            new_backup(self.sizes, id, request.backup_name, BackupMakerRow::User, table, state);
         let answer = CreateBackupResponse { backup_details: row.details(cluster) }.to_json();
         Ok(Change::of_rows(vec![(backup_key(row.id), Some(row.encode()))], answer))
     }
@@ -91,39 +93,8 @@ impl Planner<'_> {
             id.millis += 1;
         }
         let name = system_backup_name(&table.row.name);
-        let row = self.new_backup(id, name, BackupMakerRow::System, table, state);
+        let row = new_backup(self.sizes, id, name, BackupMakerRow::System, table, state);
         Some(BackupRow { expires_millis: Some(self.now_millis + SYSTEM_BACKUP_MILLIS), ..row })
-    }
-
-    fn new_backup(
-        self,
-        id: BackupIdRow,
-        name: String,
-        made_by: BackupMakerRow,
-        table: &Table,
-        state: &CatalogState,
-    ) -> BackupRow {
-        let record = table.record(state.recovery_of(table).map(|(days, _)| days));
-        let size = self.sizes.of(table.row.storage_id);
-        BackupRow {
-            id,
-            name,
-            made_by,
-            state: BackupStateRow::Creating,
-            table_name: table.row.name.clone(),
-            table_id: table.row.table_id,
-            // Strings, numbers and JSON cannot fail to serialize.
-            table: serde_json::to_string(&record).unwrap_or_default(),
-            size_bytes: size.bytes,
-            item_count: size.items,
-            expires_millis: None,
-            mirror: MirrorRow::Missing,
-            recording: match made_by {
-                BackupMakerRow::User => RecordingRow::Briefly,
-                // A last backup reuses a copy from the archive, plus the changes since that copy.
-                BackupMakerRow::System => RecordingRow::Throughout,
-            },
-        }
     }
 
     pub(in crate::cluster) fn delete_backup(
@@ -145,5 +116,36 @@ impl Planner<'_> {
         let answer = DeleteBackupResponse { backup_description: row.description(cluster)? };
         let write = (backup_key(row.id), Some(row.encode()));
         Ok(Change::of_rows(vec![write], answer.to_json()))
+    }
+}
+
+pub(in crate::cluster::backups) fn new_backup(
+    sizes: &Sizes,
+    id: BackupIdRow,
+    name: String,
+    made_by: BackupMakerRow,
+    table: &Table,
+    state: &CatalogState,
+) -> BackupRow {
+    let record = table.record(state.recovery_of(table).map(|(days, _)| days));
+    let size = sizes.of(table.row.storage_id);
+    BackupRow {
+        id,
+        name,
+        made_by,
+        state: BackupStateRow::Creating,
+        table_name: table.row.name.clone(),
+        table_id: table.row.table_id,
+        // Strings, numbers and JSON cannot fail to serialize.
+        table: serde_json::to_string(&record).unwrap_or_default(),
+        size_bytes: size.bytes,
+        item_count: size.items,
+        expires_millis: None,
+        mirror: MirrorRow::Missing,
+        recording: match made_by {
+            BackupMakerRow::User => RecordingRow::Briefly,
+            // A last backup reuses a copy from the archive, plus the changes since that copy.
+            BackupMakerRow::System => RecordingRow::Throughout,
+        },
     }
 }

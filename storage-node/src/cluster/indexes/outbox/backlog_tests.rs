@@ -49,6 +49,7 @@ pub(super) async fn start() -> Node {
         index_wait: Duration::ZERO,
         backups: BackupPlace::None,
         recovery_days: None,
+        backup_schedule: None,
         upkeep: Upkeep { expiry_scan: Duration::from_millis(50), ..Upkeep::default() },
     };
     let seams = Seams {

@@ -1,0 +1,136 @@
+"""The message about a wrong setting names that setting."""
+
+import contextlib
+import os
+import pathlib
+import shutil
+import socket
+import subprocess
+from collections.abc import Iterator
+
+import pytest
+from botocore.exceptions import ClientError, EndpointConnectionError
+from cli_support import Stator, dev_node, environment, eventually
+from conftest import conformance
+
+SERVE = "serve --node-name=a --peers=a=127.0.0.1:0,b=127.0.0.1:0,c=127.0.0.1:0 --insecure --credentials-file=keys"
+KEYS = '{"credentials": [{"accessKeyId": "%s", "secretAccessKey": "%s", "principal": "root"}]}'
+
+
+@pytest.fixture(autouse=True)
+def in_own_directory(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "keys").write_text(KEYS % (conformance.ACCESS_KEY, conformance.SECRET_KEY))
+
+
+@contextlib.contextmanager
+def started(variable: str, *arguments: str, **variables: str) -> Iterator[None]:
+    with subprocess.Popen([os.environ[variable], *arguments], env=environment(**variables)) as process:
+        try:
+            yield
+        finally:
+            process.kill()
+
+
+@pytest.mark.parametrize(
+    ("variable", "command", "flags"),
+    [
+        ("STATOR_STORAGE_NODE", "dev", ["--listen", "--ops-listen"]),
+        ("STATOR_STORAGE_NODE", SERVE, ["--api-listen", "--rpc-listen", "--admin-listen", "--ops-listen"]),
+        ("STATOR_DAX_PROXY", "dev --upstream={node}", ["--listen", "--ops-listen"]),
+    ],
+)
+def test_an_address_in_use_names_its_flag(node: str, variable: str, command: str, flags: list[str]) -> None:
+    program = Stator(*command.format(node=node).split(), "--data-dir=data", program=os.environ[variable])
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        for wrong in flags:
+            addresses = [f"{flag}=127.0.0.1:{taken.getsockname()[1] if flag == wrong else 0}" for flag in flags]
+            done = program(*addresses, code=1)
+            assert f"another address with {wrong}" in done.out + done.err
+
+
+@pytest.mark.parametrize(("store", "cause"), [("file://{}/gone", "there is no folder"), ("{}", "put file:// before")])
+def test_an_unusable_store_is_not_called_unconfigured(tmp_path: pathlib.Path, store: str, cause: str) -> None:
+    with dev_node(tmp_path / "node", f"--backup-store={store.format(tmp_path)}") as url:
+        client = conformance.make_client(url)
+        with pytest.raises(ClientError, match=cause):
+            client.create_backup(TableName=conformance.create_table(client), BackupName="first")
+        assert cause in Stator("--endpoint", url)("recover", f"file://{tmp_path}/gone", "--list", code=None).err
+
+
+def test_an_import_names_the_list_of_its_bad_rows(tmp_path: pathlib.Path) -> None:
+    (tmp_path / "store/files").mkdir(parents=True)
+    (tmp_path / "store/files/items").write_text('{"Item": {"pk": {"S": "a"}}}\n{"Item": {"pk": {"N": "1"}}}\n')
+    with dev_node(tmp_path / "node", f"--backup-store=file://{tmp_path}/store") as url:
+        client = conformance.make_client(url)
+        table = {
+            "TableName": "imported",
+            "KeySchema": [{"AttributeName": "pk", "KeyType": "HASH"}],
+            "AttributeDefinitions": [{"AttributeName": "pk", "AttributeType": "S"}],
+            "BillingMode": "PAY_PER_REQUEST",
+        }
+        source = {"S3Bucket": "files"}
+        begun = client.import_table(S3BucketSource=source, InputFormat="DYNAMODB_JSON", TableCreationParameters=table)
+        arn = begun["ImportTableDescription"]["ImportArn"]
+        said = eventually(lambda: client.describe_import(ImportArn=arn)["ImportTableDescription"].get("FailureMessage"))
+        assert os.listdir(said.partition("listed in file://")[2])
+
+
+@pytest.mark.parametrize("variable", ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"])
+def test_an_admin_command_with_a_wrong_key_names_the_variables(tmp_path: pathlib.Path, variable: str) -> None:
+    with dev_node(tmp_path / "node", "--credentials-file=keys") as url:
+        done = Stator(program=os.environ["STATOR_STORAGE_NODE"], **{variable: "wrong"})("scrub", "--admin", url, code=1)
+        assert variable in done.out + done.err
+
+
+@pytest.mark.parametrize("variable", ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"])
+def test_a_cache_with_a_wrong_key_does_not_blame_the_client(tmp_path: pathlib.Path, variable: str) -> None:
+    (port,) = conformance.free_ports(1)
+    client = conformance.make_client(f"http://127.0.0.1:{port}")
+    flags = ["--data-dir=cache", f"--listen=127.0.0.1:{port}", "--ops-listen=127.0.0.1:0", "--peer-listen=127.0.0.1:0"]
+
+    def refusal() -> str | None:
+        with contextlib.suppress(EndpointConnectionError):
+            with pytest.raises(ClientError) as refused:
+                client.get_item(TableName="orders", Key={"pk": {"S": "a"}})
+            return str(refused.value)
+        return None
+
+    with (
+        dev_node(tmp_path / "node", "--credentials-file=keys") as url,
+        started("STATOR_DAX_PROXY", "dev", f"--upstream={url}", *flags, **{variable: "wrong"}),
+    ):
+        assert "the cache's own signature" in eventually(refusal)
+
+
+def test_the_status_finds_a_wrong_ca_and_allows_for_a_moved_data_directory() -> None:
+    configure = Stator("configure", "new", program=os.environ["STATOR_STORAGE_NODE"])
+    for folder in ("ours", "theirs"):
+        configure(folder, "a=127.0.0.1", "b=127.0.0.2", "c=127.0.0.3")
+    rpc, admin = (dict(zip("abc", conformance.free_ports(3), strict=True)) for _ in range(2))
+    peers = ",".join(f"{name}=127.0.0.1:{port}" for name, port in rpc.items())
+
+    def serve(name: str, certificates: str = "ours") -> contextlib.AbstractContextManager[None]:
+        flags = [f"--node-name={name}", f"--data-dir={name}", f"--peers={peers}", "--credentials-file=keys"]
+        flags += [f"--rpc-listen=127.0.0.1:{rpc[name]}", f"--admin-listen=127.0.0.1:{admin[name]}"]
+        flags += ["--api-listen=127.0.0.1:0", "--ops-listen=127.0.0.1:0", f"--tls-dir={certificates}/nodes/a/tls"]
+        return started("STATOR_STORAGE_NODE", "serve", *flags)
+
+    def findings(name: str, awaited: str) -> str:
+        """Those that the node itself reports, once its status has the awaited text."""
+        stator = Stator("--endpoint", f"http://127.0.0.1:{admin[name]}")
+        eventually(lambda: awaited in stator("status", code=None).out)
+        return str(stator.json("status", code=None)["cluster"]["findings"])
+
+    with serve("a"), serve("b"):
+        with serve("c", "theirs"):
+            assert "the nodes have different CAs" in findings("c", "BadSignature")
+        with serve("c"):
+            findings("c", "Nothing is wrong")
+        with serve("c", "theirs"):
+            found = findings("c", "of 3 ready")
+            assert "c is cut off: its ca.crt lacks the CA of a, b" in found
+            assert "cannot be called" not in found
+        shutil.move("c", "moved")
+        with serve("c"):
+            assert "put the directory back" in findings("a", "c does not vote")
