@@ -5,6 +5,7 @@ mod cluster;
 mod connection;
 mod items;
 mod plan;
+mod regions;
 mod tables;
 
 use std::env;
@@ -25,6 +26,7 @@ pub use self::items::{
     SortKeyOptions, SqlOptions, UpdateOptions,
 };
 pub use self::plan::PlanOptions;
+pub use self::regions::{OwnAddress, PeerCommand, ReplicaCommand, TableAndRegion};
 pub use self::tables::{
     Capacity, CreateTableOptions, DeleteTableOptions, IndexArgument, KeyArgument, Switch,
     TableSettingsOptions, UpdateTableOptions,
@@ -100,6 +102,12 @@ pub enum Command {
     Restore(RestoreOptions),
     /// Restore all tables of a lost cluster into a new one, from its backup store.
     Recover(RecoverOptions),
+    /// Pair this cluster with those of other Regions.
+    #[command(subcommand)]
+    Peer(PeerCommand),
+    /// Show or change the Regions of global tables.
+    #[command(subcommand)]
+    Replica(ReplicaCommand),
 }
 
 /// For whom a result is printed.

@@ -16,8 +16,8 @@ use crate::config::{Cli, Command, Invocation};
 use crate::output::say;
 use crate::target::Target;
 use crate::{
-    backups, choose_state, console, drain, export, import, items, logs, plan, recover, report,
-    status, tables,
+    backups, choose_state, console, drain, export, import, items, logs, peer, plan, recover,
+    replica, report, status, tables,
 };
 
 /// The exit code of a command that has worked, and whose answer is no.
@@ -112,6 +112,10 @@ async fn command(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
             let work = export::run(Arc::clone(&link.api), options, &tasks);
             link.route.as_long_as_open(work).await
         }
+        Command::Peer(command) => {
+            peer::run(&link(Patience::Short).await?.admin, command, &tasks).await
+        }
+        Command::Replica(command) => replica::run(&link(Patience::Short).await?, command).await,
         Command::Recover(options) => {
             recover::run(&link(Patience::Short).await?.admin, options).await
         }

@@ -10,7 +10,7 @@ use anyhow::Result;
 use serde::{Deserialize as _, Serialize};
 use serde_json::{Value, json};
 use stator_model::admin::{
-    ClusterStatus, Commands, Finding, MetricsResponse, ProcessMetrics, Severity,
+    ClusterStatus, Commands, Finding, GlobalTableStatus, MetricsResponse, ProcessMetrics, Severity,
 };
 
 use crate::client::Patience;
@@ -29,6 +29,8 @@ pub(crate) struct Seen {
     cluster: Option<ClusterStatus>,
     /// `None` also from a release that does not pass metrics on.
     pub(crate) metrics: Option<MetricsResponse>,
+    /// Empty also from a release without global tables.
+    global_tables: Vec<GlobalTableStatus>,
     pub(crate) kubernetes: Option<Objects>,
     /// Why no node could be asked. Only on Kubernetes, where there is more to show.
     silence: Option<String>,
@@ -82,13 +84,21 @@ impl Seen {
     pub(crate) async fn look(target: &Target, link: Result<&Link, &anyhow::Error>) -> Result<Self> {
         let of_nodes = async {
             let link = link.map_err(|error| anyhow::anyhow!("{error:#}"))?;
-            let (answer, metrics) = futures::join!(
+            let (answer, metrics, replication) = futures::join!(
                 link.admin.get::<Value>("/v1/cluster"),
                 link.admin.get::<MetricsResponse>("/v1/metrics"),
+                crate::replica::status(&link.admin),
             );
             let answer = answer?;
             let cluster = Some(ClusterStatus::deserialize(&answer)?);
-            anyhow::Ok(Self { answer, cluster, metrics: metrics.ok(), ..Self::default() })
+            let global_tables = replication.unwrap_or_default().tables;
+            anyhow::Ok(Self {
+                answer,
+                cluster,
+                global_tables,
+                metrics: metrics.ok(),
+                ..Self::default()
+            })
         };
         let Some(installation) = &target.installation else { return of_nodes.await };
         let (seen, objects) = futures::join!(of_nodes, Objects::of(installation));
@@ -119,6 +129,7 @@ impl Seen {
             "findings": findings,
             "cluster": self.answer,
             "caches": self.caches(),
+            "globalTables": self.global_tables,
             "kubernetes": kubernetes,
         })
     }

@@ -20,6 +20,7 @@ pub(super) fn of(seen: &Seen, commands: &Commands) -> Vec<Finding> {
             )
         })),
     }
+    found.extend(crate::replica::findings(&seen.global_tables));
     found.sort_by_key(|finding| finding.severity);
     found
 }

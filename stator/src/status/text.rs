@@ -30,6 +30,7 @@ pub(super) fn of(seen: &Seen, findings: &[Finding], with_groups: bool) -> String
         let heading = ["CACHE NODE", "ROLE", "HITS", "MISSES", "MEMORY"];
         parts.push(grid(&heading, caches.iter().map(cache_row)));
     }
+    parts.extend(crate::replica::text(&seen.global_tables));
     if !findings.is_empty() {
         parts.push(findings.iter().map(finding).collect());
     }
