@@ -6,6 +6,7 @@ use anyhow::Result;
 use clap::{Args, ValueEnum};
 
 use crate::process::{cargo, on_path, program_path, run as run_command, workspace_root};
+use crate::python;
 use crate::setup::{Needed, packages};
 
 const PAGE: &str = "docs/explanation/performance.md";
@@ -42,6 +43,8 @@ enum Subject {
     Dax,
     /// Backup, restore, export and import of `--items` items, and clients during a backup.
     Backup,
+    /// A global table: latency, cost and catch-up, and a new replica of `--items` items.
+    Regions,
 }
 
 pub(crate) fn run(options: &Options) -> Result<()> {
@@ -64,6 +67,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     ]);
     match (&options.only, options.subject) {
         (Some(only), _) => bench.args(["--only", only]),
+        (None, Some(Subject::Regions)) => return regions(options),
         (None, Some(Subject::Dax)) => bench.arg("--dax"),
         (None, Some(Subject::Backup)) => bench.args(["--backup", &options.items]),
         (None, None) if options.scale => bench.args(["--scale", &options.items]),
@@ -71,6 +75,23 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         (None, None) => bench.arg("--out").arg(workspace_root().join(PAGE)),
     };
     run_command(&mut bench)
+}
+
+fn regions(options: &Options) -> Result<()> {
+    run_command(
+        Command::new(python::environment(python::DEMO)?.join("python"))
+            .arg("-u")
+            .arg(workspace_root().join("tests/tools/regions_bench.py"))
+            .args([
+                "--seconds",
+                &options.seconds,
+                "--rounds",
+                &options.rounds,
+                "--items",
+                &options.items,
+            ])
+            .env("STATOR_STORAGE_NODE", program_path("release", "storage-node")),
+    )
 }
 
 /// Builds the measured programs and the load generator, but not the Kubernetes parts of the workspace.

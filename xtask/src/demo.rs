@@ -5,6 +5,7 @@ mod failure;
 mod kubernetes;
 mod local;
 mod programs;
+mod regions;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -26,6 +27,9 @@ pub(crate) struct Options {
     /// How many storage nodes run. With three, one is killed while clients write.
     #[arg(long, value_enum, default_value = "1", conflicts_with = "kubernetes")]
     nodes: Nodes,
+    /// With 2, show a global table in two clusters instead. Their data is not kept.
+    #[arg(long, default_value = "1", value_parser = clap::value_parser!(u8).range(1..=2), conflicts_with_all = ["kubernetes", "nodes", "data_dir", "manifest"])]
+    regions: u8,
     /// Folder for the data and the logs, which are kept (default: .stator/demo in the workspace).
     #[arg(long)]
     data_dir: Option<PathBuf>,
@@ -62,6 +66,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         setup::build_tools()?;
         let python = python::environment(python::DEMO)?;
         return kubernetes::demo(target, &manifest, &options.profile, &python, &serving);
+    }
+    if options.regions > 1 {
+        return regions::demo(options, &local::prepare(options, &["storage-node"])?);
     }
     // Ctrl-C also ends cargo or a client. Their failure is no news then.
     local::demo(options, &serving, &stop)

@@ -57,12 +57,10 @@ pub(crate) fn build() -> Result<()> {
     build_targets(&["--all-targets"])
 }
 
-/// Builds these programs with the settings of [`build`], so that cargo reuses the dependencies.
+/// Builds these programs with the settings of [`build`], so that cargo reuses its results.
 pub(crate) fn build_programs(programs: &[&str]) -> Result<()> {
     let programs = programs.iter().flat_map(|program| ["--bin", program]);
-    build_targets(
-        &["--features", process::AS_IN_TESTS].into_iter().chain(programs).collect::<Vec<_>>(),
-    )
+    build_targets(&programs.collect::<Vec<_>>())
 }
 
 fn build_targets(targets: &[&str]) -> Result<()> {
@@ -70,7 +68,8 @@ fn build_targets(targets: &[&str]) -> Result<()> {
         return Ok(());
     }
     dependency_cache::restore()?;
-    let mut command = cargo(&["build", "--workspace", "--locked"])?;
+    let mut command =
+        cargo(&["build", "--workspace", "--locked", "--features", process::AS_IN_TESTS])?;
     process::run(command.args(targets)).context("the build, with clippy's warnings as errors")
 }
 

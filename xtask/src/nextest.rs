@@ -8,7 +8,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use crate::process::workspace_root;
+use crate::process::{AS_IN_TESTS, workspace_root};
 use crate::{conda, linted};
 
 const VERSION: &str = "0.9.132";
@@ -27,6 +27,7 @@ pub(crate) fn command(report: &Path) -> Result<Command> {
     let mut command = Command::new(program()?);
     command.current_dir(workspace_root()).envs(linted::variables()?);
     command.args(["nextest", "run", "--workspace", "--locked"]).args(linted::optimised());
+    command.args(["--features", AS_IN_TESTS]);
     command.arg(format!("--tool-config-file=xtask:{}", settings.display()));
     Ok(command)
 }

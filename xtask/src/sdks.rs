@@ -168,7 +168,7 @@ fn rust(sources: &Path, cache: &Path) -> Result<Command> {
     run_command(
         // The build takes minutes, and the long run has tests with timeouts beside it.
         Command::new("nice")
-            .args(["-n", "19"])
+            .args(["-n", "10"])
             .arg(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
             .args(["build", "--locked"])
             .current_dir(sources)

@@ -18,7 +18,7 @@ pub(super) fn demo(options: &Options, serving: &Serving<'_>, stop: &AtomicBool) 
     // Checked before the build, which takes minutes.
     addresses.check_free()?;
     let table = table_name(serving.manifest)?;
-    let python = prepare(options)?;
+    let python = prepare(options, &PROGRAMS)?;
 
     let data = options.data_dir.clone().unwrap_or_else(|| workspace_root().join(".stator/demo"));
     // One node and three have tables of their own, so that either can follow the other.
@@ -49,7 +49,7 @@ pub(super) fn demo(options: &Options, serving: &Serving<'_>, stop: &AtomicBool) 
 }
 
 /// Builds the programs, and meanwhile installs boto3. Returns the Python that has it.
-fn prepare(options: &Options) -> Result<PathBuf> {
+pub(super) fn prepare(options: &Options, programs: &[&str]) -> Result<PathBuf> {
     if !options.no_build {
         setup::build_tools()?;
     }
@@ -59,7 +59,7 @@ fn prepare(options: &Options) -> Result<PathBuf> {
             None => python::environment(python::DEMO).map(|bin| bin.join("python")),
         });
         if !options.no_build {
-            build(&options.profile, &PROGRAMS)?;
+            build(&options.profile, programs)?;
         }
         python.join().map_err(|_| anyhow!("the installation of boto3 panicked"))?
     })

@@ -19,12 +19,14 @@ const SEEDS: &[(&str, &str)] = &[
     ("STATOR_RESHAPE_SEEDS", "32"),
     ("STATOR_RESTORE_SEEDS", "24"),
     ("STATOR_STORE_SEEDS", "80"),
+    ("STATOR_GLOBAL_SEEDS", "12"),
     ("STATOR_CACHE_MODEL_SEEDS", "100"),
     ("STATOR_SIM_NODES", "15"),
     ("STATOR_PLACEMENT_NODES", "30"),
 ];
 const SEEDED_TESTS: &str = "test(/_caught$/) | test(three_nodes_keep_their_promises) | test(the_invariants_hold) \
-    | test(no_write_is_lost_or_made_twice) | test(restored_as_of::) | test(store_faults::) | test(model_test::) | test(placement::)";
+    | test(no_write_is_lost_or_made_twice) | test(restored_as_of::) | test(store_faults::) | test(model_test::) | test(placement::) \
+    | test(regions_converge_and)";
 
 const ENDURANCE: &[(&str, &str)] = &[
     ("STATOR_RECOVERED_TABLES", "2000"),
@@ -102,6 +104,12 @@ pub(super) fn soaks() -> Result<()> {
     xtask(&["soak", "--seconds=60", "--seed=1"])?;
     xtask(&["promotions", "--kills=5"])?;
     xtask(&["fuzz-requests", "--seconds=30", "--seed=1"])
+}
+
+pub(super) fn regions() -> Result<()> {
+    run(pytest("tools", "regions")?
+        .args(["test_regions.py", "-k", "after_a_cut"])
+        .env("STATOR_REGION_CUT_SECONDS", "600"))
 }
 
 pub(super) fn kubernetes_soak() -> Result<()> {

@@ -47,6 +47,8 @@ pub(super) enum Phase {
     Stores,
     /// Long: incremental exports, which have to wait for 15 minutes.
     IncrementalExports,
+    /// Long: two Regions of three nodes, through a cut of ten minutes under load.
+    Regions,
     /// Long: the AWS SDKs, the Kinesis Client Library, and the DAX clients under TLS and with three cache nodes.
     Sdks,
     /// Long: the local Kubernetes itself survives faults and leaves nothing behind.
@@ -79,6 +81,7 @@ impl Phase {
             Self::Upgrade => long::upgrade(),
             Self::Soaks => long::soaks(),
             Self::Unrest => suites::conformance("unrest", &["--cluster", "--unrest"]),
+            Self::Regions => long::regions(),
             Self::Stores => long::stores(),
             Self::IncrementalExports => long::incremental_exports(),
             Self::Sdks => sdks::run(&sdks::Options::default()).and_then(|()| dax_clients::run()),

@@ -26,9 +26,9 @@ const DEFAULT: &[&[Phase]] =
 /// phases that run nextest.
 const LONG: &[&[Phase]] = &[
     COMPUTING,
-    &[Stores, Sdks, Soaks],
+    &[Soaks, Stores, Sdks],
     &[Doc, Unrest, LocalKubernetes, KubernetesSoak, Endurance, Upgrade],
-    &[IncrementalExports],
+    &[IncrementalExports, Regions],
 ];
 /// These phases have no timeouts in real time. They run with a low priority, on the processor time that the others leave.
 const COMPUTING: &[Phase] = &[Deny, Releases, Seeds];
