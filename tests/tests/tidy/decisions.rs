@@ -29,6 +29,7 @@ const ALLOWED: &[&str] = &[
     r#"("missing field")"#,
     r#"("have a resource type")"#,
     r#"("Forwarding from 127.0.0.1:")"#,
+    r#"("UnknownIssuer")"#,
     r#"("The specified blob does not exist")"#,
     // The fixed texts of releases 0.1 and 0.2.
     r#"("TLS") => NodeCause::"#,
