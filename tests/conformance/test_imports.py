@@ -298,10 +298,8 @@ def test_a_bad_line_is_counted_and_hides_no_good_one(spoilt, imported, file):
     assert items == sorted_items(good)
     assert counts(described) == (len(good) + bad, len(good), bad)
     assert (described["ImportStatus"], described["FailureCode"]) == ("FAILED", "ItemValidationError")
-    assert described["FailureMessage"] == (
-        "Some of the items failed validation checks and were not imported. Please check CloudWatch error logs for more "
-        "details."
-    )
+    # DynamoDB then names CloudWatch, and Stator its own list.
+    assert described["FailureMessage"].startswith("Some of the items failed validation checks and were not imported. ")
 
 
 def errors_of(store, described):

@@ -42,6 +42,7 @@ pub fn advice(error: &CallError, is_on_kubernetes: bool) -> Option<&'static str>
     };
     let says = |words: &str| refused.message.as_deref().is_some_and(|text| text.contains(words));
     Some(match refused.code {
+        _ if says("the cache's own signature") => return None,
         ErrorCode::InvalidSignatureException if says("valid region") => {
             "name the Region of the cluster with --region"
         }
