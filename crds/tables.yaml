@@ -373,6 +373,9 @@ spec:
               stator:
                 description: Fields that ACK does not have.
                 properties:
+                  merge:
+                    description: Allows `tableReplicas` to join tables that both have items. For each key, the later write wins.
+                    type: boolean
                   restore:
                     description: What the operator restores when it creates the table. For a table that this object manages already it means nothing.
                     properties:
@@ -444,7 +447,9 @@ spec:
                 pattern: ^[a-zA-Z0-9_.-]+$
                 type: string
               tableReplicas:
-                description: Replicas in other Regions.
+                description: |-
+                  Replicas in other Regions. Each needs its own `Table` that lists this Region. Only `regionName` is supported. Emptying the list
+                  detaches the local replica.
                 items:
                   description: A replica in another Region.
                   properties:
@@ -876,6 +881,56 @@ spec:
                         format: int64
                         type: integer
                     type: object
+                  replication:
+                    description: The state of `spec.tableReplicas`.
+                    properties:
+                      appliedRegions:
+                        description: The other Regions in the manifest when the operator last applied it. The operator does not add them a second time.
+                        items:
+                          type: string
+                        type: array
+                      pairedRegions:
+                        description: Those of them that the cluster has been paired with. The operator does not restore a pairing that somebody removed.
+                        items:
+                          type: string
+                        type: array
+                      peers:
+                        description: How the changes of each other Region arrive. Absent while that is unknown.
+                        items:
+                          description: Replication from another Region.
+                          properties:
+                            lagSeconds:
+                              description: How far the local replica is behind, rounded down to one significant digit.
+                              format: int64
+                              type: integer
+                            lastContactSeconds:
+                              description: Time since the Region last answered, rounded in the same way. It is 0 below ten seconds.
+                              format: int64
+                              type: integer
+                            problem:
+                              description: What is wrong, and the remedy.
+                              type: string
+                            regionName:
+                              description: Name of the Region.
+                              type: string
+                            state:
+                              description: '`Active`, `Creating`, `Repairing`, `WaitingForPeer`, `Unreachable`, `Stopped` or `Unknown`.'
+                              type: string
+                          required:
+                          - regionName
+                          - state
+                          type: object
+                        type: array
+                      regionName:
+                        description: The Region of that cluster.
+                        type: string
+                      storageCluster:
+                        description: The `StorageCluster` that holds the replica.
+                        type: string
+                    required:
+                    - regionName
+                    - storageCluster
+                    type: object
                   restore:
                     description: What the table was restored from.
                     properties:
@@ -897,6 +952,11 @@ spec:
                     required:
                     - requestedAt
                     - source
+                    type: object
+                  sharedSettings:
+                    additionalProperties:
+                      type: string
+                    description: Hashes of the settings that Regions share, as last applied from this manifest. Only an edited one overrides another Region.
                     type: object
                   storageCluster:
                     description: The `StorageCluster` that holds the table.

@@ -115,6 +115,9 @@ storageCluster:
     # storageClassName: fast
   # A Region of Amazon's, or any other name of a-z, 0-9 and `-`. It cannot be changed once the cluster exists.
   region: us-east-1
+  # How other Regions reach the cluster, for global tables.
+  # replication:
+  #   serviceType: LoadBalancer
   # The account in ARNs: twelve digits, in quotes if the first is a zero. It cannot be changed once the cluster exists.
   accountId: "000000000000"
   # Where clusters keep backups. Each has a folder of its own there. The Secret has to be in the namespace of the cluster.

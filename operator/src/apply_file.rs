@@ -135,6 +135,9 @@ fn read(value: Value, say: &mut (dyn FnMut(String) + Send)) -> Result<Option<Tab
             "spec.stator.restore: only the operator in Kubernetes restores tables".to_owned()
         );
     }
+    if table.spec.lists_replicas() {
+        return Err("spec.tableReplicas: without Kubernetes, use `stator replica join`".to_owned());
+    }
     let known = serde_json::to_value(&table.spec).unwrap_or_default();
     match unknown_field(value.get("spec").unwrap_or(&Value::Null), &known, "spec") {
         Some(path) => Err(format!("{path}: unknown field")),
@@ -184,6 +187,7 @@ async fn apply_table(
             defaults: StorageClusterSpec::default(),
             service: state,
             restore: None,
+            global: None,
         });
         for event in &plan.events {
             say(event.note.clone());

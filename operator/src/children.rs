@@ -9,6 +9,7 @@ mod pod_template;
 pub mod secrets;
 pub mod sidecar;
 pub mod storage;
+pub mod table;
 
 use serde_json::{Map, Value, json};
 

@@ -11,8 +11,9 @@ mod database;
 pub mod dax_cluster;
 mod deletions;
 mod disruption;
-mod later;
+pub mod global_table;
 mod replacement;
+mod replication;
 mod report;
 mod resize;
 pub mod scheduled_backup;
@@ -171,9 +172,16 @@ pub fn start(context: &Arc<Context>, tasks: &TaskOwner) {
     run(caches, context, tasks, dax_cluster::reconcile);
 
     let global_tables =
-        Controller::new(Api::<DeserializeGuard<GlobalTable>>::all(client), watch_config())
+        Controller::new(Api::<DeserializeGuard<GlobalTable>>::all(client.clone()), watch_config())
             .with_config(config());
-    run(global_tables, context, tasks, later::reconcile);
+    let known = global_tables.store();
+    let global_tables = global_tables.watches(
+        Api::<DeserializeGuard<Table>>::all(client),
+        watch_config(),
+        // Global tables wait for their Tables.
+        move |table| neighbours(&known, table.meta()),
+    );
+    run(global_tables, context, tasks, global_table::reconcile);
     start_backups(context, tasks);
 }
 

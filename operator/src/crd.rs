@@ -6,6 +6,7 @@ pub mod backup_store;
 pub mod condition;
 pub mod dax_cluster;
 pub mod global_table;
+pub mod replication;
 pub mod scheduled_backup;
 pub mod storage_cluster;
 pub mod table;

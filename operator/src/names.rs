@@ -97,6 +97,11 @@ impl StorageNames {
         }
     }
 
+    /// The Service that other Regions use.
+    pub fn replication(&self) -> String {
+        format!("{}-replication", self.cluster)
+    }
+
     /// The host name of one storage node. The resolver's search list adds Kubernetes' domain.
     pub fn pod_host(&self, pod: &str) -> String {
         format!("{pod}.{}.{}.svc", self.storage(), self.namespace)

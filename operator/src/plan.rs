@@ -9,16 +9,19 @@ pub mod certificate;
 pub mod dax_cluster;
 pub mod deletion;
 pub mod fence;
+pub mod global_table;
 pub mod hibernation;
 pub mod kube_nodes;
 pub mod placement;
 pub mod progress;
 pub mod replacement;
+pub mod replication;
 pub mod resize;
 pub mod restore;
 pub mod retention;
 pub mod rollout;
 pub mod scheduled_backup;
+pub mod shared_settings;
 pub mod storage_cluster;
 pub mod table;
 pub mod table_changes;
@@ -26,6 +29,9 @@ pub mod table_rules;
 pub mod timetable;
 pub mod volume_growth;
 pub mod volumes;
+
+use jiff::Timestamp;
+use kube::api::ObjectMeta;
 
 use crate::crd::condition::{self, Condition, Truth};
 
@@ -91,6 +97,24 @@ impl Health {
             | Self::Recoverable { available, .. } => *available,
             Self::Hibernated { .. } => false,
         }
+    }
+
+    /// Whether the operator may change the replicas of a table in this state.
+    pub fn allows_replication(&self) -> bool {
+        self.is_available() && !matches!(self, Self::Terminal { .. })
+    }
+
+    /// The one that needs more attention, or `self` if they are level.
+    #[must_use]
+    pub fn worse(self, other: Self) -> Self {
+        let rank = |health: &Self| match health {
+            Self::Synced => 0,
+            Self::Progressing { available: true, .. } => 1,
+            Self::Progressing { .. } | Self::Hibernated { .. } => 2,
+            Self::Recoverable { .. } => 3,
+            Self::Terminal { .. } => 4,
+        };
+        if rank(&other) > rank(&self) { other } else { self }
     }
 
     /// Appends to the message, unless all is well.
@@ -168,6 +192,11 @@ impl Health {
             }
         })
     }
+}
+
+/// Sorts older objects first. Within a second the uid decides.
+pub fn creation_order(object: &ObjectMeta) -> (Option<Timestamp>, Option<String>) {
+    (object.creation_timestamp.as_ref().map(|time| time.0), object.uid.clone())
 }
 
 /// The conditions of a paused object: the last ones, with a note that they may be outdated.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use jiff::Timestamp;
 use stator_kit::sigv4::AccessKey;
+use stator_model::admin::{Peer, ReplicationChange, ReplicationStatus};
 use thiserror::Error;
 
 use crate::{
@@ -141,6 +142,16 @@ pub trait AdminService: Send + Sync {
     ) -> BoxFuture<'a, Result<Option<RestoreReport>, ServiceError>>;
     /// The copy of a backup in the second store, by the backup's id. Older storage nodes refuse this.
     fn backup_copy<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<BackupCopy, ServiceError>>;
+    /// `None` if the storage nodes' release has no global tables.
+    fn replication(&self) -> BoxFuture<'_, Result<Option<ReplicationStatus>, ServiceError>>;
+    /// The cluster as a peer, without an address.
+    fn replication_identity(&self) -> BoxFuture<'_, Result<Peer, ServiceError>>;
+    fn add_peer<'a>(&'a self, peer: &'a Peer) -> BoxFuture<'a, Result<(), ServiceError>>;
+    fn change_replication<'a>(
+        &'a self,
+        table: &'a str,
+        change: &'a ReplicationChange,
+    ) -> BoxFuture<'a, Result<(), ServiceError>>;
 }
 
 /// Creates clients. Tests have an implementation of their own.

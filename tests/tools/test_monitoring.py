@@ -20,7 +20,7 @@ QUERIES = [
     for panel in dashboard["panels"]
     for target in panel.get("targets", [])
 ]
-# Nothing here makes these appear: they need a cluster of caches, Kubernetes, or a rare event.
+# Nothing here makes these appear: they need a cluster of caches, Kubernetes, a second Region, or a rare event.
 UNSEEN = {
     "dax-proxy/src": {"stator_dax_cluster_serves_hits"},
     "operator/src": {
@@ -33,6 +33,9 @@ UNSEEN = {
     },
     "storage-node/src": {
         "stator_backups_total",
+        "stator_global_table_lag_seconds",
+        "stator_global_table_received_items_total",
+        "stator_global_table_stalled",
         "stator_index_backfill_ratio",
         "stator_time_to_live_deleted_item_count_total",
         "stator_transaction_conflict_total",

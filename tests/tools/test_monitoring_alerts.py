@@ -48,6 +48,8 @@ FILLING = "The disk of storage node a-0 is nearly full, or will be within a day"
 FAILED = 'stator_backups_total{result="failed"}'
 LAST_GOOD = f'last_good_backup_timestamp_seconds{{{OPERATOR},namespace="shop",schedule="nightly"}}'
 NIGHTLY = {"namespace": "shop", "schedule": "nightly"}
+LINK = {"table": "t", "source_region": "paris"}
+LAG, STALLED = (f'stator_global_table_{name}{{table="t",source_region="paris"}}' for name in ("lag_seconds", "stalled"))
 
 # fmt: off
 CASES = [
@@ -118,6 +120,11 @@ CASES = [
     # The time of the test begins at 0.
     Case("StatorBackupTooOld", "A table of schedule shop/nightly has had no good backup for 2d 0h 20m 0s",
          {LAST_GOOD: f"{-2 * DAY}x20"}, {LAST_GOOD: f"{-DAY}x20"}, NIGHTLY),
+    gauge("StatorGlobalTableStalled", "Replication of table t from paris has stalled",
+          "stator_global_table_stalled", LINK, 1, 0),
+    Case("StatorGlobalTableLag", "Table t is 2m 0s behind paris", {LAG: "120x20"}, {LAG: "1x20"}, LINK),
+    Case("StatorGlobalTableLag", "Table t is 2m 0s behind paris",
+         {LAG: "120x20", STALLED: "0x20"}, {STALLED: "1x20"}, LINK),
     gauge("StatorCacheDown", "Prometheus cannot reach cache node a-0", "up", {**NODE, "job": "stator-cache"}, 0, 1),
     Case("StatorCacheFaults", "5% of the requests to the cache fail with a server error",
          {'stator_dax_requests_total{operation="GetItem"}': "0+1000x20", "stator_dax_faults_total": "0+50x20"},

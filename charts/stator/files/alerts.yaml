@@ -252,6 +252,28 @@ groups:
             Run `kubectl describe scheduledbackup -n {{ $labels.namespace }} {{ $labels.schedule }}`, and look at its newest Backups.
             For a schedule that runs less often than daily, raise the threshold of this alert.
 
+  - name: stator-global-tables
+    rules:
+      - alert: StatorGlobalTableStalled
+        expr: max by (namespace, stator_cluster, table, source_region) (stator_global_table_stalled) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Replication of table {{ $labels.table }} from {{ $labels.source_region }} has stalled"
+          description: >-
+            The table still serves local requests. `stator replica status {{ $labels.table }}` names the cause.
+      - alert: StatorGlobalTableLag
+        expr: |
+          max by (namespace, stator_cluster, table, source_region) (stator_global_table_lag_seconds) > 60
+            unless max by (namespace, stator_cluster, table, source_region) (stator_global_table_stalled) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Table {{ $labels.table }} is {{ $value | humanizeDuration }} behind {{ $labels.source_region }}"
+          description: >-
+            If that Region is lost now, so are the writes that have not arrived.
+            Check the bandwidth between the Regions, and the load of both clusters.
+
   - name: stator-cache
     rules:
       - alert: StatorCacheDown

@@ -18,6 +18,13 @@ rules:
   - apiGroups: [stator.dev]
     resources: [tables]
     verbs: [patch]
+  # The Tables of a GlobalTable, and its finalizer.
+  - apiGroups: [stator.dev]
+    resources: [tables]
+    verbs: [create]
+  - apiGroups: [stator.dev]
+    resources: [globaltables]
+    verbs: [patch]
   # The backups of a schedule, and the finalizers of all.
   - apiGroups: [stator.dev]
     resources: [backups]
@@ -26,7 +33,7 @@ rules:
   - apiGroups: [stator.dev]
     resources: [storageclusters/finalizers, daxclusters/finalizers]
     verbs: [update]
-  # The clusters `default`, created for the first Table of a namespace.
+  # The clusters `default`, created for the first Table of a namespace, and those of a GlobalTable's local Regions.
   - apiGroups: [stator.dev]
     resources: [storageclusters, daxclusters]
     verbs: [create, patch]

@@ -3,6 +3,7 @@
 mod standing;
 
 use serde_json::{Map, Value, json};
+use stator_model::admin::REPLICATION_PORT;
 
 use super::{
     CONFIG_MAP, Child, NETWORK_POLICY, POD_DISRUPTION_BUDGET, SERVICE, STATEFUL_SET,
@@ -26,6 +27,9 @@ pub const PEERS: &str = "STATOR_PEERS";
 
 /// The member of the ConfigMap with [`Standing::placement`], as JSON.
 pub const PLACEMENT: &str = "placement";
+
+/// A variable, because an older image would refuse the flag.
+pub const REPLICATION_LISTEN: &str = "STATOR_REPLICATION_LISTEN";
 
 /// The place of [`Standing::peers_argument`] among the arguments.
 const PEERS_ARGUMENT_AT: usize = 3;
@@ -76,6 +80,8 @@ pub fn children(cluster: &StorageCluster, defaults: &Defaults, standing: &Standi
     let racks = standing.size.racks().map(|rack| standing.rack(rack, &cluster.spec.racks));
     children.extend(racks.map(|rack| builder.stateful_set(&rack)));
     children.extend(standing.leftovers().map(|rack| builder.leftover(rack)));
+    // Last, so that a node port that is taken keeps no pod from starting.
+    children.push(builder.replication_service());
     children
 }
 
@@ -141,6 +147,17 @@ impl<'a> Builder<'a> {
         )
     }
 
+    fn replication_service(&self) -> Child {
+        let settings = self.cluster.spec.replication.clone().unwrap_or_default();
+        let mut port = json!({"name": "replication", "port": REPLICATION_PORT, "targetPort": REPLICATION_PORT, "protocol": "TCP"});
+        if let Some(number) = settings.node_port {
+            extend(&mut port, json!({"nodePort": number}));
+        }
+        let service_type = settings.service_type.as_deref().unwrap_or("ClusterIP");
+        let spec = json!({"type": service_type, "selector": self.selector(), "ports": [port]});
+        self.child(SERVICE, self.names.replication(), json!({"spec": spec}))
+    }
+
     /// Only the cluster's own nodes reach its RPC port. They and the operator reach the admin API. What the nodes reach themselves,
     /// such as an object store, is not limited.
     fn network_policy(&self) -> Child {
@@ -157,7 +174,7 @@ impl<'a> Builder<'a> {
                 "podSelector": {"matchLabels": self.selector()},
                 "policyTypes": ["Ingress"],
                 "ingress": [
-                    {"ports": [port(API_PORT), port(STORAGE_OPS_PORT)]},
+                    {"ports": [port(API_PORT), port(STORAGE_OPS_PORT), port(REPLICATION_PORT)]},
                     {"from": [own], "ports": [port(RPC_PORT)]},
                     {"from": [own, operator], "ports": [port(ADMIN_PORT)]},
                 ],
@@ -320,7 +337,12 @@ impl<'a> Builder<'a> {
     fn settings(&self) -> impl Iterator<Item = Value> {
         let spec = &self.cluster.spec;
         let limits = spec.partitions.clone().unwrap_or_default();
+        let replicates = spec.replication.is_some() || !self.standing.omits_replication_port;
         let all = [
+            (
+                REPLICATION_LISTEN,
+                replicates.then(|| self.defaults.pods.listen(REPLICATION_PORT).to_string()),
+            ),
             ("STATOR_LOG_FILTER", spec.log_filter.clone()),
             ("STATOR_WORDING", spec.wording.clone()),
             ("STATOR_READ_LEASES", spec.read_leases.map(|enabled| enabled.to_string())),

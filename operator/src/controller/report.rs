@@ -77,21 +77,11 @@ reported! {
 /// Reports `health`, and counts the object as degraded while something is wrong with it. `status` comes without conditions.
 pub(super) async fn report<K: Reported>(
     object: &K,
-    status: K::Status,
-    health: &Health,
-    context: &Context,
-) -> Result<(), ReconcileError> {
-    context.note_health(K::KIND, object.meta(), health);
-    report_uncounted(object, status, health, context).await
-}
-
-/// Reports `health` without counting the object.
-pub(super) async fn report_uncounted<K: Reported>(
-    object: &K,
     mut status: K::Status,
     health: &Health,
     context: &Context,
 ) -> Result<(), ReconcileError> {
+    context.note_health(K::KIND, object.meta(), health);
     let mut conditions = health.conditions();
     if !K::IS_IN_ACK {
         conditions.retain(|condition| !condition.condition_type.starts_with("ACK."));

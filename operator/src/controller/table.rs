@@ -8,7 +8,7 @@ use kube::{Api, Resource as _, core::DeserializeGuard, runtime::controller::Acti
 use super::{
     Context, ReconcileError, absence, adoption,
     database::Database,
-    live, readable,
+    live, readable, replication,
     report::{note, report, report_failure},
     table_restore,
 };
@@ -20,7 +20,7 @@ use crate::{
     },
     names::StorageNames,
     plan::{
-        EventDraft, Health,
+        EventDraft, Health, creation_order,
         deletion::{NAMESPACE_POLICY_ANNOTATION, POLICY_ANNOTATION},
         hibernation,
         storage_cluster::{IDENTITY_CHANGED, due_restore},
@@ -119,7 +119,9 @@ async fn converge(
         context.kubernetes.remove_finalizer(table, FINALIZER).await?;
         return Ok(Action::await_change());
     }
-    report(table, status(before, &plan), &plan.health, context).await?;
+    let mut status = status(before, &plan);
+    Box::pin(replication::table_replicas(table, &mut plan, &mut status, context)).await?;
+    report(table, status, &plan.health, context).await?;
     Ok(context.again(plan.again))
 }
 
@@ -161,6 +163,7 @@ async fn observe(
         defaults: context.defaults.storage_cluster.clone(),
         service: ServiceState::Unknown,
         restore: None,
+        global: None,
     };
     let is_available = observed.cluster == ClusterState::Available;
     let Some(cluster) = cluster.ok().filter(|_| is_available) else {
@@ -178,6 +181,16 @@ async fn observe(
     };
     if observed.service == ServiceState::Missing {
         check_identity(&mut observed, &cluster, &database, context).await?;
+    }
+    // After DescribeTable, so that the origin of each described setting is known.
+    if matches!(&observed.service, ServiceState::Present(table) if table.has_replicas) {
+        match database.admin(context).await?.replication().await {
+            Ok(live) => {
+                let mut tables = live.unwrap_or_default().tables.into_iter();
+                observed.global = tables.find(|table| table.name == observed.table.spec.table_name);
+            }
+            Err(error) => observed.service = ServiceState::Unreachable(error.to_string()),
+        }
     }
     observed.restore = table_restore::observe(&observed, &cluster, &database, context).await?;
     Ok((observed, Some(database)))
@@ -234,10 +247,7 @@ pub(super) fn cluster_state(cluster: &StorageCluster) -> ClusterState {
 
 /// Another object for the same table that was created earlier. Within the same second the uid decides.
 fn older_sibling(table: &Table, others: &[&Table]) -> Option<String> {
-    let age = |table: &Table| {
-        let created = table.metadata.creation_timestamp.as_ref().map(|time| time.0);
-        (created, table.metadata.uid.clone())
-    };
+    let age = |table: &Table| creation_order(&table.metadata);
     others
         .iter()
         .filter(|other| {

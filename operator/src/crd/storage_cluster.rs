@@ -150,6 +150,25 @@ pub struct StorageClusterSpec {
     /// Begin with the tables of a lost cluster. The operator creates no table of a `Table` object before they are back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore: Option<ClusterRestore>,
+    /// How other Regions reach the replication port, which requires mutual TLS.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replication: Option<ReplicationService>,
+}
+
+/// The Service `NAME-replication`.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[x_kube(validation = Rule::new("!has(self.nodePort) || (has(self.serviceType) && self.serviceType != 'ClusterIP')")
+    .message("nodePort: needs serviceType NodePort or LoadBalancer"))]
+#[serde(rename_all = "camelCase")]
+pub struct ReplicationService {
+    /// Type of the Service `NAME-replication`. Absent: `ClusterIP`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("enum" = ["ClusterIP", "NodePort", "LoadBalancer"]))]
+    pub service_type: Option<String>,
+    /// Its port on the Kubernetes nodes. Absent: Kubernetes chooses one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65_535))]
+    pub node_port: Option<i32>,
 }
 
 /// A failure domain.
@@ -302,6 +321,7 @@ impl Default for StorageClusterSpec {
             log_filter: None,
             wording: None,
             backup: None,
+            replication: None,
             restore: None,
         }
     }

@@ -161,7 +161,8 @@ pub struct TableSpec {
     /// A resource policy, as a JSON document.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resource_policy: Option<String>,
-    /// Replicas in other Regions.
+    /// Replicas in other Regions. Each needs its own `Table` that lists this Region. Only `regionName` is supported. Emptying the list
+    /// detaches the local replica.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 50))]
     pub table_replicas: Option<Vec<TableReplica>>,
@@ -178,6 +179,14 @@ pub struct TableSpec {
 pub const DEFAULT_STORAGE_CLUSTER: &str = "default";
 
 impl TableSpec {
+    pub fn lists_replicas(&self) -> bool {
+        self.table_replicas.as_ref().is_some_and(|replicas| !replicas.is_empty())
+    }
+
+    pub fn merges(&self) -> bool {
+        self.stator.as_ref().is_some_and(|stator| stator.merge == Some(true))
+    }
+
     /// The `StorageCluster` of the same namespace that holds this table.
     pub fn storage_cluster(&self) -> &str {
         self.stator
@@ -450,6 +459,9 @@ pub struct TableStator {
     /// What the operator restores when it creates the table. For a table that this object manages already it means nothing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore: Option<TableRestore>,
+    /// Allows `tableReplicas` to join tables that both have items. For each key, the later write wins.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub merge: Option<bool>,
 }
 
 /// The data that a new table begins with. Indexes and throughput come with it; then the manifest's settings apply.

@@ -1,9 +1,12 @@
 //! The status of a `Table`, with ACK's field names.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::condition::{AckResourceMetadata, Condition};
+use super::replication::LocalReplicaStatus;
 use super::table::{KeySchemaElement, OnDemandThroughput, Projection, ThroughputOverride};
 
 /// Observed state of the table.
@@ -81,6 +84,12 @@ pub struct TableStatorStatus {
     /// A `spec.stator.restore` that came too late and had no effect.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ignored_restore: Option<String>,
+    /// The state of `spec.tableReplicas`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replication: Option<LocalReplicaStatus>,
+    /// Hashes of the settings that Regions share, as last applied from this manifest. Only an edited one overrides another Region.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shared_settings: Option<BTreeMap<String, String>>,
 }
 
 /// The span to which a table with point-in-time recovery can be restored.

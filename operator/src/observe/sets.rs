@@ -7,7 +7,7 @@ use k8s_openapi::api::{
 
 use crate::{
     apply::Kubernetes,
-    children::storage::{LiveSet, PEERS, PLACEMENT},
+    children::storage::{LiveSet, PEERS, PLACEMENT, REPLICATION_LISTEN},
     names::{DISPOSABLE_VOLUMES_ANNOTATION, RACK_LABEL, STORAGE_CLUSTER_LABEL, StorageNames},
     plan::placement::Placement,
     size::Size,
@@ -77,6 +77,9 @@ fn live_set(set: StatefulSet) -> Option<LiveSet> {
             .map(|size| size.0),
         image: container.and_then(|container| container.image.clone()),
         has_disposable_volumes: annotations.contains_key(DISPOSABLE_VOLUMES_ANNOTATION),
+        has_replication_port: container
+            .and_then(|container| container.env.as_ref())
+            .is_some_and(|env| env.iter().any(|variable| variable.name == REPLICATION_LISTEN)),
         peers_argument: args.pop(),
     })
 }
@@ -119,6 +122,7 @@ mod tests {
             volume_size: Some("10Gi".to_owned()),
             image: Some(Defaults::default().storage_node_image),
             has_disposable_volumes: true,
+            has_replication_port: true,
             peers_argument: None,
         };
         assert_eq!((sets.len(), &sets[1]), (3, &expected));

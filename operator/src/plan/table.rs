@@ -8,11 +8,14 @@ mod status;
 
 use std::time::Duration;
 
+use stator_model::admin::GlobalTableStatus;
+
 use super::{
     EventDraft, Health,
     absence::{Absence, Verdict},
     deletion::{self, Policy},
     restore::RestoreSource,
+    shared_settings,
     table_changes::{ServiceTable, TableChange, busy, managed_fields, mismatch, next_change},
     table_rules::{lacks_throughput, unsupported, violations},
 };
@@ -57,6 +60,8 @@ pub struct TableObservation {
     pub service: ServiceState,
     /// Set when the manifest has `spec.stator.restore`.
     pub restore: Option<RestoreView>,
+    /// Set when the table has replicas.
+    pub global: Option<GlobalTableStatus>,
 }
 
 /// The storage cluster of a table.
@@ -121,6 +126,8 @@ pub struct TablePlan {
     pub service: Option<Box<ServiceTable>>,
     /// The restore that was asked for, if this plan changes what is known of it.
     pub restore: Option<TableRestoreStatus>,
+    /// Set when the manifest of a table with replicas counts as applied.
+    pub shared_settings: Option<shared_settings::Hashes>,
     /// Events besides the one about a change of the health.
     pub events: Vec<EventDraft>,
     /// When to check the object again. Absent: after the usual time.
@@ -129,7 +136,15 @@ pub struct TablePlan {
 
 impl TablePlan {
     pub(super) fn new(step: TableStep, health: Health) -> Self {
-        Self { step, health, service: None, restore: None, events: Vec::new(), again: None }
+        Self {
+            step,
+            health,
+            service: None,
+            restore: None,
+            shared_settings: None,
+            events: Vec::new(),
+            again: None,
+        }
     }
 
     pub(super) fn again(mut self, again: Duration) -> Self {
@@ -349,10 +364,22 @@ fn converge(observed: &TableObservation) -> TablePlan {
 fn change(observed: &TableObservation, table: &ServiceTable, read_only: bool) -> TablePlan {
     let spec = &observed.table.spec;
     let name = &spec.table_name;
+    let status = observed.table.status.as_ref().and_then(|status| status.stator.as_ref());
+    let applied = status.and_then(|status| status.shared_settings.as_ref());
+    let mut wanted = spec.clone();
+    let differences = observed
+        .global
+        .as_ref()
+        .map(|global| shared_settings::preserve(&mut wanted, applied, table, global))
+        .unwrap_or_default();
     let waits_for = busy(table);
     let next = match waits_for {
         Some(_) => None,
-        None => next_change(spec, table),
+        None => next_change(&wanted, table),
+    };
+    let records_settings = match applied {
+        Some(_) => next.is_none() && waits_for.is_none(),
+        None => observed.global.is_some(),
     };
     let plan = match next {
         None if waits_for.is_some() => {
@@ -362,6 +389,13 @@ fn change(observed: &TableObservation, table: &ServiceTable, read_only: bool) ->
                 message: waits_for.unwrap_or_default(),
             };
             TablePlan::new(TableStep::Report, health).again(SOON)
+        }
+        None if !differences.is_empty() => {
+            let (reason, message) = ("ManifestsDiffer", differences.join("; "));
+            TablePlan::new(
+                TableStep::Report,
+                Health::Recoverable { available: true, reason, message },
+            )
         }
         None => TablePlan::new(TableStep::Report, Health::Synced),
         Some(change) if read_only => {
@@ -386,6 +420,7 @@ fn change(observed: &TableObservation, table: &ServiceTable, read_only: bool) ->
         }
     };
     let mut plan = plan.service(table);
+    plan.shared_settings = records_settings.then(|| shared_settings::hashes(spec));
     plan.events.extend(adoption(&observed.table, table));
     plan.events.extend(unmanaged(&observed.table));
     restore::conclude(observed, &mut plan);
@@ -440,7 +475,7 @@ fn is_serving(table: &ServiceTable) -> bool {
     matches!(table.status.as_str(), "ACTIVE" | "UPDATING")
 }
 
-pub(super) fn is_read_only<K: kube::Resource>(object: &K) -> bool {
+pub(crate) fn is_read_only<K: kube::Resource>(object: &K) -> bool {
     annotation(object, READ_ONLY_ANNOTATION) == Some("true")
 }
 

@@ -44,6 +44,8 @@ pub struct ServiceTable {
     pub size_bytes: i64,
     pub global_secondary_indexes: Vec<ServiceIndex>,
     pub local_secondary_indexes: Vec<ServiceIndex>,
+    /// Whether other Regions replicate it.
+    pub has_replicas: bool,
     /// Absent while there is no stream.
     pub stream_view_type: Option<String>,
     pub latest_stream_arn: Option<String>,
@@ -270,6 +272,7 @@ pub fn managed_fields(spec: &TableSpec) -> Vec<String> {
         ("provisionedThroughput", spec.provisioned_throughput.is_some()),
         ("streamSpecification", spec.stream_specification.is_some()),
         ("tableClass", spec.table_class.is_some()),
+        ("tableReplicas", spec.table_replicas.is_some()),
         ("tags", spec.tags.is_some()),
         ("timeToLive", spec.time_to_live.is_some()),
         ("warmThroughput", spec.warm_throughput.is_some()),

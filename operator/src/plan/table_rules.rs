@@ -5,7 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::crd::table::{AttributeDefinition, KeySchemaElement, Projection, TableSpec};
+use super::replication::region_names;
+use crate::crd::table::{
+    AttributeDefinition, KeySchemaElement, Projection, TableReplica, TableSpec,
+};
 
 /// All mistakes in the spec, each with its field. Empty when CreateTable would accept the spec.
 pub fn violations(spec: &TableSpec) -> Vec<String> {
@@ -41,6 +44,10 @@ pub fn violations(spec: &TableSpec) -> Vec<String> {
     );
     check_indexes(&mut found, spec);
     check_settings(&mut found, spec);
+    let replicas = spec.table_replicas.iter().flatten();
+    if let Err(problem) = region_names(replicas.map(|replica| replica.region_name.as_deref())) {
+        found.push(format!("spec.tableReplicas: {problem}"));
+    }
     found
 }
 
@@ -235,9 +242,21 @@ pub fn unsupported(spec: &TableSpec) -> Vec<&'static str> {
                     .and_then(|stream| stream.resource_policy.as_deref()),
             ),
         ),
-        ("spec.tableReplicas", spec.table_replicas.as_ref().is_some_and(|list| !list.is_empty())),
+        (
+            "spec.tableReplicas with more than regionName",
+            spec.table_replicas.iter().flatten().any(has_overrides),
+        ),
     ];
     present.into_iter().filter_map(|(field, asked)| asked.then_some(field)).collect()
+}
+
+/// The `Table` in the replica's own Region has these settings.
+fn has_overrides(replica: &TableReplica) -> bool {
+    let mut indexes = replica.global_secondary_indexes.iter().flatten();
+    replica.kms_master_key_id.is_some()
+        || replica.provisioned_throughput_override.is_some()
+        || replica.table_class_override.is_some()
+        || indexes.any(|index| index.provisioned_throughput_override.is_some())
 }
 
 fn is_policy(text: Option<&str>) -> bool {

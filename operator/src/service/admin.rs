@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use stator_model::{
     ErrorCode,
-    admin::{ClusterStatus, DrainLeadersResponse},
+    admin::{ClusterStatus, DrainLeadersResponse, Peer, ReplicationChange, ReplicationStatus},
 };
 
 use super::{AdminService, ServiceError, dynamodb::timestamp, signed::SignedClient};
@@ -121,6 +121,39 @@ impl AdminService for AdminClient {
             let path = format!("/v1/restored?compare={compare}&table={table}");
             let body = self.client.look_for(&path).await?;
             body.map(|body| Ok(read::<Restored>(&body)?.into())).transpose()
+        })
+    }
+
+    fn replication(&self) -> BoxFuture<'_, Result<Option<ReplicationStatus>, ServiceError>> {
+        Box::pin(async move {
+            let body = self.client.look_for("/v1/replication").await?;
+            body.map(|body| read(&body)).transpose()
+        })
+    }
+
+    fn replication_identity(&self) -> BoxFuture<'_, Result<Peer, ServiceError>> {
+        Box::pin(async move {
+            let path = "/v1/replication/identity";
+            read(&self.client.send(Method::POST, path, &[], Bytes::new()).await?)
+        })
+    }
+
+    fn add_peer<'a>(&'a self, peer: &'a Peer) -> BoxFuture<'a, Result<(), ServiceError>> {
+        Box::pin(async move {
+            let body = Bytes::from(json!(peer).to_string());
+            self.client.send(Method::POST, "/v1/peers", &JSON, body).await.map(drop)
+        })
+    }
+
+    fn change_replication<'a>(
+        &'a self,
+        table: &'a str,
+        change: &'a ReplicationChange,
+    ) -> BoxFuture<'a, Result<(), ServiceError>> {
+        Box::pin(async move {
+            let path = format!("/v1/tables/{table}/replication");
+            let body = Bytes::from(json!(change).to_string());
+            self.client.send(Method::POST, &path, &JSON, body).await.map(drop)
         })
     }
 

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use stator_kit::sigv4::AccessKey;
-use stator_model::admin::NodeState;
+use stator_model::admin::{NodeState, Peer, ReplicationChange, ReplicationStatus};
 use stator_operator::{
     crd::TableSpec,
     plan::{
@@ -18,10 +18,15 @@ use stator_operator::{
     service::{AdminService, BackupService, Clients, ServiceError, TableService},
 };
 
+use crate::fake_replication::FakeReplication;
+
 /// The cluster. Clones share it.
 #[derive(Clone, Default)]
 pub(crate) struct FakeDatabase {
     state: Arc<Mutex<State>>,
+    pub(crate) replication: FakeReplication,
+    /// Of an admin client. Regions differ only in `replication`.
+    region: String,
 }
 
 #[derive(Default)]
@@ -106,6 +111,10 @@ impl FakeDatabase {
 
     pub(crate) fn table(&self, name: &str) -> Option<ServiceTable> {
         self.state.lock().tables.get(name).cloned()
+    }
+
+    pub(crate) fn change_table(&self, name: &str, change: impl FnOnce(&mut ServiceTable)) {
+        change(self.state.lock().tables.get_mut(name).unwrap());
     }
 
     /// The nodes form another cluster, with empty volumes.
@@ -197,8 +206,8 @@ impl Clients for FakeDatabase {
         Arc::new(self.clone())
     }
 
-    fn admin(&self, _: &str, _: &str, _: AccessKey) -> Arc<dyn AdminService> {
-        Arc::new(self.clone())
+    fn admin(&self, _: &str, region: &str, _: AccessKey) -> Arc<dyn AdminService> {
+        Arc::new(Self { region: region.to_owned(), ..self.clone() })
     }
 }
 
@@ -465,6 +474,34 @@ impl AdminService for FakeDatabase {
                 state.tables.contains_key(table).then_some(report)
             })
         })
+    }
+
+    fn replication(&self) -> BoxFuture<'_, Result<Option<ReplicationStatus>, ServiceError>> {
+        Box::pin(async move { self.read(|_| Some(self.replication.status(&self.region))) })
+    }
+
+    fn replication_identity(&self) -> BoxFuture<'_, Result<Peer, ServiceError>> {
+        Box::pin(
+            async move { self.read(|_| Peer { region: self.region.clone(), ..Peer::default() }) },
+        )
+    }
+
+    fn add_peer<'a>(&'a self, peer: &'a Peer) -> BoxFuture<'a, Result<(), ServiceError>> {
+        Box::pin(async move {
+            self.carry_out(|_| {
+                self.replication.edit(&self.region, |own| own.peers.push(peer.clone()))
+            })
+        })
+    }
+
+    fn change_replication<'a>(
+        &'a self,
+        table: &'a str,
+        change: &'a ReplicationChange,
+    ) -> BoxFuture<'a, Result<(), ServiceError>> {
+        Box::pin(
+            async move { self.carry_out(|_| self.replication.change(&self.region, table, change)) },
+        )
     }
 
     fn backup_copy<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<BackupCopy, ServiceError>> {

@@ -527,6 +527,15 @@ spec:
   fillConsistency: eventual
 ---
 apiVersion: stator.dev/v1alpha1
+kind: StorageCluster
+metadata:
+  name: internal-node-port
+  annotations:
+    stator.dev/expected: "nodePort: needs serviceType"
+spec:
+  replication: {nodePort: 30702}
+---
+apiVersion: stator.dev/v1alpha1
 kind: GlobalTable
 metadata:
   name: global-short

@@ -29,6 +29,7 @@ mod clients;
 mod declared;
 mod endpoints;
 mod faults;
+mod global_tables;
 mod installation;
 mod kubectl;
 mod lifecycle;

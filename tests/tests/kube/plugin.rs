@@ -13,7 +13,7 @@ use super::kubectl::{NAMESPACE, run, try_run, wait_for};
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// `STATOR_CLI`, or the program that was built with this test.
-fn program() -> PathBuf {
+pub(crate) fn program() -> PathBuf {
     let built = || std::env::current_exe().unwrap().ancestors().nth(2).unwrap().join("stator");
     let program = std::env::var_os("STATOR_CLI").map_or_else(built, PathBuf::from);
     program.canonicalize().unwrap_or_else(|_| panic!("build {} first", program.display()))

@@ -47,7 +47,7 @@ fn objects() -> Vec<String> {
 
 #[test]
 #[ignore = "needs a Kubernetes cluster; cargo xtask test --only setup,kubernetes runs it"]
-fn what_is_not_built_yet_is_terminal_and_done_in_no_part() {
+fn what_cannot_be_done_is_terminal_and_done_in_no_part() {
     let _turn = turn();
     let encrypted = example()
         .replace("name: orders", "name: encrypted")
@@ -68,7 +68,7 @@ fn what_is_not_built_yet_is_terminal_and_done_in_no_part() {
     wait_condition("GlobalTable/everywhere", "ACK.Terminal", LIMIT);
     let object = get(&["GlobalTable", "everywhere"]);
     let reason = &condition(&object, "ACK.Terminal")["reason"];
-    assert_eq!(reason, "NotSupported", "{object}");
+    assert_eq!(reason, "SameRegion", "{object}");
     delete("GlobalTable", "everywhere");
 }
 

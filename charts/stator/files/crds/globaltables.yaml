@@ -27,25 +27,34 @@ spec:
     - jsonPath: .status.conditions[?(@.type=="Ready")].reason
       name: Reason
       type: string
+    - jsonPath: .status.stator.regions
+      name: Regions
+      type: string
+    - jsonPath: .status.stator.lagSeconds
+      name: Lag
+      type: integer
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: A table with replicas in several Regions. Its controller comes in a later version; the status says so.
+        description: A table with replicas in several Regions. Apply the same manifest in each of them.
         properties:
           spec:
             description: A table with replicas in several Regions.
             properties:
               globalTableName:
-                description: Name of the table, the same in every Region.
+                description: Name of the table, the same in every Region. Cannot be changed.
                 maxLength: 255
                 minLength: 3
                 pattern: ^[a-zA-Z0-9_.-]+$
                 type: string
+                x-kubernetes-validations:
+                - message: Value is immutable once set
+                  rule: self == oldSelf
               replicationGroup:
-                description: The Regions that hold a replica.
+                description: The Regions that hold a replica. A Region that leaves the list keeps its items.
                 items:
                   description: One Region of a global table.
                   properties:
@@ -55,6 +64,543 @@ spec:
                   type: object
                 maxItems: 50
                 type: array
+              stator:
+                description: Fields that ACK does not have.
+                properties:
+                  localRegions:
+                    description: Regions that run in this namespace. If one has no `StorageCluster`, the operator creates one with the Region's name.
+                    items:
+                      type: string
+                    maxItems: 50
+                    type: array
+                  merge:
+                    description: Allows joining tables that both have items. For each key, the later write wins.
+                    type: boolean
+                  table:
+                    description: 'The spec of the `Table` that the operator writes for each local replica. Absent: your own `Table` declares the table.'
+                    properties:
+                      attributeDefinitions:
+                        description: The attributes of all keys, with their types.
+                        items:
+                          description: Name and type of a key attribute.
+                          properties:
+                            attributeName:
+                              description: Name of the attribute.
+                              maxLength: 255
+                              minLength: 1
+                              type: string
+                            attributeType:
+                              description: '`S`, `N` or `B`. Quote the N: YAML reads a bare N as false.'
+                              enum:
+                              - S
+                              - 'N'
+                              - B
+                              type: string
+                          required:
+                          - attributeName
+                          - attributeType
+                          type: object
+                        maxItems: 100
+                        minItems: 1
+                        type: array
+                        x-kubernetes-list-map-keys:
+                        - attributeName
+                        x-kubernetes-list-type: map
+                      billingMode:
+                        description: '`PROVISIONED` (the default) or `PAY_PER_REQUEST`.'
+                        enum:
+                        - PROVISIONED
+                        - PAY_PER_REQUEST
+                        type: string
+                      continuousBackups:
+                        description: Point-in-time recovery.
+                        properties:
+                          pointInTimeRecoveryEnabled:
+                            description: Whether it is on.
+                            type: boolean
+                          recoveryPeriodInDays:
+                            description: For how many days a table can be restored, 1 to 35.
+                            format: int64
+                            minimum: 1.0
+                            type: integer
+                        type: object
+                      contributorInsights:
+                        description: 'Contributor insights: `ENABLE` or `DISABLE`.'
+                        enum:
+                        - ENABLE
+                        - DISABLE
+                        - ENABLED
+                        - DISABLED
+                        type: string
+                      deletionProtectionEnabled:
+                        description: Refuse to delete the table, both by DeleteTable and by deleting this object.
+                        type: boolean
+                      globalSecondaryIndexes:
+                        description: Global secondary indexes, matched by name. The operator deletes an index that is removed from this list.
+                        items:
+                          description: A global secondary index.
+                          properties:
+                            indexName:
+                              description: Name of the index.
+                              maxLength: 255
+                              minLength: 3
+                              pattern: ^[a-zA-Z0-9_.-]+$
+                              type: string
+                            keySchema:
+                              description: Key of the index.
+                              items:
+                                description: One part of a primary key.
+                                properties:
+                                  attributeName:
+                                    description: Name of the attribute.
+                                    maxLength: 255
+                                    minLength: 1
+                                    type: string
+                                  keyType:
+                                    description: '`HASH` or `RANGE`.'
+                                    enum:
+                                    - HASH
+                                    - RANGE
+                                    type: string
+                                required:
+                                - attributeName
+                                - keyType
+                                type: object
+                              maxItems: 8
+                              minItems: 1
+                              type: array
+                            onDemandThroughput:
+                              description: Upper bounds of the index's on-demand capacity.
+                              properties:
+                                maxReadRequestUnits:
+                                  description: Upper bound of read request units per second; -1 for none.
+                                  format: int64
+                                  type: integer
+                                maxWriteRequestUnits:
+                                  description: Upper bound of write request units per second; -1 for none.
+                                  format: int64
+                                  type: integer
+                              type: object
+                            projection:
+                              description: The attributes that the index holds.
+                              properties:
+                                nonKeyAttributes:
+                                  description: The attributes of `INCLUDE`.
+                                  items:
+                                    type: string
+                                  maxItems: 100
+                                  type: array
+                                projectionType:
+                                  description: '`ALL`, `KEYS_ONLY` or `INCLUDE`.'
+                                  enum:
+                                  - ALL
+                                  - KEYS_ONLY
+                                  - INCLUDE
+                                  type: string
+                              type: object
+                            provisionedThroughput:
+                              description: Provisioned capacity of the index.
+                              properties:
+                                readCapacityUnits:
+                                  description: Strongly consistent reads per second, of up to 4 KB each.
+                                  format: int64
+                                  minimum: 1.0
+                                  type: integer
+                                writeCapacityUnits:
+                                  description: Writes per second, of up to 1 KB each.
+                                  format: int64
+                                  minimum: 1.0
+                                  type: integer
+                              required:
+                              - readCapacityUnits
+                              - writeCapacityUnits
+                              type: object
+                            warmThroughput:
+                              description: Throughput that the index serves at once. It can only be raised.
+                              properties:
+                                readUnitsPerSecond:
+                                  description: Read units per second.
+                                  format: int64
+                                  minimum: 1.0
+                                  type: integer
+                                writeUnitsPerSecond:
+                                  description: Write units per second.
+                                  format: int64
+                                  minimum: 1.0
+                                  type: integer
+                              type: object
+                          required:
+                          - indexName
+                          - keySchema
+                          type: object
+                        maxItems: 20
+                        type: array
+                        x-kubernetes-list-map-keys:
+                        - indexName
+                        x-kubernetes-list-type: map
+                      keySchema:
+                        description: Partition key (HASH) and optionally sort key (RANGE), in this order. Cannot be changed.
+                        items:
+                          description: One part of a primary key.
+                          properties:
+                            attributeName:
+                              description: Name of the attribute.
+                              maxLength: 255
+                              minLength: 1
+                              type: string
+                            keyType:
+                              description: '`HASH` or `RANGE`.'
+                              enum:
+                              - HASH
+                              - RANGE
+                              type: string
+                          required:
+                          - attributeName
+                          - keyType
+                          type: object
+                        maxItems: 2
+                        minItems: 1
+                        type: array
+                        x-kubernetes-validations:
+                        - message: Value is immutable once set
+                          rule: self == oldSelf
+                        - message: the first element must have keyType HASH
+                          rule: self.size() == 0 || self[0].keyType == 'HASH'
+                        - message: the second element must have keyType RANGE
+                          rule: self.size() < 2 || self[1].keyType == 'RANGE'
+                        - message: both elements name the same attribute
+                          rule: self.size() < 2 || self[0].attributeName != self[1].attributeName
+                      localSecondaryIndexes:
+                        description: Local secondary indexes. Cannot be changed.
+                        items:
+                          description: A local secondary index.
+                          properties:
+                            indexName:
+                              description: Name of the index.
+                              maxLength: 255
+                              minLength: 3
+                              pattern: ^[a-zA-Z0-9_.-]+$
+                              type: string
+                            keySchema:
+                              description: Key of the index.
+                              items:
+                                description: One part of a primary key.
+                                properties:
+                                  attributeName:
+                                    description: Name of the attribute.
+                                    maxLength: 255
+                                    minLength: 1
+                                    type: string
+                                  keyType:
+                                    description: '`HASH` or `RANGE`.'
+                                    enum:
+                                    - HASH
+                                    - RANGE
+                                    type: string
+                                required:
+                                - attributeName
+                                - keyType
+                                type: object
+                              maxItems: 2
+                              minItems: 1
+                              type: array
+                            projection:
+                              description: The attributes that the index holds.
+                              properties:
+                                nonKeyAttributes:
+                                  description: The attributes of `INCLUDE`.
+                                  items:
+                                    type: string
+                                  maxItems: 100
+                                  type: array
+                                projectionType:
+                                  description: '`ALL`, `KEYS_ONLY` or `INCLUDE`.'
+                                  enum:
+                                  - ALL
+                                  - KEYS_ONLY
+                                  - INCLUDE
+                                  type: string
+                              type: object
+                          required:
+                          - indexName
+                          - keySchema
+                          type: object
+                        maxItems: 5
+                        type: array
+                        x-kubernetes-list-map-keys:
+                        - indexName
+                        x-kubernetes-list-type: map
+                        x-kubernetes-validations:
+                        - message: Value is immutable once set
+                          rule: self == oldSelf
+                      onDemandThroughput:
+                        description: Upper bounds of a table with billing mode `PAY_PER_REQUEST`.
+                        properties:
+                          maxReadRequestUnits:
+                            description: Upper bound of read request units per second; -1 for none.
+                            format: int64
+                            type: integer
+                          maxWriteRequestUnits:
+                            description: Upper bound of write request units per second; -1 for none.
+                            format: int64
+                            type: integer
+                        type: object
+                      provisionedThroughput:
+                        description: Capacity of a table with billing mode `PROVISIONED`.
+                        properties:
+                          readCapacityUnits:
+                            description: Strongly consistent reads per second, of up to 4 KB each.
+                            format: int64
+                            minimum: 1.0
+                            type: integer
+                          writeCapacityUnits:
+                            description: Writes per second, of up to 1 KB each.
+                            format: int64
+                            minimum: 1.0
+                            type: integer
+                        required:
+                        - readCapacityUnits
+                        - writeCapacityUnits
+                        type: object
+                      resourcePolicy:
+                        description: A resource policy, as a JSON document.
+                        type: string
+                      sseSpecification:
+                        description: Encryption at rest.
+                        properties:
+                          enabled:
+                            description: Whether the table is encrypted with another key than the service's own.
+                            type: boolean
+                          kmsMasterKeyID:
+                            description: ARN of the key.
+                            type: string
+                          kmsMasterKeyRef:
+                            description: The key as a Kubernetes object.
+                            properties:
+                              from:
+                                description: The object that is referred to.
+                                properties:
+                                  name:
+                                    description: Name of the object.
+                                    type: string
+                                  namespace:
+                                    description: 'Namespace of the object. Absent: the same namespace.'
+                                    type: string
+                                type: object
+                            type: object
+                          sseType:
+                            description: '`AES256` or `KMS`.'
+                            enum:
+                            - AES256
+                            - KMS
+                            type: string
+                        type: object
+                      stator:
+                        description: Fields that ACK does not have.
+                        properties:
+                          merge:
+                            description: Allows `tableReplicas` to join tables that both have items. For each key, the later write wins.
+                            type: boolean
+                          restore:
+                            description: What the operator restores when it creates the table. For a table that this object manages already it means nothing.
+                            properties:
+                              backup:
+                                description: A `Backup` object of this namespace.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              location:
+                                description: |-
+                                  URL of a folder with a backup, such as `status.stator.location` of a `Backup`, or of the folder with a table's changes. The
+                                  storage cluster must be able to read it.
+                                maxLength: 1024
+                                minLength: 8
+                                pattern: ^(s3|gs|az|file)://[^\s]+$
+                                type: string
+                              restoreDateTime:
+                                description: 'The second to which the table returns. Absent: the latest one.'
+                                format: date-time
+                                type: string
+                              sourceTableName:
+                                description: A table of the same storage cluster with point-in-time recovery.
+                                maxLength: 255
+                                minLength: 3
+                                pattern: ^[a-zA-Z0-9_.-]+$
+                                type: string
+                            type: object
+                            x-kubernetes-validations:
+                            - message: 'restore: exactly one of backup, location and sourceTableName must be given'
+                              rule: '[has(self.backup), has(self.location), has(self.sourceTableName)].filter(f, f).size() == 1'
+                            - fieldPath: .restoreDateTime
+                              message: 'restoreDateTime: a backup is a single point in time; use sourceTableName, or the location of a table''s changes'
+                              rule: '!(has(self.backup) && has(self.restoreDateTime))'
+                          storageCluster:
+                            description: 'The `StorageCluster` of this namespace that holds the table. Cannot be changed. Absent: `default`.'
+                            maxLength: 40
+                            minLength: 1
+                            pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                            type: string
+                        type: object
+                      streamSpecification:
+                        description: The change stream.
+                        properties:
+                          resourcePolicy:
+                            description: A resource policy for the stream, as a JSON document.
+                            type: string
+                          streamEnabled:
+                            description: Whether it is on.
+                            type: boolean
+                          streamViewType:
+                            description: What a record of the stream holds.
+                            enum:
+                            - NEW_IMAGE
+                            - OLD_IMAGE
+                            - NEW_AND_OLD_IMAGES
+                            - KEYS_ONLY
+                            type: string
+                        type: object
+                      tableClass:
+                        description: '`STANDARD` (the default) or `STANDARD_INFREQUENT_ACCESS`.'
+                        enum:
+                        - STANDARD
+                        - STANDARD_INFREQUENT_ACCESS
+                        type: string
+                      tableName:
+                        description: Name of the table in the DynamoDB API, 3 to 255 of a-z, A-Z, 0-9, `_`, `.`, `-`. Cannot be changed.
+                        maxLength: 255
+                        minLength: 3
+                        pattern: ^[a-zA-Z0-9_.-]+$
+                        type: string
+                      tableReplicas:
+                        description: |-
+                          Replicas in other Regions. Each needs its own `Table` that lists this Region. Only `regionName` is supported. Emptying the list
+                          detaches the local replica.
+                        items:
+                          description: A replica in another Region.
+                          properties:
+                            globalSecondaryIndexes:
+                              description: Settings of the replica's global secondary indexes.
+                              items:
+                                description: An index of a replica.
+                                properties:
+                                  indexName:
+                                    description: Name of the index.
+                                    type: string
+                                  provisionedThroughputOverride:
+                                    description: Read capacity of the replica, if it differs from the table's.
+                                    properties:
+                                      readCapacityUnits:
+                                        description: Strongly consistent reads per second, of up to 4 KB each.
+                                        format: int64
+                                        minimum: 1.0
+                                        type: integer
+                                    type: object
+                                type: object
+                              maxItems: 20
+                              type: array
+                            kmsMasterKeyID:
+                              description: ARN of the key.
+                              type: string
+                            provisionedThroughputOverride:
+                              description: Read capacity of the replica, if it differs from the table's.
+                              properties:
+                                readCapacityUnits:
+                                  description: Strongly consistent reads per second, of up to 4 KB each.
+                                  format: int64
+                                  minimum: 1.0
+                                  type: integer
+                              type: object
+                            regionName:
+                              description: Name of the Region.
+                              type: string
+                            tableClassOverride:
+                              description: Class of the replica, if it differs from the table's.
+                              enum:
+                              - STANDARD
+                              - STANDARD_INFREQUENT_ACCESS
+                              type: string
+                          type: object
+                        maxItems: 50
+                        type: array
+                      tags:
+                        description: Tags.
+                        items:
+                          description: A tag.
+                          properties:
+                            key:
+                              description: Name of the tag.
+                              maxLength: 128
+                              minLength: 1
+                              type: string
+                            value:
+                              description: Value of the tag.
+                              maxLength: 256
+                              type: string
+                          type: object
+                        maxItems: 50
+                        type: array
+                      timeToLive:
+                        description: The attribute that holds the time at which an item expires.
+                        properties:
+                          attributeName:
+                            description: The attribute that holds the time, in seconds since 1970.
+                            type: string
+                          enabled:
+                            description: Whether it is on.
+                            type: boolean
+                        type: object
+                      warmThroughput:
+                        description: Throughput that the table serves at once, before it has scaled up. It can only be raised.
+                        properties:
+                          readUnitsPerSecond:
+                            description: Read units per second.
+                            format: int64
+                            minimum: 1.0
+                            type: integer
+                          writeUnitsPerSecond:
+                            description: Write units per second.
+                            format: int64
+                            minimum: 1.0
+                            type: integer
+                        type: object
+                    required:
+                    - attributeDefinitions
+                    - keySchema
+                    - tableName
+                    type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .tableName
+                      message: 'tableName: value is immutable once set'
+                      rule: self.tableName == oldSelf.tableName
+                    - fieldPath: .stator
+                      message: 'stator.storageCluster: a table cannot move to another storage cluster'
+                      rule: '(has(self.stator) && has(self.stator.storageCluster) ? self.stator.storageCluster : ''default'') == (has(oldSelf.stator) && has(oldSelf.stator.storageCluster) ? oldSelf.stator.storageCluster : ''default'')'
+                    - fieldPath: .attributeDefinitions
+                      message: 'attributeDefinitions: every attribute of keySchema must be defined'
+                      rule: self.keySchema.all(k, self.attributeDefinitions.exists(d, d.attributeName == k.attributeName))
+                    - fieldPath: .attributeDefinitions
+                      message: 'attributeDefinitions: every key attribute of globalSecondaryIndexes must be defined'
+                      rule: '!has(self.globalSecondaryIndexes) || self.globalSecondaryIndexes.all(i, i.keySchema.all(k, self.attributeDefinitions.exists(d, d.attributeName == k.attributeName)))'
+                    - fieldPath: .attributeDefinitions
+                      message: 'attributeDefinitions: every key attribute of localSecondaryIndexes must be defined'
+                      rule: '!has(self.localSecondaryIndexes) || self.localSecondaryIndexes.all(i, i.keySchema.all(k, self.attributeDefinitions.exists(d, d.attributeName == k.attributeName)))'
+                    - fieldPath: .attributeDefinitions
+                      message: 'attributeDefinitions: only attributes that are part of the key schema of the table or of an index may be defined'
+                      rule: self.attributeDefinitions.all(d, self.keySchema.exists(k, k.attributeName == d.attributeName) || (has(self.globalSecondaryIndexes) && self.globalSecondaryIndexes.exists(i, i.keySchema.exists(k, k.attributeName == d.attributeName))) || (has(self.localSecondaryIndexes) && self.localSecondaryIndexes.exists(i, i.keySchema.exists(k, k.attributeName == d.attributeName))))
+                    - fieldPath: .provisionedThroughput
+                      message: 'provisionedThroughput: required unless billingMode is PAY_PER_REQUEST (the default is PROVISIONED)'
+                      optionalOldSelf: true
+                      rule: oldSelf.hasValue() || has(self.provisionedThroughput) || (has(self.billingMode) && self.billingMode == 'PAY_PER_REQUEST')
+                    - fieldPath: .provisionedThroughput
+                      message: 'provisionedThroughput: must be absent when billingMode is PAY_PER_REQUEST'
+                      rule: '!(has(self.provisionedThroughput) && has(self.billingMode) && self.billingMode == ''PAY_PER_REQUEST'')'
+                    - fieldPath: .onDemandThroughput
+                      message: 'onDemandThroughput: only with billingMode PAY_PER_REQUEST'
+                      rule: '!(has(self.onDemandThroughput) && has(self.billingMode) && self.billingMode == ''PROVISIONED'')'
+                    - fieldPath: .localSecondaryIndexes
+                      message: 'localSecondaryIndexes: the table needs a sort key (keyType RANGE)'
+                      rule: '!has(self.localSecondaryIndexes) || self.localSecondaryIndexes.size() == 0 || self.keySchema.size() == 2'
+                type: object
             required:
             - globalTableName
             - replicationGroup
@@ -119,7 +665,7 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               creationDateTime:
-                description: When the global table was created.
+                description: When the global table first became ready.
                 format: date-time
                 type: string
               globalTableStatus:
@@ -129,6 +675,72 @@ spec:
                 description: The generation of the spec that the operator has seen when it wrote this status.
                 format: int64
                 type: integer
+              stator:
+                description: Fields that ACK does not have.
+                properties:
+                  lagSeconds:
+                    description: The largest lag in `replicas`.
+                    format: int64
+                    type: integer
+                  regions:
+                    description: All Regions in `replicas`, separated by commas.
+                    type: string
+                  replicas:
+                    description: The replicas in this namespace.
+                    items:
+                      description: A replica in a storage cluster of this namespace.
+                      properties:
+                        appliedRegions:
+                          description: The other Regions in the manifest when the operator last applied it. The operator does not add them a second time.
+                          items:
+                            type: string
+                          type: array
+                        pairedRegions:
+                          description: Those of them that the cluster has been paired with. The operator does not restore a pairing that somebody removed.
+                          items:
+                            type: string
+                          type: array
+                        peers:
+                          description: How the changes of each other Region arrive. Absent while that is unknown.
+                          items:
+                            description: Replication from another Region.
+                            properties:
+                              lagSeconds:
+                                description: How far the local replica is behind, rounded down to one significant digit.
+                                format: int64
+                                type: integer
+                              lastContactSeconds:
+                                description: Time since the Region last answered, rounded in the same way. It is 0 below ten seconds.
+                                format: int64
+                                type: integer
+                              problem:
+                                description: What is wrong, and the remedy.
+                                type: string
+                              regionName:
+                                description: Name of the Region.
+                                type: string
+                              state:
+                                description: '`Active`, `Creating`, `Repairing`, `WaitingForPeer`, `Unreachable`, `Stopped` or `Unknown`.'
+                                type: string
+                            required:
+                            - regionName
+                            - state
+                            type: object
+                          type: array
+                        regionName:
+                          description: The Region of that cluster.
+                          type: string
+                        storageCluster:
+                          description: The `StorageCluster` that holds the replica.
+                          type: string
+                      required:
+                      - regionName
+                      - storageCluster
+                      type: object
+                    type: array
+                required:
+                - regions
+                type: object
             type: object
         required:
         - spec

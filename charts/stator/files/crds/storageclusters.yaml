@@ -424,6 +424,26 @@ spec:
                 x-kubernetes-validations:
                 - message: region is fixed at creation
                   rule: self == oldSelf
+              replication:
+                description: How other Regions reach the replication port, which requires mutual TLS.
+                properties:
+                  nodePort:
+                    description: 'Its port on the Kubernetes nodes. Absent: Kubernetes chooses one.'
+                    format: int32
+                    maximum: 65535.0
+                    minimum: 1.0
+                    type: integer
+                  serviceType:
+                    description: 'Type of the Service `NAME-replication`. Absent: `ClusterIP`.'
+                    enum:
+                    - ClusterIP
+                    - NodePort
+                    - LoadBalancer
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: 'nodePort: needs serviceType NodePort or LoadBalancer'
+                  rule: '!has(self.nodePort) || (has(self.serviceType) && self.serviceType != ''ClusterIP'')'
               resources:
                 description: Requests and limits of each storage node, as in a container.
                 type: object

@@ -14,6 +14,8 @@ pub struct Standing {
     pub peers_argument: Option<String>,
     /// Templates up to release 0.3 lack the Cluster Autoscaler's annotation. They get it with the next image, which restarts the pods anyway.
     pub omits_disposable_volumes: bool,
+    /// The same for the replication port, which `spec.replication` also adds.
+    pub omits_replication_port: bool,
     /// `None`: the pods of a rack only prefer to share a zone.
     pub placement: Option<Placement>,
 }
@@ -30,6 +32,7 @@ pub struct LiveSet {
     pub image: Option<String>,
     /// Whether the template has the Cluster Autoscaler's annotation.
     pub has_disposable_volumes: bool,
+    pub has_replication_port: bool,
     /// The argument `--peers` in the template.
     pub peers_argument: Option<String>,
 }
@@ -64,7 +67,16 @@ impl Standing {
         let omits_disposable_volumes = sets
             .iter()
             .any(|set| !set.has_disposable_volumes && set.image.as_deref() == Some(image));
-        Self { size, sets, peers_argument, omits_disposable_volumes, placement: None }
+        let omits_replication_port =
+            sets.iter().any(|set| !set.has_replication_port && set.image.as_deref() == Some(image));
+        Self {
+            size,
+            sets,
+            peers_argument,
+            omits_replication_port,
+            omits_disposable_volumes,
+            placement: None,
+        }
     }
 
     /// The same with other nodes.

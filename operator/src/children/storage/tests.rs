@@ -229,3 +229,28 @@ fn the_image_of_the_operator_is_used_where_none_is_named() {
     cluster.spec.image = Some("mine:1".to_owned());
     assert_eq!(image(&cluster, &defaults), "mine:1");
 }
+
+#[test]
+fn the_replication_port_is_internal_until_the_spec_exposes_it() {
+    let mut cluster = cluster("default");
+    let listens = |all: &[Child]| template(all, "a").to_string().contains("0.0.0.0:7002");
+    let all = children_of(&cluster);
+    assert!(listens(&all));
+    assert_eq!(find(&all, "Service", "default-replication").body["spec"]["type"], "ClusterIP");
+    assert!(
+        find(&all, "NetworkPolicy", "default-storage").body["spec"]["ingress"][0]
+            .to_string()
+            .contains("7002")
+    );
+
+    let old = Standing { omits_replication_port: true, ..settled(&cluster) };
+    assert!(!listens(&children(&cluster, &Defaults::default(), &old)));
+    cluster.spec.replication =
+        serde_json::from_value(json!({"serviceType": "NodePort", "nodePort": 30702})).unwrap();
+    let all = children(&cluster, &Defaults::default(), &old);
+    assert!(listens(&all));
+    let service = find(&all, "Service", "default-replication");
+    check_fields(service);
+    assert_eq!(service.body["spec"]["type"], "NodePort");
+    assert_eq!(service.body["spec"]["ports"][0]["nodePort"], 30702);
+}

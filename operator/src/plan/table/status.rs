@@ -23,6 +23,7 @@ pub fn status(object: &Table, plan: &TablePlan) -> TableStatus {
         storage_cluster: object.spec.storage_cluster().to_owned(),
         managed_fields: managed_fields(&object.spec),
         restore: plan.restore.clone().or(before_stator.restore),
+        shared_settings: plan.shared_settings.clone().or(before_stator.shared_settings),
         ..before_stator
     };
     if let Some(table) = &plan.service {

@@ -47,6 +47,7 @@ pub(super) struct Description {
     stream_specification: Option<Stream>,
     latest_stream_arn: Option<String>,
     latest_stream_label: Option<String>,
+    replicas: Vec<serde::de::IgnoredAny>,
     restore_summary: Option<RestoreSummary>,
 }
 
@@ -286,6 +287,7 @@ impl From<Description> for ServiceTable {
                 .and_then(|stream| stream.stream_view_type),
             latest_stream_arn: table.latest_stream_arn,
             latest_stream_label: table.latest_stream_label,
+            has_replicas: !table.replicas.is_empty(),
             restore: table.restore_summary.map(RestoreSummary::into),
             time_to_live: None,
             tags: None,

@@ -1,0 +1,308 @@
+//! Decides which replicas of a `GlobalTable` are in its namespace, and sums up their status.
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+use kube::ResourceExt as _;
+
+use super::{
+    Health,
+    absence::MOMENT,
+    creation_order,
+    replication::{Wanted, holders, region_names},
+    table::is_read_only,
+};
+use crate::crd::{
+    GlobalTable, StorageCluster, Table,
+    condition::{self, AckResourceMetadata, Condition},
+    global_table::{GlobalTableStatorStatus, GlobalTableStatus},
+    replication::LocalReplicaStatus,
+    table::DEFAULT_STORAGE_CLUSTER,
+};
+
+/// Holds the object until its local replicas are detached.
+pub const FINALIZER: &str = "finalizers.stator.dev/GlobalTable";
+
+/// The object, and the objects of its namespace.
+#[derive(Clone, Debug)]
+pub struct GlobalObservation {
+    pub object: GlobalTable,
+    pub global_tables: Vec<GlobalTable>,
+    pub tables: Vec<Table>,
+    pub clusters: Vec<StorageCluster>,
+    /// The Region that a new cluster `default` would get.
+    pub default_region: String,
+    pub now: Timestamp,
+}
+
+/// The names of the objects behind a replica. They may not exist yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LocalReplica {
+    pub region: String,
+    pub cluster: String,
+    pub table: String,
+}
+
+impl GlobalObservation {
+    pub fn cluster(&self, name: &str) -> Option<&StorageCluster> {
+        self.clusters.iter().find(|cluster| cluster.name_any() == name)
+    }
+
+    pub fn table(&self, name: &str) -> Option<&Table> {
+        self.tables.iter().find(|table| table.name_any() == name)
+    }
+
+    /// # Errors
+    ///
+    /// Why the operator applies no part of the manifest.
+    pub fn wanted(&self) -> Result<Wanted, Health> {
+        let spec = &self.object.spec;
+        let invalid = |message: String| terminal("InvalidSpec", message);
+        let regions = region_names(
+            spec.replication_group.iter().map(|replica| replica.region_name.as_deref()),
+        )
+        .map_err(|problem| invalid(format!("spec.replicationGroup: {problem}")))?;
+        if let Some(problem) = self.violation(&regions) {
+            return Err(invalid(format!("spec.stator.{problem}")));
+        }
+        let older = self.global_tables.iter().find(|other| {
+            other.spec.global_table_name == spec.global_table_name
+                && creation_order(&other.metadata) < creation_order(&self.object.metadata)
+        });
+        if let Some(older) = older {
+            let message = format!(
+                "the older GlobalTable {} already manages {}",
+                older.name_any(),
+                spec.global_table_name
+            );
+            return Err(terminal("TableNameConflict", message));
+        }
+        Ok(Wanted {
+            table_name: spec.global_table_name.clone(),
+            regions,
+            merge: spec.stator.as_ref().is_some_and(|stator| stator.merge == Some(true)),
+            is_read_only: is_read_only(&self.object),
+        })
+    }
+
+    fn violation(&self, regions: &[String]) -> Option<&'static str> {
+        let spec = &self.object.spec;
+        let Some(table) = spec.table() else {
+            return (!spec.local_regions().is_empty())
+                .then_some("localRegions: needs spec.stator.table");
+        };
+        let names_cluster =
+            table.stator.as_ref().is_some_and(|stator| stator.storage_cluster.is_some());
+        let rules = [
+            (
+                table.table_name != spec.global_table_name,
+                "table.tableName: must equal globalTableName",
+            ),
+            (table.table_replicas.is_some(), "table.tableReplicas: use spec.replicationGroup"),
+            (table.merges(), "table.stator.merge: use spec.stator.merge"),
+            (names_cluster, "table.stator.storageCluster: the Region selects the cluster"),
+            (
+                spec.local_regions().iter().any(|region| !regions.contains(region)),
+                "localRegions: each must be in spec.replicationGroup",
+            ),
+        ];
+        rules.into_iter().find_map(|(is_broken, problem)| is_broken.then_some(problem))
+    }
+
+    /// # Errors
+    ///
+    /// There is no local replica, or a Region is ambiguous.
+    pub fn local_replicas(&self, regions: &[String]) -> Result<Vec<LocalReplica>, Health> {
+        let mut replicas = Vec::new();
+        for region in regions {
+            let found = self.candidates(region);
+            if let [one, other, ..] = found.as_slice() {
+                let message = format!(
+                    "the StorageClusters {} and {} are both in Region {region}; each needs its own Region name",
+                    one.cluster, other.cluster
+                );
+                return Err(terminal("SameRegion", message));
+            }
+            replicas.extend(found);
+        }
+        let has_spec = self.object.spec.table().is_some();
+        if replicas.is_empty()
+            && has_spec
+            && regions.contains(&self.default_region)
+            && self.cluster(DEFAULT_STORAGE_CLUSTER).is_none()
+        {
+            replicas.push(self.generated(&self.default_region, DEFAULT_STORAGE_CLUSTER));
+        }
+        // A Table cannot move, so the user's own clusters get time to arrive.
+        let is_incomplete = replicas.is_empty()
+            || replicas.iter().any(|replica| self.cluster(&replica.cluster).is_none());
+        let created = self.object.metadata.creation_timestamp.as_ref();
+        if is_incomplete
+            && created
+                .is_some_and(|created| self.now.duration_since(created.0).unsigned_abs() < MOMENT)
+        {
+            let message = "the objects of the local replica do not exist yet".to_owned();
+            return Err(Health::Progressing {
+                available: false,
+                reason: "WaitingForTable",
+                message,
+            });
+        }
+        if replicas.is_empty() {
+            return Err(self.no_replica(&regions.join(" or ")));
+        }
+        Ok(replicas)
+    }
+
+    pub fn no_replica(&self, region: &str) -> Health {
+        let message = match self.object.spec.table() {
+            Some(_) => format!(
+                "no StorageCluster of this namespace is in {region}; create one, or set spec.stator.localRegions"
+            ),
+            None => format!(
+                "no Table of this namespace declares {} in {region}; create one, or set spec.stator.table",
+                self.object.spec.global_table_name
+            ),
+        };
+        Health::Recoverable { available: false, reason: "NoLocalReplica", message }
+    }
+
+    fn candidates(&self, region: &str) -> Vec<LocalReplica> {
+        let spec = &self.object.spec;
+        if spec.table().is_none() {
+            let found = holders(&spec.global_table_name, region, &self.clusters, &self.tables);
+            return found
+                .into_iter()
+                .map(|(cluster, table)| LocalReplica {
+                    region: region.to_owned(),
+                    cluster: cluster.name_any(),
+                    table: table.name_any(),
+                })
+                .collect();
+        }
+        let in_new_cluster = self.generated(region, region);
+        if let Some(table) = self.table(&in_new_cluster.table) {
+            return vec![self.generated(region, table.spec.storage_cluster())];
+        }
+        let clusters = self.clusters.iter().filter(|cluster| cluster.spec.region == region);
+        let mut found: Vec<_> =
+            clusters.map(|cluster| self.generated(region, &cluster.name_any())).collect();
+        if found.is_empty() && spec.local_regions().contains(&in_new_cluster.region) {
+            found.push(in_new_cluster);
+        }
+        found
+    }
+
+    fn generated(&self, region: &str, cluster: &str) -> LocalReplica {
+        let table = format!("{}-{region}", self.object.name_any());
+        LocalReplica { region: region.to_owned(), cluster: cluster.to_owned(), table }
+    }
+
+    /// Why the object must not manage this replica.
+    pub fn conflict(&self, cluster: &str, region: &str) -> Option<Health> {
+        if let Some(found) = self.cluster(cluster).filter(|found| found.spec.region != region) {
+            return Some(terminal(
+                "InvalidSpec",
+                format!("StorageCluster {cluster} is in {}, not in {region}", found.spec.region),
+            ));
+        }
+        let rival = self.tables.iter().find(|table| {
+            table.spec.table_name == self.object.spec.global_table_name
+                && table.spec.storage_cluster() == cluster
+                && table.spec.lists_replicas()
+        })?;
+        Some(terminal(
+            "TableNameConflict",
+            format!("Table {} manages the replicas with spec.tableReplicas", rival.name_any()),
+        ))
+    }
+
+    pub fn may_detach(&self, replica: &LocalReplicaStatus) -> bool {
+        let LocalReplicaStatus { storage_cluster, region_name, .. } = replica;
+        let tables =
+            holders(&self.object.spec.global_table_name, region_name, &self.clusters, &self.tables);
+        !is_read_only(&self.object)
+            && !tables.iter().any(|(_, table)| is_read_only(*table))
+            && self.conflict(storage_cluster, region_name).is_none()
+    }
+
+    /// What the conditions of a replica's `Table` mean for the global table.
+    pub fn table_health(&self, name: &str) -> Health {
+        let status = self.table(name).and_then(|table| {
+            table
+                .status
+                .as_ref()
+                .filter(|status| status.observed_generation == table.metadata.generation)
+        });
+        let find = |kind: &str| status.and_then(|status| condition::find(&status.conditions, kind));
+        let is = |kind: &str| find(kind).is_some_and(Condition::is_true);
+        let ready = find(condition::READY);
+        let why = ready.and_then(|ready| ready.message.as_deref()).unwrap_or("not reconciled yet");
+        let (available, message) = (is(condition::AVAILABLE), format!("Table {name}: {why}"));
+        if is(condition::READY) {
+            Health::Synced
+        } else if is(condition::HIBERNATED) {
+            Health::Hibernated { message }
+        } else if is(condition::ACK_TERMINAL) {
+            Health::Terminal { available, reason: "TableDegraded", message }
+        } else if is(condition::DEGRADED) {
+            let differs =
+                ready.is_some_and(|ready| ready.reason.as_deref() == Some("ManifestsDiffer"));
+            Health::Recoverable {
+                available,
+                reason: if differs { "ManifestsDiffer" } else { "TableDegraded" },
+                message,
+            }
+        } else {
+            Health::Progressing { available, reason: "WaitingForTable", message }
+        }
+    }
+
+    /// Without conditions.
+    pub fn status(
+        &self,
+        mut replicas: Vec<LocalReplicaStatus>,
+        health: &Health,
+    ) -> GlobalTableStatus {
+        replicas.sort_by(|one, other| one.region_name.cmp(&other.region_name));
+        let before = self.object.status.clone().unwrap_or_default();
+        let is_synced = *health == Health::Synced;
+        let creation_date_time =
+            before.creation_date_time.or_else(|| is_synced.then(|| format!("{:.0}", self.now)));
+        let state = match creation_date_time {
+            _ if self.object.metadata.deletion_timestamp.is_some() => "DELETING",
+            None => "CREATING",
+            Some(_) if is_synced => "ACTIVE",
+            Some(_) => "UPDATING",
+        };
+        let home = replicas.first().and_then(|replica| self.cluster(&replica.storage_cluster));
+        let peers = || replicas.iter().flat_map(|replica| &replica.peers);
+        let local = replicas.iter().map(|replica| replica.region_name.as_str());
+        let regions: BTreeSet<&str> =
+            peers().map(|peer| peer.region_name.as_str()).chain(local).collect();
+        let regions = Vec::from_iter(regions).join(",");
+        let lag_seconds = peers().filter_map(|peer| peer.lag_seconds).max();
+        GlobalTableStatus {
+            ack_resource_metadata: home.map(|cluster| AckResourceMetadata {
+                arn: Some(format!(
+                    "arn:aws:dynamodb::{}:global-table/{}",
+                    cluster.spec.account_id, self.object.spec.global_table_name
+                )),
+                owner_account_id: cluster.spec.account_id.clone(),
+                partition: Some("aws".to_owned()),
+                region: cluster.spec.region.clone(),
+            }),
+            creation_date_time,
+            global_table_status: Some(state.to_owned()),
+            stator: Some(GlobalTableStatorStatus { regions, lag_seconds, replicas }),
+            ..GlobalTableStatus::default()
+        }
+    }
+}
+
+fn terminal(reason: &'static str, message: String) -> Health {
+    Health::Terminal { available: false, reason, message }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,83 @@
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+
+use super::*;
+use crate::{
+    crd::{StorageClusterSpec, table::TableReplica},
+    plan::table::tests::orders,
+};
+
+/// The example, in a namespace with these clusters and their Regions.
+fn example(clusters: &[(&str, &str)]) -> GlobalObservation {
+    let cluster = |&(name, region): &(&str, &str)| {
+        StorageCluster::new(
+            name,
+            StorageClusterSpec { region: region.to_owned(), ..StorageClusterSpec::default() },
+        )
+    };
+    GlobalObservation {
+        object: serde_yaml_ng::from_str(include_str!("../../../../examples/global-table.yaml"))
+            .unwrap(),
+        global_tables: Vec::new(),
+        tables: Vec::new(),
+        clusters: clusters.iter().map(cluster).collect(),
+        default_region: "berlin-1".to_owned(),
+        now: Timestamp::UNIX_EPOCH,
+    }
+}
+
+/// `expected` lists `cluster/table` of the local replicas, or is the reason why there is none.
+#[track_caller]
+fn check(observed: &GlobalObservation, expected: &str) {
+    let found = match observed.wanted().and_then(|wanted| observed.local_replicas(&wanted.regions))
+    {
+        Ok(replicas) => replicas
+            .iter()
+            .map(|replica| format!("{}/{}", replica.cluster, replica.table))
+            .collect::<Vec<_>>()
+            .join(" "),
+        Err(health) => health.words().0.to_owned(),
+    };
+    assert_eq!(found, expected);
+}
+
+#[test]
+fn the_region_selects_the_cluster() {
+    check(&example(&[]), "default/orders-berlin-1");
+    check(&example(&[("blue", "paris-1"), ("red", "rome-1")]), "blue/orders-paris-1");
+    check(&example(&[("default", "rome-1")]), "NoLocalReplica");
+    check(&example(&[("blue", "paris-1"), ("red", "paris-1")]), "SameRegion");
+}
+
+#[test]
+fn a_new_object_waits_for_the_users_cluster() {
+    let mut observed = example(&[]);
+    observed.object.metadata.creation_timestamp = Some(Time(observed.now));
+    check(&observed, "WaitingForTable");
+}
+
+#[test]
+fn without_a_spec_it_needs_a_table_that_lists_no_replicas() {
+    let mut observed = example(&[("default", "paris-1"), ("red", "paris-1")]);
+    observed.object.spec.stator = None;
+    check(&observed, "NoLocalReplica");
+    observed.tables.push(Table::new("mine", orders()));
+    check(&observed, "default/mine");
+    assert_eq!(observed.conflict("default", "paris-1"), None);
+    observed.tables[0].spec.table_replicas = Some(vec![TableReplica::default()]);
+    assert!(observed.conflict("default", "paris-1").is_some());
+}
+
+#[test]
+fn contradictory_manifests_are_refused() {
+    for region in [None, Some("berlin-1".to_owned())] {
+        let mut observed = example(&[]);
+        observed.object.spec.replication_group[1].region_name = region;
+        check(&observed, "InvalidSpec");
+    }
+    let mut observed = example(&[]);
+    observed.global_tables.push(observed.object.clone());
+    observed.object.metadata.uid = Some("younger".to_owned());
+    check(&observed, "TableNameConflict");
+    observed.object.spec.global_table_name = "other".to_owned();
+    check(&observed, "InvalidSpec");
+}

@@ -1,0 +1,170 @@
+//! `GlobalTable` and `tableReplicas`.
+
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use stator_model::admin::{GlobalTableStatus, LocalReplicaState, ReplicationChange};
+use stator_operator::{
+    controller::{
+        global_table::reconcile_global_table, storage_cluster::reconcile_storage_cluster,
+        table::reconcile_table,
+    },
+    crd::{GlobalTable, StorageCluster, Table},
+};
+
+use crate::{
+    fake_database::Weather,
+    world::{TABLE, World},
+};
+
+const GLOBAL: &str = "/apis/stator.dev/v1alpha1/namespaces/shop/globaltables/orders";
+const HOME: &str = "us-east-1";
+
+fn objects<K: DeserializeOwned>(world: &World, plural: &str) -> Vec<K> {
+    let paths = world.api.paths(&format!("/{plural}/"));
+    paths.iter().map(|path| serde_json::from_value(world.api.get(path).unwrap()).unwrap()).collect()
+}
+
+async fn settle(world: &World) {
+    for _ in 0..7 {
+        for object in objects::<GlobalTable>(world, "globaltables") {
+            Box::pin(reconcile_global_table(&object, &world.context)).await.unwrap();
+        }
+        for object in objects::<Table>(world, "tables") {
+            Box::pin(reconcile_table(&object, None, &world.context)).await.unwrap();
+        }
+    }
+}
+
+fn regions(names: &[&str]) -> Value {
+    names.iter().map(|name| json!({"regionName": name})).collect()
+}
+
+async fn set_group(world: &World, names: &[&str]) {
+    world.api.change(GLOBAL, json!({"spec": {"replicationGroup": regions(names)}}));
+    settle(world).await;
+}
+
+fn replica(world: &World, region: &str) -> GlobalTableStatus {
+    world.database.replication.status(region).tables.remove(0)
+}
+
+async fn one_side() -> World {
+    let world = World::new();
+    world.bring_up().await;
+    world.apply(GLOBAL, "GlobalTable", json!({"globalTableName": "orders"}));
+    set_group(&world, &[HOME, "paris-1"]).await;
+    world
+}
+
+#[tokio::test]
+async fn one_manifest_creates_and_pairs_two_regions_and_then_writes_nothing() {
+    let world = World::new();
+    let text = include_str!("../../../examples/global-table.yaml")
+        .replace("# localRegions", "localRegions");
+    let example: Value = serde_yaml_ng::from_str(&text).unwrap();
+    world.apply(GLOBAL, "GlobalTable", example["spec"].clone());
+    settle(&world).await;
+    for cluster in objects::<StorageCluster>(&world, "storageclusters") {
+        let pods = ["a", "b", "c"].map(|rack| format!("{}-storage-{rack}-0", cluster.spec.region));
+        world.database.form(&pods.each_ref().map(String::as_str));
+        for _ in 0..3 {
+            Box::pin(reconcile_storage_cluster(&cluster, &world.context)).await.unwrap();
+            world.kubernetes_catches_up();
+        }
+    }
+    settle(&world).await;
+    let status = world.api.get(GLOBAL).unwrap()["status"].clone();
+    assert_eq!(status["globalTableStatus"], "ACTIVE", "{status}");
+    assert_eq!(status["stator"]["regions"], "berlin-1,paris-1");
+    let peers = json!([{"regionName": "paris-1", "state": "Active", "lagSeconds": 0}]);
+    assert_eq!(status["stator"]["replicas"][0]["peers"], peers);
+    assert_eq!(
+        world.database.replication.status("paris-1").peers[0].address,
+        "berlin-1-replication.shop.svc:7002"
+    );
+    assert!(
+        objects::<Table>(&world, "tables")
+            .iter()
+            .all(|table| table.metadata.owner_references.is_none())
+    );
+
+    world.api.take_writes();
+    let events = world.api.event_reasons();
+    settle(&world).await;
+    assert_eq!(world.api.take_writes(), Vec::<String>::new());
+    assert_eq!(world.api.event_reasons(), events);
+}
+
+#[tokio::test]
+async fn one_side_serves_alone_and_its_deletion_waits_for_the_detach() {
+    let world = one_side().await;
+    assert_eq!(world.ready(GLOBAL).0, "WaitingForPeer");
+    assert_eq!(world.condition(GLOBAL, "Available")["status"], "True");
+    world.database.set_weather(Weather::NoChange);
+    world.api.change(GLOBAL, json!({"metadata": {"deletionTimestamp": "2026-01-02T00:00:00Z"}}));
+    settle(&world).await;
+    assert_eq!(world.ready(GLOBAL).0, "StorageUnreachable");
+    world.database.set_weather(Weather::NoAnswer);
+    settle(&world).await;
+    assert_eq!(world.api.get(GLOBAL), None);
+    assert_eq!(replica(&world, HOME).state, LocalReplicaState::Detached);
+    assert!(world.database.table("orders").is_some());
+}
+
+#[tokio::test]
+async fn a_removed_region_returns_only_when_the_manifest_lists_it_anew() {
+    let world = one_side().await;
+    let remove = ReplicationChange::Remove { region: "paris-1".to_owned() };
+    world.database.replication.change(HOME, "orders", &remove);
+    for weather in [Weather::Away, Weather::Fair] {
+        world.database.set_weather(weather);
+        settle(&world).await;
+    }
+    assert_eq!(world.ready(GLOBAL).0, "RegionRemoved");
+    set_group(&world, &[HOME]).await;
+    assert_eq!(world.ready(GLOBAL).0, "Synced");
+    set_group(&world, &[HOME, "paris-1"]).await;
+    assert_eq!(replica(&world, HOME).replicas.len(), 1);
+    set_group(&world, &["paris-1"]).await;
+    assert_eq!(replica(&world, HOME).state, LocalReplicaState::Detached);
+}
+
+#[tokio::test]
+async fn a_setting_from_another_region_is_reported() {
+    let world = one_side().await;
+    world.database.change_table("orders", |table| {
+        (table.has_replicas, table.billing_mode) = (true, "PROVISIONED".to_owned());
+    });
+    world.database.replication.edit(HOME, |own| {
+        own.tables[0].settings_from.insert("billing".to_owned(), "paris-1".to_owned());
+    });
+    settle(&world).await;
+    assert_eq!(world.ready(GLOBAL).0, "ManifestsDiffer");
+    assert!(!world.api.event_reasons().contains(&"Updated".to_owned()));
+}
+
+#[tokio::test]
+async fn table_replicas_join_and_an_empty_list_detaches() {
+    let world = World::new();
+    world.bring_up().await;
+    for (replicas, reason) in [
+        (regions(&[HOME]), "SameRegion"),
+        (regions(&["paris-1", "paris-1"]), "InvalidSpec"),
+        (json!([{"regionName": "paris-1", "kmsMasterKeyID": "key"}]), "UnsupportedField"),
+        (regions(&["paris-1"]), "WaitingForPeer"),
+    ] {
+        assert!(world.database.replication.status(HOME).tables.is_empty());
+        world
+            .api
+            .change(TABLE, json!({"spec": {"tableReplicas": replicas, "stator": {"merge": true}}}));
+        settle(&world).await;
+        assert_eq!(world.ready(TABLE).0, reason);
+    }
+    assert!(replica(&world, HOME).merge);
+    let described = json!([{"regionName": "paris-1", "replicaStatus": "CREATING"}]);
+    assert_eq!(world.api.get(TABLE).unwrap()["status"]["replicas"], described);
+    world.api.change(TABLE, json!({"spec": {"tableReplicas": []}}));
+    settle(&world).await;
+    assert_eq!(replica(&world, HOME).state, LocalReplicaState::Detached);
+    assert_eq!(world.ready(TABLE).0, "Synced");
+}
