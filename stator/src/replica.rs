@@ -42,6 +42,11 @@ pub(crate) async fn run(link: &Link, command: ReplicaCommand) -> Result<ExitCode
         }
     };
     let region = &link.admin.region;
+    if let ReplicationChange::Join { regions, .. } | ReplicationChange::Rejoin { regions, .. } =
+        &change
+    {
+        check_paired(&link.admin, regions).await?;
+    }
     link.admin
         .post::<Value>(
             &format!("/v1/tables/{}/replication", segment(&table)?),
@@ -55,9 +60,21 @@ pub(crate) async fn run(link: &Link, command: ReplicaCommand) -> Result<ExitCode
         ReplicationChange::Detach => format!(
             "detached {table} in {region}; run `stator replica remove {table} {region}` in another Region unless it will return"
         ),
-        _ => format!("{table} is joining; follow it with `stator replica status {table}`"),
+        _ => format!("asked {table} to join; see the result with `stator replica status {table}`"),
     });
     Ok(ExitCode::SUCCESS)
+}
+
+/// A mistyped name would spread to all Regions. Those of `dev` have no peers.
+async fn check_paired(admin: &Client, regions: &[String]) -> Result<()> {
+    let ReplicationStatus { region: own, peers, .. } = status(admin).await?;
+    for region in regions.iter().filter(|region| **region != own && !peers.is_empty()) {
+        ensure!(
+            peers.iter().any(|peer| peer.region == *region),
+            "{region} is not paired with this cluster; see `stator peer list`"
+        );
+    }
+    Ok(())
 }
 
 pub(crate) async fn status(admin: &Client) -> Result<ReplicationStatus, CallError> {

@@ -160,6 +160,7 @@ def test_a_table_from_a_backup_rejoins_on_command_with_the_versions_that_it_had(
         stator(one)("replica", "join", TABLE, other.name, "--merge")
     await_problem(berlin, "the table in paris-1 was restored")
     assert "stator replica rejoin" in stator(berlin)("status", code=3).out
+    assert "is not paired" in stator(paris)("replica", "rejoin", TABLE, "berlinn-1", code=1).err
     stator(paris)("replica", "rejoin", TABLE)
     await_items(regions, {"changed": "new", "sent": "paris", "alone": "paris"})
 

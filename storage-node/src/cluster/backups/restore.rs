@@ -132,7 +132,12 @@ impl Backups {
         let loader = Loader {
             keys: keys.clone(),
             keeps_versions: state.formats.level >= FormatLevel::GLOBAL_TABLES,
-            global_region: state.global_region(&source.table).as_deref().map(RegionId::of),
+            region: RegionId::of(
+                state
+                    .global_region(&source.table)
+                    .as_deref()
+                    .unwrap_or_else(|| self.cluster.region()),
+            ),
             gathered: Batches::new(Arc::clone(table)),
             batches,
         };
@@ -148,8 +153,8 @@ impl Backups {
 struct Loader {
     keys: KeySchema,
     keeps_versions: bool,
-    /// The Region of the source table, if that is global.
-    global_region: Option<RegionId>,
+    /// That of the source table if it is global, else this one.
+    region: RegionId,
     gathered: Batches,
     batches: mpsc::Sender<Batch>,
 }
@@ -168,8 +173,10 @@ impl Rows for Loader {
             |error: ApiError| Failure(format!("an item does not fit the table: {error}"));
         let key = self.keys.key_of_item(&item).map_err(into_failure)?;
         // The item gets a new commit timestamp, so a version that the old one implied must be stored.
-        let implied = self.global_region.map(|region| Version::new(row.hlc, region));
-        let origin = row.origin.or(implied).filter(|_| self.keeps_versions);
+        // That holds for every table, because it may have become global after its backup.
+        let origin = self
+            .keeps_versions
+            .then(|| row.origin.unwrap_or_else(|| Version::new(row.hlc, self.region)));
         match self.gathered.add(&LoadRow { key, item, hlc: None, origin }).map_err(into_failure)? {
             Some(batch) => send(&self.batches, batch),
             None => Ok(()),

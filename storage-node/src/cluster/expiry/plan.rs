@@ -33,7 +33,7 @@ pub(in crate::cluster) fn plan(
         }),
         ..table.row.clone()
     };
-    row.stamp_shared_settings(&table.row, now_millis);
+    row.mark_shared_changes(&table.row, now_millis);
     let answer = UpdateTimeToLiveResponse { time_to_live_specification: specification };
     Ok(change_of(&row, answer.to_json()))
 }

@@ -118,6 +118,9 @@ impl Link {
         })
         .await?;
         self.admit(other).await?;
+        if other.phase == PhaseRow::Rejoining && self.current()?.1.phase == PhaseRow::Rejoining {
+            return Err(Problem::waiting(format!("the table in {} is rejoining, too; if all Regions are, repeat `stator replica rejoin` with --keep-items in the most current one", self.region)).into());
+        }
         if other.phase == PhaseRow::Rejoining {
             return Err(
                 Problem::waiting(format!("the table in {} is rejoining", self.region)).into()
@@ -225,11 +228,6 @@ impl Link {
                 self.fetch(other, cursors.clone(), is_complete).await
             };
             let applied = async {
-                let oldest = items
-                    .iter()
-                    .filter(|item| !item.version.is_expiry)
-                    .map(|item| item.version.millis())
-                    .min();
                 self.receive(items).await?;
                 self.progress.lock().cursors.clone_from(&cursors);
                 let now_millis = self.room.cluster.now_millis();
@@ -239,12 +237,7 @@ impl Link {
                 {
                     self.advanced.notify_one();
                 }
-                self.note(|health| {
-                    health.delivered(
-                        caught_up,
-                        oldest.map_or(0, |oldest| now_millis.saturating_sub(oldest)),
-                    )
-                });
+                self.note(|health| health.delivered(caught_up, now_millis));
                 Ok(())
             };
             // A failed fetch does not cancel the changes that have arrived: they may be the last ones of their Region.
@@ -299,7 +292,9 @@ impl Link {
                 )
                 .await?;
             }
-            let mut problem = None;
+            let mut problem = other.problem.as_ref().map(|problem| {
+                format!("{} does not receive the changes of this Region: {problem}", self.region)
+            });
             if settings::is_behind(&table.row, other) {
                 let order = Order::FollowSettings {
                     table: table.row.name.clone(),
@@ -309,7 +304,7 @@ impl Link {
                     format!("a setting of {} cannot be applied here: {error}", self.region)
                 });
             }
-            self.note(|health| health.settings_problem = problem);
+            self.note(|health| health.warning = problem);
             let _due = tokio::time::timeout(TEND_EVERY, self.advanced.notified()).await;
         }
     }

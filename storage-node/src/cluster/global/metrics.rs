@@ -32,7 +32,7 @@ impl GlobalMetrics {
         );
         registry.register(
             "global_table_stalled",
-            "1 if changes or settings of another Region do not arrive",
+            "1 if changes or settings do not pass between this Region and another",
             metrics.stalled.clone(),
         );
         registry.register(

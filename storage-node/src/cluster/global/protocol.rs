@@ -109,6 +109,8 @@ pub(super) struct ReplicaState {
     /// The incarnation of the reader whose items it has copied, or 0.
     pub(super) filled_from: u64,
     pub(super) comparison: u64,
+    /// Why it has received nothing from the reader for a long time.
+    pub(super) problem: Option<String>,
     pub(super) created_by: Option<String>,
     pub(super) is_protected: bool,
     /// It asks the reader to delete its table.
@@ -171,7 +173,7 @@ impl Problem {
         match reply {
             Reply::NoTable { .. } => Self::waiting(format!("{region} has no table of this name")),
             Reply::NotShared => Self::waiting(format!(
-                "the table in {region} does not list this Region as a replica"
+                "the table in {region} does not list this Region as a replica; add it there, with `stator replica join` or in the manifest"
             )),
             Reply::NotAdmitted => Self::waiting(format!(
                 "{region} has not accepted this replica yet; if that lasts, see the status there"

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::try_join_all;
-use stator_model::admin::LinkState;
+
 use stator_model::error::{ApiError, ErrorCode};
 use stator_model::operations::{
     ReplicaAction, ReplicaRegion, UpdateTableRequest, UpdateTableResponse, replica_exists,
@@ -65,9 +65,7 @@ impl GlobalTables {
                 Err(ApiError::unavailable(format!("{region} cannot answer: {reason}")))
             }
             (ReplicaAction::Create, Ok(_)) => Err(replica_exists(name)),
-            (ReplicaAction::Create, Err(problem)) if problem.state == LinkState::Unreachable => {
-                Err(ApiError::unavailable(problem.text))
-            }
+
             (ReplicaAction::Create, Err(problem)) => Err(ApiError::validation(problem.text)),
             (_, Ok(Reply::State(other))) if other.is_protected => {
                 Err(ApiError::validation(format!(

@@ -23,7 +23,8 @@ pub(super) struct LinkHealth {
     /// The local incarnation, and whether the other Region is a member. The health begins anew when either changes.
     pub(super) epoch: (u64, bool),
     pub(super) is_comparing: bool,
-    pub(super) settings_problem: Option<String>,
+    /// What is wrong although the link delivers.
+    pub(super) warning: Option<String>,
     problem: Option<Problem>,
     last_contact: Option<Instant>,
     /// Of the last page of changes or items, even an empty one. Before the first, when this node took the link over.
@@ -31,7 +32,7 @@ pub(super) struct LinkHealth {
     last_checkpoint: Instant,
     delivering_since: Option<Instant>,
     caught_up_millis: Option<u64>,
-    /// While the link keeps up: the age of the oldest change in its last page.
+    /// While the link keeps up: how long its last page took from the source into the table.
     latency_millis: Option<u64>,
 }
 
@@ -41,7 +42,7 @@ impl LinkHealth {
         Self {
             epoch,
             is_comparing: false,
-            settings_problem: None,
+            warning: None,
             problem: None,
             last_contact: None,
             last_page: now,
@@ -60,10 +61,11 @@ impl LinkHealth {
         self.last_page = Instant::now();
     }
 
-    pub(super) fn delivered(&mut self, caught_up_millis: Option<u64>, latency_millis: u64) {
+    pub(super) fn delivered(&mut self, caught_up_millis: Option<u64>, now_millis: u64) {
         self.problem = None;
         self.delivering_since.get_or_insert_with(Instant::now);
-        self.latency_millis = caught_up_millis.map(|_| latency_millis);
+        self.latency_millis =
+            caught_up_millis.map(|caught_up| now_millis.saturating_sub(caught_up));
         self.caught_up_millis = caught_up_millis.or(self.caught_up_millis);
     }
 
@@ -127,7 +129,7 @@ impl LinkHealth {
             state,
             lag_seconds: lag_millis.map(|millis| Duration::from_millis(millis).as_secs_f64()),
             last_contact_seconds: self.last_contact.map(|contact| contact.elapsed().as_secs_f64()),
-            problem: self.problem.map(|problem| problem.text).or(self.settings_problem),
+            problem: self.problem.map(|problem| problem.text).or(self.warning),
         }
     }
 }

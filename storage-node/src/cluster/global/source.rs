@@ -138,6 +138,7 @@ impl GlobalTables {
                 0
             },
             comparison: link.comparison,
+            problem: link.problem.clone(),
             created_by: global.created_by.clone(),
             is_protected: table.row.deletion_protection,
             wants_deletion: matches!(link.duty, Some(DutyRow::Delete { .. })),

@@ -217,7 +217,7 @@ impl Planner<'_> {
         let mut row = table.row.clone();
         count_changes(&mut row, &before, &settings, self.now_millis)?;
         self.take_all(&mut row, &settings, counters);
-        row.stamp_shared_settings(&table.row, self.now_millis);
+        row.mark_shared_changes(&table.row, self.now_millis);
         let table = Table::new(row, cluster);
         let mut description = table.description(self.now_millis, self.sizes);
         describe_as_updating(&mut description, &request, &described_before);

@@ -33,7 +33,8 @@ fn restored_items_keep_their_versions() {
         let before = put(&nodes, "before").await;
         let early = back_up(&nodes, "orders").await;
         restore(&nodes, json!({"BackupArn": early, "TargetTableName": "plain"})).await;
-        assert_eq!(origins(&nodes, "plain", &["before"]).await, [None]);
+        let version = before.version(RegionId::of(nodes.nodes[0].cluster.region()));
+        assert_eq!(origins(&nodes, "plain", &["before"]).await, [Some(version)]);
 
         // The archive's copy is from before the table is global. The other items are in change files.
         switch_recovery_on(&nodes, "orders").await;

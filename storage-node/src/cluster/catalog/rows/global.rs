@@ -253,7 +253,7 @@ impl TableRow {
     }
 
     /// Marks the shared settings that differ from `before`, so that the other Regions follow.
-    pub fn stamp_shared_settings(&mut self, before: &Self, now_millis: u64) {
+    pub fn mark_shared_changes(&mut self, before: &Self, now_millis: u64) {
         let (old, new) = (before.shared_settings(), self.shared_settings());
         let changed: BTreeSet<String> = old
             .keys()

@@ -45,6 +45,7 @@ fn two_regions_converge_after_the_third_died_having_reached_only_one() {
         world.cut(1, 2);
         world.write(2, "last", Some("c")).await;
         assert!(world.reach(&[0], &[("last", "c")]).await);
+        world.await_problem(2, "b-1 does not receive the changes of this Region").await;
         world.isolate(2);
         let holds = world.reach(&[1], &[("last", "c")]).await;
         world.stop().await;
