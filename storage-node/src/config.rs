@@ -42,12 +42,13 @@ pub struct Cli {
 }
 
 #[derive(Debug, Subcommand)]
+#[expect(clippy::large_enum_variant, reason = "a process has one")]
 pub enum Command {
     /// Run one node for local development. It accepts any signature, and by default listens on loopback only.
     Dev(DevArgs),
     /// Run a node of a cluster. A cluster begins with one node, or with three or more, and others join it later. The node verifies
     /// every signature.
-    Serve(Box<ServeArgs>),
+    Serve(ServeArgs),
     /// Generate the access key, certificates and node settings of a cluster without Kubernetes. It overwrites no file.
     Configure(ConfigureArgs),
     /// Raise the format level of a running cluster or `dev`. This cannot be undone: older programs refuse the volumes
@@ -488,7 +489,7 @@ mod tests {
         line.extend(extra);
         let cli = Cli::try_parse_from(line)?;
         match cli.command {
-            Command::Serve(args) => Ok(*args),
+            Command::Serve(args) => Ok(args),
             other => panic!("parsed as {other:?}"),
         }
     }

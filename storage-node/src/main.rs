@@ -48,7 +48,7 @@ fn run(cli: Cli) -> anyhow::Result<()> {
     stator_model::wording::choose(wording);
     let options = match command {
         Command::Dev(args) => dev(args)?,
-        Command::Serve(args) => serve(*args)?,
+        Command::Serve(args) => serve(args)?,
         Command::Configure(args) => {
             tell(&commands::configure::run(args, &SystemWallClock, &OsRandom)?);
             return Ok(());
