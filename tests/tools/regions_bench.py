@@ -134,9 +134,7 @@ def steady_state(regions: list[Region], seconds: int, rounds: int) -> None:
     for _, table in itertools.product(range(rounds), tables):
         costs[table].append(asyncio.run(load(berlin, table, seconds, full / 2))[1])
     plain, stream, replicated = map(statistics.median, costs.values())
-    print(
-        f"writer's CPU µs at half rate: {plain:.0f} plain, {stream:.0f} with a stream, {replicated:.0f} global"
-    )
+    print(f"writer's CPU µs at half rate: {plain:.0f} plain, {stream:.0f} with a stream, {replicated:.0f} global")
     await_caught_up(paris)
     samples = asyncio.run(visibility(berlin, paris, seconds * rounds * 3, full / 2))
     percentiles = statistics.quantiles(samples, n=100)
