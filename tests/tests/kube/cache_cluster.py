@@ -8,6 +8,7 @@ import os
 import sys
 import threading
 import time
+import traceback
 from urllib.parse import urlparse
 
 import boto3
@@ -33,6 +34,9 @@ def count(what):
 
 def failed(who, error):
     time.sleep(0.05)
+    # A race within the DAX client: it has picked a node, and drops that node's pool before the request is sent.
+    if isinstance(error, AttributeError) and "_tube_pool.get()" in traceback.extract_tb(error.__traceback__)[-1].line:
+        return
     count("errors")
     print(f"{time.time():.2f} {who}: {type(error).__name__}: {error}", file=sys.stderr)
 
