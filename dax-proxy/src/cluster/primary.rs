@@ -182,10 +182,12 @@ impl ReplicaSessions {
         }
         let removals = self.state.lock().removals;
         let mut listing = self.listing.subscribe();
-        let written = listing
+        // The result borrows the listing. It must be gone before `tenure` locks the state, or `give_up` could deadlock with this.
+        let is_written = listing
             .wait_for(|listing| listing.tenure != tenure || listing.removals >= removals)
-            .await;
-        written.is_ok() && self.tenure(Instant::now()) == Some(tenure)
+            .await
+            .is_ok();
+        is_written && self.tenure(Instant::now()) == Some(tenure)
     }
 
     /// A replica joins. `None`: this node is not the primary.

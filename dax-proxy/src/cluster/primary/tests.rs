@@ -159,3 +159,26 @@ async fn a_second_join_ends_no_session_by_itself() {
     assert_eq!(sessions.renew(renew(7), None, now), Renewal::Ended);
     assert!(matches!(sessions.renew(renew(8), None, now), Renewal::Granted { .. }));
 }
+
+/// `give_up` and `hold` write the listing while they hold the state.
+#[test]
+fn a_write_does_not_hold_the_listing_while_it_waits_for_the_state() {
+    let sessions = ReplicaSessions::default();
+    sessions.hold(None, Instant::now());
+    let mut settled = Box::pin(sessions.settled(1));
+    let mut poll =
+        || settled.as_mut().poll(&mut std::task::Context::from_waker(std::task::Waker::noop()));
+    assert!(poll().is_pending());
+    sessions.listed(1);
+    let (listed, has_listed) = std::sync::mpsc::sync_channel(1);
+    std::thread::scope(|scope| {
+        let _state = sessions.state.lock();
+        scope.spawn(poll);
+        std::thread::sleep(Duration::from_millis(200));
+        scope.spawn(|| {
+            sessions.listed(1);
+            listed.send(()).unwrap();
+        });
+        assert!(has_listed.recv_timeout(Duration::from_secs(10)).is_ok(), "deadlock");
+    });
+}

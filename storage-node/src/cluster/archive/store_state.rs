@@ -169,7 +169,7 @@ impl StoreState {
         let mut changes = self.of_all.subscribe();
         let until = deadline.min(Instant::now() + SETTLING_MAX);
         // Whatever is known at the deadline is the answer.
-        let _settled = timeout_at(until, changes.wait_for(is_settled)).await;
+        let _settled = timeout_at(until, changes.wait_for(is_settled)).await.is_ok();
         self.unavailable()
     }
 
