@@ -1,5 +1,6 @@
 //! Finds out how a CSV file is written: its delimiter, and the names of its columns.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::slice;
 
@@ -84,7 +85,9 @@ pub(super) fn find_layout(
     let headers =
         candidates.iter().filter_map(|delimiter| Some((*delimiter, sample.header(*delimiter)?)));
     // A later value may contain the key's name between other delimiters. A title may contain it between spaces or colons.
-    let first = headers.min_by_key(|(delimiter, header)| (b": ".contains(delimiter), header.end));
+    let first = headers.min_by_key(|(delimiter, header)| {
+        (Reverse(sample.matching_rows(*delimiter, header)), b": ".contains(delimiter), header.end)
+    });
     let Some((delimiter, header)) = first else {
         return Err(sample.without_header(told));
     };
@@ -206,6 +209,13 @@ impl Sample<'_> {
         self.lines(delimiter)
             .take(HEADER_LINE_MAX)
             .find(|header| self.key_names().all(|key| header.names.iter().any(|name| name == key)))
+    }
+
+    /// How many consecutive lines below `header` have as many values. A single column says nothing about the delimiter.
+    fn matching_rows(&self, delimiter: u8, header: &Header) -> usize {
+        let width = header.names.len();
+        let rows = self.lines(delimiter).skip_while(|line| line.end <= header.end);
+        rows.take(HEADER_LINE_MAX).take_while(|row| width > 1 && row.names.len() == width).count()
     }
 
     /// The number of values on the first line that is not blank.
@@ -333,6 +343,8 @@ mod tests {
         check(" id , \"n\" \n", b',', &["id", "n"], "");
         check("The id and n of all,,\n,,\n\"id\",n,x\na,1,", b',', &["id", "n", "x"], "a,1,");
         check("id;n;x\na;1;b,id,n\n", b';', &["id", "n", "x"], "a;1;b,id,n\n");
+        check("id:n\na:1\nb:x,id,n\nc:x,y,z\n", b':', &["id", "n"], "a:1\nb:x,id,n\nc:x,y,z\n");
+        check("Sorted by x; id; n\nid,n\na,1\n", b',', &["id", "n"], "a,1\n");
         check("", b',', &[], "");
     }
 
