@@ -114,7 +114,8 @@ pub fn read<'s>(
     }
     let reader: Box<dyn RowReader + Send + 's> = match format {
         Format::AnyJson | Format::Unknown if detect::is_plain(&mut window, keys) => {
-            Box::new(JsonRows::plain(window, keys))
+            let notice = "read as JSON without types, which has no sets and no binary values";
+            Box::new(JsonRows::plain(window, keys).with_notice(Fault::new(notice)))
         }
         Format::DynamoDbJson | Format::AnyJson | Format::Unknown => {
             Box::new(JsonRows::new(window, requests_for))

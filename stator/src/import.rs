@@ -100,6 +100,9 @@ pub async fn run(
         return Err(failure);
     }
     ending.is_complete = true;
+    if report.checkpoint.rows_skipped() < options.skip_rows {
+        bail!("the input has fewer rows than --skip-rows {}", options.skip_rows);
+    }
     Ok(if report.left_out() == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 

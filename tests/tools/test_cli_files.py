@@ -109,7 +109,8 @@ def test_the_output_of_scan_is_imported(
     drained(api, table)
     for file in [tmp_path / "f.json", tmp_path / "f"]:
         file.write_bytes(printed)
-        stator("import", file, "-t", table)
+        assert "fewer rows" in stator("import", file, "-t", table, "--skip-rows=2", code=1).err
+        assert ("no sets" in stator("import", file, "-t", table).err) == (output == "json")
         assert drained(api, table) == [ITEM]
 
 

@@ -103,6 +103,10 @@ impl<'s> JsonRows<'s> {
         JsonRows { plain_keys: Some(keys.clone()), ..JsonRows::new(window, None) }
     }
 
+    pub(crate) fn with_notice(self, notice: Fault) -> Self {
+        Self { notice: Some(notice), ..self }
+    }
+
     fn step(&mut self, byte: u8) -> Result<Found, Broken> {
         match (self.place, byte) {
             (Nesting::Model, b']') => self.next_model_stop(),

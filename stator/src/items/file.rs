@@ -101,7 +101,8 @@ impl Input {
         if items.is_empty() {
             bail!("{name} has no item");
         }
-        for notice in rows.notices() {
+        // A notice is about how a file was saved.
+        for notice in rows.notices().iter().filter(|_| self.name.is_some()) {
             let is_on_types = notice.remedy == Some(Remedy::InferTypes);
             let remedy = if is_on_types { " (`import` has --infer-types and --types)" } else { "" };
             say(&format!("{name}: {notice}{remedy}"));
