@@ -52,6 +52,8 @@ def test_a_table_is_created_changed_and_deleted(stator: Stator, api: BaseClient)
 
     stator("update-table", name, code=2)
     stator("update-table", name, "--capacity=7,3", "--stream=off", "--ttl=off", "--deletion-protection=off")
+    stator("update-table", name, "--delete-index=byTag", "--index=x=n", code=2)
+    stator("update-table", name, "--delete-index=byTag", "--index=byTag=tag:S")
     stator("update-table", name, "--delete-index=byTag", "--index=byNumber=n")
     details = rows(stator("tables", name).out)
     assert ["Capacity:", "7 RCU, 3 WCU"] in details

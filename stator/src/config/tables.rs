@@ -134,6 +134,11 @@ impl FromStr for IndexArgument {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (name, keys) =
             text.split_once('=').ok_or("write the name and the key, such as byTotal=total:N")?;
+        // The service would refuse it only after `update-table` has deleted other indexes.
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
+        if !(3..=255).contains(&name.len()) || !name.bytes().all(is_allowed) {
+            return Err("an index name has 3 to 255 letters, digits, underscores, dots or hyphens");
+        }
         let keys = keys.split(',').map(|key| key.trim().parse()).collect::<Result<_, _>>()?;
         Ok(Self { name: name.to_owned(), keys })
     }

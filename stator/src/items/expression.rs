@@ -35,6 +35,7 @@ impl Placeholders {
 
     pub(super) fn condition(&mut self, text: &str) -> Result<String> {
         let (mut out, mut rest) = (String::new(), text);
+        let mut is_in_between = false;
         while let Some(first) = rest.chars().next() {
             let before = out.trim_end().chars().next_back();
             let (token, behind) = match first {
@@ -56,7 +57,15 @@ impl Placeholders {
                 }
                 _ if first.is_alphabetic() || first == '_' => {
                     let (word, behind) = take_while(rest, |c| c.is_alphanumeric() || c == '_');
-                    (self.word(word, before, behind)?, behind)
+                    let token = self.word(word, before, behind)?;
+                    if token.eq_ignore_ascii_case("and")
+                        && std::mem::take(&mut is_in_between)
+                        && starts_with_bare_name(behind)
+                    {
+                        bail!("put the strings after BETWEEN in quotes");
+                    }
+                    is_in_between |= token.eq_ignore_ascii_case("between");
+                    (token, behind)
                 }
                 '#' | ':' => bail!(
                     "a condition has no placeholders here: write, for example, status = 'open'"
@@ -158,6 +167,7 @@ mod tests {
             "contains(a, b)",
             "a IN (b)",
             "a BETWEEN b AND c",
+            "a BETWEEN 0 AND c",
             "a > 2026-05-01",
             "a = 'b",
             "a = :v0",

@@ -73,7 +73,16 @@ pub(super) fn update(
         push(request, "capacity changed");
     }
     let keys = settings.index.iter().flat_map(|index| &index.keys);
-    let defined = definitions(keys, &description.attribute_definitions)?;
+    let kept = description.indexes().filter(|index| !delete_index.contains(&index.index_name));
+    let used: Vec<_> =
+        kept.flat_map(|index| &index.key_schema).chain(&description.key_schema).collect();
+    // An attribute may get another type if only deleted indexes use it.
+    let mut known = description.attribute_definitions.clone();
+    known.retain(|AttributeDefinition { attribute_name: name, .. }| {
+        used.iter().any(|key| key.attribute_name == *name)
+            || !keys.clone().any(|key| key.name == *name && key.scalar_type.is_some())
+    });
+    let defined = definitions(keys, &known)?;
     for new in &settings.index {
         let request = json!({
             "AttributeDefinitions": definitions(&new.keys, &defined)?,
