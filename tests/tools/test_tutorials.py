@@ -112,6 +112,7 @@ def test_three_machines_lose_everything_and_get_it_back(
     how_to = manual.steps("how-to/recover-a-lost-cluster.md", addresses | locations)
     steps = [
         *manual.without(tutorial, "Stop"),
+        manual.Step("STS is local, too", 'test -n "$AWS_ENDPOINT_URL_STS"\naws sts get-caller-identity'),
         renew,
         *manual.under(tutorial, "Lose everything"),
         *manual.under(how_to, "Without Kubernetes"),
