@@ -1,4 +1,4 @@
-//! A global table across two namespaces that share no Secret and reach each other through node ports.
+//! Global tables in one namespace, and across two that share no Secret and reach each other through node ports.
 
 use std::fs::File;
 use std::path::Path;
@@ -6,16 +6,17 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use super::installation::turn;
+use super::installation::{backup_manifests, turn};
 use super::kubectl::{get, run, try_run, wait_for};
 use super::lifecycle::LIMIT;
 use super::plugin::program;
 
 const MANIFEST: &str = include_str!("../../../examples/global-table.yaml");
 
-/// A namespace with a cluster of one node. Dropping it deletes the namespace.
+/// A storage cluster with the name of its Region. Dropping it deletes the namespace.
 struct Region<'a> {
     name: &'static str,
+    namespace: String,
     /// Below 30086, where Kubernetes assigns no port while it has others.
     node_port: u16,
     /// Holds the plugin, manifests and peer files.
@@ -23,13 +24,9 @@ struct Region<'a> {
 }
 
 impl Region<'_> {
-    fn namespace(&self) -> String {
-        format!("stator-e2e-{}", self.name)
-    }
-
     fn kubectl(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new("kubectl");
-        command.args(["--namespace", &self.namespace()]).args(arguments);
+        command.args(["--namespace", &self.namespace]).args(arguments);
         command
     }
 
@@ -38,7 +35,7 @@ impl Region<'_> {
         command
             .env("PATH", format!("{}:{}", self.folder.display(), std::env::var("PATH").unwrap()));
         command
-            .args(["stator", "--namespace", &self.namespace(), "--cluster", "main"])
+            .args(["stator", "--namespace", &self.namespace, "--cluster", self.name])
             .args(arguments);
         command
     }
@@ -60,7 +57,7 @@ impl Region<'_> {
             json!({"serviceType": "ClusterIP"})
         };
         let cluster = json!({
-            "apiVersion": "stator.dev/v1alpha1", "kind": "StorageCluster", "metadata": {"name": "main"},
+            "apiVersion": "stator.dev/v1alpha1", "kind": "StorageCluster", "metadata": {"name": self.name},
             "spec": {
                 "region": self.name, "racks": [{"name": "a"}], "replication": service,
                 "resources": {"requests": {"cpu": "10m", "memory": "128Mi"}},
@@ -70,7 +67,7 @@ impl Region<'_> {
         wait_for("the type of the replication Service", LIMIT, || {
             let found = try_run(&mut self.kubectl(&[
                 "get",
-                "service/main-replication",
+                &format!("service/{}-replication", self.name),
                 "--output=jsonpath={.spec.type}",
             ]));
             found.ok().filter(|found| service["serviceType"] == *found)
@@ -138,9 +135,8 @@ impl Region<'_> {
 impl Drop for Region<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            for look in
-                [["describe", "globaltables,tables,storageclusters"], ["logs", "main-storage-a-0"]]
-            {
+            let pod = format!("{}-storage-a-0", self.name);
+            for look in [["describe", "globaltables,tables,storageclusters"], ["logs", &pod]] {
                 eprintln!("{}", try_run(&mut self.kubectl(&look)).unwrap_or_else(|error| error));
             }
         }
@@ -148,11 +144,11 @@ impl Drop for Region<'_> {
         if let Err(error) = try_run(&mut self.kubectl(&[
             "delete",
             "namespace",
-            &self.namespace(),
+            &self.namespace,
             "--ignore-not-found",
             "--timeout=120s",
         ])) {
-            eprintln!("cannot delete {}: {error}", self.namespace());
+            eprintln!("cannot delete {}: {error}", self.namespace);
         }
     }
 }
@@ -165,12 +161,13 @@ fn two_regions_converge_after_a_cut_and_keep_their_items_after_the_deletion() {
     std::os::unix::fs::symlink(program(), folder.path().join("kubectl-stator")).unwrap();
     let regions = [("berlin-1", 30_071), ("paris-1", 30_072)].map(|(name, node_port)| Region {
         name,
+        namespace: format!("stator-e2e-{name}"),
         node_port,
         folder: folder.path(),
     });
     let [berlin, paris] = &regions;
     for region in &regions {
-        run(&mut region.kubectl(&["create", "namespace", &region.namespace()]));
+        run(&mut region.kubectl(&["create", "namespace", &region.namespace]));
         region.apply_cluster(true);
         region.apply(MANIFEST);
     }
@@ -189,9 +186,10 @@ fn two_regions_converge_after_a_cut_and_keep_their_items_after_the_deletion() {
     berlin.apply_cluster(false);
     paris.apply_cluster(false);
     // Open connections outlive their node port. The restart ends those of both directions.
-    run(&mut paris.kubectl(&["delete", "pod", "main-storage-a-0"]));
+    run(&mut paris.kubectl(&["delete", "pod", "paris-1-storage-a-0"]));
     wait_for("the restarted node", LIMIT, || {
-        try_run(&mut paris.kubectl(&["wait", "--for=condition=Ready", "pod/main-storage-a-0"])).ok()
+        try_run(&mut paris.kubectl(&["wait", "--for=condition=Ready", "pod/paris-1-storage-a-0"]))
+            .ok()
     });
     berlin.reaches("PeerUnreachable");
     paris.reaches("PeerUnreachable");
@@ -217,5 +215,33 @@ fn two_regions_converge_after_a_cut_and_keep_their_items_after_the_deletion() {
         region.shows("conflict", paris);
     }
     // Both namespaces terminate at the same time.
-    run(&mut paris.kubectl(&["delete", "namespace", &paris.namespace(), "--wait=false"]));
+    run(&mut paris.kubectl(&["delete", "namespace", &paris.namespace, "--wait=false"]));
+}
+
+#[test]
+#[ignore = "needs a Kubernetes cluster; cargo xtask test --only setup,kubernetes runs it"]
+fn one_manifest_creates_and_pairs_two_regions() {
+    let _turn = turn();
+    let folder = tempfile::tempdir().unwrap();
+    std::os::unix::fs::symlink(program(), folder.path().join("kubectl-stator")).unwrap();
+    let namespace = "stator-e2e-regions";
+    let [berlin, paris] = &["berlin-1", "paris-1"].map(|name| Region {
+        name,
+        namespace: namespace.to_owned(),
+        node_port: 0,
+        folder: folder.path(),
+    });
+    run(&mut berlin.kubectl(&["create", "namespace", namespace]));
+    backup_manifests(namespace).for_each(|manifest| berlin.apply(&manifest));
+    berlin.apply(&MANIFEST.replace("# localRegions", "localRegions"));
+    run(&mut berlin.kubectl(&[
+        "wait",
+        "--for=condition=Ready",
+        "globaltable/orders",
+        "--timeout=300s",
+    ]));
+    for (one, other) in [(berlin, paris), (paris, berlin)] {
+        one.put(one.name);
+        other.shows(one.name, one);
+    }
 }

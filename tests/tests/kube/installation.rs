@@ -21,7 +21,7 @@ pub(crate) const RESYNC: Duration = Duration::from_secs(5);
 
 /// The Secret with the key of the S3 server.
 const BACKUP_KEY: &str = "stator-e2e-backup-key";
-/// The volume of the second store, and its claim.
+/// The claim of the second store's volume.
 const BACKUP_VOLUME: &str = "stator-e2e-backups";
 
 static TURN: Mutex<()> = Mutex::new(());
@@ -91,6 +91,12 @@ fn backup_store() -> Option<Value> {
     Some(store)
 }
 
+/// What a namespace needs for a cluster with the chart's defaults.
+pub(crate) fn backup_manifests(namespace: &str) -> impl Iterator<Item = String> {
+    let volume = shared_directory().map(|directory| backup_volume(namespace, &directory));
+    volume.into_iter().chain([backup_key()]).map(|manifest| manifest.to_string())
+}
+
 /// The default key of `s3-server`.
 fn backup_key() -> Value {
     json!({
@@ -106,21 +112,22 @@ fn restricted_namespace(name: &str) -> String {
 }
 
 /// A volume that all pods can write to, whichever kube node they run on.
-fn backup_volume(directory: &Path) -> Value {
+fn backup_volume(namespace: &str, directory: &Path) -> Value {
+    let name = format!("{namespace}-backups");
     let (size, modes) = (json!({"storage": "1Gi"}), json!(["ReadWriteMany"]));
     let everywhere = json!([{"key": "kubernetes.io/hostname", "operator": "Exists"}]);
     let volume = json!({
-        "apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": BACKUP_VOLUME},
+        "apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name},
         "spec": {
             "capacity": size, "accessModes": modes, "persistentVolumeReclaimPolicy": "Retain",
-            "claimRef": {"namespace": NAMESPACE, "name": BACKUP_VOLUME}, "local": {"path": directory},
+            "claimRef": {"namespace": namespace, "name": BACKUP_VOLUME}, "local": {"path": directory},
             "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": everywhere}]}},
         },
     });
     let claim = json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": BACKUP_VOLUME},
         "spec": {
-            "accessModes": modes, "resources": {"requests": size}, "volumeName": BACKUP_VOLUME,
+            "accessModes": modes, "resources": {"requests": size}, "volumeName": name,
             // Without this, Kubernetes would put the default class in.
             "storageClassName": "",
         },
@@ -144,10 +151,7 @@ fn install() {
     run(Command::new("helm").arg("lint").arg(chart()));
     kubectl::apply(&restricted_namespace(OPERATOR_NAMESPACE));
     kubectl::apply(&restricted_namespace(NAMESPACE));
-    kubectl::apply(&backup_key().to_string());
-    if let Some(directory) = shared_directory() {
-        kubectl::apply(&backup_volume(&directory).to_string());
-    }
+    backup_manifests(NAMESPACE).for_each(|manifest| kubectl::apply(&manifest));
     install_chart();
     kubectl::apply(&example());
     // The operator makes the objects first, and their conditions later.
