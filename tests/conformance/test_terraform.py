@@ -7,13 +7,15 @@ import os
 import shutil
 import subprocess
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from botocore.client import BaseClient
-from conftest import ACCESS_KEY, REGION, SECRET_KEY, client_of
+from conftest import ACCESS_KEY, REGION, SECRET_KEY, client_of, free_ports
 
 pytestmark = pytest.mark.skipif("STATOR_TERRAFORM" not in os.environ, reason="part of the long run")
+REGIONS = (REGION, "eu-west-1", "ap-south-1")
 
 
 class Terraform:
@@ -74,10 +76,22 @@ def test_tables(endpoint: str, client: BaseClient, tmp_path: Path) -> None:
     assert not managed_tables(client) & {"terraform-orders", "terraform-settings"}
 
 
-@pytest.mark.endpoints("node")
-def test_replica(endpoint: str, client: BaseClient, tmp_path: Path) -> None:
-    table, key = "terraform-global", {"pk": {"S": "a"}}
-    clients = {region: client_of(endpoint, region) for region in (REGION, "eu-west-1", "ap-south-1")}
+@pytest.fixture
+def clusters(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
+    """One endpoint for three Regions of three nodes each."""
+    monkeypatch.syspath_prepend(Path(__file__).parents[1] / "tools")
+    from regions import paired
+    from regions_proxy import routed
+
+    ports, key = iter(lambda: free_ports(1)[0], None), (ACCESS_KEY, SECRET_KEY)
+    with paired(tmp_path, ports, nodes=3, names=REGIONS, key=key) as regions, routed(regions) as url:
+        yield url
+
+
+@pytest.mark.parametrize("servers", ["node", "clusters"])
+def test_replica(servers: str, request: pytest.FixtureRequest, tmp_path: Path) -> None:
+    endpoint, table, key = request.getfixturevalue(servers), "terraform-global", {"pk": {"S": "a"}}
+    clients = {region: client_of(endpoint, region) for region in REGIONS}
 
     def regions() -> set[str]:
         return {region for region, there in clients.items() if table in managed_tables(there)}
@@ -85,7 +99,7 @@ def test_replica(endpoint: str, client: BaseClient, tmp_path: Path) -> None:
     terraform = Terraform("replica", endpoint, tmp_path)
     terraform.apply(changed=False)
     assert regions() == {REGION, "eu-west-1"}
-    client.put_item(TableName=table, Item=key)
+    clients[REGION].put_item(TableName=table, Item=key)
 
     terraform.apply(changed=True)
     assert regions() == {REGION, "ap-south-1"}

@@ -25,6 +25,7 @@ from botocore.credentials import Credentials
 HOST = "127.0.0.1"
 LISTENERS = ("api", "admin", "ops", "rpc", "replication")
 T = TypeVar("T")
+Key = tuple[str, str]
 
 
 def until(condition: Callable[[], T], seconds: float = 90, explain: Callable[[], object] = str) -> T:
@@ -78,14 +79,16 @@ class Line:
 
 
 class Region:
-    """A cluster of `storage-node serve`. Its access key and secret are its name."""
+    """A cluster of `storage-node serve`. Its access key and secret are `key`, or else its name."""
 
-    def __init__(self, name: str, folder: pathlib.Path, ports: Iterator[int], nodes: int, delay: float) -> None:
-        self.name, self.folder = name, folder
+    def __init__(
+        self, name: str, folder: pathlib.Path, ports: Iterator[int], nodes: int, delay: float, key: Key | None = None
+    ) -> None:
+        self.name, self.folder, self.key = name, folder, key or (name, name)
         folder.mkdir(parents=True)
         (folder / "backups").mkdir()
-        key = {"accessKeyId": name, "secretAccessKey": name, "principal": "root"}
-        (folder / "credentials.json").write_text(json.dumps({"credentials": [key]}))
+        root = {"accessKeyId": self.key[0], "secretAccessKey": self.key[1], "principal": "root"}
+        (folder / "credentials.json").write_text(json.dumps({"credentials": [root]}))
         self.ports = [{listener: next(ports) for listener in LISTENERS} for _ in range(nodes)]
         self.line = Line([own["replication"] for own in self.ports], delay)
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
@@ -123,12 +126,12 @@ class Region:
         return True
 
     def client(self, service: str = "dynamodb", node: int = 0, attempts: int = 10) -> BaseClient:
-        key = {"aws_access_key_id": self.name, "aws_secret_access_key": self.name}
+        key = {"aws_access_key_id": self.key[0], "aws_secret_access_key": self.key[1]}
         config = Config(retries={"total_max_attempts": attempts})
         return boto3.client(service, self.name, endpoint_url=self.url("api", node), config=config, **key)
 
     def signed(self, request: AWSRequest, service: str) -> dict[str, str]:
-        SigV4Auth(Credentials(self.name, self.name), service, self.name).add_auth(request)
+        SigV4Auth(Credentials(*self.key), service, self.name).add_auth(request)
         return dict(request.headers)
 
     def admin(self, path: str, body: object = None) -> dict[str, Any]:
@@ -178,16 +181,23 @@ def await_active(table: str, regions: list[Region], seconds: float = 90) -> None
 
 
 @contextlib.contextmanager
-def paired(folder: pathlib.Path, ports: Iterator[int], nodes: int = 1, delay: float = 0.025) -> Iterator[list[Region]]:
-    """Two Regions that trust each other. `delay` is that of one way, in seconds."""
+def paired(
+    folder: pathlib.Path,
+    ports: Iterator[int],
+    nodes: int = 1,
+    delay: float = 0.025,
+    names: tuple[str, ...] = ("berlin-1", "paris-1"),
+    key: Key | None = None,
+) -> Iterator[list[Region]]:
+    """Regions that trust each other. `delay` is that of one way, in seconds."""
     with contextlib.ExitStack() as stack:
-        regions = [Region(name, folder / name, ports, nodes, delay) for name in ("berlin-1", "paris-1")]
+        regions = [Region(name, folder / name, ports, nodes, delay, key) for name in names]
         for region in regions:
             stack.callback(region.close)
             for node in range(nodes):
                 region.start(node)
         until(lambda: all(region.is_ready() for region in regions))
-        for one, other in itertools.permutations(regions):
+        for one, other in itertools.permutations(regions, 2):
             one.admin("/v1/peers", other.identity())
         yield regions
 
