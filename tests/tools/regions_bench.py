@@ -1,6 +1,6 @@
 """`cargo xtask bench regions`: latency, cost, catch-up and idle traffic of a global table, and a join under load.
 
-Both Regions have three nodes, and share this machine with the clients. It reads processor times from Linux's /proc.
+Both Regions share this machine with the clients. It reads processor times from Linux's /proc.
 """
 
 import argparse
@@ -130,11 +130,13 @@ def steady_state(regions: list[Region], seconds: int, rounds: int) -> None:
     print(
         f"full rate: {full:.0f} writes a second; their backlog drains at {drained:.0f}, {drained / full:.1f} times that"
     )
-    costs: dict[str, list[float]] = {table: [] for table in tables}
-    for _, table in itertools.product(range(rounds), tables):
-        costs[table].append(asyncio.run(load(berlin, table, seconds, full / 2))[1])
-    plain, stream, replicated = map(statistics.median, costs.values())
-    print(f"writer's CPU µs at half rate: {plain:.0f} plain, {stream:.0f} with a stream, {replicated:.0f} global")
+    # A saturated machine batches more, which hides costs. The lower rate shows them.
+    for divisor in (2, 8):
+        costs: dict[str, list[float]] = {table: [] for table in tables}
+        for _, table in itertools.product(range(rounds), tables):
+            costs[table].append(asyncio.run(load(berlin, table, seconds, full / divisor))[1])
+        medians = ", ".join(f"{statistics.median(own):.0f} {table}" for table, own in costs.items())
+        print(f"writer's CPU µs at 1/{divisor} of the rate: {medians}")
     await_caught_up(paris)
     samples = asyncio.run(visibility(berlin, paris, seconds * rounds * 3, full / 2))
     percentiles = statistics.quantiles(samples, n=100)
@@ -191,9 +193,8 @@ def join(regions: list[Region], items: int) -> None:
     time.sleep(5)
     one, other = (asyncio.run(checksum(region)) for region in regions)
     assert one == other and one[0] == items, (one, other)
-    print(
-        f"a replica of {items} items of 100 bytes, with writes on both sides: active after {seconds:.0f} s, and equal"
-    )
+    nodes = len(berlin.ports)
+    print(f"a replica of {items} items of 100 bytes under writes, {nodes=}: active after {seconds:.0f} s, and equal")
 
 
 def main() -> None:
@@ -203,6 +204,9 @@ def main() -> None:
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder, paired(pathlib.Path(folder), unused_ports(31000), nodes=3) as regions:
         steady_state(regions, options.seconds, options.rounds)
+        join(regions, options.items // 50)
+    # Six nodes would write six copies of the large table to one disk.
+    with tempfile.TemporaryDirectory() as folder, paired(pathlib.Path(folder), unused_ports(31000)) as regions:
         join(regions, options.items)
 
 
