@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,6 +16,7 @@ use tokio::time::Instant;
 use super::forward::{Forward, ForwardError, Forwarded};
 use super::message::{Call, MESSAGE_BYTES_MAX};
 use super::peer::Peer;
+use super::peer_names::PeerNames;
 use crate::message::{decode, encode};
 
 /// How long a connection to a peer may take. A pod that is gone does not answer at all.
@@ -75,6 +77,7 @@ pub(crate) struct HttpTransport {
     /// For forwarded requests. There may be as many as clients, and leases must not queue behind them.
     forwards: HttpClient,
     scheme: &'static str,
+    names: Arc<PeerNames>,
 }
 
 impl HttpTransport {
@@ -91,6 +94,7 @@ impl HttpTransport {
             client: HttpClient::new(options(MESSAGE_BYTES_MAX), tasks),
             forwards: HttpClient::new(options(ANSWER_BYTES_MAX), tasks),
             scheme,
+            names: Arc::default(),
         }
     }
 
@@ -111,8 +115,11 @@ impl Transport for HttpTransport {
         let mut request = Request::new(body);
         *request.method_mut() = Method::POST;
         *request.uri_mut() = self.uri(peer, path);
-        let (client, name) = (self.client.clone(), peer.name.clone());
+        let (client, names) = (self.client.clone(), Arc::clone(&self.names));
+        let Peer { name, address } = peer.clone();
         Box::pin(async move {
+            let resolves = tokio::time::timeout_at(deadline, names.check(&name, look_up(&address)));
+            resolves.await.map_err(|_| PeerError::Silent)??;
             match client.send(request, deadline).await {
                 Ok(response) if response.status() == StatusCode::OK => Ok(response.into_body()),
                 Ok(response) => {
@@ -121,6 +128,9 @@ impl Transport for HttpTransport {
                 }
                 Err(error) => {
                     let kind = peer_error(&error);
+                    if kind == PeerError::Absent {
+                        names.forget(&name);
+                    }
                     tracing::debug!(
                         peer = name,
                         path,
@@ -153,6 +163,13 @@ impl Transport for HttpTransport {
             }
         })
     }
+}
+
+async fn look_up(address: &str) -> Result<(), PeerError> {
+    tokio::net::lookup_host(address).await.map(drop).map_err(|error| {
+        tracing::debug!(address, %error, "a peer's name does not resolve");
+        if names_nobody(&error) { PeerError::Absent } else { PeerError::Silent }
+    })
 }
 
 fn peer_error(error: &ClientError) -> PeerError {
