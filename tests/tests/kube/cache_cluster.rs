@@ -57,6 +57,15 @@ impl Load {
         });
     }
 
+    /// Waits until the clients have worked for some seconds without an error.
+    fn recovered(&mut self, next: &str) {
+        wait_for("the clients to recover", LIMIT, || {
+            std::thread::sleep(Duration::from_secs(3));
+            let (errors, _, writes) = self.phase(next);
+            (errors == 0 && writes > 10).then_some(())
+        });
+    }
+
     fn end(mut self) {
         self.phase("end");
         let ended = self.child.wait().unwrap();
@@ -81,6 +90,13 @@ fn settled(replicas: u64) {
     });
 }
 
+/// The id of the pod's container, while that is ready.
+fn ready_container(pod: &str) -> Option<String> {
+    let pods = get(&["pods", &format!("--field-selector=metadata.name={pod}")]);
+    let status = &pods["items"][0]["status"]["containerStatuses"][0];
+    status["containerID"].as_str().filter(|_| status["ready"] == true).map(ToOwned::to_owned)
+}
+
 fn primary() -> Option<String> {
     let cluster = get(&["daxcluster", "default"]);
     cluster["status"]["primary"].as_str().map(ToOwned::to_owned)
@@ -99,6 +115,7 @@ fn a_cache_cluster_scales_promotes_and_restarts_under_load() {
     load.undisturbed("killing the primary");
 
     let killed = primary().unwrap();
+    let container = wait_for("a ready primary", LIMIT, || ready_container(&killed));
     match &machine {
         Some(machine) => machine.kill_pods(std::slice::from_ref(&killed)),
         None => {
@@ -116,9 +133,11 @@ fn a_cache_cluster_scales_promotes_and_restarts_under_load() {
         notes.find(said).cloned()
     });
     assert_eq!(event["type"], "Normal");
+    // Until the kubelet notices the kill, the StatefulSet counts the pod as ready.
+    wait_for("a restart", LIMIT, || ready_container(&killed).filter(|now| *now != container));
     settled(3);
     // Requests to the killed node are lost. Then the clients go on.
-    load.phase("scaling to two");
+    load.recovered("scaling to two");
     scale(2);
     load.undisturbed("restarting");
     run(&mut kubectl(&["rollout", "restart", "statefulset", "default-dax"]));
