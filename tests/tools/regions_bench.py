@@ -17,7 +17,7 @@ import statistics
 import tempfile
 import threading
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 
 from botocore.awsrequest import AWSRequest
 from regions import HOST, Region, cut, paired, until, unused_ports
@@ -137,12 +137,36 @@ def steady_state(regions: list[Region], seconds: int, rounds: int) -> None:
             costs[table].append(asyncio.run(load(berlin, table, seconds, full / divisor))[1])
         medians = ", ".join(f"{statistics.median(own):.0f} {table}" for table, own in costs.items())
         print(f"writer's CPU µs at 1/{divisor} of the rate: {medians}")
+    report_visibility("shared CPUs", regions, seconds * rounds * 4, full / 2)
+    with separate_cpus(regions):
+        written, _ = asyncio.run(load(berlin, "global", seconds * rounds))
+        report_visibility("separate CPUs", regions, seconds * rounds * 4, written / seconds / rounds / 2)
+
+
+def report_visibility(setting: str, regions: list[Region], seconds: int, rate: float) -> None:
+    berlin, paris = regions
     await_caught_up(paris)
-    samples = asyncio.run(visibility(berlin, paris, seconds * rounds * 3, full / 2))
+    samples = asyncio.run(visibility(berlin, paris, seconds, rate))
     percentiles = statistics.quantiles(samples, n=100)
-    print(
-        f"visible at half rate: median {percentiles[49]:.0f} ms, 99 % {percentiles[98]:.0f} ms, {len(samples)} samples"
-    )
+    figures = f"median {percentiles[49]:.0f} ms, 99 % {percentiles[98]:.0f} ms, {len(samples)} samples"
+    print(f"visible at half rate ({rate:.0f} a second), {setting}: {figures}")
+
+
+@contextlib.contextmanager
+def separate_cpus(regions: list[Region]) -> Iterator[None]:
+    """Gives the writing Region half of the CPUs. The other Region and the clients share the rest."""
+    cpus = sorted(os.sched_getaffinity(0))
+    writers, readers = ([process.pid for process in region.processes.values()] for region in regions)
+
+    def pin(pids: list[int], allowed: list[int]) -> None:
+        for thread in (thread for pid in pids for thread in os.listdir(f"/proc/{pid}/task")):
+            with contextlib.suppress(ProcessLookupError):
+                os.sched_setaffinity(int(thread), allowed)
+
+    pin(writers, cpus[: (len(cpus) + 1) // 2])
+    pin([*readers, os.getpid()], cpus[len(cpus) // 2 :])
+    yield
+    pin([*writers, *readers, os.getpid()], cpus)
 
 
 async def fill(region: Region, items: int) -> None:
