@@ -1,5 +1,6 @@
 //! The flags.
 
+mod access;
 mod backups;
 mod cluster;
 mod connection;
@@ -15,6 +16,7 @@ use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, V
 use jiff::Timestamp;
 use stator_exchange::ColumnType;
 
+pub use self::access::{AccessCommand, ExplainOptions, PolicyFiles};
 pub use self::backups::{BackupOptions, BackupsOptions, DeleteBackupOptions, RestoreOptions};
 pub use self::cluster::{
     ChooseStateOptions, ConsoleOptions, DrainOptions, LogsOptions, ReportOptions, StatusOptions,
@@ -36,7 +38,7 @@ pub use self::tables::{
 const PLUGIN_NAME: &str = "kubectl-stator";
 
 const EXIT_CODES: &str = "Exit codes: 0 success, 1 failure, 2 usage error, 3 negative result: \
-                          no such item, a condition is not met, or the cluster needs attention.";
+                          no such item, a condition is not met, policies deny the request, or the cluster needs attention.";
 
 /// A client for DynamoDB-compatible tables.
 #[derive(Debug, Parser)]
@@ -108,6 +110,9 @@ pub enum Command {
     /// Show or change the Regions of global tables.
     #[command(subcommand)]
     Replica(ReplicaCommand),
+    /// Test IAM policy files. Clusters do not enforce policies.
+    #[command(subcommand)]
+    Access(AccessCommand),
 }
 
 /// For whom a result is printed.

@@ -9,6 +9,7 @@
 //!
 //! Results go to standard output. Progress and messages go to standard error, so that a pipe gets items and nothing else.
 
+mod access;
 mod backups;
 mod choose_state;
 pub mod client;

@@ -16,13 +16,13 @@ use crate::config::{Cli, Command, Invocation};
 use crate::output::say;
 use crate::target::Target;
 use crate::{
-    backups, choose_state, console, drain, export, import, items, logs, peer, plan, recover,
-    replica, report, status, tables,
+    access, backups, choose_state, console, drain, export, import, items, logs, peer, plan,
+    recover, replica, report, status, tables,
 };
 
 /// The exit code of a command that has worked, and whose answer is no.
 pub(crate) const NO: u8 = 3;
-const WRONG_FLAGS: u8 = 2;
+pub(crate) const WRONG_FLAGS: u8 = 2;
 /// After a signal, for threads to remove their half-written files. One that waits for standard input never ends.
 const CLEAN_UP_MAX: Duration = Duration::from_secs(1);
 
@@ -61,6 +61,10 @@ async fn command(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
     let Cli { connection, command } = cli;
     if let Command::Plan(options) = &command {
         return plan::run(options).await;
+    }
+    if let Command::Access(command) = &command {
+        access::warn_of_context(&connection);
+        return access::run(command).await;
     }
     let tasks = TaskOwner::new("stator");
     let target = Target::find(connection, invocation, tasks.clone()).await?;
@@ -102,6 +106,7 @@ async fn command(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
         Command::ChooseState(options) => choose_state::run(&target, options).await,
         Command::Report(options) => report::run(&target, options).await,
         Command::Plan(options) => plan::run(&options).await,
+        Command::Access(command) => access::run(&command).await,
         Command::Import(options) => {
             let mut link = link(Patience::Long).await?;
             let work = import::run(Arc::clone(&link.api), options, &tasks);

@@ -69,6 +69,7 @@ fn services_share_libraries_and_never_depend_on_each_other() {
     check("kit", &[]);
     check("front", &["stator-kit", "stator-model"]);
     check("exchange", &["stator-kit", "stator-model"]);
+    check("policy", &[]);
     check("console", &[]);
     check("storage-node/types", &[]);
     check("storage-node/engine", &["stator-types"]);
@@ -90,7 +91,10 @@ fn services_share_libraries_and_never_depend_on_each_other() {
     check("storage-node", &[shared, own].concat());
     check("dax-proxy", &["stator-front", "stator-kit", "stator-model"]);
     check("operator", &["stator-kit", "stator-model"]);
-    check("stator", &["stator-console", "stator-exchange", "stator-kit", "stator-model"]);
+    check(
+        "stator",
+        &["stator-console", "stator-exchange", "stator-kit", "stator-model", "stator-policy"],
+    );
     check("xtask", &[]);
 }
 

@@ -156,7 +156,7 @@ fn path_in(code: &str) -> &str {
 
 #[test]
 fn paths_in_documents_lead_somewhere() {
-    const FOLDERS: [&str; 13] = [
+    const FOLDERS: [&str; 14] = [
         "charts/",
         "console/",
         "crds/",
@@ -167,6 +167,7 @@ fn paths_in_documents_lead_somewhere() {
         "kit/",
         "model/",
         "operator/",
+        "policy/",
         "storage-node/",
         "tests/",
         "xtask/",

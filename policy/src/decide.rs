@@ -1,0 +1,193 @@
+//! Combines the layers of policies, as in "Policy evaluation logic" of the IAM User Guide.
+
+use std::sync::Arc;
+
+use crate::document::Statement;
+use crate::principal::{Naming, PrincipalKind};
+use crate::{Effect, Policy, Request};
+
+/// The policies that apply to a request.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Policies<'a> {
+    /// Those of the role, or of the user and its groups.
+    pub identity: &'a [Arc<Policy>],
+    pub boundary: Option<&'a Arc<Policy>>,
+    /// `None` does not restrict the session. An empty list allows nothing, so a deleted policy cannot lift the restriction.
+    pub session: Option<&'a [Arc<Policy>]>,
+    /// The resource policy, or the trust policy of the role to assume.
+    pub resource: Option<&'a Arc<Policy>>,
+}
+
+/// A field of [`Policies`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Layer {
+    Identity,
+    Resource,
+    Boundary,
+    Session,
+}
+
+/// Both positions count from 0: that of the policy in its layer, and that of the statement in its policy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StatementId {
+    pub layer: Layer,
+    pub policy: usize,
+    pub statement: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[must_use]
+pub enum Decision {
+    /// The statement that grants access. An account's root needs none.
+    Allowed(Option<StatementId>),
+    /// The first Deny that applies.
+    ExplicitDeny(StatementId),
+    /// The first layer that lacks an Allow.
+    ImplicitDeny(Layer),
+}
+
+/// For each layer, the first of the Allows that name the caller most closely.
+pub(crate) struct Grants {
+    identity: Grant,
+    resource: Grant,
+    boundary: Grant,
+    session: Grant,
+}
+
+type Grant = Option<(Naming, StatementId)>;
+
+impl Layer {
+    pub(crate) const ALL: [Self; 4] =
+        [Self::Identity, Self::Resource, Self::Boundary, Self::Session];
+
+    /// The words of AWS's denial messages.
+    #[must_use]
+    pub fn description(self) -> &'static str {
+        match self {
+            Self::Identity => "identity-based policy",
+            Self::Resource => "resource-based policy",
+            Self::Boundary => "permissions boundary",
+            Self::Session => "session policy",
+        }
+    }
+}
+
+impl Decision {
+    #[must_use]
+    pub fn is_allowed(self) -> bool {
+        matches!(self, Self::Allowed(_))
+    }
+
+    /// The `EvalDecision` of IAM's simulator.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Allowed(_) => "allowed",
+            Self::ExplicitDeny(_) => "explicitDeny",
+            Self::ImplicitDeny(_) => "implicitDeny",
+        }
+    }
+}
+
+impl<'a> Policies<'a> {
+    /// Does not allocate, unless a date operator meets a malformed date in the request.
+    pub fn decide(&self, request: &Request<'_>) -> Decision {
+        let grants = match self.grants(request) {
+            Ok(grants) => grants,
+            Err(deny) => return Decision::ExplicitDeny(deny),
+        };
+        if let Some(layer) = self.lacking(&grants, request).next() {
+            return Decision::ImplicitDeny(layer);
+        }
+        let by_resource = grants.resource.filter(|(naming, _)| *naming > Naming::Account);
+        Decision::Allowed(by_resource.or(grants.identity).map(|(_, id)| id))
+    }
+
+    /// The error is the first Deny that applies.
+    pub(crate) fn grants(&self, request: &Request<'_>) -> Result<Grants, StatementId> {
+        Ok(Grants {
+            identity: self.grant(Layer::Identity, request)?,
+            resource: self.grant(Layer::Resource, request)?,
+            boundary: self.grant(Layer::Boundary, request)?,
+            session: self.grant(Layer::Session, request)?,
+        })
+    }
+
+    fn grant(&self, layer: Layer, request: &Request<'_>) -> Result<Grant, StatementId> {
+        let mut grant: Grant = None;
+        for (id, statement) in self.statements(layer) {
+            let is_settled =
+                statement.effect == Effect::Allow && matches!(grant, Some((Naming::Caller, _)));
+            if is_settled
+                || !statement.matches_action(request)
+                || !statement.matches_resource(request)
+            {
+                continue;
+            }
+            let Some(naming) = self.naming(layer, statement, request) else { continue };
+            if !statement.conditions.iter().all(|condition| condition.holds(request)) {
+                continue;
+            }
+            if statement.effect == Effect::Deny {
+                return Err(id);
+            }
+            if grant.is_none_or(|(closest, _)| naming > closest) {
+                grant = Some((naming, id));
+            }
+        }
+        Ok(grant)
+    }
+
+    pub(crate) fn naming(
+        &self,
+        layer: Layer,
+        statement: &Statement,
+        request: &Request<'_>,
+    ) -> Option<Naming> {
+        let naming = statement.naming(request, self.boundary.is_some())?;
+        // An identity policy in the place of a resource policy must not open the resource to everyone.
+        let fits_layer = statement.principals.is_some() == (layer == Layer::Resource);
+        let fits_caller = naming == Naming::Caller || request.principal.account.is_some();
+        (statement.effect == Effect::Deny || (fits_layer && fits_caller)).then_some(naming)
+    }
+
+    /// The layers that must allow the request, and do not.
+    pub(crate) fn lacking(
+        &self,
+        grants: &Grants,
+        request: &Request<'_>,
+    ) -> impl Iterator<Item = Layer> {
+        let account = request.principal.account.as_deref();
+        let is_foreign = account.is_none()
+            || request.resource_account().is_some_and(|owner| Some(owner) != account);
+        let has_policies = account.is_some() && request.principal.kind != PrincipalKind::Root;
+        // A resource policy stands in for the caller's policies only within one account.
+        let naming = grants.resource.filter(|_| !is_foreign).map(|(naming, _)| naming);
+        let is_limited = has_policies && naming < Some(Naming::Caller);
+        Layer::ALL.into_iter().filter(move |layer| match layer {
+            Layer::Identity => {
+                has_policies && naming < Some(Naming::Role) && grants.identity.is_none()
+            }
+            Layer::Resource => (is_foreign || request.needs_trust()) && grants.resource.is_none(),
+            Layer::Boundary => is_limited && self.boundary.is_some() && grants.boundary.is_none(),
+            Layer::Session => is_limited && self.session.is_some() && grants.session.is_none(),
+        })
+    }
+
+    pub(crate) fn statements(
+        &self,
+        layer: Layer,
+    ) -> impl Iterator<Item = (StatementId, &'a Statement)> {
+        let policies = match layer {
+            Layer::Identity => Some(self.identity),
+            Layer::Resource => self.resource.map(std::slice::from_ref),
+            Layer::Boundary => self.boundary.map(std::slice::from_ref),
+            Layer::Session => self.session,
+        };
+        policies.unwrap_or_default().iter().enumerate().flat_map(move |(policy, document)| {
+            (0..)
+                .map(move |statement| StatementId { layer, policy, statement })
+                .zip(&document.statements)
+        })
+    }
+}

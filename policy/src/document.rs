@@ -1,0 +1,117 @@
+//! A parsed policy, and how the elements of a statement match a request.
+
+use crate::arn::ArnPattern;
+use crate::condition::Condition;
+use crate::pattern::Pattern;
+use crate::principal::{Naming, PrincipalPattern};
+use crate::{Key, Request};
+
+#[derive(Clone, Debug)]
+pub struct Policy {
+    pub(crate) size: usize,
+    pub(crate) statements: Vec<Statement>,
+}
+
+/// What a document is for. This decides its elements and its size limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// An inline policy. It has the limit of a role; the quota of each user, group and role applies to the sum of [`Policy::size`].
+    Identity,
+    /// A managed policy, which can serve as identity policy, boundary and session policy.
+    Managed,
+    Boundary,
+    /// The inline policy of a session.
+    Session,
+    Resource,
+    Trust,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    Allow,
+    Deny,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Statement {
+    pub(crate) sid: Option<String>,
+    pub(crate) effect: Effect,
+    /// Only in resource and trust policies.
+    pub(crate) principals: Option<Element<PrincipalPattern>>,
+    pub(crate) actions: Element<ActionPattern>,
+    /// Not in trust policies.
+    pub(crate) resources: Option<Element<ArnPattern>>,
+    pub(crate) conditions: Vec<Condition>,
+}
+
+/// Such as `Action`, or negated `NotAction`.
+#[derive(Clone, Debug)]
+pub(crate) struct Element<T> {
+    pub(crate) is_negated: bool,
+    pub(crate) patterns: Vec<T>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct ActionPattern {
+    /// `None` for `*`.
+    pub(crate) service: Option<String>,
+    pub(crate) name: Pattern,
+}
+
+impl Policy {
+    /// The size as the limit of its [`Kind`] counts it.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        self.size
+    }
+
+    /// Each use of a key in a condition or variable. No other key affects what this policy decides.
+    pub fn keys(&self) -> impl Iterator<Item = &Key> {
+        self.statements.iter().flat_map(Statement::keys)
+    }
+}
+
+impl Statement {
+    pub(crate) fn matches_action(&self, request: &Request<'_>) -> bool {
+        self.actions.matches(|ActionPattern { service, name }| {
+            name.matches_ignoring_ascii_case(request.action, request)
+                && service
+                    .as_ref()
+                    .is_none_or(|service| service.eq_ignore_ascii_case(request.service))
+        })
+    }
+
+    pub(crate) fn matches_resource(&self, request: &Request<'_>) -> bool {
+        self.resources.as_ref().is_none_or(|resources| {
+            resources
+                .matches(|arn| arn.matches(request.resource, request.segments.as_ref(), request))
+        })
+    }
+
+    pub(crate) fn naming(&self, request: &Request<'_>, has_boundary: bool) -> Option<Naming> {
+        match &self.principals {
+            None => Some(Naming::Caller),
+            Some(Element { is_negated: false, patterns }) => {
+                patterns.iter().filter_map(|pattern| pattern.naming(request.principal)).max()
+            }
+            // As in IAM, `NotPrincipal` never exempts a caller who has a boundary.
+            Some(Element { is_negated: true, patterns }) => (has_boundary
+                || !request.principal.is_exempted_by(patterns))
+            .then_some(Naming::Caller),
+        }
+    }
+
+    pub(crate) fn resource_keys(&self) -> impl Iterator<Item = &Key> {
+        self.resources.iter().flat_map(|resources| &resources.patterns).flat_map(ArnPattern::keys)
+    }
+
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
+        self.resource_keys().chain(self.conditions.iter().flat_map(Condition::keys))
+    }
+}
+
+impl<T> Element<T> {
+    fn matches(&self, matches: impl Fn(&T) -> bool) -> bool {
+        self.patterns.iter().any(matches) != self.is_negated
+    }
+}

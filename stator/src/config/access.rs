@@ -1,0 +1,62 @@
+//! The flags of `stator access`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use stator_policy::{Key, Principal};
+
+use super::Output;
+
+#[derive(Debug, Subcommand)]
+pub enum AccessCommand {
+    /// Show whether policy files allow a request, and why. This works offline: clusters do not enforce policies.
+    Explain(ExplainOptions),
+}
+
+#[derive(Debug, Args)]
+pub struct ExplainOptions {
+    /// The caller: a user, role, role session, account root or identity provider.
+    #[arg(long, value_name = "ARN")]
+    pub principal: Principal,
+    /// The action, such as dynamodb:GetItem.
+    #[arg(long)]
+    pub action: String,
+    /// The resource, or `*` for an action that has none.
+    #[arg(long, value_name = "ARN")]
+    pub resource: String,
+    /// A condition key of the request, such as dynamodb:LeadingKeys=alice. Repeat it for more keys or values.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = context_key)]
+    pub context_key: Vec<(Key, String)>,
+    #[command(flatten)]
+    pub files: PolicyFiles,
+    /// The output format.
+    #[arg(long, short, value_enum, default_value = "table")]
+    pub output: Output,
+}
+
+// A call without files is a usage error, which keeps that form free for asking a cluster.
+#[derive(Debug, Args)]
+#[group(required = true, multiple = true)]
+pub struct PolicyFiles {
+    /// A policy of the user, its groups or the role. Repeat it for more.
+    #[arg(long, value_name = "FILE")]
+    pub identity_policy: Vec<PathBuf>,
+    /// The permissions boundary.
+    #[arg(long, value_name = "FILE")]
+    pub boundary_policy: Option<PathBuf>,
+    /// A session policy. Repeat it for more.
+    #[arg(long, value_name = "FILE")]
+    pub session_policy: Vec<PathBuf>,
+    /// The policy of the table or stream.
+    #[arg(long, value_name = "FILE")]
+    pub resource_policy: Option<PathBuf>,
+    /// The trust policy of the role to assume.
+    #[arg(long, value_name = "FILE", conflicts_with = "resource_policy")]
+    pub trust_policy: Option<PathBuf>,
+}
+
+fn context_key(text: &str) -> Result<(Key, String), String> {
+    let (key, value) =
+        text.split_once('=').ok_or("write KEY=VALUE, such as dynamodb:LeadingKeys=alice")?;
+    Ok((key.parse::<Key>().map_err(|error| error.to_string())?, value.to_owned()))
+}
