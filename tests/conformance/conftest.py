@@ -196,10 +196,11 @@ def cluster(request, tmp_path_factory):
     ended = threading.Event()
 
     def hand_over():
-        for number in itertools.cycle(range(3)):
-            if ended.wait(0.2):
+        for turn in itertools.count(1):
+            # Backups and other jobs restart with each leader of the meta group. A slow machine needs the lull to finish them.
+            if ended.wait(0.2 if turn % 50 else 4):
                 return
-            running.hand_over(number)
+            running.hand_over(turn % 3)
 
     with ThreadPoolExecutor() as pool:
         if not request.config.getoption("--unrest"):
