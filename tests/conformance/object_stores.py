@@ -17,7 +17,7 @@ import uuid
 import boto3
 import pytest
 from botocore.config import Config
-from conftest import ACCESS_KEY, REGION, SECRET_KEY, START_SECONDS, free_ports
+from conftest import ACCESS_KEY, REGION, SECRET_KEY, free_ports
 
 # Every client of S3 gets a key: without one it would ask the network for it.
 KEY = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "secret-of-the-test"}
@@ -192,7 +192,8 @@ def seaweedfs(folder, port):
 
 
 def wait_for(port, server):
-    deadline = time.monotonic() + START_SECONDS
+    # Azurite needs seconds of processor time to start, and the long run keeps the machine busy.
+    deadline = time.monotonic() + 120
     while True:
         with socket.socket() as attempt:
             if attempt.connect_ex(("127.0.0.1", port)) == 0:
