@@ -130,8 +130,7 @@ async fn harm_a_single_node(stop: Stop) {
             assert!(started == Ok(true) && !refused.contains(harm), "{harm:?}: {started:?}");
             continue;
         };
-        let is_named = said.contains(harm.path.to_str().unwrap());
-        assert!(is_named && said.contains("Put the file back"), "{harm:?}: {said}");
+        assert!(harm.is_named_in(&said) && said.contains("Put the file back"), "{harm:?}: {said}");
         assert!(!recovered.contains(harm), "{harm:?}: {said}");
         copy(&intact.join(&harm.path), &volume.join(&harm.path));
         assert_eq!(try_start(&client, &node, &output).await, Ok(true), "{harm:?}, put back");
@@ -189,7 +188,7 @@ async fn harm_one_of_three(stop: Stop) {
         let seen = cluster.seen(&client, 0, "node-2").await;
         let description = seen["scrub"]["repaired"]["description"].to_string();
         if harm == repaired || description.contains("does not open") {
-            assert!(description.contains(harm.path.to_str().unwrap()), "{harm:?}: {seen}");
+            assert!(harm.is_named_in(&description), "{harm:?}: {seen}");
         }
     }
 }

@@ -76,7 +76,10 @@ fn read_tree(folder: &Path, oldest_version: u64) -> Result<Tree, EngineError> {
         return Err(incomplete(current, OUTDATED));
     }
     let path = folder.join(format!("v{version}"));
-    let bytes = fs::read(&path).map_err(unreadable(&path))?;
+    let Some(bytes) = if_found(fs::read(&path)).map_err(unreadable(&path))? else {
+        // After a kill, the manifest may be as old as an outdated `current`.
+        return Err(incomplete(path, "is missing, or the file `current` beside it is outdated"));
+    };
     let is_intact = xxhash_rust::xxh3::xxh3_128(&bytes) == checksum;
     let Some(tables) = is_intact.then(|| tree_files::tables(&bytes)).flatten() else {
         return Err(incomplete(path, "does not match its checksum"));

@@ -86,6 +86,13 @@ impl Harm {
         (0..count).map(pick).collect()
     }
 
+    pub(super) fn is_named_in(&self, message: &str) -> bool {
+        let is_suspected = self.path.ends_with("current")
+            && message.contains(self.path.parent().unwrap().to_str().unwrap())
+            && message.contains("the file `current` beside it is outdated");
+        is_suspected || message.contains(self.path.to_str().unwrap())
+    }
+
     pub(super) fn apply(&self, volume: &Path, earlier: &Path) {
         let path = volume.join(&self.path);
         match self.kind {

@@ -167,6 +167,22 @@ fn a_keyspace_without_its_marker_or_its_folder_is_refused_without_a_manifest() {
 }
 
 #[test]
+fn a_marker_that_names_a_removed_version_is_suspected_without_a_manifest() {
+    let mut store = Store::new();
+    let marker = store.path("engine/keyspaces/3/current");
+    store.write(1, 100);
+    let outdated = fs::read(&marker).unwrap();
+    store.flush(Keyspace::Items);
+    store.engine = None;
+    // Opening removes old versions.
+    drop(open(&store.path("engine")).unwrap());
+    fs::remove_file(store.path("engine/manifest")).unwrap();
+    fs::write(marker, outdated).unwrap();
+    let refused = open(&store.path("engine")).err().unwrap().to_string();
+    assert!(refused.contains("or the file `current` beside it is outdated"), "{refused}");
+}
+
+#[test]
 fn a_sealed_journal_is_needed_until_tables_have_its_rows() {
     let mut store = Store::new();
     // Any flush seals a journal of 64 MB, also a late one in the background. So the journal stays below that until it is copied.
