@@ -95,7 +95,8 @@ spec:
           livenessProbe:
             httpGet: {path: /livez, port: ops}
             periodSeconds: 10
-            failureThreshold: 3
+            failureThreshold: 6
+            timeoutSeconds: 5
           readinessProbe:
             httpGet: {path: /readyz, port: ops}
             periodSeconds: 2
