@@ -14,8 +14,8 @@ use crate::{images, linted, nextest};
 
 /// The tag of the image that the end-to-end suite rolls out.
 const NEXT: &str = "next";
-/// The test that takes thirty minutes.
-const LONG_RUN: &str = "test(long_run::)";
+/// The soak, and the test that runs nine storage nodes.
+const LONG_RUN: &str = "test(/^long_run::|::one_manifest_creates/)";
 /// The address of the control plane within the private network of the local cluster. No test cuts it off from all nodes.
 const CONTROL_ADDRESS: &str = "192.168.250.1";
 /// The Service in `tests/tests/kube/s3.yaml`.
@@ -59,7 +59,7 @@ pub(crate) fn end_to_end(target: Target, python: &Path, report: &Path) -> Result
     }
 }
 
-/// Runs the one test that the suite skips.
+/// Runs the tests that the suite skips.
 pub(crate) fn long_run(python: &Path, variables: &[(&str, &str)]) -> Result<()> {
     let report = process::target_directory().join("test-reports/kubernetes-soak.xml");
     let mut suite = suite("kube", &report)?;

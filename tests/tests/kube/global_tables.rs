@@ -219,7 +219,7 @@ fn two_regions_converge_after_a_cut_and_keep_their_items_after_the_deletion() {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only setup,kubernetes runs it"]
+#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
 fn one_manifest_creates_and_pairs_two_regions() {
     let _turn = turn();
     let folder = tempfile::tempdir().unwrap();
