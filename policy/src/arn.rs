@@ -30,7 +30,7 @@ pub(crate) fn malformed(text: &str) -> Invalid {
 }
 
 impl ArnPattern {
-    /// A value of an ARN operator.
+    /// Parses a value of a condition such as `ArnLike`.
     pub(crate) fn parse(text: &str, variables: bool) -> Result<Self, Invalid> {
         let pattern = Pattern::parse(text, Syntax { wildcards: true, variables })?;
         let is_exact = !pattern.has_wildcard() && (pattern.has_variable() || split(text).is_some());

@@ -14,7 +14,7 @@ use crate::{Invalid, Key, Request, invalid};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Condition {
-    /// As written, like `values`, for explanations.
+    /// Explanations quote `operator` and `values` as the policy spells them.
     pub(crate) operator: String,
     pub(crate) values: Vec<String>,
     pub(crate) key: Key,
@@ -147,7 +147,7 @@ impl Test {
         }
     }
 
-    /// A value of another type does not match.
+    /// Returns false if `text` does not parse as the operator's type.
     fn matches(&self, text: &str, request: &Request<'_>) -> bool {
         match self {
             Self::Text(pattern) => pattern.matches(text, request),

@@ -9,7 +9,7 @@ use crate::{Effect, Policy, Request};
 /// The policies that apply to a request.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Policies<'a> {
-    /// Those of the role, or of the user and its groups.
+    /// The policies attached to the role, or to the user and its groups.
     pub identity: &'a [Arc<Policy>],
     pub boundary: Option<&'a Arc<Policy>>,
     /// `None` does not restrict the session. An empty list allows nothing, so a deleted policy cannot lift the restriction.
@@ -46,7 +46,7 @@ pub enum Decision {
     ImplicitDeny(Layer),
 }
 
-/// For each layer, the first of the Allows that name the caller most closely.
+/// The Allow that applies in each layer. The most specific principal wins, and then the first statement.
 pub(crate) struct Grants {
     identity: Grant,
     resource: Grant,

@@ -80,7 +80,7 @@ key_kinds! {
 
 const CLAIMS: [&str; 8] = ["amr", "app_id", "aud", "email", "id", "oaud", "sub", "user_id"];
 
-/// Whether Stator answers for the actions and keys with this prefix.
+/// Whether actions and keys with this prefix can occur in requests to Stator.
 pub(crate) fn is_own_service(prefix: &str) -> bool {
     ["aws", "dax", "dynamodb", "iam", "sts"].iter().any(|own| own.eq_ignore_ascii_case(prefix))
 }

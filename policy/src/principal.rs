@@ -12,9 +12,9 @@ pub struct Principal {
     pub(crate) kind: PrincipalKind,
     /// `None` for providers and services, which have no identity policies.
     pub(crate) account: Option<String>,
-    /// Of a session: the role's ARN.
+    /// A session has the ARN of its role here.
     arn: String,
-    /// Of a user or role: without the path.
+    /// The name of the user or role, without its path.
     name: String,
 }
 

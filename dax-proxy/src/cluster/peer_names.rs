@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::transport::PeerError;
 
-/// How long a name counts as absent. Name servers cache such an answer at least as long.
+/// How long a name counts as absent. Cluster DNS usually caches negative answers for longer.
 const ABSENT_FOR: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Default)]
@@ -27,7 +27,7 @@ enum Resolution {
 pub(super) struct PeerNames(Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<Resolution>>>>);
 
 impl PeerNames {
-    /// Succeeds if the name resolves. It awaits `lookup` only if that is not known, and concurrent callers share the result.
+    /// Succeeds if the name resolves. Runs `lookup` only if no answer is cached, for one caller at a time.
     pub(super) async fn check(
         &self,
         name: &str,

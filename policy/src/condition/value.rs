@@ -25,7 +25,7 @@ pub(crate) fn boolean(text: &str) -> Option<bool> {
     text.to_ascii_lowercase().parse().ok()
 }
 
-/// In units of 10⁻¹⁸, so that comparisons are exact.
+/// Parses a decimal into fixed-point units of 10⁻¹⁸, so that comparisons are exact.
 pub(crate) fn number(text: &str) -> Option<i128> {
     let (sign, digits) = text.strip_prefix('-').map_or((1, text), |digits| (-1, digits));
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));

@@ -14,7 +14,7 @@ const FILE_SIZE_BYTES_MAX: u64 = 1 << 20;
 /// `PolicyVersion`, `Document`, and a string.
 const WRAPPERS_MAX: usize = 3;
 
-/// One level of the AWS CLI's output. With two of the aliases it does not parse, so no document is dropped.
+/// An object that the AWS CLI prints around a policy. An object with two policies fails to parse, so neither is ignored.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Wrapper {
