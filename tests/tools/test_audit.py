@@ -1,0 +1,90 @@
+"""The audit log of a cluster, read with DuckDB after the nodes have stopped."""
+
+import json
+from pathlib import Path
+from typing import Any
+
+import boto3
+import duckdb
+import pytest
+from botocore.exceptions import ClientError
+from conftest import ROOT, conformance
+
+MARKER = "Marker7f3a"
+STRANGER = "AKIASTRANGER00000000"
+ITEM = {"pk": {"S": MARKER}, MARKER: {"S": MARKER}}
+
+
+def make_calls(url: str) -> None:
+    client = conformance.make_client(url, retries={"total_max_attempts": 10})
+    other = conformance.create_table(client)
+    client.create_table(
+        TableName="audited",
+        KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}],
+        AttributeDefinitions=[{"AttributeName": "pk", "AttributeType": "S"}],
+        BillingMode="PAY_PER_REQUEST",
+    )
+    client.get_waiter("table_exists").wait(TableName="audited", WaiterConfig={"Delay": 0.05, "MaxAttempts": 1200})
+    for table in ["audited", other]:
+        client.put_item(TableName=table, Item=ITEM, ReturnValues="ALL_OLD")
+    client.batch_write_item(RequestItems={table: [{"PutRequest": {"Item": ITEM}}] for table in [other, "audited"]})
+    client.execute_statement(Statement=f"UPDATE audited SET {MARKER} = 1 WHERE pk = '{MARKER}'")
+    key = {"pk": ITEM["pk"]}
+    client.get_item(TableName="audited", Key=key)
+    with pytest.raises(ClientError, match=MARKER):
+        client.update_item(TableName="audited", Key=key, UpdateExpression=f"SET a = :{MARKER}")
+    with pytest.raises(ClientError, match="ResourceNotFoundException"):
+        client.delete_table(TableName="missing")
+    stranger = boto3.client(
+        "dynamodb", conformance.REGION, endpoint_url=url, aws_access_key_id=STRANGER, aws_secret_access_key=MARKER
+    )
+    with pytest.raises(ClientError, match="UnrecognizedClientException"):
+        stranger.scan(TableName=MARKER)
+
+
+@pytest.fixture(scope="module")
+def log(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    folder = tmp_path_factory.mktemp("audit")
+    flags = [f"--audit-log={folder / 'audit'}", "--audit-data-events=writes", "--audit-tables=audited"]
+    cluster = conformance.Cluster(folder, *flags)
+    try:
+        make_calls(cluster.url)
+        cluster.hand_over(0)
+    finally:
+        cluster.stop()
+    return folder / "audit"
+
+
+def events(log: Path, **members: str) -> list[dict[str, Any]]:
+    query = "SELECT json FROM read_ndjson_objects(?) ORDER BY json->>'eventTime'"
+    found = [json.loads(text) for (text,) in duckdb.execute(query, [f"{log}/**/*.jsonl.gz"]).fetchall()]
+    return [event for event in found if members.items() <= event.items()]
+
+
+def test_management_events_name_caller_request_and_result(log: Path) -> None:
+    created = events(log, eventName="CreateTable", eventSource="dynamodb.amazonaws.com")[-1]
+    assert created["userIdentity"]["accessKeyId"] == conformance.ACCESS_KEY
+    assert created["sourceIPAddress"] == "127.0.0.1"
+    assert created["requestParameters"]["tableName"] == "audited"
+    assert created["responseElements"]["tableDescription"]["tableStatus"] in {"CREATING", "ACTIVE"}
+    assert "errorCode" not in created
+    assert events(log, eventName="DescribeTable")[-1]["readOnly"]
+    assert events(log, eventName="DeleteTable", errorCode="ResourceNotFoundException")
+    assert events(log, eventSource="stator-admin")
+
+
+def test_data_events_are_the_selected_writes_and_the_refusals(log: Path) -> None:
+    names = {event["eventName"] for event in events(log, eventCategory="Data")}
+    assert names == {"PutItem", "BatchWriteItem", "ExecuteStatement", "UpdateItem", "Scan"}
+    assert {event["requestParameters"]["tableName"] for event in events(log, eventName="PutItem")} == {"audited"}
+    assert len(events(log, eventName="BatchWriteItem")[-1]["resources"]) == 2
+
+
+def test_no_event_quotes_an_item(log: Path) -> None:
+    assert MARKER.lower() not in json.dumps(events(log)).lower()
+
+
+def test_the_query_of_the_manual_finds_a_refusal(log: Path) -> None:
+    query = (ROOT / "docs/how-to/audit.md").read_text().split("```sql")[1].split("```")[0]
+    rows = duckdb.execute(query.replace("'audit/", f"'{log}/")).fetchall()
+    assert ("Scan", STRANGER, "UnrecognizedClientException") in rows
