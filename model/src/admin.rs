@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 
 mod backup_copy;
 mod cause;
+mod encryption;
 mod findings;
 mod metrics;
 mod replication;
@@ -30,6 +31,7 @@ pub mod text;
 
 pub use backup_copy::BackupCopyResponse;
 pub use cause::NodeCause;
+pub use encryption::{EncryptionState, EncryptionStatus};
 pub use findings::{Commands, Finding, Severity, diagnose};
 pub use metrics::{MetricsResponse, ProcessMetrics};
 pub use replication::{
@@ -73,6 +75,9 @@ pub struct ClusterStatus {
     /// The object store for backups. Absent if the nodes were given none, and from a release that does not report it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup_store: Option<BackupStoreStatus>,
+    /// Encryption at rest. Absent from a release that does not report it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<EncryptionStatus>,
     /// What is wrong, the worst first. Absent from a release that does not report it; [`diagnose`] computes it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub findings: Option<Vec<Finding>>,

@@ -93,6 +93,7 @@ pub fn diagnose(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
         found.extend(of_data(node, commands));
     }
     found.extend(of_the_whole(cluster, commands));
+    found.extend(cluster.encryption.iter().flat_map(super::EncryptionStatus::findings));
     found.sort_by_key(|finding| finding.severity);
     found
 }
