@@ -4,11 +4,12 @@ use crate::arn::ArnPattern;
 use crate::condition::Condition;
 use crate::pattern::Pattern;
 use crate::principal::{Naming, PrincipalPattern};
-use crate::{Key, Request};
+use crate::{Key, KeyKind, KeyKinds, Named, Request};
 
 #[derive(Clone, Debug)]
 pub struct Policy {
     pub(crate) size: usize,
+    pub(crate) key_kinds: KeyKinds,
     pub(crate) statements: Vec<Statement>,
 }
 
@@ -59,6 +60,32 @@ pub(crate) struct ActionPattern {
 }
 
 impl Policy {
+    /// Denies every request in any layer. It stands in for a stored policy that cannot be read.
+    #[must_use]
+    pub fn deny_all() -> Self {
+        let statement = Statement {
+            sid: Some("UnreadablePolicy".to_owned()),
+            effect: Effect::Deny,
+            principals: None,
+            actions: Element { is_negated: true, patterns: Vec::new() },
+            resources: None,
+            conditions: Vec::new(),
+        };
+        Self { size: 0, key_kinds: KeyKinds::default(), statements: vec![statement] }
+    }
+
+    /// Whether [`Policy::keys`] has a key of this kind, in constant time.
+    #[must_use]
+    pub fn uses(&self, kind: KeyKind) -> bool {
+        self.key_kinds.contains(kind)
+    }
+
+    /// The values of `Principal` and `NotPrincipal`, except `*`, accounts and services.
+    pub fn principals(&self) -> impl Iterator<Item = Named<'_>> {
+        let elements = self.statements.iter().flat_map(|statement| &statement.principals);
+        elements.flat_map(|element| &element.patterns).filter_map(PrincipalPattern::named)
+    }
+
     /// The size as the limit of its [`Kind`] counts it.
     #[must_use]
     pub fn size(&self) -> usize {

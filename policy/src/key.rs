@@ -78,11 +78,33 @@ key_kinds! {
     TransitiveTagKeys = "sts:TransitiveTagKeys",
 }
 
-const CLAIMS: [&str; 8] = ["amr", "app_id", "aud", "email", "id", "oaud", "sub", "user_id"];
+/// A set of [`KeyKind`]s.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct KeyKinds(u64);
+
+const _: () = assert!((KeyKind::Foreign as u32) < u64::BITS);
+
+impl KeyKinds {
+    #[must_use]
+    pub fn contains(self, kind: KeyKind) -> bool {
+        self.0 & (1 << kind as u32) != 0
+    }
+}
+
+impl<'a> FromIterator<&'a Key> for KeyKinds {
+    fn from_iter<I: IntoIterator<Item = &'a Key>>(keys: I) -> Self {
+        Self(keys.into_iter().fold(0, |bits, key| bits | (1 << key.kind as u32)))
+    }
+}
+
+/// The claims of a web identity token that are condition keys.
+pub const CLAIMS: [&str; 8] = ["amr", "app_id", "aud", "email", "id", "oaud", "sub", "user_id"];
 
 /// Whether actions and keys with this prefix can occur in requests to Stator.
 pub(crate) fn is_own_service(prefix: &str) -> bool {
-    ["aws", "dax", "dynamodb", "iam", "sts"].iter().any(|own| own.eq_ignore_ascii_case(prefix))
+    ["aws", "dax", "dynamodb", "iam", "stator-admin", "sts"]
+        .iter()
+        .any(|own| own.eq_ignore_ascii_case(prefix))
 }
 
 impl Key {

@@ -22,9 +22,9 @@ mod request;
 pub use self::decide::{Decision, Layer, Policies, StatementId};
 pub use self::document::{Effect, Kind, Policy};
 pub use self::explain::{Explanation, FailedCondition, Outcome, StatementReport};
-pub use self::key::{Key, KeyKind};
+pub use self::key::{CLAIMS, Key, KeyKind, KeyKinds};
 pub use self::parse::ParseError;
-pub use self::principal::Principal;
+pub use self::principal::{Named, Principal};
 pub use self::request::{Context, ContextValues, Request};
 
 /// Why a part of a policy or request is refused.

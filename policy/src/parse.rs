@@ -55,7 +55,8 @@ impl Policy {
             }
             statements.push(statement);
         }
-        Ok(Self { size, statements })
+        let key_kinds = statements.iter().flat_map(Statement::keys).collect();
+        Ok(Self { size, key_kinds, statements })
     }
 }
 

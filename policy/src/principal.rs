@@ -39,6 +39,22 @@ pub(crate) enum PrincipalPattern {
     One(Principal),
 }
 
+/// A principal that a policy names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Named<'a> {
+    UserOrRole {
+        account: &'a str,
+        arn: &'a str,
+    },
+    Session {
+        account: &'a str,
+        role: &'a str,
+        name: &'a str,
+    },
+    /// An ARN or a host name.
+    Provider(&'a str),
+}
+
 /// How closely a statement names the caller. This decides which other layers must also allow the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Naming {
@@ -80,7 +96,11 @@ impl Principal {
 
     fn from_arn(text: &str) -> Option<Self> {
         let [_, "aws", service, "", account, resource] = arn::split(text)? else { return None };
-        let path: Vec<_> = resource.split('/').collect();
+        let mut path: Vec<_> = resource.split('/').collect();
+        // The URL of an issuer may end in a slash.
+        if let ["oidc-provider", .., ""] = path.as_slice() {
+            path.pop();
+        }
         if !is_account(account) || text.contains(['*', '?', '$', ' ']) || path.contains(&"") {
             return None;
         }
@@ -142,6 +162,17 @@ impl FromStr for Principal {
 }
 
 impl PrincipalPattern {
+    pub(crate) fn named(&self) -> Option<Named<'_>> {
+        let Self::One(Principal { kind, account, arn, name: role }) = self else { return None };
+        let account = account.as_deref().unwrap_or_default();
+        match kind {
+            PrincipalKind::User | PrincipalKind::Role => Some(Named::UserOrRole { account, arn }),
+            PrincipalKind::Session { name, .. } => Some(Named::Session { account, role, name }),
+            PrincipalKind::Provider => Some(Named::Provider(arn)),
+            PrincipalKind::Root | PrincipalKind::Service => None,
+        }
+    }
+
     pub(crate) fn parse(principal_type: &str, text: &str) -> Result<Self, Invalid> {
         let is_host = text.contains('.') && text.split('.').all(crate::request::is_word);
         let principal = match principal_type {
