@@ -1,0 +1,80 @@
+//! `ExplainAccess`, an extension of IAM: one decision with the stored policy and tags of the resource.
+
+use serde_json::{Value, json};
+use stator_policy::{Context as _, KeyKind, Layer, Outcome, Request};
+
+use super::{Resource, Run, simulator};
+use crate::Circumstances;
+use crate::caller::is_sts;
+use crate::context::{Globals, Overlay};
+use crate::entity::EntityKind;
+use crate::error::Result;
+use crate::report::Report;
+
+pub(super) fn explain(run: &mut Run<'_>) -> Result<Value> {
+    let (caller, actual) = (run.caller()?, run.invocation.circumstances);
+    let (action, arn) =
+        (run.form.required("ActionName")?, run.form.get("ResourceArn").unwrap_or("*"));
+    let (subject, circumstances) = if run.form.has("PolicySourceArn") {
+        (simulator::subject(run)?, Circumstances { source_ip: None, user_agent: None, ..*actual })
+    } else {
+        (caller.clone(), *actual)
+    };
+    let entity = run.directory.identity(arn).or_else(|| {
+        [EntityKind::Policy, EntityKind::Provider]
+            .into_iter()
+            .find_map(|kind| run.directory.with_arn(kind, arn))
+    });
+    let resource = if arn.starts_with("arn:aws:dynamodb:") {
+        run.invocation.environment.resource(arn)
+    } else {
+        Resource::default()
+    };
+    let mut keys = run.keys(entity)?;
+    keys.add_tags(KeyKind::ResourceTag, &resource.tags);
+    let trust = entity.and_then(|role| role.trust.as_ref()).filter(|_| is_sts(action));
+    let policy = trust.map(|trust| trust.trust_policy()).or(resource.policy.as_ref());
+
+    let entries = simulator::context_entries(run.form)?;
+    let globals = Globals::new(&subject.profile, Some(&circumstances), &keys);
+    let context = Overlay(&entries, &globals);
+    let request = Request::new(&subject.principal, action, arn, &context)
+        .map_err(simulator::invalid_input)?;
+    let mut explanation = simulator::explanation(&subject, action, policy, &request);
+
+    // The permission on the principal does not include reading the policy and tags of the resource.
+    let table = arn.split_once("/index/").map_or(arn, |(table, _)| table);
+    let may = |action: &str| {
+        let action = entity
+            .map_or_else(|| action.to_owned(), |entity| format!("iam:Get{}", entity.kind.title()));
+        let arn = if entity.is_some() { arn } else { table };
+        caller.authorize(&action, arn, resource.policy.as_ref(), actual, &keys).is_ok()
+    };
+    let (shows_policy, shows_tags) =
+        (may("dynamodb:GetResourcePolicy"), may("dynamodb:ListTagsOfResource"));
+    let mut is_redacted = false;
+    for report in &mut explanation.statements {
+        let is_hidden = report.id.layer == Layer::Resource && !shows_policy;
+        is_redacted |= is_hidden;
+        report.sid = report.sid.filter(|_| !is_hidden);
+        let Outcome::ConditionsFail(conditions) = &mut report.outcome else { continue };
+        for condition in conditions {
+            if is_hidden {
+                condition.policy_values = &[];
+            }
+            if !shows_tags && keys.value(condition.key, 0).is_some() {
+                condition.request_values = vec!["(hidden)"];
+                is_redacted = true;
+            }
+        }
+    }
+    let name = |id| {
+        subject
+            .source(id)
+            .map_or(arn, |source| source.arn.as_ref().unwrap_or(&source.id))
+            .to_owned()
+    };
+    let principal = run.form.get("PolicySourceArn").unwrap_or_else(|| caller.arn());
+    let report = Report { is_redacted, ..Report::new(principal, action, arn, &explanation, &name) };
+    Ok(json!({"Explanation": json!(report).to_string()}))
+}

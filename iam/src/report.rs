@@ -1,0 +1,155 @@
+//! The JSON document that `ExplainAccess` returns in its element `Explanation`.
+
+use serde::{Deserialize, Serialize};
+use stator_policy::{Decision, Effect, Explanation, Layer, Outcome, StatementId, StatementReport};
+
+/// Each failed condition repeats the values of the request, so the report cuts them off at this many characters.
+const REQUEST_VALUES_LENGTH_MAX: usize = 512;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Report {
+    pub principal: String,
+    pub action: String,
+    pub resource: String,
+    /// `allowed`, `explicitDeny` or `implicitDeny`.
+    pub decision: String,
+    pub summary: String,
+    pub decided_by: Option<Statement>,
+    pub layers_without_allow: Vec<String>,
+    pub missing_context_keys: Vec<String>,
+    pub statements: Vec<Statement>,
+    /// Values are left out, because the caller may not read the policy or tags of the resource.
+    pub is_redacted: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Statement {
+    /// `identity`, `resource`, `boundary` or `session`.
+    pub layer: String,
+    /// The ARN of a managed policy or of the resource, or `user_NAME_POLICY` and the like for an inline policy.
+    pub policy: String,
+    /// Counts from 1.
+    pub number: usize,
+    pub sid: Option<String>,
+    pub effect: String,
+    /// A variant of [`Outcome`], in camel case.
+    pub outcome: String,
+    pub failed_conditions: Vec<Condition>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Condition {
+    pub operator: String,
+    pub key: String,
+    pub policy_values: Vec<String>,
+    /// Ends with `…` if the values are too long.
+    pub request_values: Vec<String>,
+}
+
+impl Report {
+    /// `name` names the policy of a statement.
+    pub fn new(
+        principal: &str,
+        action: &str,
+        resource: &str,
+        explanation: &Explanation<'_>,
+        name: &dyn Fn(StatementId) -> String,
+    ) -> Self {
+        let cite = |verb, id: StatementId| {
+            format!(
+                "Statement {} of the {} {} {verb} the request.",
+                id.statement + 1,
+                id.layer.description(),
+                name(id)
+            )
+        };
+        let (deciding, summary) = match explanation.decision {
+            Decision::Allowed(None) => {
+                (None, "No policy limits this principal for this action.".to_owned())
+            }
+            Decision::Allowed(Some(id)) => (Some(id), cite("allows", id)),
+            Decision::ExplicitDeny(id) => (Some(id), cite("denies", id)),
+            Decision::ImplicitDeny(layer) => {
+                (None, format!("No {} allows the request.", layer.description()))
+            }
+        };
+        let statement = |report: &StatementReport<'_>| Statement::new(report, name(report.id));
+        Self {
+            principal: principal.to_owned(),
+            action: action.to_owned(),
+            resource: resource.to_owned(),
+            decision: explanation.decision.as_str().to_owned(),
+            summary,
+            decided_by: explanation
+                .statements
+                .iter()
+                .find(|report| Some(report.id) == deciding)
+                .map(statement),
+            layers_without_allow: explanation
+                .lacking
+                .iter()
+                .map(|lacking| layer(*lacking).to_owned())
+                .collect(),
+            missing_context_keys: explanation
+                .missing_keys
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
+            statements: explanation.statements.iter().map(statement).collect(),
+            is_redacted: false,
+        }
+    }
+}
+
+impl Statement {
+    fn new(report: &StatementReport<'_>, policy: String) -> Self {
+        let (outcome, failed): (_, &[_]) = match &report.outcome {
+            Outcome::Applies => ("applies", &[]),
+            Outcome::Delegates => ("delegates", &[]),
+            Outcome::OtherAction => ("otherAction", &[]),
+            Outcome::OtherPrincipal => ("otherPrincipal", &[]),
+            Outcome::OtherResource => ("otherResource", &[]),
+            Outcome::ConditionsFail(failed) => ("conditionsFail", failed),
+        };
+        let failed = failed.iter().map(|condition| Condition {
+            operator: condition.operator.to_owned(),
+            key: condition.key.to_string(),
+            policy_values: condition.policy_values.to_vec(),
+            request_values: shortened(&condition.request_values),
+        });
+        Self {
+            layer: layer(report.id.layer).to_owned(),
+            policy,
+            number: report.id.statement + 1,
+            sid: report.sid.map(str::to_owned),
+            effect: if report.effect == Effect::Allow { "Allow" } else { "Deny" }.to_owned(),
+            outcome: outcome.to_owned(),
+            failed_conditions: failed.collect(),
+        }
+    }
+}
+
+fn shortened(values: &[&str]) -> Vec<String> {
+    let (mut shown, mut left) = (Vec::new(), REQUEST_VALUES_LENGTH_MAX);
+    for value in values {
+        let Some(rest) = left.checked_sub(value.chars().count()) else {
+            shown.push(format!("{value:.left$}…"));
+            break;
+        };
+        shown.push((*value).to_owned());
+        left = rest;
+    }
+    shown
+}
+
+fn layer(layer: Layer) -> &'static str {
+    match layer {
+        Layer::Identity => "identity",
+        Layer::Resource => "resource",
+        Layer::Boundary => "boundary",
+        Layer::Session => "session",
+    }
+}
