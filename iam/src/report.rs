@@ -58,36 +58,30 @@ impl Report {
         explanation: &Explanation<'_>,
         name: &dyn Fn(StatementId) -> String,
     ) -> Self {
-        let cite = |verb, id: StatementId| {
-            format!(
-                "Statement {} of the {} {} {verb} the request.",
-                id.statement + 1,
-                id.layer.description(),
-                name(id)
-            )
-        };
-        let (deciding, summary) = match explanation.decision {
-            Decision::Allowed(None) => {
-                (None, "No policy limits this principal for this action.".to_owned())
-            }
-            Decision::Allowed(Some(id)) => (Some(id), cite("allows", id)),
-            Decision::ExplicitDeny(id) => (Some(id), cite("denies", id)),
-            Decision::ImplicitDeny(layer) => {
-                (None, format!("No {} allows the request.", layer.description()))
-            }
-        };
         let statement = |report: &StatementReport<'_>| Statement::new(report, name(report.id));
+        let decided_by = match explanation.decision {
+            Decision::Allowed(Some(id)) | Decision::ExplicitDeny(id) => {
+                explanation.statements.iter().find(|report| report.id == id).map(statement)
+            }
+            Decision::Allowed(None) | Decision::ImplicitDeny(_) => None,
+        };
+        let summary = match (&decided_by, explanation.decision.is_allowed()) {
+            (Some(by), true) => format!("Allowed by statement {} of {}", by.name(), by.policy),
+            (Some(by), false) => format!("Denied by statement {} of {}", by.name(), by.policy),
+            (None, true) => "Allowed: this principal needs no policy".to_owned(),
+            (None, false) => {
+                let layers: Vec<_> =
+                    explanation.lacking.iter().map(|layer| layer.description()).collect();
+                format!("Denied: no {} allows this request", layers.join(" and no "))
+            }
+        };
         Self {
             principal: principal.to_owned(),
             action: action.to_owned(),
             resource: resource.to_owned(),
             decision: explanation.decision.as_str().to_owned(),
             summary,
-            decided_by: explanation
-                .statements
-                .iter()
-                .find(|report| Some(report.id) == deciding)
-                .map(statement),
+            decided_by,
             layers_without_allow: explanation
                 .lacking
                 .iter()
@@ -105,6 +99,14 @@ impl Report {
 }
 
 impl Statement {
+    /// Its number and `Sid`.
+    #[must_use]
+    pub fn name(&self) -> String {
+        self.sid
+            .as_ref()
+            .map_or_else(|| self.number.to_string(), |sid| format!("{} ({sid})", self.number))
+    }
+
     fn new(report: &StatementReport<'_>, policy: String) -> Self {
         let (outcome, failed): (_, &[_]) = match &report.outcome {
             Outcome::Applies => ("applies", &[]),
