@@ -6,7 +6,7 @@ use stator_kit::memory::Exhausted;
 use stator_model::{ApiError, ErrorCode};
 
 use crate::cache::CachedItem;
-use crate::upstream::{StoreAnswer, UpstreamError};
+use crate::upstream::{StoreAnswer, TableError, UpstreamError};
 
 /// Where an answer came from: the value of the header `x-stator-cache`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +66,11 @@ impl Answer {
         Self { status, body, crc32: None, outcome, request_id }
     }
 
+    pub(crate) fn is_error(&self, code: ErrorCode) -> bool {
+        !self.status.is_success()
+            && ApiError::from_json_body(self.status.as_u16(), &self.body).code == code
+    }
+
     /// A refusal by the cache itself.
     pub(crate) fn error(error: &ApiError) -> Self {
         Self {
@@ -80,6 +85,11 @@ impl Answer {
 }
 
 impl Failure {
+    /// Such a failure must not reach the other readers of a fill.
+    pub(crate) fn refuses_sender(&self) -> bool {
+        matches!(self, Self::Refused(answer) if answer.refuses_sender())
+    }
+
     /// The store's answer is not what the API describes.
     pub(crate) fn unreadable() -> Self {
         tracing::warn!("cannot parse the store's response");
@@ -110,6 +120,15 @@ impl From<Failure> for Answer {
         match failure {
             Failure::Refused(answered) => Self::passed(answered, CacheOutcome::Bypass),
             Failure::Upstream(error) => Self::from(error),
+        }
+    }
+}
+
+impl From<TableError> for Answer {
+    fn from(error: TableError) -> Self {
+        match error {
+            TableError::Refused(answer) => Self::passed(answer, CacheOutcome::Bypass),
+            TableError::Unreachable(error) => error.into(),
         }
     }
 }

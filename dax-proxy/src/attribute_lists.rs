@@ -1,20 +1,11 @@
 //! The attribute lists whose ids this node has given to clients, kept for ever.
 //!
-//! A client remembers an id and its meaning for its whole life, so a list is on disk before the client gets its id. The
-//! file `attribute-lists` in the data directory only grows:
-//!
-//! ```text
-//! header    "STATORAL" | format version u32
-//! record    length of the payload u32 | CRC-32 of the payload u32 | payload
-//! payload   id u64 | for each name: length u32 | UTF-8
-//! ```
-//!
-//! Integers are little-endian. If the last record is not whole, no client has got its ids, and the node cuts it off.
-//! Any other damage keeps the node from starting.
+//! A client remembers an id and its meaning for its whole life, so a list is on disk before the client gets its id.
+//! After a restart, a list is in memory only once a client has brought its id or its names.
+
+mod file;
 
 use std::collections::BTreeMap;
-use std::fs::{File, OpenOptions};
-use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -23,17 +14,16 @@ use parking_lot::{Mutex, RwLock};
 use stator_kit::task::TaskOwner;
 use stator_model::{ApiError, ErrorCode};
 
+use self::file::{KeepError, ListFile, Salt};
 use crate::identity::IdentityError;
 use crate::native::{AttributeList, AttributeLists, ListId};
-
-const FILE_NAME: &str = "attribute-lists";
-const MAGIC: &[u8; 8] = b"STATORAL";
-const FORMAT_VERSION: u32 = 1;
-const HEADER_BYTES: usize = 12;
 
 /// Most bytes of names that are kept, with 64 more for each list. A table usually has a handful of lists. But a table
 /// whose attribute names are data has as many lists as items, and would fill memory and disk.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// The share of one user or role, counted since the start of the process.
+const OWNER_BYTES_MAX: usize = BYTES_MAX / 8;
 
 /// Two lists have the same hash. No answer is better than a wrong one.
 pub(crate) const SAME_ID: &str = "Two lists of attribute names have the same id; use DynamoDB JSON";
@@ -42,8 +32,9 @@ pub(crate) const SAME_ID: &str = "Two lists of attribute names have the same id;
 pub(crate) struct ListRegistry {
     by_id: RwLock<BTreeMap<ListId, Arc<[String]>>>,
     bytes: AtomicUsize,
+    bytes_by_owner: Mutex<BTreeMap<String, usize>>,
     /// Without a file, lists are lost when the process ends: for development.
-    file: Option<Arc<Mutex<File>>>,
+    file: Option<Arc<Mutex<ListFile>>>,
     /// Held while lists are written, so that finding new lists and remembering them is one step.
     keeping: tokio::sync::Mutex<()>,
     tasks: TaskOwner,
@@ -64,6 +55,7 @@ impl ListRegistry {
         Self {
             by_id: RwLock::default(),
             bytes: AtomicUsize::new(0),
+            bytes_by_owner: Mutex::default(),
             file: None,
             keeping: tokio::sync::Mutex::default(),
             tasks,
@@ -74,48 +66,43 @@ impl ListRegistry {
     ///
     /// # Errors
     /// The file cannot be read or written, is newer than this version, or is damaged elsewhere than at its end.
-    pub(crate) fn open(directory: &Path, tasks: TaskOwner) -> Result<Self, IdentityError> {
-        let path = directory.join(FILE_NAME);
-        let io = |source| IdentityError::Io { path: path.clone(), source };
-        let mut file = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .open(&path)
-            .map_err(io)?;
-        let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes).map_err(io)?;
-        let (lists, whole) = parse(&bytes).map_err(|reason| IdentityError::Format {
-            path: path.clone(),
-            reason: reason.to_owned(),
-        })?;
-        let prepare = || -> std::io::Result<()> {
-            if whole < HEADER_BYTES {
-                file.set_len(0)?;
-                file.seek(SeekFrom::Start(0))?;
-                file.write_all(MAGIC)?;
-                file.write_all(&FORMAT_VERSION.to_le_bytes())?;
-            } else {
-                file.set_len(whole as u64)?;
-                file.seek(SeekFrom::End(0))?;
-            }
-            file.sync_all()?;
-            File::open(directory)?.sync_all()
-        };
-        let mut prepare = prepare;
-        prepare().map_err(io)?;
-        let registry = Self {
-            by_id: RwLock::default(),
-            bytes: AtomicUsize::new(0),
-            file: Some(Arc::new(Mutex::new(file))),
-            keeping: tokio::sync::Mutex::default(),
-            tasks,
-        };
-        for list in lists {
-            registry.remember(list);
+    pub(crate) fn open(
+        directory: &Path,
+        salt: Salt,
+        tasks: TaskOwner,
+    ) -> Result<Self, IdentityError> {
+        let file = Arc::new(Mutex::new(ListFile::open(directory, salt)?));
+        Ok(Self { file: Some(file), ..Self::in_memory(tasks) })
+    }
+
+    /// As [`AttributeLists::names`], but also looks into the file.
+    pub(crate) async fn find(&self, id: ListId) -> Option<Arc<[String]>> {
+        if let Some(names) = self.names(id) {
+            return Some(names);
         }
-        Ok(registry)
+        let file = Arc::clone(self.file.as_ref()?);
+        let _keeping = self.keeping.lock().await;
+        self.remember(
+            self.tasks
+                .spawn_blocking("attribute lists", move || file.lock().find(id))
+                .await
+                .ok()??,
+        );
+        self.names(id)
+    }
+
+    /// Counts the new lists against the share of `owner`, so that one tenant cannot use up the room of all.
+    pub(crate) fn charge(&self, owner: &str, lists: &[AttributeList]) -> Result<(), ApiError> {
+        let size: usize = self.new_of(lists)?.iter().map(size_bytes).sum();
+        if size > 0 {
+            let mut by_owner = self.bytes_by_owner.lock();
+            let used = by_owner.entry(owner.to_owned()).or_default();
+            if *used + size > OWNER_BYTES_MAX {
+                return Err(too_many());
+            }
+            *used += size;
+        }
+        Ok(())
     }
 
     /// Writes lists to disk. Only then may clients get their ids.
@@ -133,20 +120,18 @@ impl ListRegistry {
         }
         let size: usize = new.iter().map(size_bytes).sum();
         if self.bytes.load(Ordering::Relaxed) + size > BYTES_MAX {
-            return Err(ApiError::new(
-                ErrorCode::LimitExceededException,
-                "Too many different sets of attribute names for the native protocol; use DynamoDB JSON",
-            ));
+            return Err(too_many());
         }
         if let Some(file) = &self.file {
-            let (file, records) = (Arc::clone(file), records(&new));
-            let written = self.tasks.spawn_blocking("attribute lists", move || {
-                let mut file = file.lock();
-                file.write_all(&records).and_then(|()| file.sync_data())
-            });
+            let (file, new) = (Arc::clone(file), new.clone());
+            let written = self
+                .tasks
+                .spawn_blocking("attribute lists", move || file.lock().keep(&new, BYTES_MAX));
             match written.await {
                 Ok(Ok(())) => {}
-                Ok(Err(error)) => {
+                Ok(Err(KeepError::SameId)) => return Err(ApiError::internal(SAME_ID)),
+                Ok(Err(KeepError::Full)) => return Err(too_many()),
+                Ok(Err(KeepError::Io(error))) => {
                     // After a failed sync nobody knows what is in the file, so no client may get these ids.
                     tracing::error!(%error, "cannot persist attribute lists");
                     return Err(ApiError::internal("The cache cannot persist attribute lists."));
@@ -185,72 +170,11 @@ fn size_bytes(list: &AttributeList) -> usize {
     64 + list.names.iter().map(|name| name.len() + 24).sum::<usize>()
 }
 
-fn records(lists: &[AttributeList]) -> Vec<u8> {
-    let mut records = Vec::new();
-    for list in lists {
-        let mut payload = list.id.to_le_bytes().to_vec();
-        for name in list.names.iter() {
-            payload.extend(u32::try_from(name.len()).unwrap_or(u32::MAX).to_le_bytes());
-            payload.extend(name.as_bytes());
-        }
-        records.extend(u32::try_from(payload.len()).unwrap_or(u32::MAX).to_le_bytes());
-        records.extend(crc32fast::hash(&payload).to_le_bytes());
-        records.extend(payload);
-    }
-    records
-}
-
-/// The lists in a file, and how many of its bytes are whole records.
-fn parse(bytes: &[u8]) -> Result<(Vec<AttributeList>, usize), &'static str> {
-    let Some((header, mut rest)) = bytes.split_first_chunk::<HEADER_BYTES>() else {
-        return Ok((Vec::new(), 0));
-    };
-    let (magic, version) = header.split_at(MAGIC.len());
-    if magic != MAGIC {
-        return Err("not a file of attribute lists");
-    }
-    if version != FORMAT_VERSION.to_le_bytes() {
-        return Err("its format version is not supported");
-    }
-    let mut lists = Vec::new();
-    let mut whole = HEADER_BYTES;
-    while let Some((length, behind)) = take_u32(rest) {
-        let Some((checksum, behind)) = take_u32(behind) else {
-            break;
-        };
-        let Some((payload, behind)) = behind.split_at_checked(length as usize) else {
-            break;
-        };
-        if crc32fast::hash(payload) != checksum {
-            // A write that was cut off may leave any bytes at the end of the file, but nothing follows them.
-            if behind.is_empty() {
-                break;
-            }
-            return Err("a record is damaged");
-        }
-        lists.push(parse_payload(payload).ok_or("a record is malformed")?);
-        whole += 8 + payload.len();
-        rest = behind;
-    }
-    Ok((lists, whole))
-}
-
-fn take_u32(bytes: &[u8]) -> Option<(u32, &[u8])> {
-    let (value, rest) = bytes.split_first_chunk::<4>()?;
-    Some((u32::from_le_bytes(*value), rest))
-}
-
-fn parse_payload(payload: &[u8]) -> Option<AttributeList> {
-    let (id, mut rest) = payload.split_first_chunk::<8>()?;
-    let mut names = Vec::new();
-    while !rest.is_empty() {
-        let (length, behind) = take_u32(rest)?;
-        let (name, behind) = behind.split_at_checked(length as usize)?;
-        names.push(str::from_utf8(name).ok()?.to_owned());
-        rest = behind;
-    }
-    let list = AttributeList::new(names);
-    (list.id == ListId::from_le_bytes(*id)).then_some(list)
+fn too_many() -> ApiError {
+    ApiError::new(
+        ErrorCode::LimitExceededException,
+        "Too many different sets of attribute names for the native protocol; use DynamoDB JSON",
+    )
 }
 
 #[cfg(test)]
@@ -260,7 +184,7 @@ pub(crate) mod tests {
     /// Attribute names. The list of the first alone has the same id as the list of the second alone.
     pub(crate) const SAME: [&str; 2] = ["54d89be", "7903c9c"];
 
-    fn list(names: &[&str]) -> AttributeList {
+    pub(super) fn list(names: &[&str]) -> AttributeList {
         AttributeList::new(names.iter().map(|name| (*name).to_owned()).collect())
     }
 
@@ -272,17 +196,16 @@ pub(crate) mod tests {
     async fn lists_outlive_the_process_and_a_cut_off_write() {
         let directory = tempfile::tempdir().unwrap();
         let (first, second) = (list(&["a", "b"]), list(&["b", "a"]));
-        let registry = ListRegistry::open(directory.path(), owner()).unwrap();
+        let registry = ListRegistry::open(directory.path(), [1; 16], owner()).unwrap();
         registry.keep(vec![first.clone()]).await.unwrap();
         registry.keep(vec![first.clone(), second.clone()]).await.unwrap();
-        let path = directory.path().join(FILE_NAME);
+        let path = directory.path().join(file::FILE_NAME);
         let whole = std::fs::read(&path).unwrap();
         for length in (0..=whole.len()).rev() {
             std::fs::write(&path, &whole[..length]).unwrap();
-            let registry = ListRegistry::open(directory.path(), owner()).unwrap();
-            let known =
-                |list: &AttributeList| registry.names(list.id) == Some(Arc::clone(&list.names));
-            assert_eq!(known(&second), length == whole.len(), "{length}");
+            let registry = ListRegistry::open(directory.path(), [1; 16], owner()).unwrap();
+            let is_known = registry.find(second.id).await == Some(Arc::clone(&second.names));
+            assert_eq!(is_known, length == whole.len(), "{length}");
             // The list that was cut off is written again, behind the whole records.
             registry.keep(vec![first.clone(), second.clone()]).await.unwrap();
             assert_eq!(std::fs::read(&path).unwrap(), whole);
@@ -290,26 +213,13 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn records_are_those_of_every_release() {
-        let records = records(&[list(&["a", "bc"]), list(&["d"])]);
-        crate::frozen::hold_bytes("attribute lists", "records", &records);
-    }
-
-    #[test]
-    fn other_damage_is_refused() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join(FILE_NAME);
-        let mut bytes = MAGIC.to_vec();
-        bytes.extend(FORMAT_VERSION.to_le_bytes());
-        bytes.extend(records(&[list(&["a"]), list(&["b"])]));
-        bytes[HEADER_BYTES + 10] ^= 1;
-        let newer = [MAGIC.as_slice(), &2_u32.to_le_bytes()].concat();
-        for content in [&bytes, &newer, &b"something else entirely".to_vec()] {
-            std::fs::write(&path, content).unwrap();
-            let opened = ListRegistry::open(directory.path(), owner());
-            assert!(matches!(opened, Err(IdentityError::Format { .. })));
-            assert_eq!(&std::fs::read(&path).unwrap(), content, "left as it was");
-        }
+    fn one_owner_cannot_use_up_the_room() {
+        let (registry, large) =
+            (ListRegistry::in_memory(owner()), [list(&[&"x".repeat(OWNER_BYTES_MAX / 2)])]);
+        assert_eq!(
+            ["a", "a", "b"].map(|name| registry.charge(name, &large).is_ok()),
+            [true, false, true]
+        );
     }
 
     /// Two names whose lists have the same id, found by trying 127 million.

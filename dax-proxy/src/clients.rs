@@ -9,21 +9,24 @@
 //! 4. [`crate::operations`] authorises the caller and looks into a cache.
 
 mod http;
+mod iam;
 mod native;
 mod protocol;
 mod sidecars;
 
 use std::sync::Arc;
 
-use stator_front::{Front, Sts};
+use stator_front::Front;
+use stator_kit::http::Peer;
 use stator_kit::memory::Budget;
-use stator_model::{ApiError, Operation};
+use stator_model::{ApiError, ErrorCode, Operation};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 pub(crate) use self::http::HttpService;
 pub(crate) use self::native::{ClientPort, NativeService};
 pub(crate) use self::protocol::{Protocol, accept_tls, protocol_of};
 pub(crate) use self::sidecars::SidecarService;
+use crate::access::Gate;
 use crate::answer::throttled;
 use crate::operations::Proxy;
 
@@ -31,8 +34,8 @@ use crate::operations::Proxy;
 pub(crate) struct Clients {
     pub(crate) proxy: Arc<Proxy>,
     pub(crate) front: Front,
-    /// `None` in `dev` and in a sidecar. They do not know the account, so their upstream answers GetCallerIdentity.
-    pub(crate) sts: Option<Sts>,
+    pub(crate) gate: Gate,
+    pub(crate) requires_tls: bool,
     /// The Region of the store.
     pub(crate) region: String,
     /// One for each request in flight.
@@ -42,6 +45,14 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
+    fn check_transport(&self) -> Result<(), ApiError> {
+        if self.requires_tls && !Peer::current().is_tls {
+            let advice = "This endpoint requires TLS. Use https:// or daxs:// with the TLS port.";
+            return Err(ApiError::new(ErrorCode::AccessDeniedException, advice));
+        }
+        Ok(())
+    }
+
     /// Counts a request and gives it a place among those in flight. `None` is an operation that the API does not have.
     ///
     /// # Errors

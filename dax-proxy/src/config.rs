@@ -42,7 +42,7 @@ pub enum Command {
     Dev(DevArgs),
     /// Runs a cache node: verifies every signature, and signs requests to the store with its own key.
     Serve(ServeArgs),
-    /// Runs in a pod, in front of a cache cluster: listens on loopback, serves hits to callers with its own key, and
+    /// Runs in a pod, in front of a cache cluster: listens on loopback, serves hits to callers with its own key or role, and
     /// forwards all other requests.
     Sidecar(SidecarArgs),
 }
@@ -71,6 +71,10 @@ pub enum ConfigError {
     /// The proxy signs the requests that it sends.
     #[error("a key is needed in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")]
     NoKey,
+    #[error(
+        "a key is needed in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a role in AWS_ROLE_ARN and AWS_WEB_IDENTITY_TOKEN_FILE"
+    )]
+    NoKeyOrRole,
     /// After a stream has invalidated an item, a fill from a replica that lags would bring the old one back.
     #[error("--coherent needs --fill-consistency strong")]
     CoherentFills,
@@ -129,8 +133,12 @@ impl Command {
     }
 }
 
-fn tls_options(listen: SocketAddr, directory: Option<PathBuf>) -> Option<TlsOptions> {
-    directory.map(|directory| TlsOptions { listen, directory })
+fn tls_options(
+    listen: SocketAddr,
+    directory: Option<PathBuf>,
+    is_required: bool,
+) -> Option<TlsOptions> {
+    directory.map(|directory| TlsOptions { listen, directory, is_required })
 }
 
 fn checked_upstream(upstream: Uri) -> Result<Uri, ConfigError> {

@@ -5,6 +5,7 @@
 //! protocol to and from them. [`cache`] says what a hit may show, [`cluster`] extends that to several nodes, and
 //! `sidecar` says what of it holds for a cache in a pod.
 
+mod access;
 mod answer;
 mod attribute_lists;
 pub mod cache;

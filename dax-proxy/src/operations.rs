@@ -1,6 +1,7 @@
 //! What the cache does with each request. Each operation that it understands has a file, and [`handling`] lists
 //! all operations.
 
+mod admission;
 mod batch_get_item;
 mod batch_write_item;
 mod get_item;
@@ -21,12 +22,10 @@ mod write;
 mod hit_path_test;
 
 use std::borrow::Cow;
-use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use http::request::Parts;
-use stator_kit::access::{Principal, authorize};
 use stator_kit::memory::Reservation;
 use stator_kit::task::TaskOwner;
 use stator_kit::trace;
@@ -36,6 +35,7 @@ use tokio::time::Instant;
 
 use self::handling::Handling;
 use self::tables_written::TablesWritten;
+use crate::access::{Auditor, Policies, Sender};
 use crate::answer::{Answer, CacheOutcome, Failure};
 use crate::cache::{CacheKey, ItemCache, QueryCache, TableId};
 use crate::cluster::Cluster;
@@ -61,8 +61,8 @@ pub(crate) struct Proxy {
     pub(crate) feed_reader: Option<Arc<FeedReader>>,
     /// Whether fills read consistently: see [`crate::cache`].
     pub(crate) strong_fills: bool,
-    /// `arn:aws:dynamodb:REGION:ACCOUNT:table/`, which authorisation puts before a table's name.
-    pub(crate) table_arn_prefix: String,
+    pub(crate) policies: Arc<Policies>,
+    pub(crate) auditor: Auditor,
     /// Runs writes in tasks of their own, so that their outcome is seen even if the client has left.
     pub(crate) tasks: TaskOwner,
     /// One for each write in flight.
@@ -74,7 +74,7 @@ pub(crate) struct Proxy {
 /// A request whose caller is verified.
 #[derive(Clone)]
 pub(crate) struct Call {
-    pub(crate) principal: Arc<Principal>,
+    pub(crate) sender: Sender,
     pub(crate) operation: Operation,
     pub(crate) body: Bytes,
     /// A write that outlives its client keeps a clone of this reservation.
@@ -113,17 +113,28 @@ impl Proxy {
             Handling::Statements => self.statements(&call).await,
             Handling::TransactGetItems => self.transact_get_items(&call).await,
             Handling::TransactWriteItems => self.transact_write_items(&call).await,
-            Handling::Pass => self.pass_authorized(&call).await,
+            Handling::Pass => self.pass_parsed(&call).await,
             Handling::PassAndDrop => self.table_operation(&call).await,
-            Handling::Refuse => Err(handling::refusal(call.operation).into()),
+            Handling::Refuse => Err(self.refuse(&call)),
         };
-        let answer = result.unwrap_or_else(|answer| answer);
+        let (Ok(mut answer) | Err(mut answer)) = match result {
+            // The cache's own validation shows the key schema. The store authorises first.
+            Err(refusal)
+                if handling.writes()
+                    && call.sender.has_issued_key()
+                    && refusal.is_error(ErrorCode::ValidationException) =>
+            {
+                Box::pin(self.write_unknown_table(&call)).await
+            }
+            result => result,
+        };
         // A hit counts, too: a client that does not read would keep it in memory after its eviction.
         if handling.only_reads()
             && let Err(exhausted) = call.memory.keep(answer.body.len()).await
         {
             return exhausted.into();
         }
+        self.auditor.read(&call.sender, call.operation, &call.body, &mut answer);
         answer
     }
 
@@ -133,7 +144,11 @@ impl Proxy {
     }
 
     async fn pass_within(&self, call: &Call, memory: AnswerMemory<'_>) -> Answer {
-        match self.upstream.call_within(call.operation, call.body.clone(), memory).await {
+        match self
+            .upstream
+            .call_within(&call.sender, call.operation, call.body.clone(), memory)
+            .await
+        {
             Ok(answered) => Answer::passed(answered, CacheOutcome::Bypass),
             Err(error) => error.into(),
         }
@@ -154,53 +169,17 @@ impl Proxy {
         }
     }
 
-    async fn pass_authorized(&self, call: &Call) -> Result<Answer, Answer> {
+    async fn pass_parsed(&self, call: &Call) -> Result<Answer, Answer> {
         let members = Members::parse(&call.body).map_err(malformed)?;
-        self.authorize_named(call, &members)?;
+        record_table(&members);
         Ok(self.pass(call).await)
     }
 
     async fn table_operation(self: &Arc<Self>, call: &Call) -> Result<Answer, Answer> {
         let members = Members::parse(&call.body).map_err(malformed)?;
-        self.authorize_named(call, &members)?;
+        record_table(&members);
         let written = TablesWritten::of_operation(&members);
         self.pass_and_drop(call, written, true).await
-    }
-
-    fn authorize_named(&self, call: &Call, members: &Members<'_>) -> Result<(), Answer> {
-        let name = members.text("TableName").ok().flatten();
-        self.authorize(&call.principal, call.operation, name.as_deref().unwrap_or("*"))
-    }
-
-    /// Whether the caller may do this to that table. Every operation asks before it looks into a cache.
-    ///
-    /// # Errors
-    /// The refusal that the caller is answered.
-    pub(crate) fn authorize(
-        &self,
-        principal: &Principal,
-        operation: Operation,
-        table_name: &str,
-    ) -> Result<(), Answer> {
-        self.authorize_action(
-            principal,
-            &format_args!("dynamodb:{}", operation.as_str()),
-            table_name,
-        )
-    }
-
-    /// As [`Self::authorize`], for an action that has another name than the operation.
-    fn authorize_action(
-        &self,
-        principal: &Principal,
-        action: &(impl fmt::Display + ?Sized),
-        table_name: &str,
-    ) -> Result<(), Answer> {
-        trace::record_table(table_name);
-        let resource = TableArn { prefix: &self.table_arn_prefix, name: table_name };
-        authorize(principal, action, &resource).map_err(|denied| {
-            ApiError::new(ErrorCode::AccessDeniedException, denied.to_string()).into()
-        })
     }
 
     /// The table that a request names; `None` if the store must tell the caller what is wrong.
@@ -242,23 +221,12 @@ impl Proxy {
     }
 }
 
-/// Displays as the ARN of a table, which a request names by name or by ARN. The text is built only when it is needed.
-struct TableArn<'a> {
-    prefix: &'a str,
-    name: &'a str,
-}
-
-impl fmt::Display for TableArn<'_> {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if !self.name.starts_with("arn:") {
-            formatter.write_str(self.prefix)?;
-        }
-        formatter.write_str(self.name)
-    }
+fn record_table(members: &Members<'_>) {
+    trace::record_table(members.text("TableName").ok().flatten().as_deref().unwrap_or("*"));
 }
 
 /// The table that the request names. Every operation on one table must name it.
-fn table_name<'a>(members: &Members<'a>) -> Result<Cow<'a, str>, Answer> {
+pub(crate) fn table_name<'a>(members: &Members<'a>) -> Result<Cow<'a, str>, Answer> {
     members.text("TableName").map_err(malformed)?.ok_or_else(|| {
         ApiError::validation(
             "1 validation error detected: Value null at 'tableName' failed to satisfy constraint: \
@@ -269,7 +237,7 @@ fn table_name<'a>(members: &Members<'a>) -> Result<Cow<'a, str>, Answer> {
 }
 
 /// A body that cannot be read is not sent to the store, because nobody knows what it would change.
-fn malformed(error: MembersError) -> Answer {
+pub(crate) fn malformed(error: MembersError) -> Answer {
     match error {
         MembersError::Malformed => ApiError::without_message(ErrorCode::SerializationException),
         MembersError::WrongType => ApiError::serialization("Unexpected value type in payload"),

@@ -13,7 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prometheus_client::registry::Registry;
-use stator_front::{Front, Sts};
+use stator_audit::{AuditLog, AuditWriter, Process};
+use stator_front::Front;
 use stator_kit::access::CredentialsError;
 use stator_kit::clock::SharedClock;
 use stator_kit::memory::{Budget, cgroup_limit_bytes};
@@ -32,9 +33,10 @@ use self::cluster_node::ClusterNode;
 use self::credentials::Credentials;
 pub use self::options::{
     AccessOptions, CacheOptions, ClusterOptions, CoherenceOptions, Options, PrimaryOptions,
-    TlsOptions,
+    TlsOptions, UpstreamKey,
 };
 use self::ports::Ports;
+use crate::access::Auditor;
 use crate::attribute_lists::ListRegistry;
 use crate::clients::Clients;
 use crate::cluster::Cluster;
@@ -42,6 +44,7 @@ use crate::cluster::election::LeaseError;
 use crate::identity::{Identity, IdentityError};
 use crate::metrics::Metrics;
 use crate::node::PeerRequests;
+pub use crate::sidecar::Role;
 use crate::upstream::{UpstreamStartError, region_of};
 
 /// How often the proxy looks for changes of the credentials file and of certificates. Kubernetes takes up to a minute to
@@ -62,6 +65,8 @@ pub enum StartError {
     Upstream(#[from] UpstreamStartError),
     #[error(transparent)]
     Lease(#[from] LeaseError),
+    #[error(transparent)]
+    Audit(#[from] stator_audit::StartError),
     #[error("cannot listen on {address}: {source}; choose another address with {flag}")]
     Listen { flag: &'static str, address: SocketAddr, source: std::io::Error },
 }
@@ -79,6 +84,7 @@ pub struct Running {
     pub readiness: Readiness,
     tasks: TaskOwner,
     ops_tasks: TaskOwner,
+    audit: AuditWriter,
     cluster: Option<Arc<Cluster>>,
     /// Keeps the data directory locked.
     _identity: Option<Identity>,
@@ -124,7 +130,7 @@ impl Running {
         let store = Arc::clone(&stores.store);
         let mut ports = Ports::bind(&options).await?;
         let addresses = ports.addresses;
-        let verifiers = credentials.into_verifiers(&region, &base.tasks);
+        let (auditor, audit) = start_audit(&options, &region, &mut base)?;
 
         let caches = Caches::new(&options, stores, &mut base);
         let node = match (options.cluster.take(), ports.peers.take()) {
@@ -135,8 +141,9 @@ impl Running {
             _ => None,
         };
         let cluster = node.as_ref().map(|node| Arc::clone(&node.cluster));
-        let table_arn_prefix = format!("arn:aws:dynamodb:{region}:{}:table/", options.account_id);
-        let proxy = caches.proxy(&options.cache, table_arn_prefix, cluster.clone(), &base);
+        let policies = caches.follow_policies(&options, &region, &base);
+        let proxy =
+            caches.proxy(&options.cache, Arc::clone(&policies), auditor, cluster.clone(), &base);
         if let Some(node) = node {
             let requests = PeerRequests {
                 proxy: Arc::clone(&proxy),
@@ -148,14 +155,15 @@ impl Running {
         caches.start_feed_reader(&mut base);
 
         let clients = Clients {
+            gate: credentials.into_gate(&options, &region, &proxy, &base),
+            requires_tls: options.tls.as_ref().is_some_and(|tls| tls.is_required),
             proxy,
-            front: Front::new(verifiers.http, Arc::clone(&base.clock), Arc::clone(&base.random)),
-            sts: verifiers.sts.map(|access| Sts { access, account_id: options.account_id.clone() }),
+            front: Front::new(Arc::clone(&base.random)),
             region,
             permits: Semaphore::new(options.cache.requests_max),
             memory: base.memory.clone(),
         };
-        let client_ports = ClientPorts::new(clients, verifiers.native, native, &caches, &mut base);
+        let client_ports = ClientPorts::new(clients, native, &caches, &mut base);
         client_ports.serve(ports.clients, ports.tls);
 
         let (readiness, ops_tasks) = (Readiness::new(), TaskOwner::new("ops"));
@@ -163,6 +171,7 @@ impl Running {
         ops::serve(ports.ops, registry, readiness.clone(), log_filter, &ops_tasks);
         let watched = readiness.clone();
         base.spawn_until_stopped("readiness", async move {
+            policies.catch_up(|_| true).await;
             store.wait_until_it_answers(&watched).await;
         });
         Ok(Self {
@@ -173,6 +182,7 @@ impl Running {
             readiness,
             tasks: base.tasks,
             ops_tasks,
+            audit,
             cluster,
             _identity: identity,
         })
@@ -202,6 +212,7 @@ impl Running {
     pub async fn shutdown(self, grace: Duration) -> ShutdownReport {
         self.readiness.set_not_ready("shutting down".to_owned());
         let report = self.tasks.shutdown(grace).await;
+        self.audit.shutdown(Duration::from_secs(3)).await;
         self.ops_tasks.shutdown(Duration::from_secs(1)).await;
         report
     }
@@ -233,6 +244,32 @@ impl Base {
     }
 }
 
+fn start_audit(
+    options: &Options,
+    region: &str,
+    base: &mut Base,
+) -> Result<(Auditor, AuditWriter), StartError> {
+    let name = match &options.cluster {
+        Some(cluster) => &cluster.name,
+        None if options.sidecar => "sidecar",
+        None => "cache",
+    };
+    let process = Process {
+        name: name.to_owned(),
+        clock: Arc::clone(&base.clock),
+        random: Arc::clone(&base.random),
+        store: None,
+    };
+    let (log, writer) = AuditLog::start(&options.audit, process, &mut base.registry)?;
+    let auditor = Auditor {
+        log,
+        region: region.to_owned(),
+        account_id: options.account_id.clone(),
+        random: Arc::clone(&base.random),
+    };
+    Ok((auditor, writer))
+}
+
 fn open_identity(options: &Options, base: &Base) -> Result<Option<Identity>, IdentityError> {
     let directory = options.data_dir.as_deref();
     directory.map(|directory| Identity::open(directory, base.random.as_ref())).transpose()
@@ -246,10 +283,14 @@ async fn find_region(options: &Options, base: &Base) -> Result<String, UpstreamS
 }
 
 fn log_start(options: &Options, region: &str, identity: Option<&Identity>) {
+    let key = match &options.upstream_key {
+        UpstreamKey::Static(key) => &key.id,
+        UpstreamKey::Role(role) => &role.arn,
+    };
     info!(
         node_id = identity.map(|identity| identity.node_id().to_string()),
         upstream = %options.upstream,
-        upstream_key = options.upstream_key.id,
+        upstream_key = key,
         region,
         account_id = options.account_id,
         access = ?options.access,
@@ -267,7 +308,11 @@ impl NativeState {
         base: &Base,
     ) -> Result<Self, IdentityError> {
         let lists = match &options.data_dir {
-            Some(directory) => ListRegistry::open(directory, base.tasks.clone())?,
+            Some(directory) => ListRegistry::open(
+                directory,
+                base.random.next_u128().to_be_bytes(),
+                base.tasks.clone(),
+            )?,
             None => ListRegistry::in_memory(base.tasks.clone()),
         };
         let id = match identity {

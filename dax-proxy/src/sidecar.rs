@@ -19,13 +19,21 @@
 //! Until then, one of them may answer the sidecar's read with the old item. So the sidecar drops each changed entry
 //! twice: at once, and again when every node must know of the change.
 //!
-//! The feed has only a hash of each item. So a sidecar that already holds the new item keeps it, and one whose key may
-//! not read the table learns nothing about the item.
+//! The feed has only a hash of each item. So a sidecar that already holds the new item keeps it. With an issued
+//! key, it gets only the changes of items that it may read whole, and serves only those: see [`permits`].
 
 mod feed;
 mod feed_reader;
 mod message;
+mod permits;
+mod pod_keys;
 
 pub(crate) use self::feed::Feed;
 pub(crate) use self::feed_reader::FeedReader;
-pub(crate) use self::message::{FEED_PATH, FeedRequest, Image, Invalidation};
+pub(crate) use self::message::{
+    FEED_PATH, FeedRequest, Image, Invalidation, Permit, Question, SNAPSHOT_HEADER, Scope,
+    TABLE_NAMES_BYTES_MAX,
+};
+pub(crate) use self::permits::Read;
+pub(crate) use self::pod_keys::PodKeys;
+pub use self::pod_keys::Role;

@@ -155,7 +155,7 @@ impl StreamInvalidation {
     }
 
     async fn call(&self, operation: Operation, body: Bytes) -> Result<Bytes, StreamError> {
-        let answered = self.streams.call(operation, body);
+        let answered = self.streams.call_for_itself(operation, body);
         // An endpoint that hangs is as silent as one that is gone.
         match timeout(SILENCE_MAX, answered).await {
             Ok(Ok(answered)) if answered.is_success() => Ok(answered.body),

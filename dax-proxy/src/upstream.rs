@@ -2,12 +2,13 @@
 //!
 //! The proxy signs every request anew with its own key, as Amazon's cache does with its service role, and gives it a
 //! deadline. What the store answers (status, error code, body) goes to the caller unchanged, except that a refusal of the
-//! proxy's own key says whose key it is. Only a sidecar passes requests
-//! on with the signature of their caller. Nothing is sent twice: the client's SDK retries, and knows whether it may.
+//! proxy's own key says whose key it is. A Stator also learns for whom
+//! each request runs: see [`crate::access`]. Nothing is sent twice: the client's SDK retries, and knows whether it may.
 
 mod answer;
 mod client;
 mod exchange;
+mod key;
 mod metrics;
 mod region;
 mod tables;
@@ -19,5 +20,6 @@ pub(crate) use self::client::{
 #[cfg(test)]
 pub(crate) use self::exchange::Exchange;
 pub(crate) use self::exchange::RawConnection;
+pub(crate) use self::key::{OwnKey, SigningKey};
 pub(crate) use self::region::region_of;
 pub(crate) use self::tables::{Described, Table, TableError, TablePeers, Tables};

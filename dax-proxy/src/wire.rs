@@ -5,11 +5,13 @@
 //! byte for byte.
 
 mod capacity;
+mod distinct;
 mod item;
 mod members;
 mod normal;
 
 pub(crate) use self::capacity::{CapacityMode, ReadCapacity};
+pub(crate) use self::distinct::has_distinct_members;
 pub(crate) use self::item::{item_json, parse_item, parse_item_bytes};
 pub(crate) use self::members::{Members, MembersError, ObjectWriter, array, write_string};
 pub(crate) use self::normal::normalised;

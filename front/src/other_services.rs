@@ -1,12 +1,12 @@
 //! Calls of other AWS services, which arrive here when a client has one endpoint for all services.
 //!
-//! Only GetCallerIdentity of STS is supported. Every other call gets an error in its own protocol, so that its SDK can parse it.
+//! The services answer those of IAM and STS. Every other call gets an error in its own protocol, so that its SDK can parse it.
 
 use std::error::Error;
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
-use http::request::Parts;
+
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use http_body::Body;
 use http_body_util::Full;
@@ -15,13 +15,13 @@ use stator_kit::memory::Reservation;
 use stator_kit::sigv4::SigV4Error;
 use stator_model::ApiError;
 
+use crate::Front;
 use crate::request::{media_type, read_body, unread};
 use crate::response::status;
-use crate::{Access, Front};
 
 const FORM: &str = "application/x-www-form-urlencoded";
 const JSON_1_1: &str = "application/x-amz-json-1.1";
-const STS_NAMESPACE: &str = "https://sts.amazonaws.com/doc/2011-06-15/";
+
 /// An error repeats the name of the operation, so the name is bounded.
 const NAME_LENGTH_MAX: usize = 128;
 
@@ -46,24 +46,13 @@ impl OtherProtocol {
 }
 
 pub enum OtherCall {
-    /// GetCallerIdentity, with its body. The signature is not verified yet.
-    CallerIdentity(Bytes),
+    /// The form of a call that may be one of IAM or STS. The signature is not verified yet.
+    Query(Bytes),
     Refused(Response<Full<Bytes>>),
 }
 
-/// What a service needs to answer GetCallerIdentity.
-pub struct Sts {
-    /// For signatures with the scope [`Sts::SERVICE`].
-    pub access: Access,
-    pub account_id: String,
-}
-
-impl Sts {
-    pub const SERVICE: &str = "sts";
-}
-
 impl Front {
-    /// Reads a `POST /` for another service. As in DynamoDB, an unknown operation is refused before the signature is verified.
+    /// Reads a `POST /` for another service.
     pub async fn read_other_call<B>(
         &self,
         protocol: OtherProtocol,
@@ -79,44 +68,25 @@ impl Front {
             Ok(body) => body,
             Err(error) => return OtherCall::Refused(self.refuse_other(protocol, &unread(&error))),
         };
-        let (name, code) = match protocol {
-            OtherProtocol::Query => (action(&body), "InvalidAction"),
-            OtherProtocol::Json => (target(headers), "UnknownOperationException"),
+        let name = match protocol {
+            OtherProtocol::Query => action(&body),
+            OtherProtocol::Json => target(headers),
         };
-        match name.filter(|name| is_operation_name(name)) {
-            Some("GetCallerIdentity") if protocol == OtherProtocol::Query => {
-                OtherCall::CallerIdentity(body)
-            }
-            Some(name) => {
+        match (name.filter(|name| is_operation_name(name)), protocol) {
+            (Some(_), OtherProtocol::Query) => OtherCall::Query(body),
+            (Some(name), OtherProtocol::Json) => {
                 let text = format!(
-                    "Stator does not support {name}. This endpoint serves DynamoDB, DynamoDB Streams \
-                     and GetCallerIdentity of STS."
+                    "Stator does not support {name}. This endpoint serves DynamoDB, DynamoDB Streams, IAM and STS."
                 );
-                OtherCall::Refused(self.error(protocol, StatusCode::BAD_REQUEST, code, &text))
+                OtherCall::Refused(self.error(
+                    protocol,
+                    StatusCode::BAD_REQUEST,
+                    "UnknownOperationException",
+                    &text,
+                ))
             }
-            None => OtherCall::Refused(self.not_found()),
+            (None, _) => OtherCall::Refused(self.not_found()),
         }
-    }
-
-    /// Verifies and answers GetCallerIdentity, which needs no permission.
-    pub fn caller_identity(&self, sts: &Sts, parts: &Parts, body: &[u8]) -> Response<Full<Bytes>> {
-        let principal = match self.verify(&sts.access, parts, body) {
-            Ok(caller) => caller.principal,
-            Err(error) => {
-                let (status, code) = query_refusal(&error);
-                return self.error(OtherProtocol::Query, status, code, error.message());
-            }
-        };
-        let account = &sts.account_id;
-        let (arn, user) = (escaped(&principal.arn(account)), escaped(principal.name()));
-        self.new_xml(StatusCode::OK, |id| {
-            format!(
-                "<GetCallerIdentityResponse xmlns=\"{STS_NAMESPACE}\"><GetCallerIdentityResult>\
-                 <Arn>{arn}</Arn><UserId>{user}</UserId><Account>{account}</Account>\
-                 </GetCallerIdentityResult><ResponseMetadata><RequestId>{id}</RequestId>\
-                 </ResponseMetadata></GetCallerIdentityResponse>"
-            )
-        })
     }
 
     /// Writes an error such as throttling in another protocol.
@@ -140,18 +110,25 @@ impl Front {
         response
     }
 
-    /// `document` gets the request id, which this protocol repeats in the body.
-    fn new_xml(
+    /// An error of the query protocol, which repeats the request id in the body.
+    pub fn query_error(
         &self,
         status: StatusCode,
-        document: impl FnOnce(&str) -> String,
+        code: &str,
+        text: &str,
+        id: RequestId,
     ) -> Response<Full<Bytes>> {
-        let id = RequestId::generate(self.random.as_ref()).header_value();
-        let body = document(id.to_str().unwrap_or_default());
-        self.xml(status, body.into(), Some(id))
+        let side = if status.is_server_error() { "Receiver" } else { "Sender" };
+        let body = format!(
+            "<ErrorResponse><Error><Type>{side}</Type><Code>{code}</Code>\
+             <Message>{}</Message></Error><RequestId>{}</RequestId></ErrorResponse>",
+            escaped(text),
+            id.as_str()
+        );
+        self.xml(status, body.into(), Some(id.header_value()))
     }
 
-    fn error(
+    pub fn error(
         &self,
         protocol: OtherProtocol,
         status: StatusCode,
@@ -159,14 +136,7 @@ impl Front {
         text: &str,
     ) -> Response<Full<Bytes>> {
         match protocol {
-            OtherProtocol::Query => self.new_xml(status, |id| {
-                let side = if status.is_server_error() { "Receiver" } else { "Sender" };
-                format!(
-                    "<ErrorResponse><Error><Type>{side}</Type><Code>{code}</Code>\
-                     <Message>{}</Message></Error><RequestId>{id}</RequestId></ErrorResponse>",
-                    escaped(text)
-                )
-            }),
+            OtherProtocol::Query => self.query_error(status, code, text, self.request_id()),
             OtherProtocol::Json => {
                 let body = serde_json::json!({"__type": code, "message": text});
                 let mut response = self.text(status, body.to_string());
@@ -190,10 +160,13 @@ fn is_operation_name(name: &str) -> bool {
 }
 
 /// STS has other codes than DynamoDB for the same faults of a signature.
-fn query_refusal(error: &SigV4Error) -> (StatusCode, &'static str) {
+pub fn query_refusal(error: &SigV4Error) -> (StatusCode, &'static str) {
     let code = match error {
         SigV4Error::IncompleteSignature(_) => {
             return (StatusCode::BAD_REQUEST, "IncompleteSignature");
+        }
+        SigV4Error::Unavailable(_) => {
+            return (StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable");
         }
         SigV4Error::MissingAuthenticationToken => "MissingAuthenticationToken",
         SigV4Error::UnrecognizedClient => "InvalidClientTokenId",
@@ -204,5 +177,7 @@ fn query_refusal(error: &SigV4Error) -> (StatusCode, &'static str) {
 }
 
 fn escaped(text: &str) -> String {
+    // XML cannot hold control characters, not even escaped.
+    let text = text.replace(char::is_control, " ");
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }

@@ -125,19 +125,18 @@ mod tests {
 
     use http::header::ACCEPT_ENCODING;
     use http_body_util::BodyExt as _;
-    use stator_kit::clock::SystemWallClock;
+
     use stator_kit::http::AMZ_JSON;
     use stator_kit::rng::SeededRandom;
 
     use super::*;
-    use crate::Access;
 
     fn memory() -> Reservation {
         stator_kit::memory::Budget::default().reservation()
     }
 
     fn front() -> Front {
-        Front::new(Access::AnyCaller, Arc::new(SystemWallClock), Arc::new(SeededRandom::new(1)))
+        Front::new(Arc::new(SeededRandom::new(1)))
     }
 
     #[tokio::test]

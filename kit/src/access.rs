@@ -1,4 +1,4 @@
-//! Who may call: the credentials file, its principals, and the function that will apply policies.
+//! The credentials file, which lists the administrators.
 //!
 //! Every process that takes requests reads one JSON file, a mounted Secret in Kubernetes:
 //!
@@ -11,22 +11,32 @@
 
 mod store;
 
-use std::fmt;
-
-pub(crate) use store::Credential;
 pub use store::{CredentialsError, CredentialsStore};
 
-/// The sender of a request, once its signature is verified.
+/// The owner of a key of the credentials file.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct Principal {
     name: String,
+    access_key_id: String,
 }
 
 impl Principal {
     /// `name` is a name or a whole ARN.
     #[must_use]
     pub fn new(name: impl Into<String>) -> Self {
-        Self { name: name.into() }
+        Self { name: name.into(), access_key_id: String::new() }
+    }
+
+    /// The same principal, signing with this key.
+    #[must_use]
+    pub fn with_key(self, access_key_id: impl Into<String>) -> Self {
+        Self { access_key_id: access_key_id.into(), ..self }
+    }
+
+    /// Empty for [`Self::anonymous`].
+    #[must_use]
+    pub fn access_key_id(&self) -> &str {
+        &self.access_key_id
     }
 
     /// Any caller of a process that verifies no signatures, as `dev` on loopback.
@@ -52,45 +62,6 @@ impl Principal {
     }
 }
 
-/// The principal may not do this: `AccessDeniedException`.
-#[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
-#[error(
-    "User: {principal} is not authorized to perform: {action} on resource: {resource} because no \
-     identity-based policy allows the {action} action"
-)]
-pub struct AccessDenied {
-    /// The principal's name.
-    pub principal: String,
-    /// The action, such as `dynamodb:GetItem`.
-    pub action: String,
-    /// The ARN of the resource.
-    pub resource: String,
-}
-
-/// Checks that `principal` may perform `action` (such as `dynamodb:GetItem`) on `resource` (an ARN, or `*`).
-/// Call it for every request, before any access to the table.
-///
-/// There are no policies yet: every principal in the credentials file may do everything. Action and
-/// resource are formatted only for an error, so pass any type that displays them.
-///
-/// # Errors
-/// [`AccessDenied`]. Its text is meant for the client.
-pub fn authorize<A, R>(principal: &Principal, action: &A, resource: &R) -> Result<(), AccessDenied>
-where
-    A: fmt::Display + ?Sized,
-    R: fmt::Display + ?Sized,
-{
-    // The store loads no empty name, so this is nobody.
-    if principal.name.is_empty() {
-        return Err(AccessDenied {
-            principal: principal.name.clone(),
-            action: action.to_string(),
-            resource: resource.to_string(),
-        });
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -101,13 +72,5 @@ mod tests {
         assert_eq!(arn, "arn:aws:iam::000000000000:user/bob");
         let role = "arn:aws:iam::123456789012:role/app";
         assert_eq!(Principal::new(role).arn("000000000000"), role);
-    }
-
-    #[test]
-    fn a_known_principal_may_and_nobody_may_not() {
-        let table = "arn:aws:dynamodb:us-east-1:000000000000:table/T";
-        assert_eq!(authorize(&Principal::new("bob"), "dynamodb:GetItem", table), Ok(()));
-        let denied = authorize(&Principal::new(""), "dynamodb:GetItem", table).unwrap_err();
-        assert!(denied.to_string().contains("perform: dynamodb:GetItem on resource: arn:aws:"));
     }
 }

@@ -9,6 +9,7 @@ mod coding;
 mod connection;
 mod connector;
 mod own_wakes;
+mod peer;
 mod response;
 mod server;
 
@@ -16,5 +17,6 @@ pub use body::{BodyError, REQUEST_BYTES_MAX, read_body, read_body_within};
 pub use client::{ClientError, ClientOptions, HttpClient};
 pub use coding::{Coding, CodingError, decoded};
 pub use connector::dial;
+pub use peer::Peer;
 pub use response::{AMZ_JSON, CRC32_HEADER, REQUEST_ID_HEADER, RequestId};
 pub use server::{HttpServer, OverLimit, ServerMetrics, ServerOptions, serve};

@@ -21,11 +21,11 @@ use serde::Deserialize;
 
 use crate::text::trimmed;
 
-pub use authorization::{claimed_region, wrong_region};
+pub use authorization::{claimed_key_id, claimed_region, signs_header, wrong_region};
 pub use detached::{Detached, DetachedSignature, sign_detached};
-pub(crate) use key::DayKeys;
+pub use key::SigningSecret;
 pub use signer::{SignError, Signer, sign};
-pub use verifier::{Verifier, VerifierOptions};
+pub use verifier::{FoundKey, Keys, Verifier, VerifierOptions};
 
 /// The only supported algorithm.
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
@@ -130,6 +130,8 @@ pub enum SigV4Error {
     UnrecognizedClient,
     /// The temporary key has expired.
     ExpiredToken,
+    /// The process cannot tell now whether the key is valid. Clients retry.
+    Unavailable(Cow<'static, str>),
 }
 
 impl SigV4Error {
@@ -142,6 +144,7 @@ impl SigV4Error {
             Self::InvalidSignature(_) => "InvalidSignatureException",
             Self::UnrecognizedClient => "UnrecognizedClientException",
             Self::ExpiredToken => "ExpiredTokenException",
+            Self::Unavailable(_) => "ServiceUnavailable",
         }
     }
 
@@ -151,7 +154,7 @@ impl SigV4Error {
         match self {
             Self::MissingAuthenticationToken => "Request is missing Authentication Token",
             Self::IncompleteSignature(message) => message,
-            Self::InvalidSignature(message) => message,
+            Self::InvalidSignature(message) | Self::Unavailable(message) => message,
             Self::UnrecognizedClient => "The security token included in the request is invalid.",
             Self::ExpiredToken => "The security token included in the request is expired",
         }

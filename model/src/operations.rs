@@ -136,7 +136,7 @@ pub use resource_policy::{
 };
 pub use s3::{InputCompressionType, S3BucketSource, S3SseAlgorithm};
 pub use scan::{ScanRequest, ScanResponse, ValidatedScan};
-pub use stages::{Authorized, NeedsPermission};
+pub use stages::Authorized;
 pub use statements::StatementRequest;
 pub use stream_label::stream_label;
 pub use streams::{

@@ -25,7 +25,6 @@ mod tests;
 
 use crate::error::ApiError;
 use crate::key::{KeySchema, PrimaryKey};
-use crate::operations::NeedsPermission;
 use crate::value::AttributeValue;
 
 pub use self::ast::{Delete, Insert, Select, Statement, Update, select_columns};
@@ -72,11 +71,5 @@ impl Statement {
             Self::Update(update) => write::target_key(update.condition.as_ref(), schema),
             Self::Delete(delete) => write::target_key(delete.condition.as_ref(), schema),
         }
-    }
-}
-
-impl NeedsPermission for Statement {
-    fn permissions(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        std::iter::once((self.action(), self.table()))
     }
 }

@@ -9,6 +9,7 @@ pub mod service;
 
 mod call;
 mod consumed;
+mod guard;
 mod item_collection;
 mod memory;
 mod metrics;
@@ -60,5 +61,5 @@ mod update_item;
 mod update_table;
 mod update_time_to_live;
 
-pub(crate) use service::not_verified;
-pub use service::{Access, Api, ApiMetrics, Port, RegionalDatabases};
+pub use guard::Guard;
+pub use service::{Api, ApiMetrics, Port, RegionalDatabases};

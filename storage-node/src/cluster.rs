@@ -20,6 +20,7 @@ mod formats;
 mod global;
 pub mod group;
 mod health;
+mod identities;
 mod indexes;
 pub mod items;
 mod membership;

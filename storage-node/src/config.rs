@@ -3,6 +3,7 @@
 //! An environment variable, mostly `STATOR_*`, can stand in for each flag. The program validates everything before it binds a
 //! port.
 
+mod access;
 mod backup_store;
 mod backups;
 mod configure;
@@ -18,6 +19,7 @@ use stator_kit::sigv4::AccessKeyArgs;
 use stator_kit::telemetry::TelemetryArgs;
 use stator_model::wording::Wording;
 
+pub use self::access::AccessArgs;
 pub use self::backup_store::{AdoptCopyArgs, BackupStoreArgs, BackupStoreCommand};
 pub use self::backups::BackupArgs;
 pub use self::configure::{ConfigureArgs, ConfigureCommand, Machine};
@@ -27,6 +29,8 @@ use crate::throttle::Throttling;
 
 /// The port of node-to-node RPC, unless told otherwise.
 pub(crate) const RPC_PORT: u16 = 7000;
+
+const SYSTEM_CA_FILE: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 /// A node of a replicated DynamoDB-compatible database.
 #[derive(Debug, Parser)]
@@ -44,7 +48,7 @@ pub struct Cli {
 #[derive(Debug, Subcommand)]
 #[expect(clippy::large_enum_variant, reason = "a process has one")]
 pub enum Command {
-    /// Run one node for local development. It accepts any signature, and by default listens on loopback only.
+    /// Run one node for local development. It accepts any key that it has not issued itself, and by default listens on loopback only.
     Dev(DevArgs),
     /// Run a node of a cluster. A cluster begins with one node, or with three or more, and others join it later. The node verifies
     /// every signature.
@@ -77,6 +81,9 @@ pub struct AdminArgs {
     /// URL of the admin API of any node. For `dev`, that of its DynamoDB API, such as http://127.0.0.1:8000.
     #[arg(long, env = "STATOR_ADMIN", default_value = "http://127.0.0.1:7001")]
     pub admin: String,
+    /// CA certificates for an `https` URL, in PEM.
+    #[arg(long, env = "AWS_CA_BUNDLE", default_value = SYSTEM_CA_FILE)]
+    pub ca_file: PathBuf,
     /// Region of the cluster.
     #[arg(long, env = "AWS_REGION", default_value = "us-east-1")]
     pub region: String,
@@ -191,6 +198,8 @@ pub struct DevArgs {
     #[arg(long, env = "STATOR_THROTTLING", value_enum, default_value_t = Throttling::Off)]
     pub throttling: Throttling,
     #[command(flatten)]
+    pub access: AccessArgs,
+    #[command(flatten)]
     pub memory: MemoryArgs,
     #[command(flatten)]
     pub console: ConsoleArgs,
@@ -297,7 +306,7 @@ pub struct ServeArgs {
     /// Account of the cluster, twelve digits. It never changes.
     #[arg(long, env = "STATOR_ACCOUNT_ID", default_value = "000000000000")]
     pub account_id: String,
-    /// Credentials file, which lists who may call. Reloaded when it changes.
+    /// Credentials file, which lists the administrators. Reloaded when it changes.
     #[arg(long, env = "STATOR_CREDENTIALS_FILE")]
     pub credentials_file: PathBuf,
     /// Directory with ca.crt, tls.crt and tls.key for the RPC port. Reloaded when they change.
@@ -338,6 +347,8 @@ pub struct ServeArgs {
     /// DynamoDB's own limits for partitions and on-demand tables.
     #[arg(long, env = "STATOR_THROTTLING", value_enum, default_value_t = Throttling::Configured)]
     pub throttling: Throttling,
+    #[command(flatten)]
+    pub access: AccessArgs,
     #[command(flatten)]
     pub memory: MemoryArgs,
     #[command(flatten)]

@@ -32,6 +32,8 @@ pub enum StartError {
     /// The credentials file cannot be used.
     #[error(transparent)]
     Credentials(#[from] stator_kit::access::CredentialsError),
+    #[error(transparent)]
+    Audit(#[from] stator_audit::StartError),
     /// The certificates cannot be used.
     #[error("certificates: {0}")]
     Tls(#[source] Box<dyn std::error::Error + Send + Sync>),

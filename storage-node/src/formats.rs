@@ -44,6 +44,8 @@ impl FormatLevel {
     /// From this level on a cluster can leave its folder in the backup store for a new one, and a deleted table gives up its name
     /// before its last backup is complete.
     pub const HISTORIES: Self = Self(3);
+    /// IAM identities, and resource policies that are enforced.
+    pub const ACCESS: Self = Self(3);
     pub const GLOBAL_TABLES: Self = Self(3);
 
     /// The newest level that this program reads and writes. Whoever raises it describes in `docs/internals/formats.md` what the

@@ -4,6 +4,7 @@
 //! Once the volume has an identity, the engine, the groups and the cluster start, and the API begins to serve.
 //! Stop: the node says that it is not ready, accepts no more connections, hands its leaderships away, drains, flushes.
 
+mod access;
 mod backups;
 mod first_elections;
 mod join;
@@ -23,12 +24,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use prometheus_client::registry::Registry;
-use stator_kit::access::CredentialsStore;
+use stator_audit::AuditWriter;
 use stator_kit::http::ServerMetrics;
 use stator_kit::ops::Readiness;
 use stator_kit::task::{TaskFailure, TaskOwner};
 use tokio_util::sync::CancellationToken;
 
+use self::access::Access;
+pub use self::access::AccessOptions;
 pub use self::backups::{BackupPlace, MirrorSettings};
 use self::join::Joining;
 #[cfg(test)]
@@ -56,8 +59,7 @@ use crate::rpc::AddressBook;
 
 /// How long requests in flight may take to end after the node has stopped accepting.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often the node looks for a changed credentials file.
-const CREDENTIALS_EVERY: Duration = Duration::from_secs(2);
+const AUDIT_FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A running node.
 pub struct Node {
@@ -73,6 +75,7 @@ pub struct Node {
     /// Empty until the node is part of its cluster.
     database: Arc<OnceLock<Arc<Database>>>,
     rpc: Arc<NodeRpc>,
+    audit: AuditWriter,
     tasks: Tasks,
 }
 
@@ -104,7 +107,9 @@ impl Node {
         regions: Option<Arc<dyn RegionTransport>>,
     ) -> Result<Self, StartError> {
         let tasks = Tasks::new();
-        let credentials = follow_credentials(&options, &tasks.node)?;
+        let (mut registry, database) = (Registry::with_prefix("stator"), Arc::default());
+        let (access, audit) =
+            Access::start(&options, &seams, &database, &mut registry, &tasks.node)?;
         let volume = Arc::new(Volume::open(&options.data)?);
         let regions_are_apart = options.regions != Regions::Own
             && keep_recorded(&mut options, &volume)?
@@ -116,7 +121,6 @@ impl Node {
         let listeners = Listeners::bind(&options, &mut cut_off).await?;
         let addresses = listeners.addresses(&options)?;
 
-        let mut registry = Registry::with_prefix("stator");
         let metrics = Metrics::register(&mut registry);
         let scrub = Scrub::open(volume.path(), options.upkeep.scrub, &mut registry);
         let budgets = Budgets::register(options.request_memory_bytes, &mut registry);
@@ -133,7 +137,8 @@ impl Node {
                 clock: Arc::<CheckedClock>::clone(&clock),
             },
             _volume: Arc::clone(&volume),
-            database: Arc::default(),
+            database,
+            audit,
             rpc: Arc::new(NodeRpc::new(Arc::clone(&bootstrap))),
             tasks,
         };
@@ -143,7 +148,7 @@ impl Node {
             seams: &seams,
             clock: &clock,
             bootstrap: &bootstrap,
-            credentials,
+            access,
             regions_are_apart,
             server_tls,
             budgets,
@@ -219,7 +224,9 @@ impl Node {
     }
 
     async fn stop(self, has_failed: bool) -> bool {
-        let Self { readiness, stopping, _volume, engine, repair, database, rpc, tasks, .. } = self;
+        let Self {
+            readiness, stopping, _volume, engine, repair, database, rpc, audit, tasks, ..
+        } = self;
         // A full disk fails the engine, too, and the node should be back soon then.
         let disk = database.get().and_then(|database| database.status.node_status().disk);
         let is_suspect = has_failed && !disk.is_some_and(|disk| disk.is_short);
@@ -231,6 +238,7 @@ impl Node {
         }
         report("clients", tasks.clients.shutdown(DRAIN_TIMEOUT).await.overdue);
         report("node", tasks.node.shutdown(DRAIN_TIMEOUT).await.overdue);
+        audit.shutdown(AUDIT_FLUSH_TIMEOUT).await;
         if let Some(replication) = rpc.stop() {
             replication.shutdown().await;
         }
@@ -286,19 +294,6 @@ impl Metrics {
             http: ServerMetrics::register(registry.sub_registry_with_prefix("api")),
         }
     }
-}
-
-/// Loads the credentials file, if there is one, and loads it again whenever it changes.
-fn follow_credentials(
-    options: &NodeOptions,
-    tasks: &TaskOwner,
-) -> Result<Option<CredentialsStore>, StartError> {
-    let Some(path) = &options.credentials_file else {
-        return Ok(None);
-    };
-    let store = CredentialsStore::load(path)?;
-    store.follow(path, CREDENTIALS_EVERY, tasks);
-    Ok(Some(store))
 }
 
 fn bootstrap_options(

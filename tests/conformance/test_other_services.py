@@ -33,7 +33,7 @@ def test_other_calls_are_refused_in_their_protocol(endpoint: str, refused: Calla
     targets = partial(service("application-autoscaling").describe_scalable_targets, ServiceNamespace="dynamodb")
     for call, code, name in (
         (service("sts").get_session_token, "InvalidAction", "GetSessionToken"),
-        (service("iam").list_roles, "InvalidAction", "ListRoles"),
+        (service("iam").list_saml_providers, "InvalidAction", "ListSAMLProviders"),
         (service("dax").describe_clusters, "UnknownOperationException", "AmazonDAXV3.DescribeClusters"),
         (targets, "UnknownOperationException", "AnyScaleFrontendService.DescribeScalableTargets"),
     ):

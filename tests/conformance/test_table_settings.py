@@ -159,7 +159,7 @@ def test_contributor_insights(client, refused, table):
     )
 
 
-def test_resource_policies(client, invalid, refused, table, missing_arn, local_settings):
+def test_resource_policies(client, invalid, refused, table, missing_arn):
     arn = table["TableArn"]
     policy = json.dumps({"Version": "2012-10-17", "Statement": [STATEMENT]})
     assert refused(client.get_resource_policy, ResourceArn=arn).code == "PolicyNotFoundException"
@@ -222,7 +222,7 @@ def test_resource_policies(client, invalid, refused, table, missing_arn, local_s
     client.delete_resource_policy(ResourceArn=arn)
 
 
-def test_a_stream_has_a_policy_of_its_own(client, refused, local_settings):
+def test_a_stream_has_a_policy_of_its_own(client, refused):
     name = create_table(client, StreamSpecification={"StreamEnabled": True, "StreamViewType": "KEYS_ONLY"})
     described = client.describe_table(TableName=name)["Table"]
     table, stream = described["TableArn"], described["LatestStreamArn"]
@@ -242,15 +242,9 @@ def test_encryption_is_described(client, local_settings):
     client.delete_table(TableName=name)
 
 
-def test_a_cluster_refuses_what_it_would_not_do(request, client, refused, table):
+def test_a_cluster_refuses_what_it_would_not_do(request, client, refused):
     if request.node.callspec.params["endpoint"] != "cluster":
         pytest.skip("stored and described by `dev`")
-    arn = table["TableArn"]
-    policy = json.dumps({"Version": "2012-10-17", "Statement": [STATEMENT]})
-    answers = [
-        refused(client.put_resource_policy, ResourceArn=arn, Policy=policy),
-        refused(create_table, client, SSESpecification={"Enabled": True, "SSEType": "KMS"}),
-    ]
-    for answer in answers:
-        assert (answer.code, answer.status) == ("ValidationException", 400)
-        assert "is not supported by this version" in answer.message
+    answer = refused(create_table, client, SSESpecification={"Enabled": True, "SSEType": "KMS"})
+    assert (answer.code, answer.status) == ("ValidationException", 400)
+    assert "needs a master key" in answer.message

@@ -76,6 +76,18 @@ def test_tables(endpoint: str, client: BaseClient, tmp_path: Path) -> None:
     assert not managed_tables(client) & {"terraform-orders", "terraform-settings"}
 
 
+def test_iam(cluster: str, tmp_path: Path) -> None:
+    terraform, iam = Terraform("iam", cluster, tmp_path), client_of(cluster, REGION, "iam")
+    for changed, decision in ((False, "allowed"), (True, "implicitDeny")):
+        terraform.apply(changed=changed)
+        user = iam.get_user(UserName="terraform-app")["User"]["Arn"]
+        answer = iam.simulate_principal_policy(PolicySourceArn=user, ActionNames=["dynamodb:ListTables"])
+        assert answer["EvaluationResults"][0]["EvalDecision"] == decision
+
+    terraform.destroy()
+    assert iam.list_users()["Users"] == iam.list_roles()["Roles"] == iam.list_policies(Scope="Local")["Policies"] == []
+
+
 @pytest.fixture
 def clusters(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
     """One endpoint for three Regions of three nodes each."""

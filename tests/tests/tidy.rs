@@ -70,6 +70,10 @@ fn services_share_libraries_and_never_depend_on_each_other() {
     check("front", &["stator-kit", "stator-model"]);
     check("exchange", &["stator-kit", "stator-model"]);
     check("policy", &[]);
+    check("iam", &["stator-policy"]);
+    check("audit", &["stator-kit"]);
+    check("access", &["stator-audit", "stator-iam", "stator-kit", "stator-model", "stator-policy"]);
+    check("storage-node/keys", &["stator-kit"]);
     check("console", &[]);
     check("storage-node/types", &[]);
     check("storage-node/engine", &["stator-types"]);
@@ -77,7 +81,7 @@ fn services_share_libraries_and_never_depend_on_each_other() {
     check("storage-node/table", &["stator-model", "stator-types"]);
     check(
         "storage-node/backup-files",
-        &["stator-kit", "stator-model", "stator-table", "stator-types"],
+        &["stator-keys", "stator-kit", "stator-model", "stator-table", "stator-types"],
     );
     let shared =
         ["stator-console", "stator-exchange", "stator-front", "stator-kit", "stator-model"];
@@ -88,12 +92,30 @@ fn services_share_libraries_and_never_depend_on_each_other() {
         "stator-table",
         "stator-types",
     ];
-    check("storage-node", &[shared, own].concat());
-    check("dax-proxy", &["stator-front", "stator-kit", "stator-model"]);
+    let access = ["stator-access", "stator-audit", "stator-iam", "stator-keys", "stator-policy"];
+    check("storage-node", &[shared, own, access].concat());
+    check(
+        "dax-proxy",
+        &[
+            "stator-access",
+            "stator-audit",
+            "stator-iam",
+            "stator-front",
+            "stator-kit",
+            "stator-model",
+        ],
+    );
     check("operator", &["stator-kit", "stator-model"]);
     check(
         "stator",
-        &["stator-console", "stator-exchange", "stator-kit", "stator-model", "stator-policy"],
+        &[
+            "stator-console",
+            "stator-exchange",
+            "stator-iam",
+            "stator-kit",
+            "stator-model",
+            "stator-policy",
+        ],
     );
     check("xtask", &[]);
 }

@@ -1,6 +1,6 @@
 //! DynamoDB JSON over HTTP.
 //!
-//! [`stator_front`] reads, verifies and answers requests. This file adds what only the cache has: the bound on requests in
+//! [`stator_front`] reads and answers requests. This file adds what only the cache has: the bound on requests in
 //! flight, the header that tells hits from misses, and requests that the cache passes on as their caller has signed them.
 
 use std::sync::Arc;
@@ -10,6 +10,8 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
+use stator_access::not_verified;
+use stator_audit::Source;
 use stator_front::{
     ApiAnswer, ApiCall, OtherCall, OtherProtocol, Received, content_type, decompressed, operation,
     read_request,
@@ -17,12 +19,13 @@ use stator_front::{
 use stator_kit::http::AMZ_JSON;
 use stator_kit::memory::Reservation;
 use stator_kit::trace::Trace;
+use stator_model::ApiError;
 
+use super::sidecars::answer_question;
 use super::{Clients, SidecarService};
 use crate::answer::Answer;
 use crate::operations::Call;
-use crate::sidecar::FEED_PATH;
-use crate::upstream::AnswerMemory;
+use crate::sidecar::{FEED_PATH, Question};
 
 const CACHE: HeaderName = HeaderName::from_static("x-stator-cache");
 
@@ -36,12 +39,19 @@ impl HttpService {
     pub(crate) async fn handle(&self, request: Request<Incoming>) -> Response<Full<Bytes>> {
         let (parts, body) = request.into_parts();
         let front = &self.clients.front;
+        if parts.method == Method::POST
+            && let Err(refusal) = self.clients.check_transport()
+        {
+            return Box::pin(self.refuse(&parts, refusal)).await;
+        }
         match (&parts.method, parts.uri.path()) {
             (&Method::POST, "/") => match OtherProtocol::of(&parts.headers) {
                 None => self.post(&parts, body).await,
                 Some(protocol) => Box::pin(self.other_service(protocol, &parts, body)).await,
             },
-            (&Method::POST, FEED_PATH) => self.sidecars.answer(&self.clients, &parts, body).await,
+            (&Method::POST, FEED_PATH) => {
+                Box::pin(self.sidecars.answer(&self.clients, &parts, body)).await
+            }
             (&Method::GET, "/") => {
                 // The store names the host that was asked. Sidecars read the Region from this answer.
                 let region = &self.clients.region;
@@ -52,28 +62,40 @@ impl HttpService {
         }
     }
 
+    async fn refuse(&self, parts: &Parts, refusal: ApiError) -> Response<Full<Bytes>> {
+        let Clients { proxy, front, memory, .. } = &*self.clients;
+        let operation = operation(&parts.headers);
+        let name = operation.map_or("Unknown", |operation| operation.as_str());
+        let answer = proxy.auditor.refuse_request(parts, Source::DynamoDb, name, &refusal);
+        match OtherProtocol::of(&parts.headers) {
+            Some(protocol) => front.refuse_other(protocol, &refusal),
+            None => {
+                self.respond(
+                    AMZ_JSON,
+                    answer,
+                    memory.reservation(),
+                    &front.trace(&parts.headers, operation),
+                )
+                .await
+            }
+        }
+    }
+
     async fn other_service(
         &self,
         protocol: OtherProtocol,
         parts: &Parts,
         body: Incoming,
     ) -> Response<Full<Bytes>> {
-        let Clients { proxy, front, sts, memory, .. } = &*self.clients;
+        let Clients { front, memory, .. } = &*self.clients;
         let _place = match self.clients.admit(None) {
             Ok(place) => place,
             Err(refusal) => return front.refuse_other(protocol, &refusal),
         };
         let memory = memory.reservation();
-        let body = match front.read_other_call(protocol, &parts.headers, body, &memory).await {
-            OtherCall::CallerIdentity(body) => body,
-            OtherCall::Refused(response) => return response,
-        };
-        if let Some(sts) = sts {
-            return front.caller_identity(sts, parts, &body);
-        }
-        match proxy.upstream.pass_as_signed(parts, body, AnswerMemory::Read(&memory)).await {
-            Ok(answer) => front.xml(answer.status, memory.attach(answer.body), answer.request_id),
-            Err(error) => front.refuse_other(protocol, &error.into()),
+        match front.read_other_call(protocol, &parts.headers, body, &memory).await {
+            OtherCall::Query(form) => self.clients.answer_iam(parts, form, memory).await,
+            OtherCall::Refused(response) => response,
         }
     }
 
@@ -101,27 +123,30 @@ impl HttpService {
 
     async fn run(&self, call: ApiCall, parts: &Parts, memory: &Reservation) -> Answer {
         let ApiCall { operation, body } = call;
-        let Clients { proxy, front, region, .. } = &*self.clients;
-        let caller = match front.caller(parts, &body) {
-            Ok(caller) => caller,
-            // `dev` serves clients that do not sign, too.
-            Err(_) if front.takes_any_caller() => front.anonymous(),
-            // A sidecar knows one key. The cluster decides about requests that others have signed.
-            Err(_) if proxy.feed_reader.is_some() => {
-                return proxy.pass_as_signed(operation, parts, body, memory).await;
+        let Clients { proxy, gate, .. } = &*self.clients;
+        let sender = match gate.http(parts, &body).await {
+            Ok(Some(sender)) => sender,
+            Ok(None) => return proxy.pass_as_signed(operation, parts, body, memory).await,
+            Err(error) => {
+                return proxy.auditor.refuse_request(
+                    parts,
+                    Source::DynamoDb,
+                    operation.as_str(),
+                    &not_verified(&error),
+                );
             }
-            Err(refusal) => return refusal.into(),
         };
-        // A cache serves one Region. The store answers requests that are signed for another one.
-        if caller.claimed_region.is_some_and(|claimed| claimed != *region) {
-            return proxy.pass_as_signed(operation, parts, body, memory).await;
-        }
         let body = match decompressed(&parts.headers, body, memory).await {
             Ok(body) => body,
             Err(refusal) => return refusal.into(),
         };
-        let call = Call { principal: caller.principal, operation, body, memory: memory.clone() };
-        proxy.call(call).await
+        let call = Call { sender, operation, body, memory: memory.clone() };
+        match Question::of(&parts.headers) {
+            None => proxy.call(call).await,
+            Some(question) => Box::pin(answer_question(proxy, question, call))
+                .await
+                .unwrap_or_else(|refusal| refusal),
+        }
     }
 
     /// Never compresses. That would cost many times what a hit costs, and HTTP clients that decompress by themselves break the

@@ -12,11 +12,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use stator_access::{Identity, Requester};
 use stator_front::REQUEST_COPIES;
-use stator_kit::clock::SharedClock;
 use stator_kit::memory::{BUFFER_BYTES, Intake, Pace, PacedWrites, Reservation, TooSlow};
-use stator_kit::sigv4::Verifier;
-use stator_model::ApiError;
+use stator_model::{ApiError, Operation};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -27,6 +26,7 @@ pub(crate) use self::endpoints::ClientPort;
 use self::endpoints::endpoints;
 use self::relay::Relay;
 use super::Clients;
+use crate::access::Sender;
 use crate::attribute_lists::{ListRegistry, SAME_ID};
 use crate::native::{
     AttributeList, AttributeLists as _, FrameError, ListId, Maps, Method, NO_ERROR,
@@ -55,9 +55,6 @@ const KEPT_BYTES: usize = 64 * 1024;
 /// What all connections of the native protocol share.
 pub(crate) struct NativeService {
     pub(crate) clients: Arc<Clients>,
-    /// Verifies signatures for the service `dax`. `None`: any caller is served, as over HTTP.
-    pub(crate) verifier: Option<Verifier>,
-    pub(crate) clock: SharedClock,
     pub(crate) lists: Arc<ListRegistry>,
     /// Id of this node, below 2^53.
     pub(crate) node_id: i64,
@@ -75,7 +72,7 @@ impl NativeService {
         let mut connection = Connection {
             native: self,
             port,
-            authorized: Authorized::default(),
+            authorized: self.unsigned(),
             relay: None,
             scanner: Scanner::default(),
             buffer: BytesMut::with_capacity(READ_BYTES),
@@ -218,7 +215,7 @@ impl Connection<'_> {
             }
             match Request::read(&frame, &request) {
                 Ok(Request::Authorize(authorization)) => {
-                    self.authorized = self.native.authorize(&authorization, Instant::now());
+                    self.authorized = Box::pin(self.native.authorize(&authorization)).await;
                     if let Some(relay) = &mut self.relay {
                         let unknown = matches!(self.authorized, Authorized::No(..));
                         relay.authorize(unknown.then_some(&request));
@@ -226,7 +223,7 @@ impl Connection<'_> {
                 }
                 // An authorisation that cannot be read counts as none. It is not answered either.
                 Err(_) if frame.method == Method::AuthorizeConnection => {
-                    self.authorized = Authorized::default();
+                    self.authorized = self.native.unsigned();
                     if let Some(relay) = &mut self.relay {
                         relay.authorize(None);
                     }
@@ -250,13 +247,13 @@ impl Connection<'_> {
     }
 
     /// Reserves for a request that has not arrived whole. An error is the last answer of the connection.
-    async fn admit_partial(&self, intake: &Intake) -> Result<(), (Bytes, End)> {
+    async fn admit_partial(&mut self, intake: &Intake) -> Result<(), (Bytes, End)> {
         if self.buffer.len() <= BUFFER_BYTES {
             return Ok(());
         }
         if self.buffer.len() > LARGE_BYTES && !self.relay.as_ref().is_some_and(Relay::is_open) {
-            let principal = self.native.principal(&self.authorized, Instant::now());
-            principal.map_err(|refusal| (refusal, End::Frame(FrameError::TooLong)))?;
+            let sender = self.native.sender(&mut self.authorized, Instant::now());
+            sender.map_err(|refusal| (refusal, End::Frame(FrameError::TooLong)))?;
         }
         let reserved = intake.at_least(self.buffer.len(), REQUEST_BYTES_MAX).await;
         reserved.map_err(|exhausted| (self.native.refusal(&exhausted.into()), End::NoMemory))
@@ -271,24 +268,34 @@ impl Connection<'_> {
     }
 
     async fn answer(
-        &self,
+        &mut self,
         method: Method,
         request: Result<Request<'_>, Box<ApiError>>,
         memory: &Reservation,
     ) -> Bytes {
-        let principal = match self.native.principal(&self.authorized, Instant::now()) {
-            Ok(principal) => principal,
+        let sender = match self.native.sender(&mut self.authorized, Instant::now()) {
+            Ok(sender) => sender,
             Err(refusal) => return refusal,
         };
+        let list_call = match method {
+            Method::DefineAttributeListId => Some("DefineAttributeListId"),
+            Method::DefineAttributeList => Some("DefineAttributeList"),
+            _ => None,
+        };
+        if let Some(name) = list_call
+            && let Err(refusal) = self.native.clients.proxy.authorize_lists(&sender, name).await
+        {
+            return self.native.refusal(&refusal);
+        }
         let outcome = match request {
             Err(error) => Err(*error),
             Ok(Request::Data(mut request)) => {
                 request.selects_always = self.selects_always;
-                return self.native.data(principal, method, &request, self.maps, memory).await;
+                return self.native.data(sender, method, &request, self.maps, memory).await;
             }
             Ok(Request::Endpoints) => Ok(self.native.endpoints(self.port)),
             Ok(Request::DefineKeySchema(table)) => {
-                match self.native.key_schema(&principal, &table).await {
+                match self.native.key_schema(&sender, Operation::DescribeTable, &table).await {
                     Ok(schema) => Ok(encode_key_schema(&schema)),
                     Err(refusal) => return self.native.refusal(&refusal),
                 }
@@ -296,7 +303,7 @@ impl Connection<'_> {
             Ok(Request::DefineAttributeListId(names)) => {
                 let list = AttributeList::new(names);
                 let id = list.id;
-                self.native.keep_lists(vec![list]).await.map(|()| encode_list_id(id))
+                self.native.keep_lists(&sender, vec![list]).await.map(|()| encode_list_id(id))
             }
             Ok(Request::DefineAttributeList(id)) => match self.native.find_list(id).await {
                 Some(names) => Ok(encode_names(&names)),
@@ -375,7 +382,12 @@ impl NativeService {
     }
 
     /// Sends lists to the other nodes and writes them to disk. Only then may clients get their ids.
-    async fn keep_lists(&self, lists: Vec<AttributeList>) -> Result<(), ApiError> {
+    async fn keep_lists(&self, sender: &Sender, lists: Vec<AttributeList>) -> Result<(), ApiError> {
+        if let Sender::Client(Requester { identity: Identity::Issued(key), .. }) = sender {
+            let owner =
+                key.caller.session().map_or_else(|| key.caller.arn(), |session| &session.role_arn);
+            self.lists.charge(owner, &lists)?;
+        }
         if let Some(cluster) = &self.clients.proxy.cluster {
             let is_new = |list: &&AttributeList| self.lists.names(list.id).is_none();
             let new: Vec<_> = lists.iter().filter(is_new).cloned().collect();
@@ -390,7 +402,7 @@ impl NativeService {
 
     /// The names of a list whose id this node or another has given to a client.
     async fn find_list(&self, id: ListId) -> Option<Arc<[String]>> {
-        if let Some(names) = self.lists.names(id) {
+        if let Some(names) = self.lists.find(id).await {
             return Some(names);
         }
         let cluster = self.clients.proxy.cluster.as_ref()?;

@@ -1,5 +1,6 @@
-//! Answers sidecars, which ask on the port for clients what has changed in the caches.
+//! Answers sidecars, which ask on the port for clients what has changed in the caches, and what they may serve.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,17 +9,26 @@ use http::request::Parts;
 use http::{Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
-use stator_kit::access::authorize;
+use serde_json::json;
+use stator_access::{Service, not_verified};
+use stator_audit::Source;
 use stator_kit::http::read_body;
+use stator_model::{ApiError, Item, KeySchema, Operation, PrimaryKey, memcomparable};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tracing::debug;
 
 use super::Clients;
+use crate::access::Decider;
+use crate::answer::{Answer, CacheOutcome};
 use crate::message::{decode, encode};
-use crate::sidecar::{Feed, FeedRequest};
+use crate::operations::{Call, Proxy, malformed, table_name};
+use crate::sidecar::{
+    Feed, FeedRequest, Invalidation, Permit, Question, SNAPSHOT_HEADER, TABLE_NAMES_BYTES_MAX,
+};
+use crate::wire::Members;
 
-const BODY_BYTES_MAX: usize = 1_024;
+const BODY_BYTES_MAX: usize = 1_024 + TABLE_NAMES_BYTES_MAX;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Sidecars that one node answers at once. The others are refused, and ask again or ask another node.
@@ -42,7 +52,7 @@ impl SidecarService {
         body: Incoming,
     ) -> Response<Full<Bytes>> {
         match self.try_answer(clients, parts, body).await {
-            Ok(answer) => clients.front.text(StatusCode::OK, answer),
+            Ok(answer) => answer,
             Err(status) => clients.front.text(status, ""),
         }
     }
@@ -52,36 +62,147 @@ impl SidecarService {
         clients: &Clients,
         parts: &Parts,
         body: Incoming,
-    ) -> Result<Bytes, StatusCode> {
+    ) -> Result<Response<Full<Bytes>>, StatusCode> {
         let (Some(feed), Ok(_permit)) = (&self.feed, self.permits.try_acquire()) else {
             return Err(StatusCode::SERVICE_UNAVAILABLE);
         };
         let deadline = Instant::now() + BODY_TIMEOUT;
         let body = read_body(body, BODY_BYTES_MAX, deadline).await;
         let body = body.map_err(|_| StatusCode::BAD_REQUEST)?;
-        if !may_ask(clients, parts, &body) {
-            return Err(StatusCode::FORBIDDEN);
+        let proxy = &clients.proxy;
+        let requester =
+            clients.gate.requester(Service::DynamoDb, parts, &body).await.map_err(|error| {
+                proxy.auditor.refuse_request(
+                    parts,
+                    Source::Admin,
+                    "FollowCache",
+                    &not_verified(&error),
+                );
+                StatusCode::FORBIDDEN
+            })?;
+        let (is_issued, decider) =
+            (!requester.identity.is_administrator(), proxy.policies.decider(&requester));
+        if decider.is_none() && !proxy.policies.exempt(&requester, &[]) {
+            return Err(StatusCode::SERVICE_UNAVAILABLE);
         }
-        let request: FeedRequest = decode(&body).map_err(|error| {
+        let decider = decider.filter(|decider| is_issued || decider.view.limits_administrators);
+        // A sidecar that knows no permits names no tables, so it gets no feed with an issued key.
+        let decoded = if is_issued {
+            decode(&body)
+        } else {
+            decode(&body).map(|request| (request, Vec::new()))
+        };
+        let (mut request, tables): (FeedRequest, Vec<String>) = decoded.map_err(|error| {
             debug!(%error, "cannot parse a sidecar's request");
             StatusCode::BAD_REQUEST
         })?;
-        let proxy = &clients.proxy;
         proxy.metrics.feed_requests.inc();
         let serving = || proxy.may_hit(Instant::now());
-        let answer = encode(&feed.answer(request, serving).await);
+        // Other rights invalidate the cursor. So the sidecar drops the entries whose changes were hidden from it.
+        let rights = decider.as_ref().map_or(0, Decider::rights_hash);
+        if let Some(cursor) = &mut request.cursor {
+            cursor.epoch ^= rights;
+        }
+        let mut answer = feed.answer(request, serving).await;
+        answer.cursor.epoch ^= rights;
+        if let Some(decider) = &decider
+            && is_issued
+            && !answer.changes.is_empty()
+        {
+            answer.changes = visible(proxy, decider, &tables, answer.changes).await;
+        }
+        let answer = encode(&answer);
         let memory = clients.memory.reservation();
         memory.keep(answer.len()).await.map_err(|_| StatusCode::SERVICE_UNAVAILABLE)?;
-        Ok(memory.attach(answer.into()))
+        let mut response = clients.front.text(StatusCode::OK, memory.attach(answer.into()));
+        if let Some(decider) = decider {
+            let digest =
+                decider.view.digest.parse().map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?;
+            response.headers_mut().insert(SNAPSHOT_HEADER, digest);
+        }
+        Ok(response)
     }
 }
 
-/// Whether the caller may read every table.
-fn may_ask(clients: &Clients, parts: &Parts, body: &[u8]) -> bool {
-    let resource = format!("{}*", clients.proxy.table_arn_prefix);
-    clients.front.takes_any_caller()
-        || clients
-            .front
-            .caller(parts, body)
-            .is_ok_and(|caller| authorize(&caller.principal, "dynamodb:GetItem", &resource).is_ok())
+pub(super) async fn answer_question(
+    proxy: &Proxy,
+    question: Question,
+    call: Call,
+) -> Result<Answer, Answer> {
+    let json = match question {
+        Question::Permit => {
+            let decider = proxy
+                .decider(&call.sender)
+                .ok_or_else(|| ApiError::unavailable("This node has no policies."))?;
+            json!(Permit {
+                snapshot: decider.view.digest.clone(),
+                scope: decider.permit(call.operation, &call.body)
+            })
+        }
+        Question::Schema => {
+            let name = table_name(&Members::parse(&call.body).map_err(malformed)?)?;
+            proxy.authorize_schema(&call.sender, Operation::DescribeTable, &name).await?;
+            let table = proxy.known_table(&name, Instant::now()).await?;
+            let (mut schema, mut definitions) = (Vec::new(), Vec::new());
+            for (key, role) in table.key_schema.attributes().zip(["HASH", "RANGE"]) {
+                schema.push(json!({"AttributeName": key.name, "KeyType": role}));
+                definitions.push(
+                    json!({"AttributeName": key.name, "AttributeType": key.scalar_type.as_str()}),
+                );
+            }
+            let id = uuid::Uuid::from_bytes(*table.handle.id().as_bytes());
+            json!({"Table": {"TableId": id, "KeySchema": schema, "AttributeDefinitions": definitions}})
+        }
+    };
+    Ok(Answer::ok(json.to_string(), CacheOutcome::Bypass))
+}
+
+/// Removes the changes of items that the sidecar may not read whole. If the node cannot tell, it reports the table instead.
+async fn visible(
+    proxy: &Proxy,
+    decider: &Decider,
+    names: &[String],
+    changes: Vec<Invalidation>,
+) -> Vec<Invalidation> {
+    let mut tables = BTreeMap::new();
+    for name in names {
+        if decider.view.table(name).is_some()
+            && let Ok(table) = proxy.known_table(name, Instant::now()).await
+        {
+            tables.insert(*table.handle.id().as_bytes(), (name, table));
+        }
+    }
+    let (mut visible, mut unclear) = (Vec::new(), BTreeSet::new());
+    for change in changes {
+        tokio::task::consume_budget().await;
+        if let Invalidation::Key { key, .. } = &change {
+            let Some((id, key)) = key.split_first_chunk::<16>() else { continue };
+            let item = tables
+                .get(id)
+                .and_then(|(name, table)| Some((name, primary_key(&table.key_schema, key)?)));
+            let Some((name, key)) = item else {
+                unclear.insert(*id);
+                continue;
+            };
+            if ![Operation::GetItem, Operation::BatchGetItem]
+                .into_iter()
+                .any(|read| decider.allows_item(read, name, &key))
+            {
+                continue;
+            }
+        }
+        visible.push(change);
+    }
+    visible.extend(unclear.into_iter().map(|table| Invalidation::Table { table }));
+    visible
+}
+
+fn primary_key(schema: &KeySchema, mut encoded: &[u8]) -> Option<PrimaryKey> {
+    let mut key = Item::new();
+    for attribute in schema.attributes() {
+        let (value, length) = memcomparable::decode(encoded)?;
+        key.insert(attribute.name.clone(), value);
+        encoded = encoded.get(length..)?;
+    }
+    schema.key_from_map(&key).ok()
 }

@@ -3,14 +3,18 @@
 //! `POST /v1/forward` with the client's body. `x-stator-operation` names the operation, and `x-stator-principal` the
 //! verified caller, in hexadecimal UTF-8. The answer is the client's, or 421 if the node is not the primary and has
 //! done nothing.
+//!
+//! `x-amz-stator-caller` names the caller in full. A primary without access control ignores it, but answers 400 if
+//! `x-stator-principal` is missing. So a node omits that header whenever a policy may limit the caller.
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body_util::Full;
+use stator_access::CALLER_HEADER;
 use stator_kit::access::Principal;
 use stator_kit::http::REQUEST_ID_HEADER;
 use stator_kit::trace;
-use stator_model::Operation;
+use stator_model::{ApiError, Operation};
 
 use crate::answer::{Answer, CacheOutcome};
 
@@ -20,7 +24,9 @@ const PRINCIPAL: HeaderName = HeaderName::from_static("x-stator-principal");
 #[derive(Clone, Debug)]
 pub(crate) struct Forward {
     /// The caller, whom the forwarding node has verified.
-    pub(crate) principal: Principal,
+    pub(crate) principal: Option<Principal>,
+    /// Missing if the forwarding node has no access control.
+    pub(crate) caller: Option<HeaderValue>,
     pub(crate) operation: Operation,
     /// The client's body.
     pub(crate) body: Bytes,
@@ -54,7 +60,10 @@ impl Forward {
             |text: &str| HeaderValue::from_str(text).unwrap_or(HeaderValue::from_static(""));
         let headers = request.headers_mut();
         headers.insert(OPERATION, value(self.operation.as_str()));
-        headers.insert(PRINCIPAL, value(&hex::encode(self.principal.name())));
+        headers.extend(
+            self.principal.map(|principal| (PRINCIPAL, value(&hex::encode(principal.name())))),
+        );
+        headers.extend(self.caller.map(|caller| (CALLER_HEADER, caller)));
         trace::inject(headers);
         request
     }
@@ -69,10 +78,15 @@ impl Forward {
         let operation = header(OPERATION)?.to_str().map_err(|_| StatusCode::BAD_REQUEST)?;
         // Only operations of this API write.
         let operation = Operation::from_target(&format!("DynamoDB_20120810.{operation}"));
-        let name = hex::decode(header(PRINCIPAL)?).map_err(|_| StatusCode::BAD_REQUEST)?;
-        let name = String::from_utf8(name).map_err(|_| StatusCode::BAD_REQUEST)?;
+        let name =
+            headers.get(PRINCIPAL).and_then(|name| String::from_utf8(hex::decode(name).ok()?).ok());
+        let caller = headers.get(CALLER_HEADER).cloned();
+        if name.is_none() && caller.is_none() {
+            return Err(StatusCode::BAD_REQUEST);
+        }
         Ok(Self {
-            principal: Principal::new(name),
+            principal: name.map(Principal::new),
+            caller,
             operation: operation.ok_or(StatusCode::MISDIRECTED_REQUEST)?,
             body,
         })
@@ -93,6 +107,12 @@ impl Forwarded {
 impl From<Forwarded> for Answer {
     fn from(forwarded: Forwarded) -> Self {
         let Forwarded { status, body, request_id } = forwarded;
+        if status == StatusCode::BAD_REQUEST && body.is_empty() {
+            return ApiError::unavailable(
+                "The primary cache node cannot read this write. It may run an older release.",
+            )
+            .into();
+        }
         Self { status, body, crc32: None, outcome: CacheOutcome::Bypass, request_id }
     }
 }
@@ -114,13 +134,14 @@ mod tests {
     #[test]
     fn a_forwarded_write_keeps_who_asks() {
         let sent = Forward {
-            principal: Principal::new("arn:aws:iam::1:user/żółw"),
+            principal: Some(Principal::new("arn:aws:iam::1:user/żółw")),
+            caller: Some(stator_access::AS_COMPONENT),
             operation: Operation::PutItem,
             body: Bytes::from_static(b"{}"),
         };
         let http = sent.clone().into_http(Uri::from_static("http://h:1/v1/forward"));
         let read = Forward::of_http(http.headers(), http.body().clone()).unwrap();
-        assert_eq!(read.principal.name(), sent.principal.name());
+        assert_eq!((read.principal, read.caller), (sent.principal, sent.caller));
         assert_eq!((read.operation, read.body), (sent.operation, sent.body));
         let unread = Forward::of_http(&HeaderMap::new(), Bytes::new());
         assert_eq!(unread.err(), Some(StatusCode::BAD_REQUEST));

@@ -31,7 +31,6 @@ use futures::FutureExt as _;
 use futures::future::try_join_all;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use stator_kit::access::Principal;
 use stator_kit::rng::{RandomSource as _, SeededRandom};
 use stator_kit::task::TaskOwner;
 use stator_kit::testing::assert_caught;
@@ -42,6 +41,7 @@ use tokio::time::{Instant, sleep};
 use self::network::{Cut, Fault, Network};
 use self::node::Node;
 use self::store::{Store, Version, item};
+use crate::access::Sender;
 use crate::answer::{Answer, CacheOutcome};
 use crate::operations::Call;
 
@@ -168,7 +168,7 @@ impl World {
         body: Value,
     ) -> Option<(Answer, Value)> {
         let call = Call {
-            principal: Arc::new(Principal::anonymous()),
+            sender: Sender::Itself,
             operation,
             body: body.to_string().into(),
             memory: stator_kit::memory::Budget::default().reservation(),

@@ -48,7 +48,7 @@ pub(crate) trait PeerHandler: Send + Sync + 'static {
     fn keep_lists(&self, lists: Vec<Vec<String>>) -> BoxFuture<'static, bool>;
 
     /// The names behind an attribute list's id, if this node knows them.
-    fn find_list(&self, id: i64) -> Option<Vec<String>>;
+    fn find_list(&self, id: i64) -> BoxFuture<'static, Option<Vec<String>>>;
 
     /// Which table has that name, for the caches of the whole cluster. Only the primary knows.
     fn identify(&self, name: String) -> BoxFuture<'static, TableIdentity>;
@@ -158,7 +158,7 @@ impl PeerServer {
             }
             FindList::PATH => {
                 let FindList { id } = read(body)?;
-                encode(&self.handler.find_list(id))
+                encode(&self.handler.find_list(id).await)
             }
             Identify::PATH => {
                 let Identify { name } = read(body)?;

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use http::Uri;
+use stator_audit::AuditArgs;
 use stator_kit::sigv4::{AccessKey, AccessKeyArgs};
 use stator_kit::telemetry::TelemetryArgs;
 
@@ -48,6 +49,8 @@ pub struct DevArgs {
     #[command(flatten)]
     key: AccessKeyArgs,
     #[command(flatten)]
+    audit: AuditArgs,
+    #[command(flatten)]
     pub(super) telemetry: TelemetryArgs,
 }
 
@@ -66,6 +69,7 @@ impl DevArgs {
             tls,
             cache,
             key,
+            audit,
             telemetry: _,
         } = self;
         for (flag, address) in [
@@ -82,17 +86,18 @@ impl DevArgs {
             upstream: checked_upstream(upstream)?,
             upstream_ca_file: tls.upstream_ca_file,
             // The store's own `dev` takes any key.
-            upstream_key: key.access_key().unwrap_or_else(|| AccessKey::new("dev", "dev")),
+            upstream_key: key.access_key().unwrap_or_else(|| AccessKey::new("dev", "dev")).into(),
             region: Some(region),
             account_id: "000000000000".to_owned(),
             access: AccessOptions::Anyone,
             listen,
-            tls: tls_options(tls_listen, tls_dir),
+            tls: tls_options(tls_listen, tls_dir, false),
             // Peers need no TLS on loopback.
             cluster: cluster.options(peer_listen, listen, true)?,
             sidecar: false,
             ops_listen,
             data_dir,
+            audit: audit.options(),
             coherence: cache.coherence()?,
             cache: cache.options(),
         })

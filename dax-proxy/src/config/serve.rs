@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use http::Uri;
+use stator_audit::AuditArgs;
 use stator_kit::sigv4::AccessKeyArgs;
 use stator_kit::telemetry::TelemetryArgs;
 
@@ -38,6 +39,9 @@ pub struct ServeArgs {
     /// port.
     #[arg(long, env = "STATOR_TLS_DIR")]
     tls_dir: Option<PathBuf>,
+    /// Refuse plain text on --listen, except for the health check `GET /`.
+    #[arg(long, env = "STATOR_REQUIRE_TLS", requires_if("true", "tls_dir"))]
+    require_tls: bool,
     /// Where other nodes of the cache cluster connect, with --peers.
     #[arg(long, env = "STATOR_PEER_LISTEN", default_value = "0.0.0.0:8112")]
     peer_listen: SocketAddr,
@@ -61,6 +65,8 @@ pub struct ServeArgs {
     #[command(flatten)]
     key: AccessKeyArgs,
     #[command(flatten)]
+    audit: AuditArgs,
+    #[command(flatten)]
     pub(super) telemetry: TelemetryArgs,
 }
 
@@ -78,6 +84,7 @@ impl ServeArgs {
             listen,
             tls_listen,
             tls_dir,
+            require_tls,
             peer_listen,
             cluster,
             ops_listen,
@@ -86,6 +93,7 @@ impl ServeArgs {
             tls,
             cache,
             key,
+            audit,
             telemetry: _,
         } = self;
         if account_id.len() != 12 || !account_id.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -94,16 +102,17 @@ impl ServeArgs {
         Ok(Options {
             upstream: checked_upstream(upstream)?,
             upstream_ca_file: tls.upstream_ca_file,
-            upstream_key: key.access_key().ok_or(ConfigError::NoKey)?,
+            upstream_key: key.access_key().ok_or(ConfigError::NoKey)?.into(),
             region: Some(region),
             account_id,
             access: AccessOptions::Signed { credentials_file },
             listen,
-            tls: tls_options(tls_listen, tls_dir),
+            tls: tls_options(tls_listen, tls_dir, require_tls),
             cluster: cluster.options(peer_listen, listen, false)?,
             sidecar: false,
             ops_listen,
             data_dir: Some(data_dir),
+            audit: audit.options(),
             coherence: cache.coherence()?,
             cache: cache.options(),
         })

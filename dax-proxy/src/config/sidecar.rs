@@ -6,11 +6,12 @@ use std::path::PathBuf;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use http::Uri;
+use stator_audit::AuditArgs;
 use stator_kit::sigv4::AccessKeyArgs;
 use stator_kit::telemetry::TelemetryArgs;
 
 use super::{ConfigError, SizeArgs, checked_upstream};
-use crate::run::{AccessOptions, Options};
+use crate::run::{AccessOptions, Options, Role, UpstreamKey};
 
 #[derive(Args, Debug)]
 pub struct SidecarArgs {
@@ -42,6 +43,14 @@ pub struct SidecarArgs {
     size: SizeArgs,
     #[command(flatten)]
     key: AccessKeyArgs,
+    /// Role that the sidecar assumes if it has no access key.
+    #[arg(long, env = "AWS_ROLE_ARN")]
+    aws_role_arn: Option<String>,
+    /// File with the web identity token for that role. It is read again for each session.
+    #[arg(long, env = "AWS_WEB_IDENTITY_TOKEN_FILE")]
+    aws_web_identity_token_file: Option<String>,
+    #[command(flatten)]
+    audit: AuditArgs,
     #[command(flatten)]
     pub(super) telemetry: TelemetryArgs,
 }
@@ -57,15 +66,25 @@ impl SidecarArgs {
             data_dir,
             size,
             key,
+            aws_role_arn,
+            aws_web_identity_token_file,
+            audit,
             telemetry: _,
         } = self;
         if !listen.ip().is_loopback() {
             return Err(ConfigError::NotLoopback("--listen", listen));
         }
+        let upstream_key = match (key.access_key(), aws_role_arn, aws_web_identity_token_file) {
+            (Some(key), ..) => key.into(),
+            (None, Some(arn), Some(file)) if !arn.is_empty() && !file.is_empty() => {
+                UpstreamKey::Role(Role { arn, token_file: file.into() })
+            }
+            _ => return Err(ConfigError::NoKeyOrRole),
+        };
         Ok(Options {
             upstream: checked_upstream(cluster)?,
             upstream_ca_file: cluster_ca_file,
-            upstream_key: key.access_key().ok_or(ConfigError::NoKey)?,
+            upstream_key,
             region,
             // Part of the ARNs that policies name; those are the cluster's.
             account_id: "000000000000".to_owned(),
@@ -76,6 +95,7 @@ impl SidecarArgs {
             sidecar: true,
             ops_listen,
             data_dir,
+            audit: audit.options(),
             coherence: None,
             // Even to an eventually consistent read, the cluster answers nothing older than the last acknowledged write.
             cache: size.options(false),

@@ -49,7 +49,7 @@ fn dev_stays_on_loopback_and_serve_needs_a_key() {
 #[test]
 fn a_sidecar_stays_on_loopback_and_has_a_key() {
     let sidecar = ["dax-proxy", "sidecar", "--cluster", "http://dax:8111"];
-    assert!(matches!(options(&sidecar), Err(ConfigError::NoKey)));
+    assert!(matches!(options(&sidecar), Err(ConfigError::NoKeyOrRole)));
     let with_key =
         [&sidecar[..], &["--aws-access-key-id", "a", "--aws-secret-access-key", "b"]].concat();
     let made = options(&with_key).unwrap();

@@ -3,15 +3,18 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use stator_access::{Identity, Requester, Route, not_verified};
+use stator_kit::http::Peer;
 use stator_kit::memory::Reservation;
 use stator_model::KeyAttribute;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use crate::access::Sender;
 use crate::answer::{Answer, throttled};
 use crate::attribute_lists::ListRegistry;
 use crate::cluster::{Forward, PeerHandler, TableIdentity};
-use crate::native::{AttributeList, AttributeLists as _};
+use crate::native::AttributeList;
 use crate::operations::{Call, Proxy};
 use crate::upstream::TableError;
 
@@ -37,12 +40,26 @@ impl PeerHandler for PeerRequests {
                 proxy.metrics.throttled.inc();
                 return Some(throttled().into());
             };
-            let call = Call {
-                principal: Arc::new(request.principal),
-                operation: request.operation,
-                body: request.body,
-                memory,
+            let identity = request.principal.map_or(Identity::Unverified, |principal| {
+                Identity::Administrator(Arc::new(principal))
+            });
+            let node = Requester {
+                identity,
+                peer: Peer::default(),
+                user_agent: None,
+                route: Route::Forwarded,
             };
+            let verified = proxy.policies.verify(|keys| match &request.caller {
+                Some(caller) => {
+                    node.clone().on_behalf_of(caller.as_bytes(), keys, proxy.policies.now())
+                }
+                None => Ok(node.clone()),
+            });
+            let sender = match verified.await {
+                Ok(requester) => Sender::Client(requester),
+                Err(error) => return Some(not_verified(&error).into()),
+            };
+            let call = Call { sender, operation: request.operation, body: request.body, memory };
             Some(proxy.call_here(call).await)
         })
     }
@@ -55,8 +72,9 @@ impl PeerHandler for PeerRequests {
         })
     }
 
-    fn find_list(&self, id: i64) -> Option<Vec<String>> {
-        self.lists.names(id).map(|names| names.to_vec())
+    fn find_list(&self, id: i64) -> BoxFuture<'static, Option<Vec<String>>> {
+        let registry = Arc::clone(&self.lists);
+        Box::pin(async move { registry.find(id).await.map(|names| names.to_vec()) })
     }
 
     fn identify(&self, name: String) -> BoxFuture<'static, TableIdentity> {

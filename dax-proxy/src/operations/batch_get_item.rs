@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use self::request::{BatchRequest, TablePart};
 use super::write::required;
 use super::{Call, Proxy, malformed};
+use crate::access::Sender;
 use crate::answer::{Answer, CacheOutcome, Failure};
 use crate::cache::item_cache::{FillResult, Flight, joined};
 use crate::cache::{CachedItem, FillStart, FillTicket};
@@ -44,8 +45,10 @@ impl Proxy {
         let members = Members::parse(&call.body).map_err(malformed)?;
         let by_table = required(&members, "RequestItems")?;
         let by_table = Members::parse(by_table.as_bytes()).map_err(malformed)?;
-        for (table_name, _) in by_table.iter() {
-            self.authorize(&call.principal, call.operation, table_name)?;
+        let names: Vec<&str> = by_table.iter().map(|(name, _)| name).collect();
+        names.iter().copied().for_each(stator_kit::trace::record_table);
+        if !self.admits(call, &names, None).await {
+            return Ok(self.pass(call).await);
         }
         let now = Instant::now();
         if !self.may_hit(now) {
@@ -55,7 +58,8 @@ impl Proxy {
             return Ok(self.pass(call).await);
         };
         self.look_up(&mut request, now);
-        let first_answer = self.fill(&mut request, now, &call.memory).await?;
+        let first_answer =
+            self.fill(&call.sender.filling(), &mut request, now, &call.memory).await?;
         call.memory.reserve(merge::cost_bytes(&request)).await?;
         merge::answer(&request, first_answer.as_ref())
     }
@@ -72,7 +76,7 @@ impl Proxy {
         let Some(mut request) = BatchRequest::read(self, &members, &by_table, now).await? else {
             return Ok(());
         };
-        self.fill(&mut request, now, memory).await?;
+        self.fill(&Sender::Itself, &mut request, now, memory).await?;
         if let Some(cluster) = &self.cluster {
             let keys = request.cached.iter().flat_map(|part| &part.keys);
             keys.for_each(|key| cluster.tell_held(&key.cache_key));
@@ -84,6 +88,7 @@ impl Proxy {
     /// contains the strongly consistent tables.
     async fn fill(
         &self,
+        sender: &Sender,
         request: &mut BatchRequest<'_>,
         now: Instant,
         memory: &Reservation,
@@ -91,7 +96,7 @@ impl Proxy {
         let mut first_answer = None;
         for round in 0..ROUNDS_MAX {
             self.start_fills(request, now);
-            let answered = self.fetch(request, round == 0, memory).await?;
+            let answered = self.fetch(sender, request, round == 0, memory).await?;
             if round == 0 {
                 first_answer = answered;
             }
@@ -166,6 +171,7 @@ impl Proxy {
     /// was nothing to fetch.
     async fn fetch(
         &self,
+        sender: &Sender,
         request: &mut BatchRequest<'_>,
         first: bool,
         memory: &Reservation,
@@ -177,7 +183,8 @@ impl Proxy {
             request.cached.iter().map(|part| part.table.may_store()).collect();
         self.metrics.fills.inc();
         let (body, memory) = (Bytes::from(body), AnswerMemory::Read(memory));
-        let answered = self.upstream.call_within(Operation::BatchGetItem, body, memory).await;
+        let answered =
+            self.upstream.call_within(sender, Operation::BatchGetItem, body, memory).await;
         let answered = match answered {
             Ok(answered) if answered.is_success() => answered,
             Ok(answered) => {
@@ -240,7 +247,9 @@ fn give_up(request: &mut BatchRequest<'_>, failure: Failure) -> Answer {
     for key in request.cached.iter_mut().flat_map(|part| &mut part.keys) {
         key.state = match std::mem::replace(&mut key.state, KeyState::Unprocessed) {
             KeyState::Leads(ticket) => {
-                ticket.finish(Err(failure.clone()), now);
+                if !failure.refuses_sender() {
+                    ticket.finish(Err(failure.clone()), now);
+                }
                 KeyState::Unprocessed
             }
             other => other,

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::write::{outcome_of_silence, required};
 use super::{Call, Proxy, item_key, malformed};
+use crate::access::Sender;
 use crate::answer::{Answer, CacheOutcome, Failure};
 use crate::cache::{CacheKey, CachedItem, WriteOutcome, WriteTicket};
 use crate::upstream::{AnswerMemory, StoreAnswer, Table};
@@ -32,7 +33,7 @@ impl Proxy {
         let by_table = required(&members, "RequestItems")?;
         let by_table = Members::parse(by_table.as_bytes()).map_err(malformed)?;
         for (table_name, _) in by_table.iter() {
-            self.authorize(&call.principal, call.operation, table_name)?;
+            stator_kit::trace::record_table(table_name);
         }
         let now = Instant::now();
         let mut asked = Vec::new();
@@ -69,13 +70,17 @@ impl Proxy {
         let body = members.with(&[("RequestItems", Some(&request_items.finish()))]).into();
 
         let proxy = Arc::clone(self);
-        self.run_to_end("batch write", proxy.send_batch(body, call.memory.clone(), writes, tables))
-            .await
+        self.run_to_end(
+            "batch write",
+            proxy.send_batch(call.sender.clone(), body, call.memory.clone(), writes, tables),
+        )
+        .await
     }
 
     /// Sends the batch, with a fence for each write. `tables` has the tables by name.
     async fn send_batch(
         self: Arc<Self>,
+        sender: Sender,
         body: Bytes,
         memory: Reservation,
         writes: Vec<BatchWrite>,
@@ -90,6 +95,7 @@ impl Proxy {
             })
             .collect();
         let sent = self.upstream.call_within(
+            &sender,
             Operation::BatchWriteItem,
             body,
             AnswerMemory::Write(&memory),
@@ -120,6 +126,7 @@ impl Proxy {
         // The store validates a batch before it writes any of it. But "refused" is believed only of single writes:
         // a batch that was throttled half-way may look the same.
         let outcome = match &failure {
+            _ if failure.refuses_sender() => WriteOutcome::NotExecuted,
             Failure::Refused(_) => WriteOutcome::Unknown,
             Failure::Upstream(error) => outcome_of_silence(*error),
         };

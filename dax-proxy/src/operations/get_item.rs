@@ -1,7 +1,6 @@
 //! GetItem over HTTP: answered from the item cache. After a miss, one consistent read fetches the whole item.
 
 use bytes::Bytes;
-use stator_kit::memory::Reservation;
 use stator_model::{KeySchema, Operation, PrimaryKey};
 use tokio::time::Instant;
 
@@ -35,20 +34,23 @@ impl Proxy {
     pub(super) async fn get_item(&self, call: &Call) -> Result<Answer, Answer> {
         let members = Members::parse(&call.body).map_err(malformed)?;
         let table_name = table_name(&members)?;
-        let table = self.readable(&call.principal, &table_name)?;
+        stator_kit::trace::record_table(&table_name);
         // The store answers what the cache cannot, and refuses what is wrong. A read changes nothing.
         let Some(shape) = Shape::of(&members, &table_name) else {
             return Ok(self.pass(call).await);
         };
-        match table.look_up(|schema| key_of(&members, schema)).await? {
+        if !self.admits(call, &[&table_name], None).await {
+            return Ok(self.pass(call).await);
+        }
+        match self.look_up_item(&table_name, |schema| key_of(&members, schema)).await? {
             Lookup::Hit(_, item) => shape.answer(&item, CacheOutcome::Hit),
             Lookup::Miss(entry) => {
                 self.metrics.item_misses.inc();
-                let result = self.fill_item(&shape, &entry, &call.memory).await;
+                let result = self.fill_item(&shape, &entry, call).await;
                 self.fetched(&shape, result, CacheOutcome::Miss)
             }
             Lookup::NoHits(entry) => {
-                let result = self.fetch_item(&shape, &entry, &call.memory).await;
+                let result = self.fetch_item(&shape, &entry, call).await;
                 self.fetched(&shape, result, CacheOutcome::Bypass)
             }
             Lookup::Unclear => Ok(self.pass(call).await),
@@ -60,7 +62,7 @@ impl Proxy {
         &self,
         shape: &Shape<'_>,
         entry: &Entry,
-        memory: &Reservation,
+        call: &Call,
     ) -> FillResult<Failure> {
         let Entry { table, key, .. } = entry;
         loop {
@@ -74,7 +76,10 @@ impl Proxy {
                 }
                 FillStart::Lead(ticket) => {
                     let may_store = table.may_store();
-                    let result = self.fetch_item(shape, entry, memory).await;
+                    let result = self.fetch_item(shape, entry, call).await;
+                    if result.as_ref().is_err_and(Failure::refuses_sender) {
+                        return result;
+                    }
                     let now = Instant::now();
                     match may_store {
                         true => ticket.finish(result.clone(), now),
@@ -109,7 +114,7 @@ impl Proxy {
         &self,
         shape: &Shape<'_>,
         entry: &Entry,
-        memory: &Reservation,
+        call: &Call,
     ) -> FillResult<Failure> {
         self.metrics.fills.inc();
         let key = entry.primary_key.to_item(&entry.table.key_schema);
@@ -119,8 +124,11 @@ impl Proxy {
         if self.strong_fills {
             body.member("ConsistentRead", b"true");
         }
-        let (body, memory) = (Bytes::from(body.finish()), AnswerMemory::Read(memory));
-        let answered = self.upstream.call_within(Operation::GetItem, body, memory).await;
+        let (body, memory) = (Bytes::from(body.finish()), AnswerMemory::Read(&call.memory));
+        let answered = self
+            .upstream
+            .call_within(&call.sender.filling(), Operation::GetItem, body, memory)
+            .await;
         let answered = answered.map_err(Failure::Upstream)?;
         if !answered.is_success() {
             return Err(Failure::Refused(answered));

@@ -5,14 +5,16 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use prometheus_client::registry::Registry;
+use stator_access::Requester;
 use stator_kit::clock::SystemWallClock;
 use stator_kit::sigv4::AccessKey;
 use stator_model::{AttributeValue, Item, KeyAttribute, KeySchema, ScalarType};
 
 use super::*;
+use crate::access::State;
 use crate::cache::store::MokaStore;
 use crate::cache::{CachedItem, WriteOutcome};
-use crate::upstream::UpstreamOptions;
+use crate::upstream::{OwnKey, UpstreamOptions};
 use crate::wire::item_json;
 
 fn proxy() -> Arc<Proxy> {
@@ -20,8 +22,7 @@ fn proxy() -> Arc<Proxy> {
     let options = UpstreamOptions {
         // Nothing listens there: a hit needs no store.
         endpoint: "http://127.0.0.1:1".parse().unwrap(),
-        key: AccessKey::new("a", "b"),
-        region: "us-east-1".to_owned(),
+        key: OwnKey::fixed(AccessKey::new("a", "b"), "us-east-1"),
         authorities: PathBuf::new(),
     };
     let clock = Arc::new(SystemWallClock);
@@ -37,7 +38,8 @@ fn proxy() -> Arc<Proxy> {
         queries: None,
         metrics: Arc::new(Metrics::default()),
         strong_fills: true,
-        table_arn_prefix: "arn:aws:dynamodb:us-east-1:000000000000:table/".to_owned(),
+        policies: Policies::new(State::Absent, Arc::new(SystemWallClock)),
+        auditor: Auditor::off(),
         tasks,
         writes: Arc::new(Semaphore::new(1)),
         refreshes: Arc::new(Semaphore::new(1)),
@@ -61,7 +63,7 @@ async fn a_hit_asks_nobody_and_its_cost_is_shown() {
         let image = CachedItem::from_item_json(&item_json(&item));
         ticket.finish(WriteOutcome::Image(image), Instant::now());
     }
-    let principal = Arc::new(Principal::anonymous());
+    let sender = Sender::Client(Requester::unverified(&http::Request::new(()).into_parts().0));
     let bodies: Vec<Bytes> = (0..KEYS)
         .map(|n| {
             let body = format!(r#"{{"TableName":"orders","Key":{{"pk":{{"S":"customer-{n}"}}}}}}"#);
@@ -74,7 +76,7 @@ async fn a_hit_asks_nobody_and_its_cost_is_shown() {
         let started = Instant::now();
         for body in &bodies {
             let call = Call {
-                principal: Arc::clone(&principal),
+                sender: sender.clone(),
                 operation: Operation::GetItem,
                 body: body.clone(),
                 memory: budget.reservation(),

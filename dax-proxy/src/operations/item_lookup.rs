@@ -1,24 +1,17 @@
-//! The way of every GetItem to the item cache: authorise the caller, find the table, look the key up.
+//! The way of every GetItem to the item cache: find the table, and look the key up.
 //!
 //! Both protocols take it. What they do with the item differs: HTTP answers its JSON, the native protocol an
 //! encoding that the entry keeps. A hit makes no allocation here but for its key.
 
 use std::sync::Arc;
 
-use stator_kit::access::Principal;
-use stator_model::{KeySchema, Operation, PrimaryKey};
+use stator_model::{KeySchema, PrimaryKey};
 use tokio::time::Instant;
 
 use super::{Proxy, item_key};
 use crate::answer::Answer;
 use crate::cache::{CacheKey, CachedItem};
 use crate::upstream::Table;
-
-/// A table whose items the caller may read.
-pub(crate) struct ReadableTable<'r> {
-    proxy: &'r Proxy,
-    name: &'r str,
-}
 
 /// What the item cache knows of the item that a request asks for.
 pub(crate) enum Lookup {
@@ -38,38 +31,23 @@ pub(crate) struct Entry {
 }
 
 impl Proxy {
-    /// The table, if `principal` may read its items.
-    ///
-    /// # Errors
-    /// The refusal that the caller is answered.
-    pub(crate) fn readable<'r>(
-        &'r self,
-        principal: &Principal,
-        name: &'r str,
-    ) -> Result<ReadableTable<'r>, Answer> {
-        self.authorize(principal, Operation::GetItem, name)?;
-        Ok(ReadableTable { proxy: self, name })
-    }
-}
-
-impl ReadableTable<'_> {
-    /// Looks up the item whose key `read_key` finds in the request.
+    /// Looks up the item whose key `read_key` finds in the request. The read must be admitted by then.
     ///
     /// # Errors
     /// The answer, if the store cannot be asked about the table.
-    pub(crate) async fn look_up(
+    pub(crate) async fn look_up_item(
         &self,
+        name: &str,
         read_key: impl FnOnce(&KeySchema) -> Option<PrimaryKey>,
     ) -> Result<Lookup, Answer> {
-        let Self { proxy, name } = self;
         let mut now = Instant::now();
-        let table = match proxy.tables.known(name, now) {
+        let table = match self.tables.known(name, now) {
             Some(table) => {
-                proxy.watch_stream(&table);
+                self.watch_stream(&table);
                 table
             }
             None => {
-                let Some(table) = proxy.table(name, now).await? else {
+                let Some(table) = self.table(name, now).await? else {
                     return Ok(Lookup::Unclear);
                 };
                 // The store may have taken longer to answer than the right to serve hits lasts.
@@ -82,12 +60,12 @@ impl ReadableTable<'_> {
         };
         let key = item_key(table.handle.id(), &primary_key);
         let entry = Entry { table, primary_key, key };
-        if !proxy.may_hit(now) {
+        if !self.may_hit(now) {
             return Ok(Lookup::NoHits(entry));
         }
-        match proxy.items.lookup(&entry.table.handle, entry.key.as_bytes(), now) {
+        match self.items.lookup(&entry.table.handle, entry.key.as_bytes(), now) {
             Some(item) => {
-                proxy.metrics.item_hits.inc();
+                self.metrics.item_hits.inc();
                 Ok(Lookup::Hit(entry, item))
             }
             None => Ok(Lookup::Miss(entry)),

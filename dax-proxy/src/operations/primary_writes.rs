@@ -3,11 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use stator_access::{AS_COMPONENT, Identity};
+use stator_kit::access::Principal;
 use stator_model::ApiError;
 use tokio::time::Instant;
 use tracing::debug;
 
 use super::{Call, Proxy};
+use crate::access::Sender;
 use crate::answer::Answer;
 use crate::cache::CacheKey;
 use crate::cluster::peer::Peer;
@@ -62,12 +65,8 @@ impl Proxy {
         call: Call,
     ) -> Result<Result<Answer, ForwardError>, Answer> {
         let proxy = Arc::clone(self);
+        let request = self.to_forward(&call)?;
         self.run_to_end("forwarded write", async move {
-            let request = Forward {
-                principal: call.principal.as_ref().clone(),
-                operation: call.operation,
-                body: call.body.clone(),
-            };
             match cluster.forward(&primary, request).await {
                 Ok(answer) => Ok(answer.into()),
                 Err(ForwardError::Lost) => {
@@ -81,6 +80,26 @@ impl Proxy {
             }
         })
         .await
+    }
+
+    fn to_forward(&self, call: &Call) -> Result<Forward, ApiError> {
+        let (caller, identity) = match &call.sender {
+            Sender::Client(requester) => (requester.to_header(), &requester.identity),
+            Sender::Itself => (AS_COMPONENT, &Identity::Unverified),
+            Sender::Pod { .. } => return Err(ApiError::internal("A sidecar has no primary.")),
+        };
+        let principal = match identity {
+            _ if self.policies.view().is_some_and(|view| view.limits_administrators) => None,
+            Identity::Issued(_) => None,
+            Identity::Administrator(principal) => Some(Principal::clone(principal)),
+            Identity::Unverified => Some(Principal::anonymous()),
+        };
+        Ok(Forward {
+            principal,
+            caller: Some(caller),
+            operation: call.operation,
+            body: call.body.clone(),
+        })
     }
 
     /// Whether this node is the primary of its cluster.

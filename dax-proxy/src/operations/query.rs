@@ -16,7 +16,7 @@ impl Proxy {
     pub(super) async fn query(&self, call: &Call) -> Result<Answer, Answer> {
         let members = Members::parse(&call.body).map_err(malformed)?;
         let table_name = table_name(&members)?;
-        self.authorize(&call.principal, call.operation, &table_name)?;
+        stator_kit::trace::record_table(&table_name);
 
         let capacity = members.text("ReturnConsumedCapacity").ok();
         let capacity = capacity.and_then(|text| CapacityMode::from_text(text.as_deref()));
@@ -25,6 +25,9 @@ impl Proxy {
         else {
             return Ok(self.pass(call).await);
         };
+        if !self.admits(call, &[&table_name], members.get("IndexName")).await {
+            return Ok(self.pass(call).await);
+        }
         let now = Instant::now();
         if !self.may_hit(now) {
             return Ok(self.pass(call).await);
@@ -58,7 +61,8 @@ impl Proxy {
                 PageFillStart::Lead(ticket) => {
                     // The client's own request, which is an eventually consistent read.
                     let (body, memory) = (call.body.clone(), AnswerMemory::Read(&call.memory));
-                    let answered = self.upstream.call_within(call.operation, body, memory).await;
+                    let answered =
+                        self.upstream.call_within(&call.sender, call.operation, body, memory).await;
                     let result = match answered {
                         Ok(answered) if answered.is_success() => match page_of(&answered.body) {
                             Some(page) => {
@@ -67,6 +71,9 @@ impl Proxy {
                             }
                             None => Err(Failure::unreadable()),
                         },
+                        Ok(answered) if answered.refuses_sender() => {
+                            return Err(Failure::Refused(answered).into());
+                        }
                         Ok(answered) => {
                             self.note_error(&table_name, &answered);
                             Err(Failure::Refused(answered))

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use serde::Deserialize;
 use stator_model::operations::{
     BatchExecuteStatementRequest, ExecuteStatementRequest, ExecuteTransactionRequest,
 };
@@ -22,7 +23,7 @@ impl Proxy {
     pub(super) async fn statements(self: &Arc<Self>, call: &Call) -> Result<Answer, Answer> {
         let statements = statements(call)?;
         for statement in statements.iter().flatten() {
-            self.authorize_action(&call.principal, statement.action(), statement.table())?;
+            stator_kit::trace::record_table(statement.table());
         }
         match written(&statements) {
             None => Ok(self.pass_within(call, AnswerMemory::Read(&call.memory)).await),
@@ -55,6 +56,33 @@ fn statements(call: &Call) -> Result<Vec<Option<Statement>>, ApiError> {
 /// The tables that the statements may write; `None`: none.
 pub(super) fn tables_of(call: &Call) -> Option<TablesWritten> {
     written(&statements(call).ok()?)
+}
+
+/// As [`tables_of`], without the statements of a batch that the store has refused in `answer`.
+pub(super) fn tables_executed(call: &Call, answer: &[u8]) -> Option<TablesWritten> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Batch {
+        responses: Vec<Response>,
+    }
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Response {
+        error: Option<Refusal>,
+    }
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Refusal {
+        code: String,
+    }
+    let mut responses =
+        serde_json::from_slice::<Batch>(answer).into_iter().flat_map(|batch| batch.responses);
+    let mut statements = statements(call).ok()?;
+    statements.retain(|_| {
+        let refusal = responses.next().and_then(|response| response.error);
+        !refusal.is_some_and(|refusal| matches!(&*refusal.code, "AccessDenied" | "ValidationError"))
+    });
+    written(&statements)
 }
 
 fn written(statements: &[Option<Statement>]) -> Option<TablesWritten> {

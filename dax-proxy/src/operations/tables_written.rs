@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use stator_model::Operation;
 use tokio::time::Instant;
 
 use super::write::is_refused;
-use super::{Call, Proxy};
+use super::{Call, Proxy, statements};
 use crate::answer::{Answer, CacheOutcome};
 use crate::cache::TableId;
 use crate::cluster::CacheChange;
@@ -14,6 +15,7 @@ use crate::upstream::AnswerMemory;
 use crate::wire::Members;
 
 /// The tables that such a request may change.
+#[derive(PartialEq)]
 pub(super) enum TablesWritten {
     /// These, by name or ARN.
     Named(BTreeSet<String>),
@@ -51,17 +53,32 @@ impl Proxy {
     pub(super) async fn pass_and_drop(
         self: &Arc<Self>,
         call: &Call,
-        written: TablesWritten,
+        mut written: TablesWritten,
         alters: bool,
     ) -> Result<Answer, Answer> {
         // This comes before the request is sent. A table that it deletes may be known only under another spelling of
         // its name.
-        let before = self.held_of(&written).await;
-        let (proxy, operation, body) = (Arc::clone(self), call.operation, call.body.clone());
-        let memory = call.memory.clone();
+        let mut before = self.held_of(&written).await;
+        let (proxy, call) = (Arc::clone(self), call.clone());
         self.run_to_end("request on tables", async move {
-            let answered =
-                proxy.upstream.call_within(operation, body, AnswerMemory::Write(&memory)).await;
+            let memory = AnswerMemory::Write(&call.memory);
+            let answered = proxy
+                .upstream
+                .call_within(&call.sender, call.operation, call.body.clone(), memory)
+                .await;
+            // A batch succeeds even if its statements are refused. Those must not evict the tables of other tenants.
+            if let Ok(answered) = &answered
+                && call.operation == Operation::BatchExecuteStatement
+                && call.sender.has_issued_key()
+            {
+                let Some(executed) = statements::tables_executed(&call, &answered.body) else {
+                    return Answer::passed(answered.clone(), CacheOutcome::Bypass);
+                };
+                if executed != written {
+                    before = proxy.held_of(&executed).await;
+                    written = executed;
+                }
+            }
             let names = match &written {
                 TablesWritten::Named(names) => Some(names),
                 TablesWritten::Any => None,

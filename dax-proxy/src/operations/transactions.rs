@@ -32,7 +32,7 @@ impl Proxy {
     pub(super) async fn transact_get_items(&self, call: &Call) -> Result<Answer, Answer> {
         let request = TransactGetItemsRequest::parse(&call.body)?;
         for get in &request.transact_items {
-            self.authorize_action(&call.principal, "dynamodb:GetItem", &get.table_name)?;
+            stator_kit::trace::record_table(&get.table_name);
         }
         Ok(self.pass(call).await)
     }
@@ -43,7 +43,7 @@ impl Proxy {
     ) -> Result<Answer, Answer> {
         let request = TransactWriteItemsRequest::parse(&call.body)?;
         for item in &request.transact_items {
-            self.authorize_action(&call.principal, item.action.permission(), &item.table_name)?;
+            stator_kit::trace::record_table(&item.table_name);
         }
         let now = Instant::now();
         let mut written = Vec::new();
@@ -67,15 +67,17 @@ impl Proxy {
         // which one counts.
         let body = request.to_json().into();
         let (proxy, operation) = (Arc::clone(self), call.operation);
-        let memory = call.memory.clone();
+        let (sender, memory) = (call.sender.clone(), call.memory.clone());
         self.run_to_end("transaction", async move {
             let fence = |item: &Written| {
                 let key = item_key(item.table.handle.id(), &item.primary_key);
                 proxy.items.start_write(&item.table.handle, key)
             };
             let fences: Vec<_> = written.iter().map(fence).collect();
-            let answered =
-                proxy.upstream.call_within(operation, body, AnswerMemory::Write(&memory)).await;
+            let answered = proxy
+                .upstream
+                .call_within(&sender, operation, body, AnswerMemory::Write(&memory))
+                .await;
             let outcome = match &answered {
                 Ok(answered) => outcome_of(answered),
                 Err(error) => outcome_of_silence(*error),
@@ -98,7 +100,9 @@ impl Proxy {
                     }
                     let answer = Answer::passed(answered, CacheOutcome::Bypass);
                     let answer = proxy.settled(tenure, &changes, answer).await;
-                    if let Some(again) = again {
+                    // A sidecar may lack the right to read what its pod writes.
+                    let may_read = proxy.feed_reader.is_none() || proxy.exempts(&sender, &[]);
+                    if let Some(again) = again.filter(|_| may_read) {
                         proxy.read_again(again, memory.budget().reservation());
                     }
                     answer

@@ -6,6 +6,8 @@
 //! | ALL_NEW | ALL_NEW | as it comes | new image |
 //! | UPDATED_NEW, paths of attribute names only | ALL_NEW | the paths, taken from the image | new image |
 //! | UPDATED_NEW otherwise, ALL_OLD, UPDATED_OLD | as it is | as it comes | dropped |
+//!
+//! If a policy may test `dynamodb:ReturnValues`, the request is always sent as it is.
 
 use std::sync::Arc;
 
@@ -33,7 +35,7 @@ impl Proxy {
     pub(super) async fn update_item(self: &Arc<Self>, call: &Call) -> Result<Answer, Answer> {
         let members = Members::parse(&call.body).map_err(malformed)?;
         let table_name = table_name(&members)?;
-        self.authorize(&call.principal, call.operation, &table_name)?;
+        stator_kit::trace::record_table(&table_name);
         let Some(table) = self.table(&table_name, Instant::now()).await? else {
             return self.write_unknown_table(call).await;
         };
@@ -41,7 +43,10 @@ impl Proxy {
         let primary_key = table.key_schema.key_from_map(&key).map_err(in_item_write)?;
         // The key as the proxy has read it.
         let key = item_json(&key);
-        let (body, on_success): (Vec<u8>, OnSuccess) = match derive(&members) {
+        let may_rewrite = self.may_ask_for_image(&call.sender, &table_name).await;
+        let derive =
+            derive(&members).filter(|derive| may_rewrite || matches!(derive, Derive::AllNew));
+        let (body, on_success): (Vec<u8>, OnSuccess) = match derive {
             Some(derive) => (
                 members.with(&[("Key", Some(&key)), ("ReturnValues", Some(b"\"ALL_NEW\""))]),
                 Box::new(move |answered| with_image(answered, &derive)),
@@ -54,6 +59,7 @@ impl Proxy {
             ),
         };
         let write = Write {
+            sender: call.sender.clone(),
             operation: call.operation,
             table_name: table_name.into_owned(),
             table,

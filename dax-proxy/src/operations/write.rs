@@ -9,6 +9,7 @@ use stator_model::{ApiError, Operation, PrimaryKey};
 use tokio::time::Instant;
 
 use super::{Call, Proxy, item_key, malformed, table_name};
+use crate::access::Sender;
 use crate::answer::{Answer, CacheOutcome, throttled};
 use crate::cache::{CachedItem, WriteOutcome};
 use crate::cluster::CacheChange;
@@ -20,6 +21,7 @@ pub(super) type OnSuccess = Box<dyn FnOnce(StoreAnswer) -> (WriteOutcome, Answer
 
 /// A write of one key that is ready to be sent.
 pub(super) struct Write {
+    pub(super) sender: Sender,
     pub(super) operation: Operation,
     pub(super) table_name: String,
     pub(super) table: Arc<Table>,
@@ -33,7 +35,7 @@ impl Proxy {
     pub(super) async fn write_item(self: &Arc<Self>, call: &Call) -> Result<Answer, Answer> {
         let members = Members::parse(&call.body).map_err(malformed)?;
         let table_name = table_name(&members)?;
-        self.authorize(&call.principal, call.operation, &table_name)?;
+        stator_kit::trace::record_table(&table_name);
         let Some(table) = self.table(&table_name, Instant::now()).await? else {
             return self.write_unknown_table(call).await;
         };
@@ -50,6 +52,7 @@ impl Proxy {
         let json = item_json(&attributes);
         let body = members.with(&[(member, Some(&json))]).into();
         let write = Write {
+            sender: call.sender.clone(),
             operation: call.operation,
             table_name: table_name.into_owned(),
             table,
@@ -72,13 +75,23 @@ impl Proxy {
     pub(super) async fn write(self: &Arc<Self>, write: Write) -> Result<Answer, Answer> {
         let proxy = Arc::clone(self);
         self.run_to_end("write", async move {
-            let Write { operation, table_name, table, primary_key, body, memory, on_success } =
-                write;
+            let Write {
+                sender,
+                operation,
+                table_name,
+                table,
+                primary_key,
+                body,
+                memory,
+                on_success,
+            } = write;
             let may_store = table.may_store();
             let key = item_key(table.handle.id(), &primary_key);
             let ticket = proxy.items.start_write(&table.handle, key);
-            let answered =
-                proxy.upstream.call_within(operation, body, AnswerMemory::Write(&memory)).await;
+            let answered = proxy
+                .upstream
+                .call_within(&sender, operation, body, AnswerMemory::Write(&memory))
+                .await;
             let (outcome, answer) = match answered {
                 Ok(answered) if answered.is_success() => on_success(answered),
                 Ok(answered) => {
@@ -126,16 +139,19 @@ impl Proxy {
     }
 
     /// A write to a table that the store does not describe. Most likely there is no such table, and the store says so.
+    /// A write that the store will refuse as invalid takes this way too.
     /// If the table was created just now, the caches must drop everything that was read meanwhile.
     pub(super) async fn write_unknown_table(
         self: &Arc<Self>,
         call: &Call,
     ) -> Result<Answer, Answer> {
         let (proxy, operation, body) = (Arc::clone(self), call.operation, call.body.clone());
-        let memory = call.memory.clone();
+        let (sender, memory) = (call.sender.clone(), call.memory.clone());
         self.run_to_end("write", async move {
-            let answered =
-                proxy.upstream.call_within(operation, body, AnswerMemory::Write(&memory)).await;
+            let answered = proxy
+                .upstream
+                .call_within(&sender, operation, body, AnswerMemory::Write(&memory))
+                .await;
             let refused = is_refused(&answered);
             let answer = match answered {
                 Ok(answered) => Answer::passed(answered, CacheOutcome::Bypass),

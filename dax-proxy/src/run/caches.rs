@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use tokio::sync::Semaphore;
 
-use super::{Base, CacheOptions, CoherenceOptions, Options};
+use super::{Base, CacheOptions, CoherenceOptions, Options, UpstreamKey};
+use crate::access::{Auditor, Policies, SnapshotFollower, State, may_have_snapshot};
 use crate::answer::Failure;
 use crate::cache::store::MokaStore;
 use crate::cache::{ItemCache, Observer, QueryCache};
@@ -14,7 +15,7 @@ use crate::node::ChangePublisher;
 use crate::operations::Proxy;
 use crate::sidecar::{Feed, FeedReader};
 use crate::stream_invalidation::{StreamInvalidation, streams_endpoint};
-use crate::upstream::{TablePeers, Tables, Upstream, UpstreamOptions, UpstreamStartError};
+use crate::upstream::{OwnKey, TablePeers, Tables, Upstream, UpstreamOptions, UpstreamStartError};
 
 /// Transactions whose items are read again at once, up to 100 items of 400 KB each.
 const REFRESHES_MAX: usize = 8;
@@ -34,8 +35,10 @@ impl Stores {
     ) -> Result<Self, UpstreamStartError> {
         let upstream = UpstreamOptions {
             endpoint: options.upstream.clone(),
-            key: options.upstream_key.clone(),
-            region: region.to_owned(),
+            key: match &options.upstream_key {
+                UpstreamKey::Static(key) => OwnKey::fixed(key.clone(), region),
+                UpstreamKey::Role(_) => Arc::default(),
+            },
             authorities: options.upstream_ca_file.clone(),
         };
         let streams = match &options.coherence {
@@ -102,11 +105,38 @@ impl Caches {
         Self { items, queries, tables, publisher, feed, feed_reader, stream_invalidation, store }
     }
 
+    /// Starts to poll the upstream for its policies, unless it surely shares none.
+    pub(super) fn follow_policies(
+        &self,
+        options: &Options,
+        region: &str,
+        base: &Base,
+    ) -> Arc<Policies> {
+        let is_polled = !options.sidecar
+            && matches!(&options.upstream_key, UpstreamKey::Static(key) if may_have_snapshot(&options.upstream, key));
+        if !is_polled {
+            return Policies::new(State::Absent, Arc::clone(&base.clock));
+        }
+        self.store.key.set_names_callers(true);
+        let policies = Policies::new(State::Unknown, Arc::clone(&base.clock));
+        let follower = SnapshotFollower {
+            policies: Arc::clone(&policies),
+            upstream: Arc::clone(&self.store),
+            tables: Arc::clone(&self.tables),
+            region: region.to_owned(),
+            random: Arc::clone(&base.random),
+            tasks: base.tasks.clone(),
+        };
+        base.spawn_until_stopped("access snapshot", follower.run());
+        policies
+    }
+
     /// The operations over these caches.
     pub(super) fn proxy(
         &self,
         options: &CacheOptions,
-        table_arn_prefix: String,
+        policies: Arc<Policies>,
+        auditor: Auditor,
         cluster: Option<Arc<Cluster>>,
         base: &Base,
     ) -> Arc<Proxy> {
@@ -125,7 +155,8 @@ impl Caches {
             cluster,
             feed_reader: self.feed_reader.clone(),
             strong_fills: options.strong_fills,
-            table_arn_prefix,
+            policies,
+            auditor,
             tasks: base.tasks.clone(),
             writes: Arc::new(Semaphore::new(writes_max)),
             refreshes: Arc::new(Semaphore::new(REFRESHES_MAX)),

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use stator_kit::http::{HttpServer, OverLimit, ServerMetrics, ServerOptions};
-use stator_kit::sigv4::Verifier;
+use stator_kit::http::{HttpServer, OverLimit, Peer, ServerMetrics, ServerOptions};
 use stator_kit::task::TaskOwner;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -28,10 +27,8 @@ pub(super) struct ClientPorts {
 }
 
 impl ClientPorts {
-    /// `verifier` is that of the native protocol; `None`: any caller is served.
     pub(super) fn new(
         clients: Clients,
-        verifier: Option<Verifier>,
         native: NativeState,
         caches: &Caches,
         base: &mut Base,
@@ -42,8 +39,6 @@ impl ClientPorts {
             http: Arc::new(HttpService { clients: Arc::clone(&clients), sidecars }),
             native: Arc::new(NativeService {
                 clients,
-                verifier,
-                clock: Arc::clone(&base.clock),
                 lists: native.lists,
                 node_id: native.node_id,
             }),
@@ -78,7 +73,7 @@ impl ClientPorts {
                     Protocol::Http => Some(stream),
                     Protocol::Native => {
                         let port = ClientPort { address: stream.local_addr().ok()?, tls: false };
-                        native.serve(stream, port).await;
+                        Peer::of(&stream, false).scope(native.serve(stream, port)).await;
                         None
                     }
                 }
@@ -104,9 +99,10 @@ impl ClientPorts {
             let (native, http, acceptor) = (native.clone(), http.clone(), config.acceptor());
             async move {
                 let port = ClientPort { address: stream.local_addr().ok()?, tls: true };
+                let peer = Peer::of(&stream, true);
                 match accept_tls(stream, acceptor).await? {
-                    (stream, Protocol::Http) => http.serve_connection(stream).await,
-                    (stream, Protocol::Native) => native.serve(stream, port).await,
+                    (stream, Protocol::Http) => peer.scope(http.serve_connection(stream)).await,
+                    (stream, Protocol::Native) => peer.scope(native.serve(stream, port)).await,
                 }
                 None
             }
@@ -150,6 +146,6 @@ impl NativeConnections {
     async fn serve(&self, stream: impl AsyncRead + AsyncWrite + Unpin, port: ClientPort) {
         self.metrics.native_connections.inc();
         let _counted = self.server_metrics.count_connection();
-        self.native.serve(stream, port, &self.stop).await;
+        Box::pin(self.native.serve(stream, port, &self.stop)).await;
     }
 }

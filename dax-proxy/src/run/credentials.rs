@@ -1,66 +1,68 @@
 //! The keys that callers may sign with.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
-use stator_front::{Access, Sts};
+use stator_access::Authenticator;
 use stator_kit::access::{CredentialsError, CredentialsStore};
-use stator_kit::sigv4::{Verifier, VerifierOptions};
-use stator_kit::task::TaskOwner;
+use stator_kit::sigv4::VerifierOptions;
 
-use super::{AccessOptions, FILES_INTERVAL, Options};
+use super::{AccessOptions, Base, FILES_INTERVAL, Options, UpstreamKey};
+use crate::access::Gate;
+use crate::operations::Proxy;
+use crate::sidecar::PodKeys;
 
 /// How far the clock of a client of the native protocol may be off. SDKs correct their clocks by the service's answers, but
 /// these clients do not (docs/internals/dax-protocol.md, "What the server must verify").
 const NATIVE_WINDOW: Duration = Duration::from_secs(15 * 60);
 
 pub(super) struct Credentials {
-    /// `None`: any caller is served.
+    /// `None` in `dev` and in a sidecar.
     store: Option<CredentialsStore>,
     /// The file to read again when it changes.
     file: Option<PathBuf>,
 }
 
-/// Verifies callers in each protocol.
-pub(super) struct Verifiers {
-    pub(super) http: Access,
-    /// Only with a credentials file.
-    pub(super) sts: Option<Access>,
-    /// `None`: any caller is served.
-    pub(super) native: Option<Verifier>,
-}
-
 impl Credentials {
     pub(super) fn load(options: &Options) -> Result<Self, CredentialsError> {
         Ok(match &options.access {
-            AccessOptions::Anyone => Self { store: None, file: None },
+            AccessOptions::Anyone | AccessOptions::OwnKey => Self { store: None, file: None },
             AccessOptions::Signed { credentials_file } => Self {
                 store: Some(CredentialsStore::load(credentials_file)?),
                 file: Some(credentials_file.clone()),
             },
-            AccessOptions::OwnKey => {
-                Self { store: Some(CredentialsStore::of_key(&options.upstream_key)?), file: None }
-            }
         })
     }
 
-    /// Verifiers for callers who sign for `region`. They see changes of the credentials file.
-    pub(super) fn into_verifiers(self, region: &str, tasks: &TaskOwner) -> Verifiers {
-        let Some(store) = self.store else {
-            return Verifiers { http: Access::AnyCaller, sts: None, native: None };
-        };
-        let sts = self.file.is_some().then(|| {
-            Access::Signed(Verifier::new(VerifierOptions::new(region, Sts::SERVICE), store.clone()))
-        });
-        if let Some(file) = self.file {
-            store.follow(&file, FILES_INTERVAL, tasks);
+    /// Starts to follow the credentials file, or to assume the sidecar's role.
+    pub(super) fn into_gate(
+        self,
+        options: &Options,
+        region: &str,
+        proxy: &Proxy,
+        base: &Base,
+    ) -> Gate {
+        if let (Some(store), Some(file)) = (&self.store, &self.file) {
+            store.follow(file, FILES_INTERVAL, &base.tasks);
         }
+        let pod = matches!(options.access, AccessOptions::OwnKey).then(|| {
+            let role = match &options.upstream_key {
+                UpstreamKey::Static(_) => None,
+                UpstreamKey::Role(role) => Some(role.clone()),
+            };
+            let keys = PodKeys::new(Arc::clone(&proxy.upstream), role, region);
+            base.spawn_until_stopped("role session", Arc::clone(&keys).renew(base.tasks.clone()));
+            keys
+        });
         let dynamodb = VerifierOptions::new(region, "dynamodb");
         let dax = VerifierOptions { window: NATIVE_WINDOW, ..VerifierOptions::new(region, "dax") };
-        Verifiers {
-            http: Access::Signed(Verifier::new(dynamodb, store.clone())),
-            sts,
-            native: Some(Verifier::new(dax, store)),
+        Gate {
+            authenticator: Authenticator::new(self.store, dynamodb.clone()),
+            pod,
+            policies: Arc::clone(&proxy.policies),
+            dynamodb,
+            dax,
         }
     }
 }

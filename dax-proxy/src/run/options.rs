@@ -5,10 +5,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use http::Uri;
+use stator_audit::AuditOptions;
 use stator_kit::sigv4::AccessKey;
 
 use crate::cluster::election::LeaseStore;
 use crate::cluster::peer::Peer;
+use crate::sidecar::Role;
 
 #[derive(Debug)]
 pub struct Options {
@@ -17,7 +19,7 @@ pub struct Options {
     /// PEM of the authorities that an https store is verified against.
     pub upstream_ca_file: PathBuf,
     /// Signs the requests to the store.
-    pub upstream_key: AccessKey,
+    pub upstream_key: UpstreamKey,
     /// Region of the store, which callers sign for. `None`: the proxy asks the store.
     pub region: Option<String>,
     /// Account of the store.
@@ -37,6 +39,20 @@ pub struct Options {
     /// Whether the streams of tables invalidate the caches.
     pub coherence: Option<CoherenceOptions>,
     pub cache: CacheOptions,
+    pub audit: AuditOptions,
+}
+
+#[derive(Debug)]
+pub enum UpstreamKey {
+    Static(AccessKey),
+    /// Only for a sidecar.
+    Role(Role),
+}
+
+impl From<AccessKey> for UpstreamKey {
+    fn from(key: AccessKey) -> Self {
+        Self::Static(key)
+    }
 }
 
 /// The coherent mode.
@@ -53,6 +69,8 @@ pub struct TlsOptions {
     /// Directory with `tls.crt` and `tls.key`, as Kubernetes mounts a `kubernetes.io/tls` Secret. The proxy reads them again
     /// when they change.
     pub directory: PathBuf,
+    /// Whether the other port refuses everything but the health check.
+    pub is_required: bool,
 }
 
 /// Whose requests are served.
@@ -60,9 +78,9 @@ pub struct TlsOptions {
 pub enum AccessOptions {
     /// Any caller's, unsigned ones included. Only for loopback.
     Anyone,
-    /// Those signed with a key of the credentials file.
+    /// Those signed with a key of the credentials file, or one that the store has issued.
     Signed { credentials_file: PathBuf },
-    /// Those signed with the key of this process. A sidecar passes all others on.
+    /// Those signed with the key of this process, or a session of its role. A sidecar passes all others on.
     OwnKey,
 }
 

@@ -8,7 +8,11 @@ use http::StatusCode;
 use tokio::time::{Instant, sleep_until};
 use tracing::{debug, info, warn};
 
-use super::message::{Cursor, FeedAnswer, FeedRequest, Image, Invalidation};
+use super::message::{
+    Cursor, FEED_PATH, FeedAnswer, FeedRequest, Image, Invalidation, SNAPSHOT_HEADER,
+    TABLE_NAMES_BYTES_MAX,
+};
+use super::permits::Permits;
 use crate::answer::Failure;
 use crate::cache::{CacheKey, ItemCache, TableId};
 use crate::hits_until::HitsUntil;
@@ -39,6 +43,7 @@ const SETTLING_MAX: usize = 65_536;
 
 /// Asks the cluster behind a sidecar what has changed.
 pub(crate) struct FeedReader {
+    pub(crate) permits: Permits,
     hits: HitsUntil,
     upstream: Arc<Upstream>,
     items: Arc<ItemCache<Failure>>,
@@ -98,7 +103,14 @@ impl FeedReader {
         tables: Arc<Tables>,
         metrics: Arc<Metrics>,
     ) -> Self {
-        Self { hits: HitsUntil::never(Instant::now()), upstream, items, tables, metrics }
+        Self {
+            permits: Permits::default(),
+            hits: HitsUntil::never(Instant::now()),
+            upstream,
+            items,
+            tables,
+            metrics,
+        }
     }
 
     pub(crate) fn may_hit(&self, now: Instant) -> bool {
@@ -131,24 +143,50 @@ impl FeedReader {
             cursor: heard.cursor,
             wait_millis: u32::try_from(heard.wait(sent).as_millis()).unwrap_or(0),
         };
-        let question = encode(&request).into();
-        let answer = self.upstream.ask_feed(question, sent + PATIENCE).await;
+        let question = match self.upstream.key.is_issued() {
+            true => encode(&(request, self.table_names())),
+            false => encode(&request),
+        };
+        let answer = self.upstream.poll(FEED_PATH, question.into(), sent + PATIENCE).await;
         let now = Instant::now();
         heard.settle(self, now);
-        match answer.map(|body| decode::<FeedAnswer>(&body)) {
-            Ok(Ok(told)) => {
+        match answer.map(|answer| (decode::<FeedAnswer>(answer.body()), answer)) {
+            Ok((Ok(told), answer)) => {
+                let snapshot =
+                    answer.headers().get(SNAPSHOT_HEADER).and_then(|digest| digest.to_str().ok());
                 let serving = told.serving;
-                self.heard(heard, told, sent, now);
+                self.heard(heard, told, snapshot, sent, now);
                 Outcome::Told { serving }
             }
-            Ok(Err(error)) => Outcome::Unreadable(error),
-            Err(FeedError::Refused(status)) => Outcome::Refused(status),
+            Ok((Err(error), _)) => Outcome::Unreadable(error),
+            Err(FeedError::Refused(status)) => {
+                if status == StatusCode::FORBIDDEN {
+                    self.upstream.key.refused.notify_waiters();
+                }
+                Outcome::Refused(status)
+            }
             Err(FeedError::NoAnswer) => Outcome::NoAnswer,
         }
     }
 
+    fn table_names(&self) -> Vec<String> {
+        let (mut names, mut bytes) = (self.tables.names(), 0);
+        names.retain(|name| {
+            bytes += name.len() + 2;
+            bytes <= TABLE_NAMES_BYTES_MAX
+        });
+        names
+    }
+
     /// Carries out the changes of an answer. Only then may hits be served for another second.
-    fn heard(&self, heard: &mut Heard, told: FeedAnswer, sent: Instant, now: Instant) {
+    fn heard(
+        &self,
+        heard: &mut Heard,
+        told: FeedAnswer,
+        snapshot: Option<&str>,
+        sent: Instant,
+        now: Instant,
+    ) {
         let FeedAnswer { cursor, serving, whole, changes } = told;
         if !whole {
             debug!("this sidecar has missed changes: it clears its cache");
@@ -159,6 +197,7 @@ impl FeedReader {
             heard.apply(self, change, now);
         }
         heard.cursor = Some(cursor);
+        self.permits.follow(snapshot, whole);
         if serving {
             self.hits.set(Some(sent + HEARTBEAT));
         }

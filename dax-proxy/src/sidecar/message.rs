@@ -3,12 +3,46 @@
 //!
 //! The bodies have the same form as the messages between cache nodes ([`crate::message`], `docs/internals/formats.md`).
 
+use http::{HeaderMap, HeaderName, HeaderValue};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::cache::{CachedItem, TableId};
 
 pub(crate) const FEED_PATH: &str = "/v1/follow";
+
+/// In an answer of the feed: the digest of the node's snapshot, if a policy may limit the sidecar.
+pub(crate) const SNAPSHOT_HEADER: HeaderName = HeaderName::from_static("x-stator-snapshot");
+const QUESTION_HEADER: HeaderName = HeaderName::from_static("x-stator-question");
+
+/// With an issued key, the names of the sidecar's tables follow the [`FeedRequest`]. Other tables are reported only as a whole.
+pub(crate) const TABLE_NAMES_BYTES_MAX: usize = 4_096;
+
+/// Marks a DynamoDB request that the node does not execute.
+#[derive(Clone, Copy)]
+pub(crate) enum Question {
+    /// On a read. The answer is a [`Permit`].
+    Permit,
+    /// On DescribeTable. The answer has only id and key schema, and any right on the table is enough.
+    Schema,
+}
+
+/// In JSON.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Permit {
+    pub(crate) snapshot: String,
+    /// `None`: the sidecar must pass this request on.
+    pub(crate) scope: Option<Scope>,
+}
+
+/// The reads with the same key that a sidecar may serve.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Scope {
+    /// Those with the same operation and body.
+    Request,
+    /// Those with the same operation, tables and index.
+    Tables,
+}
 
 /// A position in the feed of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,6 +99,24 @@ pub(crate) enum Image {
     Absent,
     /// XXH3 of the item's JSON, 128 bits, big-endian.
     Hash([u8; 16]),
+}
+
+impl Question {
+    pub(crate) fn of(headers: &HeaderMap) -> Option<Self> {
+        let text = headers.get(QUESTION_HEADER)?;
+        [Self::Permit, Self::Schema].into_iter().find(|question| text == question.as_str())
+    }
+
+    pub(crate) fn insert_into(self, headers: &mut HeaderMap) {
+        headers.insert(QUESTION_HEADER, HeaderValue::from_static(self.as_str()));
+    }
+
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Permit => "permit",
+            Self::Schema => "schema",
+        }
+    }
 }
 
 impl Image {

@@ -48,6 +48,12 @@ impl StoreAnswer {
         refused && self.error_name().is_some_and(|name| name != in_progress)
     }
 
+    /// Whether the store has refused the sender. It has then executed nothing, and may serve another sender.
+    pub(crate) fn refuses_sender(&self) -> bool {
+        self.is_error(ErrorCode::AccessDeniedException)
+            || SIGNATURE_ERRORS.iter().any(|code| self.is_error(*code))
+    }
+
     /// Rewords a refusal of the proxy's signature, which a client would take for a refusal of its own. The error code stays.
     pub(super) fn for_own_signature(self) -> Self {
         let is_refusal = |name: String| SIGNATURE_ERRORS.iter().any(|code| code.as_str() == name);

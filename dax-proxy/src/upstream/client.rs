@@ -6,15 +6,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{ACCEPT_ENCODING, CONTENT_TYPE};
+use http::header::{ACCEPT_ENCODING, CONTENT_TYPE, USER_AGENT};
 use http::uri::Scheme;
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use prometheus_client::registry::Registry;
+use stator_access::{AS_COMPONENT, CALLER_HEADER, Requester, Service};
 use stator_kit::clock::SharedClock;
 use stator_kit::http::{AMZ_JSON, ClientError, ClientOptions, HttpClient, dial};
 use stator_kit::memory::{Intake, Reservation};
 use stator_kit::ops::Readiness;
-use stator_kit::sigv4::{AccessKey, Signer};
+use stator_kit::sigv4::Signer;
 use stator_kit::task::TaskOwner;
 use stator_kit::tls::{
     ALPN_HTTP1, MutualTls, RELOAD_INTERVAL, ReloadingClientConfig, TlsError, TlsFiles,
@@ -26,8 +27,10 @@ use tracing::{debug, info, warn};
 
 use super::answer::{StoreAnswer, read_answer};
 use super::exchange::{Exchange, RawConnection};
+use super::key::OwnKey;
 use super::metrics::UpstreamMetrics;
-use crate::sidecar::FEED_PATH;
+use crate::access::Sender;
+use crate::sidecar::Question;
 
 /// Time for a request and its whole answer. It is longer than any page of Scan takes, and shorter than the time that a
 /// process has to drain.
@@ -63,9 +66,7 @@ pub(crate) struct UpstreamOptions {
     /// `http://host:port` or `https://host:port`.
     pub(crate) endpoint: Uri,
     /// The proxy's own key.
-    pub(crate) key: AccessKey,
-    /// Region of the store.
-    pub(crate) region: String,
+    pub(crate) key: Arc<OwnKey>,
     /// PEM of the authorities that an https endpoint is verified against.
     pub(crate) authorities: PathBuf,
 }
@@ -80,7 +81,7 @@ pub(crate) struct Upstream {
     questions: Arc<dyn Exchange>,
     /// For connections that speak another protocol than HTTP.
     tls: Option<ReloadingClientConfig>,
-    signer: Signer,
+    pub(crate) key: Arc<OwnKey>,
     clock: SharedClock,
     metrics: UpstreamMetrics,
     /// The result of the last call. Only a change of it is logged.
@@ -107,7 +108,7 @@ pub(crate) enum AnswerMemory<'a> {
     Write(&'a Reservation),
 }
 
-/// Why a sidecar gets no changes.
+/// Why a poll fails.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum FeedError {
     /// The endpoint has another answer to the question.
@@ -140,14 +141,14 @@ impl Upstream {
         registry: &mut Registry,
         tasks: &TaskOwner,
     ) -> Result<Self, UpstreamStartError> {
-        let UpstreamOptions { endpoint, key, region, authorities } = options;
+        let UpstreamOptions { endpoint, key, authorities } = options;
         let options = client_options(&endpoint, authorities, tasks)?;
         Ok(Self {
             endpoint,
             tls: options.tls.clone(),
             client: Arc::new(HttpClient::new(options.clone(), tasks)),
             questions: Arc::new(HttpClient::new(options, tasks)),
-            signer: Signer::new(key, region, "dynamodb"),
+            key,
             clock,
             metrics: UpstreamMetrics::register(registry.sub_registry_with_prefix("upstream")),
             reachable: AtomicBool::new(true),
@@ -162,7 +163,7 @@ impl Upstream {
             client: Arc::clone(&exchange),
             questions: exchange,
             tls: None,
-            signer: Signer::new(AccessKey::new("a", "b"), "us-east-1", "dynamodb"),
+            key: OwnKey::fixed(stator_kit::sigv4::AccessKey::new("a", "b"), "us-east-1"),
             clock,
             metrics: UpstreamMetrics::register(&mut Registry::default()),
             reachable: AtomicBool::new(true),
@@ -172,23 +173,59 @@ impl Upstream {
     /// Sends one operation of a client, once.
     pub(crate) async fn call_within(
         &self,
+        sender: &Sender,
         operation: Operation,
         body: Bytes,
         memory: AnswerMemory<'_>,
     ) -> Result<StoreAnswer, UpstreamError> {
         let mut request = self.request(operation, body)?;
         request.extensions_mut().insert(memory.intake());
-        self.send(request).await.map(StoreAnswer::for_own_signature)
+        let answer = self.send(self.signed_for(sender, request)?).await?;
+        // The store also verifies an issued key, which may have been revoked a moment ago.
+        Ok(if sender.has_issued_key() { answer } else { answer.for_own_signature() })
     }
 
     /// Sends one operation that the proxy needs for itself, once.
-    pub(crate) async fn call(
+    pub(crate) async fn call_for_itself(
         &self,
         operation: Operation,
         body: Bytes,
     ) -> Result<StoreAnswer, UpstreamError> {
-        let request = self.request(operation, body)?;
+        let request = self.signed_for(&Sender::Itself, self.request(operation, body)?)?;
         self.send(request).await.map(StoreAnswer::for_own_signature)
+    }
+
+    /// Asks a cache node about a read. Any other upstream executes the read instead.
+    pub(crate) async fn ask(
+        &self,
+        sender: &Sender,
+        question: Question,
+        operation: Operation,
+        body: Bytes,
+    ) -> Result<StoreAnswer, UpstreamError> {
+        let mut request = self.request(operation, body)?;
+        question.insert_into(request.headers_mut());
+        self.send(self.signed_for(sender, request)?).await
+    }
+
+    pub(crate) async fn call_iam(
+        &self,
+        requester: &Requester,
+        service: Service,
+        form: Bytes,
+        memory: AnswerMemory<'_>,
+    ) -> Result<StoreAnswer, UpstreamError> {
+        let mut request = self.form_request(form)?;
+        request.headers_mut().insert(CALLER_HEADER, requester.to_header());
+        request.extensions_mut().insert(memory.intake());
+        let key = self.key.current().ok_or(UpstreamError::NotSent)?;
+        let signer = Signer::new(key.access_key.clone(), &key.region, service.as_str());
+        self.send(self.signed(&signer, request)?).await
+    }
+
+    /// For AssumeRoleWithWebIdentity.
+    pub(crate) async fn call_unsigned(&self, form: Bytes) -> Result<StoreAnswer, UpstreamError> {
+        self.send(self.form_request(form)?).await
     }
 
     /// Sends a request with the signature of its caller, so path and host name stay as they are.
@@ -228,24 +265,26 @@ impl Upstream {
         }
     }
 
-    /// Asks the cluster behind a sidecar what has changed.
-    pub(crate) async fn ask_feed(
+    /// Asks the upstream what has changed.
+    pub(crate) async fn poll(
         &self,
+        path: &'static str,
         question: Bytes,
         deadline: Instant,
-    ) -> Result<Bytes, FeedError> {
+    ) -> Result<Response<Bytes>, FeedError> {
         let mut uri = self.endpoint.clone().into_parts();
-        uri.path_and_query = Some(http::uri::PathAndQuery::from_static(FEED_PATH));
+        uri.path_and_query = Some(http::uri::PathAndQuery::from_static(path));
         let uri = Uri::from_parts(uri).map_err(|_| FeedError::NoAnswer)?;
         let request = Request::post(uri).body(question);
         let request = request.map_err(|_| FeedError::NoAnswer)?;
-        let request = self.signed(request).map_err(|_| FeedError::NoAnswer)?;
+        let key = self.key.current().ok_or(FeedError::NoAnswer)?;
+        let request = self.signed(&key.signer, request).map_err(|_| FeedError::NoAnswer)?;
         let answer = self.questions.exchange(request, deadline).await;
-        match answer.map(Response::into_parts) {
-            Ok((parts, body)) if parts.status == StatusCode::OK => Ok(body),
-            Ok((parts, _)) => Err(FeedError::Refused(parts.status)),
+        match answer {
+            Ok(answer) if answer.status() == StatusCode::OK => Ok(answer),
+            Ok(answer) => Err(FeedError::Refused(answer.status())),
             Err(error) => {
-                debug!(%error, "the cluster did not answer a poll for changes");
+                debug!(%error, "the upstream did not answer a poll for changes");
                 Err(FeedError::NoAnswer)
             }
         }
@@ -280,7 +319,10 @@ impl Upstream {
     /// Sends requests until the store accepts one that is signed with this key, and reports the state to `readiness`.
     pub(crate) async fn wait_until_it_answers(&self, readiness: &Readiness) {
         loop {
-            match self.call(Operation::ListTables, Bytes::from_static(b"{\"Limit\":1}")).await {
+            match self
+                .call_for_itself(Operation::ListTables, Bytes::from_static(b"{\"Limit\":1}"))
+                .await
+            {
                 // A key that may not list tables may still read and write items.
                 Ok(answered)
                     if answered.is_success()
@@ -303,21 +345,50 @@ impl Upstream {
     fn request(&self, operation: Operation, body: Bytes) -> Result<Request<Bytes>, UpstreamError> {
         let unsendable = |_| UpstreamError::NotSent;
         let target = HeaderValue::try_from(operation.target());
-        let request = Request::builder()
+        Request::builder()
             .method(Method::POST)
             .uri(self.endpoint.clone())
             .header(TARGET, target.map_err(|_| UpstreamError::NotSent)?)
             .header(CONTENT_TYPE, AMZ_JSON)
             .header(ACCEPT_ENCODING, IDENTITY)
             .body(body)
-            .map_err(unsendable)?;
-        self.signed(request)
+            .map_err(unsendable)
     }
 
-    /// Signs the request with the proxy's own key.
-    fn signed(&self, request: Request<Bytes>) -> Result<Request<Bytes>, UpstreamError> {
+    fn form_request(&self, form: Bytes) -> Result<Request<Bytes>, UpstreamError> {
+        let request = Request::post(self.endpoint.clone())
+            .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        request.body(form).map_err(|_| UpstreamError::NotSent)
+    }
+
+    fn signed_for(
+        &self,
+        sender: &Sender,
+        mut request: Request<Bytes>,
+    ) -> Result<Request<Bytes>, UpstreamError> {
+        let is_named = self.key.names_callers() || sender.has_issued_key();
+        let (key, header) = match sender {
+            Sender::Client(requester) => {
+                (self.key.current(), is_named.then(|| (CALLER_HEADER, requester.to_header())))
+            }
+            Sender::Itself => {
+                (self.key.current(), is_named.then_some((CALLER_HEADER, AS_COMPONENT)))
+            }
+            Sender::Pod { key, user_agent } => {
+                (Some(Arc::clone(key)), user_agent.clone().map(|text| (USER_AGENT, text)))
+            }
+        };
+        request.headers_mut().extend(header);
+        self.signed(&key.ok_or(UpstreamError::NotSent)?.signer, request)
+    }
+
+    fn signed(
+        &self,
+        signer: &Signer,
+        request: Request<Bytes>,
+    ) -> Result<Request<Bytes>, UpstreamError> {
         let (mut parts, body) = request.into_parts();
-        self.signer.sign(&mut parts, &body, self.clock.now()).map_err(|error| {
+        signer.sign(&mut parts, &body, self.clock.now()).map_err(|error| {
             warn!(%error, "a request could not be signed");
             UpstreamError::NotSent
         })?;

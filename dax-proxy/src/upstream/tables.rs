@@ -25,7 +25,9 @@ use tokio::time::Instant;
 pub(crate) use self::describe::Described;
 use super::answer::StoreAnswer;
 use super::client::{Upstream, UpstreamError};
+use crate::access::Sender;
 use crate::cache::{Generations, TableHandle, TableId};
+use crate::sidecar::Question;
 
 /// Age at which the proxy asks for a table again. Within this time it notices that another client has deleted and
 /// recreated the table. The answer is small, and there is one for each table and minute.
@@ -249,6 +251,10 @@ impl Tables {
         self.current(name).map(|table| table.handle.id())
     }
 
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.names.read().keys().cloned().collect()
+    }
+
     fn slots(&self) -> Vec<Arc<Slot>> {
         self.names.read().values().cloned().collect()
     }
@@ -441,7 +447,12 @@ impl Tables {
         let mut body = b"{\"TableName\":".to_vec();
         crate::wire::write_string(&mut body, name);
         body.push(b'}');
-        match self.upstream.call(Operation::DescribeTable, body.into()).await {
+        let (operation, body) = (Operation::DescribeTable, body.into());
+        let answered = match self.upstream.key.is_issued() {
+            true => self.upstream.ask(&Sender::Itself, Question::Schema, operation, body).await,
+            false => self.upstream.call_for_itself(operation, body).await,
+        };
+        match answered {
             Ok(answer) => Described::parse(&answer).ok_or(TableError::Refused(answer)),
             Err(error) => Err(TableError::Unreachable(error)),
         }

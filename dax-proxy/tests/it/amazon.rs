@@ -40,7 +40,8 @@ impl Client {
         let options = Options {
             upstream: store.url.parse().unwrap(),
             upstream_ca_file: directory.join("ca.crt"),
-            upstream_key: AccessKey::new("PROXY", secret),
+            upstream_key: AccessKey::new("PROXY", secret).into(),
+            audit: stator_audit::AuditOptions::default(),
             region: Some(region.to_owned()),
             account_id: "000000000000".to_owned(),
             access: AccessOptions::Anyone,

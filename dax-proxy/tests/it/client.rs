@@ -87,12 +87,14 @@ impl Proxy {
         let options = Options {
             upstream: store.url.parse().unwrap(),
             upstream_ca_file: PathBuf::new(),
-            upstream_key: AccessKey::new("PROXY", "proxy-secret"),
+            upstream_key: AccessKey::new("PROXY", "proxy-secret").into(),
+            audit: stator_audit::AuditOptions::default(),
             region: Some("us-east-1".to_owned()),
             account_id: "000000000000".to_owned(),
             access: AccessOptions::Signed { credentials_file: credentials(&directory) },
             listen: "127.0.0.1:0".parse().unwrap(),
             tls: Some(TlsOptions {
+                is_required: false,
                 listen: "127.0.0.1:0".parse().unwrap(),
                 directory: directory.path().to_owned(),
             }),

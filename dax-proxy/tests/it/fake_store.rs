@@ -198,6 +198,9 @@ impl FakeStore {
 impl State {
     async fn handle(&self, request: Request<Incoming>) -> Response<BoxBody<Bytes, std::io::Error>> {
         let (parts, body) = request.into_parts();
+        if parts.uri.path() != "/" {
+            return response((404, json!({})));
+        }
         let target = parts.headers["x-amz-target"].to_str().unwrap();
         let operation = target.split_once('.').unwrap().1.to_owned();
         let body = body.collect().await.unwrap().to_bytes();

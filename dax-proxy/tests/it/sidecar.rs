@@ -37,7 +37,8 @@ fn sidecar_options(endpoint: String) -> Options {
     Options {
         upstream: endpoint.parse().unwrap_or_default(),
         upstream_ca_file: PathBuf::new(),
-        upstream_key: AccessKey::new("APP", "app-secret"),
+        upstream_key: AccessKey::new("APP", "app-secret").into(),
+        audit: stator_audit::AuditOptions::default(),
         // The sidecar asks the endpoint.
         region: None,
         account_id: "000000000000".to_owned(),

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use aws_lc_rs::constant_time::verify_slices_are_equal;
 use jiff::Timestamp;
 use parking_lot::RwLock;
 use serde::Deserialize;
@@ -13,7 +14,7 @@ use tokio::time::MissedTickBehavior;
 use tracing::{info, warn};
 
 use super::Principal;
-use crate::sigv4::{AccessKey, DayKeys, Secret};
+use crate::sigv4::{AccessKey, FoundKey, Keys, Secret, SigV4Error, SigningSecret};
 use crate::task::TaskOwner;
 use crate::text::{self, Syntax, TextError};
 
@@ -25,13 +26,11 @@ const ACCESS_KEY_ID_BYTES_MAX: usize = 128;
 
 /// One entry of the credentials file.
 #[derive(Debug)]
-pub(crate) struct Credential {
-    pub(crate) secret: Secret,
-    pub(crate) session_token: Option<Secret>,
-    pub(crate) expires_at: Option<SystemTime>,
-    pub(crate) principal: Arc<Principal>,
-    /// Derived from `secret`, so a reload discards them, too.
-    pub(crate) day_keys: DayKeys,
+struct Credential {
+    secret: Arc<SigningSecret>,
+    session_token: Option<Secret>,
+    expires_at: Option<SystemTime>,
+    principal: Arc<Principal>,
 }
 
 type ById = BTreeMap<String, Arc<Credential>>;
@@ -154,7 +153,13 @@ impl CredentialsStore {
         self.len() == 0
     }
 
-    pub(crate) fn lookup(&self, access_key_id: &str) -> Option<Arc<Credential>> {
+    /// The owner of each key.
+    #[must_use]
+    pub fn principals(&self) -> Vec<Arc<Principal>> {
+        self.by_id.read().values().map(|credential| Arc::clone(&credential.principal)).collect()
+    }
+
+    fn lookup(&self, access_key_id: &str) -> Option<Arc<Credential>> {
         self.by_id.read().get(access_key_id).cloned()
     }
 
@@ -196,6 +201,36 @@ impl CredentialsStore {
             }
             Err(error) => warn!(%error, "cannot reload credentials; the old ones stay valid"),
         }
+    }
+}
+
+impl Keys for CredentialsStore {
+    type Owner = Arc<Principal>;
+
+    fn find(
+        &self,
+        access_key_id: &str,
+        session_token: Option<&[u8]>,
+        now: SystemTime,
+    ) -> Result<FoundKey<Arc<Principal>>, SigV4Error> {
+        let credential = self.lookup(access_key_id).ok_or(SigV4Error::UnrecognizedClient)?;
+        let right = match (&credential.session_token, session_token) {
+            (None, None) => true,
+            (Some(expected), Some(presented)) => {
+                verify_slices_are_equal(expected.expose().as_bytes(), presented).is_ok()
+            }
+            _ => false,
+        };
+        if !right {
+            return Err(SigV4Error::UnrecognizedClient);
+        }
+        if credential.expires_at.is_some_and(|end| now >= end) {
+            return Err(SigV4Error::ExpiredToken);
+        }
+        Ok(FoundKey {
+            secret: Arc::clone(&credential.secret),
+            owner: Arc::clone(&credential.principal),
+        })
     }
 }
 
@@ -259,11 +294,10 @@ fn checked(entries: Vec<Entry>) -> Result<ById, CredentialsError> {
             }
         };
         let credential = Credential {
-            secret: secret_access_key,
+            secret: Arc::new(SigningSecret::new(secret_access_key)),
             session_token,
             expires_at,
-            principal: Arc::new(Principal::new(principal)),
-            day_keys: DayKeys::default(),
+            principal: Arc::new(Principal::new(principal).with_key(&access_key_id)),
         };
         if by_id.insert(access_key_id, Arc::new(credential)).is_some() {
             return Err(invalid("the access key id is listed twice"));
@@ -323,7 +357,7 @@ mod tests {
             assert!(CredentialsStore::from_json(&content).is_ok());
         }
         let copied = CredentialsStore::from_json(file(" id ", "s ").as_bytes()).unwrap();
-        assert_eq!(copied.lookup("id").unwrap().secret.expose(), "s");
+        assert_eq!(copied.lookup("id").unwrap().secret.secret().expose(), "s");
         fs::write(&path, b"{\"credentials\": \"\xE4\"}").unwrap();
         let error = CredentialsStore::load(&path).unwrap_err().to_string();
         assert!(error.contains("neither UTF-8 nor UTF-16"), "{error}");

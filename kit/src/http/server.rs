@@ -25,6 +25,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tracing::{debug, info, warn};
 
 use super::connection::{Connections, drive};
+use super::peer::Peer;
 use crate::memory::{BUFFER_BYTES, Budget, PacedWrites};
 use crate::task::TaskOwner;
 use crate::tls::ReloadingServerConfig;
@@ -38,6 +39,9 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Time for a TLS handshake. It takes up to three round trips, also on a slow connection.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The first byte that a TLS client sends.
+const TLS_HANDSHAKE_RECORD: u8 = 0x16;
 
 /// After this time without traffic the kernel probes the client, and then again every [`KEEPALIVE_INTERVAL`]. Linux gives up after
 /// nine probes, so the connection of a client that has vanished is closed within three and a half minutes.
@@ -64,8 +68,10 @@ pub struct ServerOptions {
     /// The server closes a connection that has had no request for this long. The default is a minute, about as long as with
     /// `DynamoDB` (guide: "Best practices for connections").
     pub idle_timeout: Duration,
-    /// With it the server accepts only TLS.
+    /// Without it, the server accepts only plain text.
     pub tls: Option<ReloadingServerConfig>,
+    /// Whether a server with TLS also accepts plain text. [`Peer`] tells the handler which one a client uses.
+    pub also_plain_text: bool,
     /// The metrics that the server updates.
     pub metrics: ServerMetrics,
     /// The budget in which the handler reserves. While requests wait for it, the server drops clients that do not read sooner.
@@ -92,6 +98,7 @@ impl ServerOptions {
             header_bytes_max: 16 * 1024,
             idle_timeout: Duration::from_secs(60),
             tls: None,
+            also_plain_text: false,
             metrics: ServerMetrics::default(),
             memory: Budget::default(),
         }
@@ -298,11 +305,24 @@ where
             let Some(stream) = door(stream).await else {
                 return;
             };
-            match &server.shared.options.tls {
-                None => server.serve_connection(stream).await,
-                Some(tls) => server.serve_tls(stream, tls).await,
-            }
+            server.serve_accepted(stream).await;
         });
+    }
+
+    async fn serve_accepted(&self, stream: TcpStream) {
+        let options = &self.shared.options;
+        let mut tls = options.tls.as_ref();
+        if tls.is_some() && options.also_plain_text {
+            let mut first = [0];
+            let peeked = tokio::time::timeout(HANDSHAKE_TIMEOUT, stream.peek(&mut first)).await;
+            // A TLS client speaks at once. A silent client is an idle HTTP connection.
+            tls = tls.filter(|_| peeked.is_ok() && first == [TLS_HANDSHAKE_RECORD]);
+        }
+        let peer = Peer::of(&stream, tls.is_some());
+        match tls {
+            None => peer.scope(self.serve_connection(stream)).await,
+            Some(tls) => peer.scope(self.serve_tls(stream, tls)).await,
+        }
     }
 
     async fn serve_tls(&self, stream: TcpStream, tls: &ReloadingServerConfig) {

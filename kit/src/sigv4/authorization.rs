@@ -60,6 +60,20 @@ pub fn claimed_region(parts: &Parts) -> Result<Option<Cow<'_, str>>, SigV4Error>
     Ok(elements.map(|[_, _, region, _, _]| region))
 }
 
+/// The access key id that a request names, without verifying the signature.
+#[must_use]
+pub fn claimed_key_id(parts: &Parts) -> Option<Cow<'_, str>> {
+    let credential = Found::complete(parts).ok()?.credential?;
+    split_credential(&credential).ok().map(|[id, ..]| id)
+}
+
+/// Whether the signature covers this header. Anyone on the network can add a header that it does not cover.
+#[must_use]
+pub fn signs_header(parts: &Parts, name: &HeaderName) -> bool {
+    Claim::read(parts)
+        .is_ok_and(|claim| claim.signed_headers.split(';').any(|signed| signed == name.as_str()))
+}
+
 /// The error for a signature for another Region.
 #[must_use]
 pub fn wrong_region(region: &str) -> SigV4Error {

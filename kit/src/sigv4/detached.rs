@@ -10,7 +10,7 @@ use aws_lc_rs::hmac;
 
 use super::key::{Scope, derive};
 use super::timestamp::{Timestamp, date_of};
-use super::verifier::Verifier;
+use super::verifier::{FoundKey, Keys, Verifier, VerifierOptions};
 use super::{ALGORITHM, AccessKey, SigV4Error, TERMINATOR};
 use crate::access::Principal;
 
@@ -79,20 +79,35 @@ impl Verifier {
         detached: &Detached<'_>,
         now: SystemTime,
     ) -> Result<Arc<Principal>, SigV4Error> {
+        Ok(self.options.verify_detached(&self.credentials, detached, now)?.owner)
+    }
+}
+
+impl VerifierOptions {
+    /// As [`Verifier::verify_detached`], for any set of keys.
+    ///
+    /// # Errors
+    /// [`SigV4Error`].
+    pub fn verify_detached<O>(
+        &self,
+        keys: &dyn Keys<Owner = O>,
+        detached: &Detached<'_>,
+        now: SystemTime,
+    ) -> Result<FoundKey<O>, SigV4Error> {
         let incomplete = || SigV4Error::IncompleteSignature("Malformed string to sign".to_owned());
         let lines: Vec<&str> = detached.string_to_sign.split('\n').collect();
         let [ALGORITHM, time, scope, hash] = lines.as_slice() else {
             return Err(incomplete());
         };
         let timestamp = Timestamp::parse_basic(time).ok_or_else(incomplete)?;
-        let window = i64::try_from(self.options.window.as_secs()).unwrap_or(i64::MAX);
+        let window = i64::try_from(self.window.as_secs()).unwrap_or(i64::MAX);
         let now_seconds = Timestamp::from_system_time(now);
         if timestamp < now_seconds.minus(window) || timestamp > now_seconds.plus(window) {
             return Err(SigV4Error::ExpiredToken);
         }
         let basic = timestamp.to_basic();
-        let service = self.options.services.first().map_or("", String::as_str);
-        let expected = Scope { date: date_of(&basic), region: &self.options.region, service };
+        let service = self.services.first().map_or("", String::as_str);
+        let expected = Scope { date: date_of(&basic), region: &self.region, service };
         let Scope { date, region, service } = expected;
         if *scope != format!("{date}/{region}/{service}/{TERMINATOR}") {
             return Err(SigV4Error::InvalidSignature(
@@ -105,8 +120,8 @@ impl Verifier {
             return Err(SigV4Error::mismatch());
         }
         let token = detached.session_token.map(str::as_bytes);
-        let credential = self.credential(detached.access_key_id, token, now)?;
-        let key = credential.day_keys.get(&credential.secret, expected);
+        let found = keys.find(detached.access_key_id, token, now)?;
+        let key = found.secret.key(expected);
         let right = hmac::sign(&key, detached.string_to_sign.as_bytes());
         let mut presented = [0_u8; 32];
         if hex::decode_to_slice(detached.signature.as_bytes(), &mut presented).is_err()
@@ -114,7 +129,7 @@ impl Verifier {
         {
             return Err(SigV4Error::mismatch());
         }
-        Ok(Arc::clone(&credential.principal))
+        Ok(found)
     }
 }
 
@@ -124,7 +139,6 @@ mod tests {
 
     use super::*;
     use crate::access::CredentialsStore;
-    use crate::sigv4::VerifierOptions;
 
     /// 2026-11-21T02:10:57Z.
     const SIGNED_AT: u64 = 1_795_227_057;

@@ -8,9 +8,8 @@ use parking_lot::Mutex;
 
 use super::{Secret, TERMINATOR};
 
-/// Number of derived keys that are kept for each credential: for two days around midnight, and two services (data
-/// and admin).
-const KEPT: usize = 4;
+/// Number of derived keys that are kept for each credential: for two days around midnight, and four services.
+const KEPT: usize = 8;
 
 /// The scope of a signing key.
 #[derive(Clone, Copy, Debug)]
@@ -21,9 +20,34 @@ pub(super) struct Scope<'a> {
     pub(super) service: &'a str,
 }
 
+/// A secret access key, with a cache of its signing keys.
+#[derive(Debug)]
+pub struct SigningSecret {
+    secret: Secret,
+    day_keys: DayKeys,
+}
+
+impl SigningSecret {
+    /// The cache begins empty.
+    #[must_use]
+    pub fn new(secret: Secret) -> Self {
+        Self { secret, day_keys: DayKeys::default() }
+    }
+
+    /// The secret from which the signing keys are derived.
+    #[must_use]
+    pub fn secret(&self) -> &Secret {
+        &self.secret
+    }
+
+    pub(super) fn key(&self, scope: Scope<'_>) -> Arc<hmac::Key> {
+        self.day_keys.get(&self.secret, scope)
+    }
+}
+
 /// The latest keys that were derived from one secret. They save four HMACs for each request.
 #[derive(Default)]
-pub(crate) struct DayKeys {
+pub(super) struct DayKeys {
     kept: Mutex<Vec<DayKey>>,
 }
 

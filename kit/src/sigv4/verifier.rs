@@ -13,9 +13,33 @@ use http::request::Parts;
 use super::SigV4Error;
 use super::authorization::{Claim, check_scope, invalid};
 use super::canonical::SignedParts;
-use super::key::Scope;
+use super::key::{Scope, SigningSecret};
 use super::timestamp::{Timestamp, as_str, date_of};
-use crate::access::{Credential, CredentialsStore, Principal};
+use crate::access::{CredentialsStore, Principal};
+
+/// A set of access keys.
+pub trait Keys {
+    /// Who signs with a key.
+    type Owner;
+
+    /// # Errors
+    /// If the key is unknown or has expired, or if the session token does not belong to it.
+    fn find(
+        &self,
+        access_key_id: &str,
+        session_token: Option<&[u8]>,
+        now: SystemTime,
+    ) -> Result<FoundKey<Self::Owner>, SigV4Error>;
+}
+
+/// A valid key of [`Keys`].
+#[derive(Clone, Debug)]
+pub struct FoundKey<O> {
+    /// Shared, so that its cache outlives the request.
+    pub secret: Arc<SigningSecret>,
+    /// See [`Keys::Owner`].
+    pub owner: O,
+}
 
 /// What a verifier accepts.
 #[derive(Clone, Debug)]
@@ -45,7 +69,7 @@ impl VerifierOptions {
 #[derive(Debug)]
 pub struct Verifier {
     pub(super) options: VerifierOptions,
-    credentials: CredentialsStore,
+    pub(super) credentials: CredentialsStore,
 }
 
 impl Verifier {
@@ -65,20 +89,35 @@ impl Verifier {
         body: &[u8],
         now: SystemTime,
     ) -> Result<Arc<Principal>, SigV4Error> {
+        Ok(self.options.verify(&self.credentials, parts, body, now)?.owner)
+    }
+}
+
+impl VerifierOptions {
+    /// As [`Verifier::verify`], for any set of keys.
+    ///
+    /// # Errors
+    /// [`SigV4Error`].
+    pub fn verify<O>(
+        &self,
+        keys: &dyn Keys<Owner = O>,
+        parts: &Parts,
+        body: &[u8],
+        now: SystemTime,
+    ) -> Result<FoundKey<O>, SigV4Error> {
         let claim = Claim::read(parts)?;
         self.check_window(&claim, now)?;
         let timestamp = claim.timestamp.to_basic();
-        check_scope(&claim, &self.options.region, &self.options.services, date_of(&timestamp))?;
+        check_scope(&claim, &self.region, &self.services, date_of(&timestamp))?;
         if !signs_host(&claim.signed_headers) {
             return Err(invalid(
                 "'Host' or ':authority' must be a 'SignedHeader' in the AWS Authorization.",
             ));
         }
-        let credential =
-            self.credential(&claim.access_key_id, claim.session_token.as_deref(), now)?;
+        let found = keys.find(&claim.access_key_id, claim.session_token.as_deref(), now)?;
 
         let scope = Scope { date: &claim.date, region: &claim.region, service: &claim.service };
-        let key = credential.day_keys.get(&credential.secret, scope);
+        let key = found.secret.key(scope);
         let signed = SignedParts {
             method: &parts.method,
             path: parts.uri.path(),
@@ -94,12 +133,12 @@ impl Verifier {
         {
             return Err(SigV4Error::mismatch());
         }
-        Ok(Arc::clone(&credential.principal))
+        Ok(found)
     }
 
     fn check_window(&self, claim: &Claim<'_>, now: SystemTime) -> Result<(), SigV4Error> {
         let now = Timestamp::from_system_time(now);
-        let window = i64::try_from(self.options.window.as_secs()).unwrap_or(i64::MAX);
+        let window = i64::try_from(self.window.as_secs()).unwrap_or(i64::MAX);
         // A presigned request may shorten the window, but not extend it.
         let behind = claim.expires_seconds.map_or(window, |expires| expires.min(window));
         let (earliest, latest) = (now.minus(behind), now.plus(window));
@@ -123,31 +162,6 @@ impl Verifier {
             as_str(&now),
         );
         Err(SigV4Error::InvalidSignature(message.into()))
-    }
-
-    /// The credential of an access key, if the session token belongs to it and it has not expired.
-    pub(super) fn credential(
-        &self,
-        access_key_id: &str,
-        presented: Option<&[u8]>,
-        now: SystemTime,
-    ) -> Result<Arc<Credential>, SigV4Error> {
-        let found = self.credentials.lookup(access_key_id);
-        let credential = found.ok_or(SigV4Error::UnrecognizedClient)?;
-        let right = match (&credential.session_token, presented) {
-            (None, None) => true,
-            (Some(expected), Some(presented)) => {
-                verify_slices_are_equal(expected.expose().as_bytes(), presented).is_ok()
-            }
-            _ => false,
-        };
-        if !right {
-            return Err(SigV4Error::UnrecognizedClient);
-        }
-        if credential.expires_at.is_some_and(|end| now >= end) {
-            return Err(SigV4Error::ExpiredToken);
-        }
-        Ok(credential)
     }
 }
 

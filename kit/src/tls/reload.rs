@@ -96,6 +96,15 @@ impl ReloadingServerConfig {
 }
 
 impl ReloadingClientConfig {
+    /// For an HTTP/1.1 client without a certificate, which trusts the CAs in one file.
+    ///
+    /// # Errors
+    /// [`TlsError`].
+    pub fn trusting(ca_file: &std::path::Path) -> Result<Self, TlsError> {
+        let files = TlsFiles { authorities: ca_file.to_owned(), ..TlsFiles::in_directory(ca_file) };
+        Self::load(files, MutualTls::Off, &[super::ALPN_HTTP1])
+    }
+
     /// Loads `files` for a client that supports the protocols `alpn`, in order of preference.
     ///
     /// # Errors

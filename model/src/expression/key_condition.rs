@@ -163,6 +163,14 @@ impl KeyConditionExpression {
         })
     }
 
+    /// The value that an attribute must equal; `None` if it has another condition, or none.
+    pub fn equal_to(&self, name: &str) -> Option<&AttributeValue> {
+        match self.condition(name)? {
+            SortCondition::Eq(value) => Some(value),
+            _ => None,
+        }
+    }
+
     /// Refuses more than `max` conditions on a key of `key_count` attributes.
     fn check_count(&self, max: usize, key_count: usize) -> Result<(), ApiError> {
         let count = self.conditions.len();

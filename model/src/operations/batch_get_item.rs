@@ -20,7 +20,7 @@ use crate::operations::messages;
 use crate::operations::name::Operation;
 use crate::operations::parameters::ReturnConsumedCapacity;
 use crate::operations::parts_wire::PartsWire;
-use crate::operations::stages::{Authorized, NeedsPermission};
+use crate::operations::stages::Authorized;
 use crate::value::Item;
 use crate::wording;
 
@@ -52,12 +52,6 @@ pub struct BatchGetTable {
     pub table_name: String,
     /// What to read of it.
     pub asked: KeysAndAttributes,
-}
-
-impl NeedsPermission for BatchGetTable {
-    fn permissions(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        std::iter::once((Operation::BatchGetItem.action(), &*self.table_name))
-    }
 }
 
 impl Authorized<BatchGetTable> {

@@ -15,7 +15,6 @@ use crate::operations::name::Operation;
 use crate::operations::parameters::{ReturnConsumedCapacity, ReturnItemCollectionMetrics};
 use crate::operations::parts_wire::PartsWire;
 use crate::operations::put_item::check_put_size;
-use crate::operations::stages::NeedsPermission;
 use crate::value::{Item, item_size_bytes};
 
 /// A parsed BatchWriteItem request. It has no expressions, so that it is valid as soon as it is authorised.
@@ -189,12 +188,6 @@ fn check_sizes(tables: &BTreeMap<String, Option<Vec<WriteRequestWire>>>) -> Resu
         ));
     }
     Ok(())
-}
-
-impl NeedsPermission for BatchWriteItemRequest {
-    fn permissions(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        self.request_items.keys().map(|table| (Operation::BatchWriteItem.action(), table.as_str()))
-    }
 }
 
 impl BatchWriteItemResponse {

@@ -6,8 +6,7 @@ use crate::operations::expressions::Expressions;
 use crate::operations::item_write::{
     ValidatedWrite, WRITE_MEMBERS, WriteCondition, WriteKind, WriteMembers, WriteOptions,
 };
-use crate::operations::name::Operation;
-use crate::operations::stages::{Authorized, NeedsPermission};
+use crate::operations::stages::Authorized;
 use crate::operations::write_response::WriteResponse;
 use crate::value::Item;
 
@@ -56,12 +55,6 @@ impl DeleteItemRequest {
         self.options.write(&mut object);
         object.end();
         out
-    }
-}
-
-impl NeedsPermission for DeleteItemRequest {
-    fn permissions(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        std::iter::once((Operation::DeleteItem.action(), &*self.table_name))
     }
 }
 

@@ -12,9 +12,8 @@ use crate::operations::constraints::{Constraints, attributes_to_get};
 use crate::operations::data_wire::DataWire;
 use crate::operations::item_projection::ItemProjection;
 use crate::operations::legacy::check_attributes_to_get;
-use crate::operations::name::Operation;
 use crate::operations::parameters::ReturnConsumedCapacity;
-use crate::operations::stages::{Authorized, NeedsPermission};
+use crate::operations::stages::Authorized;
 use crate::value::Item;
 
 /// A parsed GetItem request.
@@ -89,12 +88,6 @@ impl GetItemRequest {
         object.capacity_mode(self.return_consumed_capacity);
         object.end();
         out
-    }
-}
-
-impl NeedsPermission for GetItemRequest {
-    fn permissions(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        std::iter::once((Operation::GetItem.action(), &*self.table_name))
     }
 }
 

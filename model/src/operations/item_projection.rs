@@ -39,7 +39,7 @@ impl ItemProjection {
     ///
     /// # Errors
     /// A ValidationException.
-    pub(super) fn parse(&self) -> Result<Option<ProjectionExpression>, ApiError> {
+    pub fn parse(&self) -> Result<Option<ProjectionExpression>, ApiError> {
         let expressions = self.expressions();
         let context = expressions.context();
         let projection = expressions.parse_projection(&context)?;

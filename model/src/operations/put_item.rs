@@ -7,8 +7,7 @@ use crate::operations::expressions::Expressions;
 use crate::operations::item_write::{
     ValidatedWrite, WRITE_MEMBERS, WriteCondition, WriteKind, WriteMembers, WriteOptions,
 };
-use crate::operations::name::Operation;
-use crate::operations::stages::{Authorized, NeedsPermission};
+use crate::operations::stages::Authorized;
 use crate::operations::write_response::WriteResponse;
 use crate::value::{Item, item_size_bytes};
 
@@ -57,12 +56,6 @@ impl PutItemRequest {
         self.options.write(&mut object);
         object.end();
         out
-    }
-}
-
-impl NeedsPermission for PutItemRequest {
-    fn permissions(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        std::iter::once((Operation::PutItem.action(), &*self.table_name))
     }
 }
 

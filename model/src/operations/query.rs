@@ -8,12 +8,11 @@ use crate::operations::data_wire::DataWire;
 use crate::operations::expressions::Expressions;
 use crate::operations::legacy::{Conditions, Rewriter, checked};
 use crate::operations::messages;
-use crate::operations::name::Operation;
 use crate::operations::page::{
     ConstrainedPage, FilterAndProjection, PAGE_MEMBERS, PageKind, PageOptions, PageResponse,
     ValidatedPage,
 };
-use crate::operations::stages::{Authorized, NeedsPermission};
+use crate::operations::stages::Authorized;
 
 /// A parsed Query request.
 #[derive(Clone, Debug, PartialEq)]
@@ -146,12 +145,6 @@ impl QueryRequest {
         self.options.write(&mut object);
         object.end();
         out
-    }
-}
-
-impl NeedsPermission for QueryRequest {
-    fn permissions(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        std::iter::once((Operation::Query.action(), &*self.table_name))
     }
 }
 

@@ -7,12 +7,11 @@ use crate::operations::constraints::{Constraints, attributes_to_get};
 use crate::operations::data_wire::DataWire;
 use crate::operations::expressions::Expressions;
 use crate::operations::legacy::checked;
-use crate::operations::name::Operation;
 use crate::operations::page::{
     ConstrainedPage, FilterAndProjection, PAGE_MEMBERS, PageKind, PageOptions, PageResponse,
     ValidatedPage,
 };
-use crate::operations::stages::{Authorized, NeedsPermission};
+use crate::operations::stages::Authorized;
 
 /// A parsed Scan request.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -128,12 +127,6 @@ impl ScanRequest {
         self.options.write(&mut object);
         object.end();
         out
-    }
-}
-
-impl NeedsPermission for ScanRequest {
-    fn permissions(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        std::iter::once((Operation::Scan.action(), &*self.table_name))
     }
 }
 

@@ -7,7 +7,7 @@
 //!    model's constraints, attribute values, and whether expressions and placeholders go together.
 //! 2. Authorised: [`Authorized::new`] asks whether the caller may do that to each table of the request.
 //! 3. Validated: `Authorized<PutItemRequest>::validate` and its like parse the expressions, check what
-//!    they ask for, and refuse unused placeholders. Nothing else hands out the parsed expressions.
+//!    they ask for, and refuse unused placeholders.
 //!
 //! What remains needs the table: sizes, keys, and what expressions say about key attributes.
 
@@ -15,38 +15,21 @@ use std::ops::Deref;
 
 use crate::error::ApiError;
 
-/// A parsed request that the caller may only make with permission.
-pub trait NeedsPermission {
-    /// The actions that the caller must be allowed, each with the name or ARN of its table as the request
-    /// gives it, in the order of the request.
-    fn permissions(&self) -> impl Iterator<Item = (&'static str, &str)>;
-}
-
-impl<R: NeedsPermission> NeedsPermission for &R {
-    fn permissions(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        R::permissions(self)
-    }
-}
-
 /// A parsed request that the caller is allowed to make.
 #[derive(Clone, Copy, Debug)]
 pub struct Authorized<R>(R);
 
-impl<R: NeedsPermission> Authorized<R> {
-    /// Asks `allow` for each action and table of the request.
-    ///
+impl<R> Authorized<R> {
     /// # Errors
-    /// The first error of `allow`.
+    /// That of `authorize`, which checks every permission that the request needs.
     pub fn new(
         request: R,
-        allow: impl FnMut((&'static str, &str)) -> Result<(), ApiError>,
+        authorize: impl FnOnce(&R) -> Result<(), ApiError>,
     ) -> Result<Authorized<R>, ApiError> {
-        request.permissions().try_for_each(allow)?;
+        authorize(&request)?;
         Ok(Authorized(request))
     }
-}
 
-impl<R> Authorized<R> {
     /// The parsed request.
     pub fn into_request(self) -> R {
         self.0

@@ -11,10 +11,9 @@ use crate::json::write::{Object, write_list};
 use crate::limits;
 use crate::operations::constraints::Constraints;
 use crate::operations::data_wire::DataWire;
-use crate::operations::name::Operation;
 use crate::operations::parameters::ReturnConsumedCapacity;
 use crate::operations::parts_wire::PartsWire;
-use crate::operations::stages::{Authorized, NeedsPermission};
+use crate::operations::stages::Authorized;
 use crate::operations::transact_write_items::in_order;
 use crate::value::Item;
 
@@ -45,7 +44,7 @@ impl TransactGet {
     ///
     /// # Errors
     /// A ValidationException.
-    pub(crate) fn projection(&self) -> Result<Option<ProjectionExpression>, ApiError> {
+    pub fn projection(&self) -> Result<Option<ProjectionExpression>, ApiError> {
         let Some(text) = &self.projection_expression else {
             return Ok(None);
         };
@@ -54,12 +53,6 @@ impl TransactGet {
         let projection = ProjectionExpression::parse(text, &context)?;
         context.finish()?;
         Ok(Some(projection))
-    }
-}
-
-impl NeedsPermission for TransactGetItemsRequest {
-    fn permissions(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        self.transact_items.iter().map(|get| (Operation::GetItem.action(), get.table_name.as_str()))
     }
 }
 

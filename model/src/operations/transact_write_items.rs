@@ -16,7 +16,7 @@ use crate::operations::parameters::{
 };
 use crate::operations::parts_wire::PartsWire;
 use crate::operations::put_item::check_put_size;
-use crate::operations::stages::{Authorized, NeedsPermission};
+use crate::operations::stages::Authorized;
 use crate::value::{Item, item_size_bytes};
 
 /// A parsed TransactWriteItems request.
@@ -122,7 +122,7 @@ impl TransactWriteItem {
     ///
     /// # Errors
     /// A ValidationException.
-    pub(crate) fn expressions(&self) -> Result<ActionExpressions, ApiError> {
+    pub fn expressions(&self) -> Result<ActionExpressions, ApiError> {
         let context = ExpressionContext::new(
             self.expression_attribute_names.as_ref(),
             self.expression_attribute_values.as_ref(),
@@ -153,12 +153,6 @@ impl TransactWriteItem {
 
 const ACCEPTED: &[&str] =
     &["ClientRequestToken", "ReturnConsumedCapacity", "ReturnItemCollectionMetrics"];
-
-impl NeedsPermission for TransactWriteItemsRequest {
-    fn permissions(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        self.transact_items.iter().map(|item| (item.action.permission(), item.table_name.as_str()))
-    }
-}
 
 impl Authorized<TransactWriteItemsRequest> {
     /// Parses the expressions of each action, then checks the sizes of the items and of the whole request.

@@ -7,8 +7,7 @@ use crate::operations::item_write::{
     ValidatedWrite, WRITE_MEMBERS, WriteCondition, WriteKind, WriteMembers, WriteOptions,
 };
 use crate::operations::legacy::AttributeUpdates;
-use crate::operations::name::Operation;
-use crate::operations::stages::{Authorized, NeedsPermission};
+use crate::operations::stages::Authorized;
 use crate::operations::write_response::WriteResponse;
 use crate::value::Item;
 
@@ -79,12 +78,6 @@ impl UpdateItemRequest {
         self.options.write(&mut object);
         object.end();
         out
-    }
-}
-
-impl NeedsPermission for UpdateItemRequest {
-    fn permissions(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        std::iter::once((Operation::UpdateItem.action(), &*self.table_name))
     }
 }
 

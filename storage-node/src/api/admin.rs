@@ -26,7 +26,7 @@ use http::StatusCode;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use serde::Serialize;
-use stator_kit::clock::WallClock;
+
 use stator_model::admin::{
     ChooseStateRequest, ClusterStatus, DrainLeadersResponse, NodeState, NodeStatus,
 };
@@ -36,7 +36,8 @@ use tower::ServiceExt as _;
 
 pub use self::metrics::Caches;
 use self::permission::{Permitted, verify};
-use super::service::{Access, RegionalDatabases};
+use super::guard::Guard;
+use super::service::RegionalDatabases;
 use crate::cluster::Database;
 use crate::formats::FormatLevel;
 use crate::identity::{Bootstrap, Outcome};
@@ -49,11 +50,11 @@ const NODES_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Admin {
     database: Arc<OnceLock<Arc<Database>>>,
     bootstrap: Arc<Bootstrap>,
-    access: Access,
+    guard: Arc<Guard>,
     /// The databases of other Regions, which `dev` has beside `cluster`.
     others: Option<Arc<dyn RegionalDatabases>>,
     caches: Caches,
-    clock: Arc<dyn WallClock>,
+
     restoring: restore::ClusterRestore,
 }
 
@@ -62,13 +63,12 @@ impl Admin {
     pub fn new(
         database: Arc<OnceLock<Arc<Database>>>,
         bootstrap: Arc<Bootstrap>,
-        access: Access,
+        guard: Arc<Guard>,
         others: Option<Arc<dyn RegionalDatabases>>,
         caches: Caches,
-        clock: Arc<dyn WallClock>,
     ) -> Arc<Self> {
         let restoring = restore::ClusterRestore::default();
-        Arc::new(Self { database, bootstrap, access, others, caches, clock, restoring })
+        Arc::new(Self { database, bootstrap, guard, others, caches, restoring })
     }
 
     /// The router has no state: a handler gets the `Admin` only from the permission check.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::join_all;
+use stator_access::Facts;
 use stator_model::capacity::write_units;
 use stator_model::error::{ApiError, ErrorCode};
 use stator_model::json::{Object, write_item, write_list};
@@ -18,7 +19,8 @@ use super::call::{Call, Gate};
 use super::consumed::{ByTable, Consumed, write_reports};
 use super::memory::{ITEM_COST_BYTES, grow_reservation};
 use super::partiql::{
-    EXISTS_ALONE, not_one_item, parse_statement, plan_write, returned, run_write, select, shaped,
+    EXISTS_ALONE, not_one_item, parse_statement, plan_write, request_facts, returned, run_write,
+    select, shaped,
 };
 use super::read_source::table_with;
 use super::request::{NamedItems, duplicate_keys};
@@ -64,8 +66,12 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let statements: Vec<_> = request.statements.iter().map(parse).collect();
     let mut prepared = Vec::with_capacity(statements.len());
     for (asked, statement) in request.statements.iter().zip(&statements) {
+        let whole = request_facts(
+            request.return_consumed_capacity,
+            asked.return_values_on_condition_check_failure,
+        );
         let target = match statement {
-            Ok(statement) => target(gate, statement).await,
+            Ok(statement) => target(gate, statement, whole).await,
             Err(error) => Err(error.clone()),
         };
         prepared.push(Prepared { asked, statement, target });
@@ -88,8 +94,12 @@ fn parse(asked: &StatementRequest) -> Result<Statement, ApiError> {
     }
 }
 
-async fn target<'a>(gate: &Gate<'a>, statement: &'a Statement) -> Result<Target<'a>, ApiError> {
-    let (call, authorized) = gate.authorize_items(statement)?;
+async fn target<'a>(
+    gate: &Gate<'a>,
+    statement: &'a Statement,
+    whole: Facts<'_>,
+) -> Result<Target<'a>, ApiError> {
+    let (call, authorized) = gate.authorize_part(statement, Some(whole))?;
     let table = table_with(&call, statement.table(), statement.index()).await?;
     Ok(Target { call, statement: authorized, table })
 }

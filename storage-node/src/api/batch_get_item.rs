@@ -5,6 +5,7 @@ mod rounds;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use stator_access::Facts;
 use stator_model::capacity::read_units;
 use stator_model::error::ApiError;
 use stator_model::expression::ProjectionExpression;
@@ -46,8 +47,11 @@ struct TableAnswer {
 pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = BatchGetItemRequest::parse(gate.body())?;
     let mode = request.return_consumed_capacity;
-    let (mut call, validated) =
-        gate.authorize_each(request.into_tables(), |table| table.validate())?;
+    let whole = Facts { return_capacity: Some(mode), ..Facts::default() };
+    let (mut call, validated) = gate
+        .authorize_each(request.into_tables().map(|table| (table, whole)), |table| {
+            table.validate()
+        })?;
     let mut reads = Vec::with_capacity(validated.len());
     for (asked, projection) in validated {
         let table = active_table(&call, &asked.table_name).await?;

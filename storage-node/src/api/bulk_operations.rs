@@ -1,6 +1,7 @@
 //! StartBulkPutItems, DescribeBulkOperation, ListBulkOperations and CancelBulkOperation.
 
 use bytes::Bytes;
+use stator_access::Facts;
 use stator_model::error::ApiError;
 use stator_model::operations::{
     CancelBulkOperationRequest, DescribeBulkOperationRequest, DescribeBulkOperationResponse,
@@ -24,7 +25,12 @@ fn all(gate: &Gate<'_>) -> String {
 pub(super) async fn start(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = StartBulkPutItemsRequest::parse(gate.body())?;
     gate.authorize(START, &all(gate))?;
-    let call = gate.authorize_table(PUT, gate.table_name(&request.table_name)?)?;
+    gate.authorize_table_with(PUT, &request.table_name, Facts::whole_table())?;
+    let (input, output) = (&request.input_s3_configuration, &request.output_s3_configuration);
+    let call = gate.authorize_input(&input.s3_bucket, input.s3_key_prefix.as_deref())?;
+    if let Some(bucket) = &output.s3_bucket {
+        gate.authorize_output(bucket, output.s3_key_prefix.as_deref())?;
+    }
     call.database.backups.start_bulk_put(&request, call.deadline).await
 }
 

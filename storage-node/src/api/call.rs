@@ -2,28 +2,42 @@
 //!
 //! A handler receives a [`Gate`], which hides the cluster. Only a successful permission check yields the [`Call`], which has it.
 
-use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use stator_kit::access::Principal;
+use parking_lot::Mutex;
+use stator_access::{Authorizer, Facts, NeedsPermission, Permission, Requester, TableRules};
 use stator_kit::memory::Reservation;
-use stator_model::error::{ApiError, ErrorCode};
-use stator_model::operations::{Authorized, NeedsPermission};
+use stator_model::error::ApiError;
+use stator_model::operations::Authorized;
 use tokio::time::Instant;
 
-use crate::cluster::catalog::table::table_arn;
+use super::guard::Guard;
 use crate::cluster::message::ControlOperation;
-use crate::cluster::{Database, REQUEST_TIMEOUT};
+use crate::cluster::{Database, REQUEST_TIMEOUT, Table};
 
 /// An authenticated request that is not authorised yet. It shows nothing of the catalog or of any table.
-pub(super) struct Gate<'a>(Call<'a>);
+pub(super) struct Gate<'a> {
+    call: Call<'a>,
+    authorizer: Authorizer<'a>,
+    checks: Mutex<Checks>,
+}
+
+/// What the permission checks of a request have seen.
+#[derive(Default)]
+pub(super) struct Checks {
+    /// ARNs, collected only for an audit log.
+    pub(super) resources: Vec<String>,
+    /// The first one. BatchExecuteStatement succeeds despite it.
+    pub(super) refusal: Option<ApiError>,
+}
 
 /// A request that has passed at least one permission check.
 #[derive(Clone)]
 pub(super) struct Call<'a> {
     pub(super) database: &'a Arc<Database>,
-    pub(super) principal: &'a Principal,
+    pub(super) guard: &'a Guard,
+    pub(super) requester: &'a Requester,
     /// Private, so that no other module can construct a `Call`.
     body: &'a Bytes,
     /// When the server gives up.
@@ -37,64 +51,140 @@ impl<'a> Gate<'a> {
     /// Starts the request's timeout.
     pub(super) fn new(
         database: &'a Arc<Database>,
-        principal: &'a Principal,
+        guard: &'a Guard,
+        requester: &'a Requester,
         body: &'a Bytes,
         host: Option<&'a str>,
         memory: &'a Reservation,
     ) -> Self {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        Self(Call { database, principal, body, deadline, host, memory })
+        let (region, account_id) = (database.cluster.region(), database.cluster.account_id());
+        Self {
+            call: Call { database, guard, requester, body, deadline, host, memory },
+            authorizer: Authorizer { requester, region, account_id, now: guard.now() },
+            checks: Mutex::default(),
+        }
+    }
+
+    pub(super) fn into_checks(self) -> Checks {
+        self.checks.into_inner()
     }
 
     pub(super) fn body(&self) -> &'a Bytes {
-        self.0.body
+        self.call.body
     }
 
     pub(super) fn memory(&self) -> &'a Reservation {
-        self.0.memory
+        self.call.memory
     }
 
     pub(super) fn region(&self) -> &str {
-        self.0.database.cluster.region()
+        self.call.database.cluster.region()
     }
 
     pub(super) fn account_id(&self) -> &str {
-        self.0.database.cluster.account_id()
+        self.call.database.cluster.account_id()
     }
 
     pub(super) fn cluster_id(&self) -> u128 {
-        self.0.database.cluster.identity().founding.cluster_id
+        self.call.database.cluster.identity().founding.cluster_id
     }
 
     pub(super) fn now_millis(&self) -> u64 {
-        self.0.database.cluster.now_millis()
+        self.call.database.cluster.now_millis()
     }
 
     /// See [`Call::table_name`].
     pub(super) fn table_name<'n>(&self, given: &'n str) -> Result<&'n str, ApiError> {
-        self.0.table_name(given)
+        self.call.table_name(given)
     }
 
     /// `resource` is an ARN, or `*`.
     ///
     /// # Errors
     /// AccessDeniedException.
-    pub(super) fn authorize<R: fmt::Display + ?Sized>(
+    pub(super) fn authorize(&self, action: &str, resource: &str) -> Result<Call<'a>, ApiError> {
+        self.authorize_with(action, resource, Facts::default())
+    }
+
+    pub(super) fn authorize_with(
         &self,
         action: &str,
-        resource: &R,
+        resource: &str,
+        facts: Facts<'_>,
     ) -> Result<Call<'a>, ApiError> {
-        stator_kit::access::authorize(self.0.principal, action, resource).map_err(|denied| {
-            ApiError::new(ErrorCode::AccessDeniedException, denied.to_string())
-        })?;
-        Ok(self.0.clone())
+        let table = TableRules::table_in(resource)
+            .and_then(|name| self.call.database.cluster.catalog().table(name));
+        if self.call.guard.audit.is_on() && resource != "*" {
+            self.checks.lock().resources.push(resource.to_owned());
+        }
+        self.pass(self.authorizer.on_resource(
+            action,
+            resource,
+            facts,
+            table.as_deref().map(Table::rules),
+        ))
     }
 
     /// # Errors
     /// AccessDeniedException.
-    pub(super) fn authorize_table(&self, action: &str, name: &str) -> Result<Call<'a>, ApiError> {
-        stator_kit::trace::record_table(name);
-        self.authorize(action, &TableResource { gate: self, name })
+    pub(super) fn authorize_table(
+        &self,
+        action: &'static str,
+        name: &str,
+    ) -> Result<Call<'a>, ApiError> {
+        self.authorize_table_with(action, name, Facts::default())
+    }
+
+    pub(super) fn authorize_table_with(
+        &self,
+        action: &'static str,
+        name: &str,
+        facts: Facts<'_>,
+    ) -> Result<Call<'a>, ApiError> {
+        self.check(Permission { action, table: name, index: None, facts })
+    }
+
+    /// The node reaches the object store with its own credentials, so it checks the caller's right to the files itself.
+    pub(super) fn authorize_input(
+        &self,
+        bucket: &str,
+        key_prefix: Option<&str>,
+    ) -> Result<Call<'a>, ApiError> {
+        let prefix = key_prefix.unwrap_or_default().trim_start_matches('/');
+        self.authorize("s3:GetObject", &format!("arn:aws:s3:::{bucket}/{prefix}*"))
+    }
+
+    /// See [`Self::authorize_input`].
+    pub(super) fn authorize_output(
+        &self,
+        bucket: &str,
+        folder: Option<&str>,
+    ) -> Result<Call<'a>, ApiError> {
+        let folder = folder.unwrap_or_default().trim_matches('/');
+        let slash = if folder.is_empty() { "" } else { "/" };
+        self.authorize(
+            "s3:PutObject",
+            &format!("arn:aws:s3:::{bucket}/{folder}{slash}AWSDynamoDB/*"),
+        )
+    }
+
+    fn check(&self, permission: Permission<'_>) -> Result<Call<'a>, ApiError> {
+        let permission = Permission { table: self.table_name(permission.table)?, ..permission };
+        stator_kit::trace::record_table(permission.table);
+        let table = self.call.database.cluster.catalog().table(permission.table);
+        let rules = table.as_deref().map(Table::rules);
+        if self.call.guard.audit.is_on() {
+            self.checks.lock().resources.push(self.authorizer.arn(&permission, rules).into_owned());
+        }
+        self.pass(self.authorizer.on_table(&permission, rules))
+    }
+
+    fn pass(&self, decision: Result<(), ApiError>) -> Result<Call<'a>, ApiError> {
+        if let Err(refusal) = &decision {
+            self.checks.lock().refusal.get_or_insert_with(|| refusal.clone());
+        }
+        decision.map(|()| self.call.clone())
     }
 
     /// Checks every permission that a parsed request on items needs.
@@ -105,9 +195,21 @@ impl<'a> Gate<'a> {
         &self,
         request: R,
     ) -> Result<(Call<'a>, Authorized<R>), ApiError> {
+        self.authorize_part(request, None)
+    }
+
+    /// As [`Self::authorize_items`]. A statement or a part of a batch inherits some facts from its `whole` request.
+    pub(super) fn authorize_part<R: NeedsPermission>(
+        &self,
+        request: R,
+        whole: Option<Facts<'_>>,
+    ) -> Result<(Call<'a>, Authorized<R>), ApiError> {
         let mut call = None;
-        let request = Authorized::new(request, |(action, given)| {
-            call = Some(self.authorize_table(action, self.table_name(given)?)?);
+        let request = Authorized::new(request, |request| {
+            for permission in request.permissions() {
+                let facts = whole.map_or(permission.facts, |whole| permission.facts.within(&whole));
+                call = Some(self.check(Permission { facts, ..permission })?);
+            }
             Ok(())
         })?;
         Ok((call.ok_or_else(nothing_to_authorize)?, request))
@@ -119,14 +221,14 @@ impl<'a> Gate<'a> {
     /// The first error of [`Self::authorize_items`] or of `validate`.
     pub(super) fn authorize_each<R: NeedsPermission, T>(
         &self,
-        parts: impl IntoIterator<Item = R>,
+        parts: impl IntoIterator<Item = (R, Facts<'static>)>,
         validate: impl Fn(Authorized<R>) -> Result<T, ApiError>,
     ) -> Result<(Call<'a>, Vec<T>), ApiError> {
         let parts = parts.into_iter();
         let mut validated = Vec::with_capacity(parts.size_hint().0);
         let mut last = None;
-        for part in parts {
-            let (call, part) = self.authorize_items(part)?;
+        for (part, whole) in parts {
+            let (call, part) = self.authorize_part(part, Some(whole))?;
             validated.push(validate(part)?);
             last = Some(call);
         }
@@ -160,17 +262,5 @@ impl Call<'_> {
             .and_then(|rest| rest.strip_prefix(self.database.cluster.account_id()))
             .and_then(|rest| rest.strip_prefix(":table/"));
         ours.ok_or_else(ApiError::not_found)
-    }
-}
-
-/// The ARN of a table. The text is only made when an error shows it.
-struct TableResource<'a> {
-    gate: &'a Gate<'a>,
-    name: &'a str,
-}
-
-impl fmt::Display for TableResource<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&table_arn(self.gate.region(), self.gate.account_id(), self.name))
     }
 }

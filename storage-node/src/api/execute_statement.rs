@@ -10,7 +10,8 @@ use stator_model::partiql::{NextToken, Select, Statement, statement_digest};
 use super::call::Gate;
 use super::consumed::Consumed;
 use super::partiql::{
-    EXISTS_ALONE, Selected, parse_statement, plan_write, returned, run_write, select, shaped,
+    EXISTS_ALONE, Selected, parse_statement, plan_write, request_facts, returned, run_write,
+    select, shaped,
 };
 use super::read_source::table_with;
 use super::respond::Body;
@@ -20,7 +21,11 @@ use crate::table::codec_json::attributes_to_json;
 pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = ExecuteStatementRequest::parse(gate.body())?;
     let statement = parse_statement(&request.statement, &request.parameters)?;
-    let (call, authorized) = gate.authorize_items(&statement)?;
+    let whole = request_facts(
+        request.return_consumed_capacity,
+        request.return_values_on_condition_check_failure,
+    );
+    let (call, authorized) = gate.authorize_part(&statement, Some(whole))?;
     let table = table_with(&call, statement.table(), statement.index()).await?;
     match &statement {
         Statement::Select(read) => {

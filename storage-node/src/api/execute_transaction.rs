@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use stator_access::Facts;
 use stator_model::error::{ApiError, CancellationCode, CancellationReason, ErrorCode};
 use stator_model::json::write_item;
 use stator_model::key::PrimaryKey;
@@ -16,7 +17,9 @@ use stator_model::partiql::{
 
 use super::call::{Call, Gate};
 use super::get_item::unreadable;
-use super::partiql::{duplicate_item, item_write, not_one_item, parse_statement, plan_write};
+use super::partiql::{
+    duplicate_item, item_write, not_one_item, parse_statement, plan_write, request_facts,
+};
 use super::request::{NamedItems, active_table};
 use super::respond::Body;
 use super::transact_capacity;
@@ -27,7 +30,14 @@ use crate::table::StoredItem;
 pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = ExecuteTransactionRequest::parse(gate.body())?;
     let statements = statements(&request)?;
-    let (call, authorized) = gate.authorize_each(&statements, Ok)?;
+    let facts = request.transact_statements.iter().map(|asked| Facts {
+        transaction: Some(Operation::ExecuteTransaction),
+        ..request_facts(
+            request.return_consumed_capacity,
+            asked.return_values_on_condition_check_failure,
+        )
+    });
+    let (call, authorized) = gate.authorize_each(statements.iter().zip(facts), Ok)?;
     let tables = tables(&call, &authorized).await?;
     if statements.iter().all(Statement::is_read) {
         read(&call, &request, &authorized, &tables).await

@@ -4,8 +4,11 @@ mod select;
 
 use std::sync::Arc;
 
+use stator_access::Facts;
 use stator_model::error::{ApiError, ErrorCode};
-use stator_model::operations::{Authorized, ReturnValues, ReturnValuesOnConditionCheckFailure};
+use stator_model::operations::{
+    Authorized, ReturnConsumedCapacity, ReturnValues, ReturnValuesOnConditionCheckFailure,
+};
 use stator_model::partiql::{ItemWritePlan, Statement, WriteKind};
 use stator_model::value::AttributeValue;
 
@@ -31,6 +34,14 @@ pub(super) fn parse_statement(
     let statement = Statement::parse(text, parameters)?;
     statement.check()?;
     Ok(statement)
+}
+
+/// What policies see of the request around a statement.
+pub(super) fn request_facts(
+    capacity: ReturnConsumedCapacity,
+    on_failure: ReturnValuesOnConditionCheckFailure,
+) -> Facts<'static> {
+    Facts { return_capacity: Some(capacity), on_failure, ..Facts::default() }
 }
 
 /// Plans the write of an `INSERT`, `UPDATE` or `DELETE` against the table's key.

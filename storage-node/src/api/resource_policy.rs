@@ -1,19 +1,20 @@
-//! PutResourcePolicy, GetResourcePolicy and DeleteResourcePolicy. They store and answer the policy; no request is
-//! decided by it yet.
+//! PutResourcePolicy, GetResourcePolicy and DeleteResourcePolicy.
 
 use bytes::Bytes;
 use stator_model::error::ApiError;
 use stator_model::operations::{
     Operation, PutResourcePolicyRequest, ResourceArn, ResourcePolicyRequest,
 };
+use stator_policy::{Kind, Policy};
 
-use super::call::Gate;
+use super::call::{Call, Gate};
 use super::request::newest_catalog;
 use crate::cluster::message::ControlOperation;
 
 pub(super) async fn put(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = PutResourcePolicyRequest::parse(gate.body())?;
     let call = gate.authorize(Operation::PutResourcePolicy.action(), &request.resource_arn)?;
+    check_enforceable(&call, &request.policy).await?;
     call.control(ControlOperation::PutResourcePolicy).await
 }
 
@@ -35,4 +36,20 @@ pub(super) async fn delete(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = ResourcePolicyRequest::parse(gate.body())?;
     let call = gate.authorize(Operation::DeleteResourcePolicy.action(), &request.resource_arn)?;
     call.control(ControlOperation::DeleteResourcePolicy).await
+}
+
+/// Refuses a policy that cannot be evaluated, or that names a user or role that does not exist.
+pub(super) async fn check_enforceable(call: &Call<'_>, text: &str) -> Result<(), ApiError> {
+    let policy = Policy::parse(text, Kind::Resource).map_err(|problem| {
+        ApiError::invalid_parameter(format!("Invalid policy document: {problem}"))
+    })?;
+    newest_catalog(call).await?;
+    let directory = &call.guard.database()?.identities.current()?.directory;
+    // Templates that are written for AWS name roles that nobody creates in `dev`.
+    if call.guard.is_dev && directory.rows().next().is_none() {
+        return Ok(());
+    }
+    directory
+        .check_principals(&policy, &call.guard.administrators())
+        .map_err(|_| ApiError::invalid_parameter("Invalid principal in policy document."))
 }

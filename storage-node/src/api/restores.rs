@@ -1,7 +1,8 @@
-//! RestoreTableFromBackup and RestoreTableToPointInTime. Both make a table, so the caller needs the right to them for the source and for the
-//! new table.
+//! RestoreTableFromBackup and RestoreTableToPointInTime. As in DynamoDB, the caller needs the action for the source, and
+//! the right to read and write the new table.
 
 use bytes::Bytes;
+use stator_access::Facts;
 use stator_model::error::ApiError;
 use stator_model::operations::{
     Operation, RestoreTableFromBackupRequest, RestoreTableToPointInTimeRequest,
@@ -9,13 +10,13 @@ use stator_model::operations::{
 };
 use stator_model::table::table_name_of;
 
-use super::call::Gate;
+use super::call::{Call, Gate};
 
 pub(super) async fn from_backup(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = RestoreTableFromBackupRequest::parse(gate.body())?;
     let action = Operation::RestoreTableFromBackup.action();
-    gate.authorize(action, &request.backup_arn)?;
-    let call = gate.authorize_table(action, &request.target_table_name)?;
+    gate.authorize_with(action, &request.backup_arn, Facts::whole_table())?;
+    let call = authorize_target(gate, &request.target_table_name)?;
     call.database.backups.restore_from_backup(&request, call.deadline).await
 }
 
@@ -24,7 +25,18 @@ pub(super) async fn to_point_in_time(gate: &Gate<'_>) -> Result<Bytes, ApiError>
     let action = Operation::RestoreTableToPointInTime.action();
     let given = &request.source_table;
     let name = gate.table_name(given).map_err(|_| backup_table_not_found(table_name_of(given)))?;
-    gate.authorize_table(action, name)?;
-    let call = gate.authorize_table(action, &request.target_table_name)?;
+    gate.authorize_table_with(action, name, Facts::whole_table())?;
+    let call = authorize_target(gate, &request.target_table_name)?;
     call.database.backups.restore_to_point_in_time(&request, call.deadline).await
+}
+
+fn authorize_target<'a>(gate: &Gate<'a>, name: &str) -> Result<Call<'a>, ApiError> {
+    use Operation::{BatchWriteItem, DeleteItem, GetItem, PutItem, Query, Scan, UpdateItem};
+    let authorize = |operation: Operation| {
+        gate.authorize_table_with(operation.action(), name, Facts::whole_table())
+    };
+    for operation in [Scan, Query, UpdateItem, PutItem, GetItem, DeleteItem] {
+        authorize(operation)?;
+    }
+    authorize(BatchWriteItem)
 }

@@ -1,10 +1,15 @@
 //! The DynamoDB API of one node: what every request goes through before and after its operation.
 //!
-//! [`stator_front`] reads, verifies and answers requests. This file adds what only the storage node has: the health answer
+//! [`stator_front`] reads and answers requests. This file adds what only the storage node has: the health answer
 //! to `GET /`, CORS for browsers, a database for each Region, and the ways to the admin API and the console.
 
+mod audit;
+mod iam;
+mod snapshot;
+
+use std::borrow::Cow;
 use std::pin::pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use axum::Router;
 use bytes::Bytes;
@@ -19,21 +24,24 @@ use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
+use parking_lot::Mutex;
+use stator_access::{SNAPSHOT_PATH, Service, not_verified};
 use stator_front::{
-    ApiCall, Front, OtherCall, OtherProtocol, Received, Sts, decompressed, operation, read_request,
+    ApiCall, Front, OtherCall, OtherProtocol, Received, decompressed, operation, read_request,
     throttled,
 };
+use stator_kit::http::{AMZ_JSON, Peer};
 use stator_kit::memory::{Budget, Reservation};
-use stator_model::error::ApiError;
+use stator_model::error::{ApiError, ErrorCode};
 use stator_model::operations::Operation;
 use tokio::time::Instant;
 
+use self::audit::Trail;
 use super::call::Gate;
+use super::guard::Guard;
 use super::memory::is_large_read;
 use crate::cluster::Database;
 use crate::formats::FormatLevel;
-pub use stator_front::Access;
-pub(crate) use stator_front::not_verified;
 
 pub use super::metrics::ApiMetrics;
 
@@ -70,13 +78,10 @@ pub enum Port {
 
 /// What one port of a node answers.
 pub struct Api {
-    /// Empty until the node is part of a cluster.
-    database: Arc<OnceLock<Arc<Database>>>,
+    guard: Arc<Guard>,
     front: Front,
-    sts: Sts,
-    /// The Region of `cluster`.
-    region: String,
-    /// For callers who sign for another Region. Without it they get `cluster`, too.
+    snapshot: Mutex<snapshot::Encoded>,
+    /// For callers who sign for another Region. Without it they get the node's own database.
     others: Option<Arc<dyn RegionalDatabases>>,
     port: Port,
     console: stator_console::Settings,
@@ -85,23 +90,29 @@ pub struct Api {
 }
 
 impl Api {
-    /// The API in front of `cluster`, which may be filled in later.
     pub fn new(
-        database: Arc<OnceLock<Arc<Database>>>,
+        guard: Arc<Guard>,
         front: Front,
-        sts: Sts,
-        region: String,
         others: Option<Arc<dyn RegionalDatabases>>,
         metrics: ApiMetrics,
     ) -> Self {
         let console = stator_console::Settings {
-            region: region.clone(),
-            needs_key: !front.takes_any_caller(),
+            region: guard.region.clone(),
+            needs_key: !guard.takes_any_caller(),
             has_admin_api: false,
             signed_host: None,
         };
         let memory = Budget::default();
-        Self { database, front, sts, region, others, port: Port::Api, console, metrics, memory }
+        Self {
+            guard,
+            front,
+            snapshot: Mutex::default(),
+            others,
+            port: Port::Api,
+            console,
+            metrics,
+            memory,
+        }
     }
 
     /// Bounds the memory of requests in flight.
@@ -119,12 +130,19 @@ impl Api {
     /// Answers one HTTP request.
     pub async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Response<Full<Bytes>> {
         let (parts, body) = request.into_parts();
+        let is_health_check = parts.method == Method::GET && parts.uri.path() == "/";
+        if self.guard.requires_tls && !Peer::current().is_tls && !is_health_check {
+            return Box::pin(self.refuse_plain_text(&parts)).await;
+        }
         let may_share = parts.headers.contains_key(ORIGIN) && !matches!(self.port, Port::Admin(_));
         let mut response = match (&parts.method, parts.uri.path()) {
             (&Method::POST, "/") => match OtherProtocol::of(&parts.headers) {
                 None => self.post(&parts, body).await,
                 Some(protocol) => Box::pin(self.other_service(protocol, &parts, body)).await,
             },
+            (&Method::POST, SNAPSHOT_PATH) => {
+                return Box::pin(self.answer_poll(&parts, body)).await;
+            }
             (&Method::GET, "/") if !matches!(self.port, Port::Api) && is_from_browser(&parts) => {
                 let mut response = self.front.text(StatusCode::TEMPORARY_REDIRECT, "");
                 response.headers_mut().insert(LOCATION, HeaderValue::from_static("console/"));
@@ -146,6 +164,25 @@ impl Api {
             headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED_HEADERS);
         }
         response
+    }
+
+    /// An answer tells the client more than a closed connection would.
+    async fn refuse_plain_text(&self, parts: &Parts) -> Response<Full<Bytes>> {
+        let error = ApiError::new(
+            ErrorCode::AccessDeniedException,
+            "This endpoint requires TLS. Use https:// with the same port.",
+        );
+        if let Some(operation) = operation(&parts.headers) {
+            self.audit(operation, parts, Trail::default(), Err(error.clone()), &mut None);
+        }
+        match OtherProtocol::of(&parts.headers) {
+            Some(protocol) => self.front.refuse_other(protocol, &error),
+            None => {
+                self.front
+                    .respond(&parts.headers, AMZ_JSON, Err(error).into(), self.memory.reservation())
+                    .await
+            }
+        }
     }
 
     /// Answers a request for the console or the admin API, if this port has them.
@@ -202,7 +239,7 @@ impl Api {
     ) -> Response<Full<Bytes>> {
         let memory = self.memory.reservation();
         match self.front.read_other_call(protocol, &parts.headers, body, &memory).await {
-            OtherCall::CallerIdentity(body) => self.front.caller_identity(&self.sts, parts, &body),
+            OtherCall::Query(form) => self.answer_iam(parts, &form).await,
             OtherCall::Refused(response) => response,
         }
     }
@@ -216,13 +253,20 @@ impl Api {
         let Some(Received { content_type, call }) = received else {
             return self.front.not_found();
         };
+        let audited =
+            call.as_ref().ok().map(|call| call.operation).filter(|_| self.guard.audit.is_on());
+        let mut trail = Trail::default();
         let result = match call {
-            Ok(call) => trace.scope(pin!(self.run(call, parts, &memory))).await,
+            Ok(call) => trace.scope(pin!(self.run(call, parts, &memory, &mut trail))).await,
             Err(refusal) => Err(refusal),
         };
         self.metrics.answered(operation, result.as_ref().map(|_| ()), started);
+        let audited = audited.map(|operation| (operation, trail, result.clone()));
         let mut answer = stator_front::ApiAnswer::from(result);
         trace.record_answer(answer.status, &mut answer.request_id);
+        if let Some((operation, trail, result)) = audited {
+            self.audit(operation, parts, trail, result, &mut answer.request_id);
+        }
         self.front.respond(&parts.headers, content_type, answer, memory).await
     }
 
@@ -231,30 +275,51 @@ impl Api {
         call: ApiCall,
         parts: &Parts,
         memory: &Reservation,
+        trail: &mut Trail,
     ) -> Result<Bytes, ApiError> {
         let ApiCall { operation, body } = call;
-        let caller = self.front.caller(parts, &body)?;
+        let guard = &*self.guard;
+        let caller = guard
+            .authenticate(Service::DynamoDb, parts, &body)
+            .await
+            .map_err(|error| not_verified(&error))?;
+        let requester = trail.requester.insert(caller.requester);
         let body = decompressed(&parts.headers, body, memory).await?;
-        let elsewhere;
-        let region = caller.claimed_region.filter(|region| *region != self.region);
-        let database = match (region, &self.others) {
-            (Some(region), Some(others)) => {
-                elsewhere = others.database(&region).await?;
-                &elsewhere
+        trail.body = guard.audit.is_on().then(|| body.clone());
+        let database = self.database_of(caller.claimed_region.as_deref()).await?;
+        let mut is_catalog_newest = false;
+        let answer = loop {
+            let gate = Gate::new(&database, guard, requester, &body, host(parts), memory);
+            let pending = self.pending_write(operation, parts, requester, &body);
+            let result = dispatch(operation, &gate, &self.port).await;
+            if let Some(pending) = pending {
+                pending.discard();
             }
-            _ => self
-                .database
-                .get()
-                .ok_or_else(|| ApiError::unavailable("This node is not part of a cluster yet"))?,
+            trail.checks = gate.into_checks();
+            // A refused request had no effect. It gets a second try, because this node may lack a recent grant.
+            let is_refused = result.is_err() && trail.checks.refusal.is_some();
+            if !is_refused || is_catalog_newest || !guard.catch_up().await {
+                break result?;
+            }
+            is_catalog_newest = true;
+            requester.refresh(guard, guard.now()).map_err(|error| not_verified(&error))?;
         };
-        let gate = Gate::new(database, &caller.principal, &body, host(parts), memory);
-        let answer = dispatch(operation, &gate, &self.port).await?;
         // The body must not stay in memory while the answer waits for room.
         drop(body);
         if is_large_read(operation) {
             memory.keep(answer.len()).await.map_err(throttled)?;
         }
         Ok(answer)
+    }
+
+    async fn database_of(
+        &self,
+        claimed_region: Option<&str>,
+    ) -> Result<Cow<'_, Arc<Database>>, ApiError> {
+        match (claimed_region.filter(|region| *region != self.guard.region), &self.others) {
+            (Some(region), Some(others)) => others.database(region).await.map(Cow::Owned),
+            _ => self.guard.database().map(Cow::Borrowed),
+        }
     }
 
     /// Answers a browser that asks whether a page of another site may call.

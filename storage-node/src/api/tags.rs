@@ -1,6 +1,7 @@
 //! TagResource, UntagResource and ListTagsOfResource.
 
 use bytes::Bytes;
+use stator_access::Facts;
 use stator_model::error::{ApiError, ErrorCode};
 use stator_model::operations::{
     ListTagsOfResourceRequest, ListTagsOfResourceResponse, Operation, TagResourceRequest,
@@ -13,13 +14,17 @@ use crate::cluster::message::ControlOperation;
 
 pub(super) async fn tag(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = TagResourceRequest::parse(gate.body())?;
-    let call = gate.authorize(Operation::TagResource.action(), &request.resource_arn)?;
+    let facts = Facts { added_tags: &request.tags, ..Facts::default() };
+    let call =
+        gate.authorize_with(Operation::TagResource.action(), &request.resource_arn, facts)?;
     call.control(ControlOperation::TagResource).await
 }
 
 pub(super) async fn untag(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = UntagResourceRequest::parse(gate.body())?;
-    let call = gate.authorize(Operation::UntagResource.action(), &request.resource_arn)?;
+    let facts = Facts { removed_tags: &request.tag_keys, ..Facts::default() };
+    let call =
+        gate.authorize_with(Operation::UntagResource.action(), &request.resource_arn, facts)?;
     call.control(ControlOperation::UntagResource).await
 }
 
@@ -37,9 +42,8 @@ pub(super) async fn list(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
         ApiError::new(
             ErrorCode::AccessDeniedException,
             format!(
-                "User: arn:aws:iam::{}:user/{} is not authorized to perform: {action} on resource: {}",
-                call.database.cluster.account_id(),
-                call.principal.name(),
+                "User: {} is not authorized to perform: {action} on resource: {}",
+                call.requester.identity.caller(gate.account_id()).arn(),
                 request.resource_arn
             ),
         )

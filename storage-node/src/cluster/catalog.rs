@@ -23,6 +23,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 use self::rows::global::{PEERS_KEY, PeersRow};
+use self::rows::identities::{IDENTITY_PREFIX, IdentityRow, IdentityRows};
 use self::rows::{
     ARCHIVE_PREFIX, ArchiveRow, BACKUP_PREFIX, BackupIdRow, BackupRow, CLUSTER_KEY, COUNTERS_KEY,
     ClusterRow, CountersRow, DROPPED_PREFIX, DroppedRow, ENDING_PREFIX, EndingRow, FILES_PREFIX,
@@ -57,6 +58,8 @@ pub struct CatalogState {
     /// By name.
     pub tables: Arc<BTreeMap<Arc<str>, Arc<Table>>>,
     pub formats: FormatsRow,
+    /// The same `Arc` for as long as no identity changes.
+    pub identities: Arc<IdentityRows>,
     /// By id.
     pub nodes: Arc<BTreeMap<NodeId, NodeRow>>,
     /// By id.
@@ -197,6 +200,17 @@ fn dropped(state: &dyn EngineSnapshot) -> Result<BTreeMap<StorageId, DroppedRow>
     Ok(rows.into_iter().map(|row| (row.storage_id, row)).collect())
 }
 
+fn identities(
+    held: &CatalogState,
+    state: &dyn EngineSnapshot,
+) -> Result<Arc<IdentityRows>, CatalogError> {
+    let rows: Vec<IdentityRow> = rows_of(state, IDENTITY_PREFIX)?;
+    if rows.iter().eq(held.identities.values()) {
+        return Ok(Arc::clone(&held.identities));
+    }
+    Ok(Arc::new(rows.into_iter().map(|row| (row.name.clone(), row)).collect()))
+}
+
 fn with_table(
     held: &CatalogState,
     state: &dyn EngineSnapshot,
@@ -235,6 +249,14 @@ fn with_rows(
                 Ok(name) => next = with_table(&next, state, name, version)?,
                 Err(_) => return whole(held, state, version),
             },
+            IDENTITY_PREFIX => {
+                let (rows, name) =
+                    (Arc::make_mut(&mut next.identities), String::from_utf8_lossy(id));
+                match read(state, key)? {
+                    Some(row) => rows.insert(name.into_owned(), row),
+                    None => rows.remove(&*name),
+                };
+            }
             BACKUP_PREFIX => take_row(&mut next.backups, state, key, |row| row.id, backup_key)?,
             ARCHIVE_PREFIX => {
                 take_row(&mut next.archives, state, key, |row| row.table_id, archive_key)?;
@@ -303,6 +325,7 @@ fn whole(
         version,
         cluster,
         formats: read(state, FORMATS_KEY)?.unwrap_or_default(),
+        identities: identities(held, state)?,
         forming: read(state, FORMING_KEY)?,
         ending: Arc::new(ending.into_iter().map(|row| row.group_id).collect()),
         tables: Arc::new(tables),

@@ -11,11 +11,11 @@ use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::CountersRow;
 use crate::cluster::core::Cluster;
 use crate::cluster::core::change::Change;
-use crate::cluster::expiry;
 use crate::cluster::membership::{join_plan, leave_plan, node_plan, replace_plan};
 use crate::cluster::message::{ControlMessage, ControlOperation, Refusal};
 use crate::cluster::tables::plan::Planner;
 use crate::cluster::tables::unsupported::UnsupportedSettings;
+use crate::cluster::{expiry, identities};
 use crate::formats::FormatLevel;
 use crate::replication::GroupId;
 
@@ -108,6 +108,7 @@ impl Planner<'_> {
             ControlOperation::Transfer => self.transfer(body, state, cluster, counters),
             ControlOperation::JoinNode => join_plan::plan(body, state, cluster, counters),
             ControlOperation::SetLeaving => leave_plan::plan(body, state),
+            ControlOperation::Identities => identities::plan::plan(body, state),
             ControlOperation::Global => self.global(body, state, cluster, counters),
             ControlOperation::UpdateNode => node_plan::plan(body, state),
         }

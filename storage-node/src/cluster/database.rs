@@ -19,6 +19,7 @@ use crate::cluster::core::{Cluster, Levels};
 use crate::cluster::expiry::Expiry;
 use crate::cluster::formats::Formats;
 use crate::cluster::health::Health;
+use crate::cluster::identities::Identities;
 use crate::cluster::indexes::Indexes;
 use crate::cluster::items::Items;
 use crate::cluster::membership::Membership;
@@ -37,6 +38,7 @@ use crate::cluster::transactions::Transactions;
 /// A node's handle to the database. The APIs call its rooms.
 pub struct Database {
     pub cluster: Arc<Cluster>,
+    pub identities: Arc<Identities>,
     pub throughput: Arc<Throughput>,
     pub items: Arc<Items>,
     pub transactions: Arc<Transactions>,
@@ -88,6 +90,7 @@ impl Database {
             BackupsOptions { timing: upkeep.store, second_store, recovery_days, schedule, scratch };
         let (core, limits, mut rooms) = (&cluster, upkeep.partitions, Started::default());
 
+        let identities = rooms.add(Identities::new(core));
         let throughput = rooms.add(Throughput::new(core, options.throttling, limits));
         let items = Items::new(core, &throughput);
         let transactions = rooms.add(Transactions::new(core, &throughput, &items));
@@ -136,6 +139,7 @@ impl Database {
         }));
         Self {
             cluster,
+            identities,
             throughput,
             items,
             transactions,

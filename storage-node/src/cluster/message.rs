@@ -264,6 +264,8 @@ pub enum ControlOperation {
     UpdateNode,
     /// With an `Order` (`global/plan.rs`) as its body. Since format level 3.
     Global,
+    /// With an `Order` (`identities/plan.rs`) as its body. Since format level 3.
+    Identities,
 }
 
 impl ControlOperation {

@@ -10,6 +10,7 @@ use stator_kit::clock::WallClock;
 use stator_kit::http::{ClientOptions, HttpClient};
 use stator_kit::sigv4::Signer;
 use stator_kit::task::TaskOwner;
+use stator_kit::tls::{ReloadingClientConfig, TlsError};
 use stator_model::admin::ADMIN_SERVICE_NAME;
 use stator_model::error::{ApiError, ErrorCode};
 use tokio::time::Instant;
@@ -32,6 +33,8 @@ pub enum AdminError {
          --region to its Region, and --admin to its admin port. The node says: {0}"
     )]
     WrongKey(String),
+    #[error("--ca-file: {0}")]
+    CaFile(#[from] TlsError),
     /// No answer came, or none of an admin API.
     #[error("the admin API at {endpoint} does not answer: {reason}")]
     Unreachable { endpoint: String, reason: String },
@@ -50,14 +53,22 @@ pub(crate) struct AdminClient<'c> {
 }
 
 impl<'c> AdminClient<'c> {
-    pub(crate) fn new(args: AdminArgs, tasks: &TaskOwner, clock: &'c dyn WallClock) -> Self {
-        let AdminArgs { admin, region, key } = args;
-        Self {
-            http: HttpClient::new(ClientOptions::default(), tasks),
+    pub(crate) fn new(
+        args: AdminArgs,
+        tasks: &TaskOwner,
+        clock: &'c dyn WallClock,
+    ) -> Result<Self, AdminError> {
+        let AdminArgs { admin, ca_file, region, key } = args;
+        let tls = admin
+            .starts_with("https:")
+            .then(|| ReloadingClientConfig::trusting(&ca_file))
+            .transpose()?;
+        Ok(Self {
+            http: HttpClient::new(ClientOptions { tls, ..ClientOptions::default() }, tasks),
             endpoint: admin.trim_end_matches('/').to_owned(),
             signer: key.access_key().map(|key| Signer::new(key, region, ADMIN_SERVICE_NAME)),
             clock,
-        }
+        })
     }
 
     /// # Errors

@@ -29,10 +29,10 @@ pub async fn run(
     let client = |admin| AdminClient::new(admin, &tasks, clock);
     match args.command {
         BackupStoreCommand::Check { contents, admin } => {
-            check(&client(admin), contents, tell).await
+            check(&client(admin)?, contents, tell).await
         }
         BackupStoreCommand::BeginHistory { admin } => {
-            let admin = client(admin);
+            let admin = client(admin)?;
             admin.ask::<IgnoredAny>(Method::POST, "/v1/backup-store/begin-history").await?;
             let location = status(&admin).await?.location.unwrap_or_default();
             Ok(format!(
@@ -41,7 +41,7 @@ pub async fn run(
         }
         BackupStoreCommand::AbandonLastBackup { table, admin } => {
             let path = format!("/v1/backup-store/abandon-last-backup/{table}");
-            client(admin).ask::<IgnoredAny>(Method::POST, &path).await?;
+            client(admin)?.ask::<IgnoredAny>(Method::POST, &path).await?;
             Ok(format!(
                 "each deleted table named {table} gets no last backup, and its data is being removed"
             ))

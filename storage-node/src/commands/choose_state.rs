@@ -14,7 +14,7 @@ use crate::config::ChooseStateArgs;
 pub async fn run(args: ChooseStateArgs, clock: &dyn WallClock) -> Result<String, AdminError> {
     let ChooseStateArgs { admin, node, discard } = args;
     let tasks = TaskOwner::new("choose state");
-    let admin = AdminClient::new(admin, &tasks, clock);
+    let admin = AdminClient::new(admin, &tasks, clock)?;
     let request = ChooseStateRequest { node, discard };
     let chosen: ChooseStateResponse = admin.post("/v1/choose-state", &request).await?;
     Ok(chosen.to_string())

@@ -16,7 +16,7 @@ use crate::formats::FormatLevel;
 pub async fn run(args: RaiseFormatsArgs, clock: &dyn WallClock) -> Result<String, AdminError> {
     let RaiseFormatsArgs { admin, level } = args;
     let tasks = TaskOwner::new("raise formats");
-    let admin = AdminClient::new(admin, &tasks, clock);
+    let admin = AdminClient::new(admin, &tasks, clock)?;
     let newest = FormatLevel::NEWEST.number();
     let wanted = level.unwrap_or(newest);
     let status: ClusterStatus = admin.ask(Method::GET, "/v1/cluster").await?;

@@ -28,7 +28,7 @@ pub async fn remove(
     let RemoveNodeArgs { admin, name, no_wait } = args;
     check_name(&name)?;
     let tasks = TaskOwner::new("remove node");
-    let admin = AdminClient::new(admin, &tasks, clock);
+    let admin = AdminClient::new(admin, &tasks, clock)?;
     let asked: NodeStatus = admin.ask(Method::GET, "/v1/node").await?;
     if asked.name == name && !no_wait {
         return Err(AdminError::Refused(format!(
@@ -93,7 +93,7 @@ pub async fn keep(args: KeepNodeArgs, clock: &dyn WallClock) -> Result<String, A
     let KeepNodeArgs { admin, name } = args;
     check_name(&name)?;
     let tasks = TaskOwner::new("keep node");
-    let admin = AdminClient::new(admin, &tasks, clock);
+    let admin = AdminClient::new(admin, &tasks, clock)?;
     let path = format!("/v1/nodes/{name}/keep");
     let _kept: RemoveNodeResponse = admin.ask(Method::POST, &path).await?;
     Ok(format!("{name} stays in the cluster"))

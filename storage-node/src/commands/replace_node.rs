@@ -18,7 +18,7 @@ pub async fn run(args: ReplaceNodeArgs, clock: &dyn WallClock) -> Result<String,
         return Err(AdminError::Refused(format!("{name:?} is not a valid node name")));
     }
     let tasks = TaskOwner::new("replace node");
-    let admin = AdminClient::new(admin, &tasks, clock);
+    let admin = AdminClient::new(admin, &tasks, clock)?;
     let path = format!("/v1/nodes/{name}/replace");
     let ReplaceNodeResponse { node_id, incarnation } = admin.ask(Method::POST, &path).await?;
     Ok(format!(

@@ -29,7 +29,7 @@ pub async fn run(
 ) -> Result<String, AdminError> {
     let ScrubArgs { admin, no_wait } = args;
     let tasks = TaskOwner::new("scrub");
-    let admin = AdminClient::new(admin, &tasks, clock);
+    let admin = AdminClient::new(admin, &tasks, clock)?;
     let ScrubResponse { nodes } = admin.ask(Method::POST, "/v1/scrub").await?;
     let (mut open, mut unwell) = (Vec::new(), Vec::new());
     for ScrubBegun { name, started_at_millis } in nodes {

@@ -9,6 +9,7 @@ use stator_kit::clock::WallClock;
 use stator_kit::rng::RandomSource;
 use stator_kit::telemetry::LogFilterHandle;
 
+use super::access::AccessOptions;
 use super::backups::BackupPlace;
 use super::regions::Regions;
 use crate::cluster::{BackupSchedule, OwnAddress, UnsupportedSettings, Upkeep};
@@ -52,8 +53,9 @@ pub struct NodeOptions {
     pub shared_db: bool,
     /// The number of data groups of a new cluster.
     pub groups: u32,
-    /// Lists who may call. Without it, anybody may.
+    /// Lists the administrators. Without it, anybody is one.
     pub credentials_file: Option<PathBuf>,
+    pub access: AccessOptions,
     pub security: Security,
     /// The address of the DynamoDB API.
     pub api_listen: Option<SocketAddr>,

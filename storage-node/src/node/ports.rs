@@ -4,20 +4,21 @@ use std::sync::Arc;
 
 use axum::Router;
 use prometheus_client::registry::Registry;
-use stator_front::{Front, Sts};
-use stator_kit::access::CredentialsStore;
+use stator_access::{Authenticator, Service};
+use stator_front::Front;
 use stator_kit::http::{ServerMetrics, ServerOptions};
-use stator_kit::sigv4::{Verifier, VerifierOptions};
+use stator_kit::sigv4::VerifierOptions;
 use stator_kit::tls::ReloadingServerConfig;
 use tokio::net::TcpListener;
 
+use super::access::Access;
 use super::listeners::Listeners;
 use super::memory::Budgets;
 use super::regions::OtherRegions;
 use super::replication_port::ReplicationPort;
 use super::{Node, NodeOptions, Regions, Seams};
 use crate::api::admin::{Admin, Caches};
-use crate::api::{Access, Api, ApiMetrics, Port, RegionalDatabases};
+use crate::api::{Api, ApiMetrics, Guard, Port, RegionalDatabases};
 use crate::checked_clock::CheckedClock;
 use crate::cluster::RegionTransport;
 use crate::identity::Bootstrap;
@@ -30,7 +31,7 @@ pub(super) struct Ports<'n> {
     pub(super) seams: &'n Seams,
     pub(super) clock: &'n Arc<CheckedClock>,
     pub(super) bootstrap: &'n Arc<Bootstrap>,
-    pub(super) credentials: Option<CredentialsStore>,
+    pub(super) access: Access,
     /// Whether each Region that a caller signs for has tables of its own.
     pub(super) regions_are_apart: bool,
     /// For node-to-node RPC; `None` for plain text.
@@ -97,10 +98,9 @@ impl Ports<'_> {
         let admin = Admin::new(
             Arc::clone(&self.node.database),
             Arc::clone(self.bootstrap),
-            self.access("stator-admin"),
+            self.guard(),
             others,
             Caches::new(self.options.cache_metrics.clone(), &self.node.tasks.node),
-            Arc::<CheckedClock>::clone(self.clock),
         );
         admin.router()
     }
@@ -131,36 +131,38 @@ impl Ports<'_> {
     }
 
     fn api(&self, others: Option<Arc<dyn RegionalDatabases>>, metrics: ApiMetrics) -> Api {
-        let clock = Arc::<CheckedClock>::clone(self.clock);
-        Api::new(
-            Arc::clone(&self.node.database),
-            Front::new(self.access("dynamodb"), clock, Arc::clone(&self.seams.random)),
-            Sts { access: self.access(Sts::SERVICE), account_id: self.options.account_id.clone() },
-            self.options.region.clone(),
-            others,
-            metrics,
-        )
-        .within(self.budgets.clients.clone())
+        Api::new(self.guard(), Front::new(Arc::clone(&self.seams.random)), others, metrics)
+            .within(self.budgets.clients.clone())
     }
 
     fn server_options(&self, name: &'static str) -> ServerOptions {
-        ServerOptions { memory: self.budgets.clients.clone(), ..ServerOptions::new(name) }
+        ServerOptions {
+            tls: self.access.tls.clone(),
+            also_plain_text: true,
+            memory: self.budgets.clients.clone(),
+            ..ServerOptions::new(name)
+        }
     }
 
-    /// Who may call `service`.
-    fn access(&self, service: &str) -> Access {
-        match &self.credentials {
-            Some(store) => Access::Signed(Verifier::new(
-                VerifierOptions::new(&self.options.region, service),
-                store.clone(),
-            )),
-            None => Access::AnyCaller,
-        }
+    fn guard(&self) -> Arc<Guard> {
+        let NodeOptions { region, account_id, access, regions, .. } = self.options;
+        let scope = VerifierOptions::new(region, Service::DynamoDb.as_str());
+        Arc::new(Guard {
+            database: Arc::clone(&self.node.database),
+            authenticator: Authenticator::new(self.access.credentials.clone(), scope),
+            audit: self.access.audit.clone(),
+            clock: Arc::<CheckedClock>::clone(self.clock),
+            region: region.clone(),
+            account_id: account_id.clone(),
+            tasks: self.node.tasks.node.clone(),
+            requires_tls: access.require_tls,
+            is_dev: *regions != Regions::Own,
+        })
     }
 
     /// A node that verifies signatures accepts its own Region only, so it has no others.
     fn other_regions(&self) -> Option<Arc<OtherRegions>> {
-        if !self.regions_are_apart || self.credentials.is_some() {
+        if !self.regions_are_apart || self.access.credentials.is_some() {
             return None;
         }
         let own = Arc::clone(&self.node.database);

@@ -15,6 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
+use stator_access::not_verified;
 use stator_kit::task::TaskOwner;
 use stator_model::error::{ApiError, ErrorCode};
 use tokio::sync::watch;
@@ -22,7 +23,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::volume::Volume;
 use super::{DataDir, Node, NodeOptions, Seams};
-use crate::api::{RegionalDatabases, not_verified};
+use crate::api::RegionalDatabases;
 use crate::cluster::{Database, REQUEST_TIMEOUT, RegionError, RegionTransport};
 use crate::config::is_region;
 use crate::error::StartError;
@@ -145,6 +146,7 @@ impl OtherRegions {
         let options = NodeOptions {
             data,
             region: region.to_owned(),
+            access: super::AccessOptions::default(),
             api_listen: None,
             admin_listen: None,
             ops_listen: None,

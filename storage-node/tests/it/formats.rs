@@ -41,6 +41,7 @@ pub(crate) fn dev_of_release(data_dir: PathBuf, newest: FormatLevel) -> NodeOpti
         account_id: "000000000000".to_owned(),
         groups: 4,
         credentials_file: None,
+        access: Default::default(),
         security: Security::Insecure,
         api_listen: Some(loopback(0)),
         replication_listen: None,

@@ -156,7 +156,9 @@ fn path_in(code: &str) -> &str {
 
 #[test]
 fn paths_in_documents_lead_somewhere() {
-    const FOLDERS: [&str; 14] = [
+    const FOLDERS: [&str; 16] = [
+        "access/",
+        "iam/",
         "charts/",
         "console/",
         "crds/",

@@ -29,6 +29,7 @@ const BASE: &[(&str, &str)] = &[
 
 /// The rooms, and what each may use beside [`BASE`]. Only `database` may use all of them.
 const ROOMS: &[(&str, &str)] = &[
+    ("identities", ""),
     ("throughput", ""),
     ("items", "throughput"),
     ("transactions", "throughput items"),
@@ -38,7 +39,7 @@ const ROOMS: &[(&str, &str)] = &[
     ("expiry", "items tables"),
     ("indexes", "throughput items tables"),
     ("global", "throughput streams tables"),
-    ("backups", "items archive tables"),
+    ("backups", "identities items archive tables"),
     ("reshape", "throughput transactions streams tables backups"),
     ("sizes", "reshape"),
     ("membership", "reshape"),
@@ -46,7 +47,8 @@ const ROOMS: &[(&str, &str)] = &[
     ("health", ""),
     ("scrub", "membership health"),
     ("rollback", "health scrub"),
-    ("control", "archive tables expiry backups membership"),
+    ("encryption", "tables"),
+    ("control", "encryption identities archive tables expiry backups membership"),
     ("status", "archive indexes backups membership health scrub rollback"),
 ];
 

@@ -9,13 +9,13 @@ use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use parking_lot::Mutex;
 use stator_front::reserve_for_json;
-use stator_kit::access::Principal;
 use stator_kit::memory::Reservation;
 use stator_kit::trace::Trace;
 use stator_model::{ApiError, ErrorCode, KeySchema, Operation};
 use tokio::time::Instant;
 
 use super::NativeService;
+use crate::access::Sender;
 use crate::answer::{Answer, CacheOutcome};
 use crate::attribute_lists::ListRegistry;
 use crate::native::{
@@ -38,14 +38,14 @@ const PAUSES: [Duration; 5] = [
 impl NativeService {
     pub(super) async fn data(
         &self,
-        principal: Arc<Principal>,
+        sender: Sender,
         method: Method,
         request: &DataRequest<'_>,
         maps: Maps,
         memory: &Reservation,
     ) -> Bytes {
         let trace = self.clients.front.trace(&HeaderMap::new(), method.operation());
-        match trace.scope(self.try_data(principal, method, request, maps, memory)).await {
+        match trace.scope(self.try_data(sender, method, request, maps, memory)).await {
             Ok(bytes) => bytes,
             Err(mut refusal) => {
                 trace.record_answer(refusal.status, &mut refusal.request_id);
@@ -56,7 +56,7 @@ impl NativeService {
 
     async fn try_data(
         &self,
-        principal: Arc<Principal>,
+        sender: Sender,
         method: Method,
         request: &DataRequest<'_>,
         maps: Maps,
@@ -65,8 +65,12 @@ impl NativeService {
         let unknown = || ApiError::without_message(ErrorCode::UnknownOperationException);
         let operation = method.operation().ok_or_else(unknown)?;
         let _place = self.clients.admit(Some(operation))?;
-        if maps == Maps::Definite && method == Method::GetItem {
-            let hit = self.hit(&principal, request).await?;
+        // An audit event needs the translated request.
+        if maps == Maps::Definite
+            && method == Method::GetItem
+            && !self.clients.proxy.auditor.wants_reads()
+        {
+            let hit = self.hit(&sender, request).await?;
             if let Some(bytes) = hit {
                 memory.keep(bytes.len()).await?;
                 Trace::current().record_answer(StatusCode::OK, &mut None);
@@ -75,18 +79,18 @@ impl NativeService {
         }
         let mut schemas = BTreeMap::new();
         for table in &request.tables {
-            let schema = self.key_schema(&principal, table).await?;
+            let schema = self.key_schema(&sender, operation, table).await?;
             schemas.insert(table.clone(), schema);
         }
         let Translated { body, shape } = self.translated(request, &schemas).await?;
         reserve_for_json(&body, memory).await?;
-        let call = Call { principal, operation, body, memory: memory.clone() };
+        let call = Call { sender: sender.clone(), operation, body, memory: memory.clone() };
         let mut answer = match operation {
             Operation::BatchWriteItem => self.write_whole_batch(call).await?,
             _ => self.clients.proxy.call(call).await,
         };
         Trace::current().record_answer(answer.status, &mut answer.request_id);
-        Ok(self.encode(&shape, maps, &answer).await)
+        Ok(self.encode(&sender, &shape, maps, &answer).await)
     }
 
     /// Sends a BatchWriteItem again until the store has left nothing unprocessed, because some clients cannot do that.
@@ -121,17 +125,23 @@ impl NativeService {
         request: &DataRequest<'_>,
         schemas: &BTreeMap<String, KeySchema>,
     ) -> Result<Translated, Answer> {
-        let lists = Asked { lists: self.lists.as_ref(), missing: Mutex::default() };
-        let refusal = match request.translate(schemas, &lists) {
-            Ok(translated) => return Ok(translated),
-            Err(refusal) => refusal,
-        };
-        for id in lists.missing.into_inner() {
-            if self.find_list(id).await.is_none() {
+        // Each round finds at least one more list.
+        loop {
+            let lists = Asked { lists: self.lists.as_ref(), missing: Mutex::default() };
+            let refusal = match request.translate(schemas, &lists) {
+                Ok(translated) => return Ok(translated),
+                Err(refusal) => refusal,
+            };
+            let missing = lists.missing.into_inner();
+            if missing.is_empty() {
                 return Err(refusal.into());
             }
+            for id in missing {
+                if self.find_list(id).await.is_none() {
+                    return Err(refusal.into());
+                }
+            }
         }
-        Ok(request.translate(schemas, self.lists.as_ref())?)
     }
 
     /// A whole item from the cache, which is what clients ask a cache for most. The cache keeps the encoded answer from the
@@ -140,16 +150,18 @@ impl NativeService {
     /// `None`: the request asks for something else, or the cache does not hold the item. Then it is translated like any other.
     async fn hit(
         &self,
-        principal: &Principal,
+        sender: &Sender,
         request: &DataRequest<'_>,
     ) -> Result<Option<Bytes>, Answer> {
         let proxy = &self.clients.proxy;
         let Some(name) = request.tables.first() else {
             return Ok(None);
         };
-        let table = proxy.readable(principal, name)?;
-        let Lookup::Hit(entry, item) = table.look_up(|schema| request.whole_item(schema)).await?
-        else {
+        stator_kit::trace::record_table(name);
+        let admitted = |schema: &KeySchema| {
+            request.whole_item(schema).filter(|key| proxy.admits_item(sender, name, key))
+        };
+        let Lookup::Hit(entry, item) = proxy.look_up_item(name, admitted).await? else {
             return Ok(None);
         };
         if let Some(encoded) = item.native() {
@@ -157,7 +169,7 @@ impl NativeService {
         }
         let answer = Answer::item(&item, CacheOutcome::Hit);
         let shape = Shape::whole_item(entry.table.key_schema.clone());
-        let encoded = self.try_encode(&shape, Maps::Definite, &answer).await?;
+        let encoded = self.try_encode(sender, &shape, Maps::Definite, &answer).await?;
         if encoded.first() == Some(&NO_ERROR) {
             proxy.items.add_native(entry.key, &item, encoded.clone());
         }
@@ -165,9 +177,9 @@ impl NativeService {
     }
 
     /// The answer in the native form. The lists that it refers to are on disk before this returns.
-    async fn encode(&self, shape: &Shape, maps: Maps, answer: &Answer) -> Bytes {
+    async fn encode(&self, sender: &Sender, shape: &Shape, maps: Maps, answer: &Answer) -> Bytes {
         self.clients.proxy.metrics.count_outcome(answer.status);
-        match self.try_encode(shape, maps, answer).await {
+        match self.try_encode(sender, shape, maps, answer).await {
             Ok(bytes) => bytes,
             Err(error) => self.refusal(&error.into()),
         }
@@ -175,6 +187,7 @@ impl NativeService {
 
     async fn try_encode(
         &self,
+        sender: &Sender,
         shape: &Shape,
         maps: Maps,
         answer: &Answer,
@@ -187,7 +200,7 @@ impl NativeService {
             maps,
             self.lists.as_ref(),
         );
-        self.keep_lists(new_lists).await?;
+        self.keep_lists(sender, new_lists).await?;
         Ok(bytes.into())
     }
 
@@ -197,14 +210,16 @@ impl NativeService {
         encode_failure(answer.status, &answer.body, request_id(answer), self.lists.as_ref()).into()
     }
 
-    /// The key schema of a table, if the caller may describe it.
+    /// The key schema of a table, if the caller has any right on it.
     pub(super) async fn key_schema(
         &self,
-        principal: &Principal,
+        sender: &Sender,
+        operation: Operation,
         table: &str,
     ) -> Result<KeySchema, Answer> {
         let proxy = &self.clients.proxy;
-        proxy.authorize(principal, Operation::DescribeTable, table)?;
+        stator_kit::trace::record_table(table);
+        proxy.authorize_schema(sender, operation, table).await?;
         match proxy.known_table(table, Instant::now()).await {
             Ok(table) => Ok(table.key_schema.clone()),
             // In the words of the operation, which differ from those of DescribeTable.
@@ -213,8 +228,7 @@ impl NativeService {
             {
                 Err(ApiError::not_found().into())
             }
-            Err(TableError::Refused(answer)) => Err(Answer::passed(answer, CacheOutcome::Bypass)),
-            Err(TableError::Unreachable(error)) => Err(error.into()),
+            Err(error) => Err(error.into()),
         }
     }
 }

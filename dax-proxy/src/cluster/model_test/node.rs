@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::network::{Link, Network, Process};
 use super::store::{Store, StoreLink};
 use super::{Mistake, NAMES, NOBODY, TTL};
+use crate::access::{Auditor, Policies, State};
 use crate::answer::Failure;
 use crate::attribute_lists::ListRegistry;
 use crate::cache::driven_store::DrivenStore;
@@ -82,7 +83,8 @@ impl Node {
             cluster: Some(Arc::clone(&cluster)),
             feed_reader: None,
             strong_fills: network.mistake != Some(Mistake::FillsReadAnyReplica),
-            table_arn_prefix: String::new(),
+            policies: Policies::new(State::Absent, Arc::new(SystemWallClock)),
+            auditor: Auditor::off(),
             tasks: tasks.clone(),
             writes: Arc::new(Semaphore::new(1_024)),
             refreshes: Arc::new(Semaphore::new(16)),

@@ -14,7 +14,7 @@ use stator_model::ScalarType;
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::upstream::UpstreamOptions;
+use crate::upstream::{OwnKey, UpstreamOptions};
 
 struct Store {
     tables: Arc<Tables>,
@@ -50,8 +50,7 @@ async fn store() -> Store {
     serve(listener, ServerOptions::new("store"), handler, &tasks);
     let options = UpstreamOptions {
         endpoint,
-        key: AccessKey::new("a", "b"),
-        region: "us-east-1".to_owned(),
+        key: OwnKey::fixed(AccessKey::new("a", "b"), "us-east-1"),
         authorities: PathBuf::new(),
     };
     let upstream =

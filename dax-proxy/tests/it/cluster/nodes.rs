@@ -123,7 +123,8 @@ impl Nodes {
         let options = Options {
             upstream: self.store.url.parse().unwrap(),
             upstream_ca_file: PathBuf::new(),
-            upstream_key: AccessKey::new("PROXY", "proxy-secret"),
+            upstream_key: AccessKey::new("PROXY", "proxy-secret").into(),
+            audit: stator_audit::AuditOptions::default(),
             region: Some("us-east-1".to_owned()),
             account_id: "000000000000".to_owned(),
             access: AccessOptions::Anyone,

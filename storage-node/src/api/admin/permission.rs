@@ -11,12 +11,15 @@ use axum::response::Response;
 use http::StatusCode;
 use http::request::Parts;
 use http_body_util::BodyExt as _;
-use stator_kit::access::Principal;
+use serde_json::json;
+use stator_access::{Authorizer, Facts, Requester, Service, audit_failure, not_verified};
+use stator_audit::{Event, Failure, Source};
+use stator_kit::sigv4::claimed_key_id;
 use stator_model::error::{ApiError, ErrorCode};
 use tokio::time::Instant;
 
 use super::{Admin, refuse};
-use crate::api::service::{Access, not_verified};
+use crate::api::guard::Guard;
 
 /// The largest body; admin requests need far less.
 const BODY_SIZE_BYTES_MAX: usize = 64 * 1024;
@@ -55,14 +58,59 @@ pub(super) async fn verify(
         return refuse(&ApiError::without_message(ErrorCode::RequestEntityTooLarge));
     };
     let body = body.to_bytes();
-    let principal = match &admin.access {
-        Access::AnyCaller => Arc::new(Principal::anonymous()),
-        Access::Signed(verifier) => match verifier.verify(&parts, &body, admin.clock.now()) {
-            Ok(principal) => principal,
-            Err(problem) => return refuse(&not_verified(&problem)),
-        },
+    let (guard, action) = (Arc::clone(&admin.guard), action(&parts));
+    let requester = authenticate(&guard, &parts, &body).await;
+    let decision = requester.as_ref().map_err(Clone::clone).and_then(|requester| {
+        let authorizer = Authorizer {
+            requester,
+            region: &guard.region,
+            account_id: &guard.account_id,
+            now: guard.now(),
+        };
+        authorizer.on_resource(action, "*", Facts::default(), None)
+    });
+    let event = Event {
+        source: Source::Admin,
+        name: action.trim_start_matches("stator-admin:").to_owned(),
+        read_only: parts.method == http::Method::GET,
+        request: parameters(&parts, &body),
+        ..guard.event(requester.as_ref().ok(), &parts)
     };
-    let action = match parts.method {
+    if let Err(refusal) = decision {
+        guard
+            .audit
+            .record(Event { error: Some(audit_failure(&refusal, requester.is_ok())), ..event });
+        return refuse(&refusal);
+    }
+    parts.extensions.insert(Permitted(admin));
+    let pending = guard.pending(event);
+    let response = next.run(Request::from_parts(parts, Body::from(body))).await;
+    let failed = Some(response.status()).filter(|status| !status.is_success());
+    pending.finish(failed.map(|status| Failure {
+        code: status.to_string(),
+        message: String::new(),
+        is_refusal: false,
+    }));
+    response
+}
+
+async fn authenticate(guard: &Guard, parts: &Parts, body: &[u8]) -> Result<Requester, ApiError> {
+    if guard.takes_any_caller() && claimed_key_id(parts).is_none() {
+        return Ok(Requester::unverified(parts));
+    }
+    let caller = guard.authenticate(Service::Admin, parts, body).await;
+    Ok(caller.map_err(|error| not_verified(&error))?.requester)
+}
+
+fn parameters(parts: &Parts, body: &[u8]) -> stator_audit::Body {
+    let mut members: serde_json::Map<_, _> = serde_json::from_slice(body).unwrap_or_default();
+    members.insert("method".to_owned(), json!(parts.method.as_str()));
+    members.insert("path".to_owned(), json!(parts.uri.path()));
+    stator_audit::Body::Value(members.into())
+}
+
+fn action(parts: &Parts) -> &'static str {
+    match parts.method {
         http::Method::GET => "stator-admin:Read",
         _ if parts.uri.path().starts_with("/v1/format-level/") => "stator-admin:RaiseFormats",
         _ if parts.uri.path().starts_with("/v1/backup-store/") => "stator-admin:ManageBackupStore",
@@ -78,11 +126,7 @@ pub(super) async fn verify(
         _ if parts.uri.path().ends_with("/keep") => "stator-admin:RemoveNode",
         _ if parts.uri.path() == "/v1/choose-state" => "stator-admin:ChooseState",
         _ if parts.uri.path() == "/v1/scrub" => "stator-admin:Scrub",
-        _ => "stator-admin:DrainLeaders",
-    };
-    if let Err(denied) = stator_kit::access::authorize(&principal, action, "*") {
-        return refuse(&ApiError::new(ErrorCode::AccessDeniedException, denied.to_string()));
+        _ if parts.uri.path().ends_with("/drain-leaders") => "stator-admin:DrainLeaders",
+        _ => "stator-admin:Other",
     }
-    parts.extensions.insert(Permitted(admin));
-    next.run(Request::from_parts(parts, Body::from(body))).await
 }

@@ -26,6 +26,7 @@ mod backups;
 mod contents;
 mod extras;
 pub mod global;
+pub mod identities;
 mod layout;
 mod older;
 mod replacements;

@@ -3,10 +3,13 @@
 #[cfg(test)]
 pub(in crate::cluster) mod example;
 
+mod rules;
+
 use std::sync::OnceLock;
 use std::sync::atomic::AtomicU64;
 
 use prometheus_client::metrics::counter::Counter;
+use stator_access::TableRules;
 use stator_model::error::ApiError;
 use stator_model::expression::ConditionExpression;
 use stator_model::key::{KeyAttribute, KeySchema, PrimaryKey, ScalarType};
@@ -45,6 +48,7 @@ pub struct Table {
     pub global_indexes: Vec<IndexDefinition>,
     /// Set by the first request.
     pub(crate) counters: OnceLock<TableCounters>,
+    rules: OnceLock<TableRules>,
 }
 
 impl Table {
@@ -55,7 +59,15 @@ impl Table {
             row.local_indexes.iter().map(|index| local_index(index, &key_schema)).collect();
         let global_indexes =
             row.global_indexes.iter().map(|index| global_index(index, &key_schema)).collect();
-        Self { row, key_schema, arn, local_indexes, global_indexes, counters: OnceLock::new() }
+        Self {
+            row,
+            key_schema,
+            arn,
+            local_indexes,
+            global_indexes,
+            counters: OnceLock::new(),
+            rules: OnceLock::new(),
+        }
     }
 
     /// Whether the table takes requests.

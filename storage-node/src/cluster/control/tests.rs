@@ -8,7 +8,7 @@ use stator_model::operations::CreateTableResponse;
 use stator_model::table::{IndexStatus, TableStatus};
 
 use crate::cluster::catalog::rows::{
-    ClusterRow, CountersRow, IndexStatusRow, Row as _, TableRow, TableStatusRow,
+    ClusterRow, CountersRow, FormatsRow, IndexStatusRow, Row as _, TableRow, TableStatusRow,
 };
 use crate::cluster::catalog::sizes::Sizes;
 use crate::cluster::catalog::{CatalogState, Table};
@@ -16,6 +16,7 @@ use crate::cluster::core::change::Change;
 use crate::cluster::message::ControlOperation;
 use crate::cluster::tables::plan::Planner;
 use crate::cluster::tables::unsupported::UnsupportedSettings;
+use crate::formats::FormatLevel;
 use crate::replication::GroupId;
 
 const NOW: u64 = 1_700_000_000_000;
@@ -31,6 +32,7 @@ const REMOVE: &str =
     r#"{"TableName":"orders","GlobalSecondaryIndexUpdates":[{"Delete":{"IndexName":"new"}}]}"#;
 
 struct Catalog {
+    level: FormatLevel,
     counters: CountersRow,
     row: Option<TableRow>,
     unsupported_settings: UnsupportedSettings,
@@ -41,6 +43,7 @@ impl Catalog {
         Self {
             counters: CountersRow { version: 7, ..CountersRow::default() },
             row: None,
+            level: FormatLevel::FIRST,
             unsupported_settings: UnsupportedSettings::Store,
         }
     }
@@ -70,6 +73,7 @@ impl Catalog {
         let state = CatalogState {
             version: self.counters.version,
             cluster: Some(cluster),
+            formats: FormatsRow { level: self.level, demanded: self.level },
             tables: Arc::new(tables),
             ..Default::default()
         };
@@ -200,6 +204,21 @@ fn serve_refuses_promises_and_keeps_nothing_of_them() {
         assert!(refused.message.unwrap().contains(member));
         assert_eq!(*catalog.row(), before);
     }
+}
+
+#[test]
+fn a_policy_that_dev_has_only_stored_takes_effect_when_it_is_set_again() {
+    let mut catalog = Catalog::with_table();
+    let policy = r#"{"Statement":{"Effect":"Deny","Principal":"*","Action":"*","Resource":"*"}}"#;
+    let arn = "arn:aws:dynamodb:us-east-1:000000000000:table/orders";
+    let body = serde_json::json!({"ResourceArn": arn, "Policy": policy}).to_string();
+    let revision = catalog.run(ControlOperation::PutResourcePolicy, &body).unwrap();
+    catalog.level = FormatLevel::ACCESS;
+    assert_eq!(catalog.row().settings.enforced_policy(""), None);
+    assert_eq!(catalog.run(ControlOperation::PutResourcePolicy, &body).unwrap(), revision);
+    assert_eq!(catalog.row().settings.enforced_policy(""), Some(policy));
+    catalog.run(ControlOperation::DeleteResourcePolicy, &body).unwrap();
+    assert!(catalog.row().settings.resource_policies.is_empty());
 }
 
 #[test]

@@ -60,7 +60,7 @@ impl Cluster {
     }
 
     /// Whether this node leads the meta group, and so does the cluster's own work.
-    pub(in crate::cluster) fn leads_meta(&self) -> bool {
+    pub(crate) fn leads_meta(&self) -> bool {
         self.groups.get(GroupId::META).is_some_and(|meta| meta.replica.leads())
     }
 }

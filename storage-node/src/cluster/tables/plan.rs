@@ -98,6 +98,10 @@ impl Planner<'_> {
             ));
         }
         check_quotas(&settings, &cluster.region)?;
+        let mut other_settings = SettingsRow::default();
+        if let Some(policy) = resource_policy {
+            other_settings.set_policy("", policy, self.now_millis, self.enforces_policies(state)?);
+        }
         let (partition_key, sort_key) = key_rows(&settings.key_schema);
         let mut row = TableRow {
             name,
@@ -131,13 +135,7 @@ impl Planner<'_> {
             streams: Vec::new(),
             ttl: None,
             tags: tags.into_iter().map(|tag| (tag.key, tag.value)).collect(),
-            settings: SettingsRow {
-                resource_policies: resource_policy
-                    .map(|policy| (String::new(), (policy, self.now_millis)))
-                    .into_iter()
-                    .collect(),
-                ..SettingsRow::default()
-            },
+            settings: other_settings,
             // The change that is planned raises the catalog's version by one.
             readers_version: counters.version + 1,
             readers_settled: true,

@@ -13,9 +13,11 @@ use stator_model::table::Tag;
 
 use super::describe::seconds;
 use super::plan::{Planner, find};
+use super::unsupported::UnsupportedSettings;
 use crate::cluster::catalog::rows::{ClusterRow, InsightsRow, TableRow};
 use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::core::change::{Change, change_of};
+use crate::formats::{FormatLevel, needs_level};
 
 impl Planner<'_> {
     pub(in crate::cluster) fn tag(
@@ -84,6 +86,15 @@ impl Planner<'_> {
         Ok(change_of(&row, answer.to_json()))
     }
 
+    /// Below the format level for policies, `dev` stores them without effect, and `serve` refuses them.
+    pub(super) fn enforces_policies(self, state: &CatalogState) -> Result<bool, ApiError> {
+        let level = state.formats.level;
+        if level < FormatLevel::ACCESS && self.unsupported_settings == UnsupportedSettings::Refuse {
+            return Err(needs_level("a ResourcePolicy", FormatLevel::ACCESS, level));
+        }
+        Ok(level >= FormatLevel::ACCESS)
+    }
+
     pub(in crate::cluster) fn put_policy(
         self,
         body: &[u8],
@@ -93,7 +104,7 @@ impl Planner<'_> {
         let request = PutResourcePolicyRequest::parse(body)?;
         let (table, stream_label) = resource(state, cluster, &request.resource_arn)?;
         let mut row = table.row.clone();
-        self.unsupported_settings.check("Policy", true)?;
+        let is_enforced = self.enforces_policies(state)?;
         let held = row.settings.resource_policies.get(stream_label);
         let revision = held.map(|(_, revision)| *revision);
         let resource = match stream_label {
@@ -104,11 +115,14 @@ impl Planner<'_> {
             other_revision(expected, held, &resource)
         })?;
         // The same policy keeps its revision.
-        if held.is_some_and(|(policy, _)| *policy == request.policy) {
+        let next = match held {
+            Some((policy, revision)) if *policy == request.policy => *revision,
+            _ => self.now_millis.max(revision.map_or(0, |held| held + 1)),
+        };
+        row.settings.set_policy(stream_label, request.policy, next, is_enforced);
+        if row == table.row {
             return Ok(Change { answer: revision_body(revision).into(), ..Change::default() });
         }
-        let next = self.now_millis.max(revision.map_or(0, |held| held + 1));
-        row.settings.resource_policies.insert(stream_label.to_owned(), (request.policy, next));
         Ok(change_of(&row, revision_body(Some(next))))
     }
 
@@ -121,8 +135,7 @@ impl Planner<'_> {
         let request = ResourcePolicyRequest::parse(body)?;
         let (table, stream_label) = resource(state, cluster, &request.resource_arn)?;
         let mut row = table.row.clone();
-        let held = row.settings.resource_policies.remove(stream_label);
-        let revision = held.map(|(_, revision)| revision);
+        let revision = row.settings.remove_policy(stream_label);
         check_revision(request.expected_revision_id.as_deref(), revision, |_, _| {
             policy_not_found(&request.resource_arn)
         })?;

@@ -35,8 +35,7 @@ impl UnsupportedSettings {
         request: &CreateTableRequest,
     ) -> Result<(), ApiError> {
         let encrypted = request.settings.sse_specification.is_some();
-        self.check("SSESpecification", encrypted)?;
-        self.check("ResourcePolicy", request.resource_policy.is_some())
+        self.check("SSESpecification", encrypted)
     }
 
     /// Checks the settings of UpdateTable.

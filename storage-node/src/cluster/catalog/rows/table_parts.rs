@@ -177,6 +177,7 @@ pub struct SettingsRow {
     pub contributor_insights: BTreeMap<String, InsightsRow>,
     /// Resource policies by the label of a stream, or by the empty label for the table itself: JSON text and revision. The tags
     /// of a stream are here, too, under `tags/` and its label: a JSON object, revision 0.
+    /// A policy takes effect only with an empty entry under `enforced/` and its label, which needs format level 3.
     pub resource_policies: BTreeMap<String, (String, u64)>,
     /// `WarmThroughput`, if ever set.
     pub warm: Option<WarmRow>,
@@ -188,6 +189,25 @@ pub struct SettingsRow {
 }
 
 impl SettingsRow {
+    #[must_use]
+    pub fn enforced_policy(&self, label: &str) -> Option<&str> {
+        let (text, _) = self.resource_policies.get(label)?;
+        self.resource_policies.contains_key(&enforced_key(label)).then_some(text)
+    }
+
+    pub fn set_policy(&mut self, label: &str, text: String, revision: u64, is_enforced: bool) {
+        self.resource_policies.insert(label.to_owned(), (text, revision));
+        if is_enforced {
+            self.resource_policies.insert(enforced_key(label), (String::new(), 0));
+        }
+    }
+
+    /// Returns its revision.
+    pub fn remove_policy(&mut self, label: &str) -> Option<u64> {
+        self.resource_policies.remove(&enforced_key(label));
+        self.resource_policies.remove(label).map(|(_, revision)| revision)
+    }
+
     #[must_use]
     pub fn stream_tags(&self, label: &str) -> BTreeMap<String, String> {
         let held = self.resource_policies.get(&stream_tags_key(label));
@@ -204,6 +224,10 @@ impl SettingsRow {
             self.resource_policies.insert(key, (json, 0));
         }
     }
+}
+
+fn enforced_key(label: &str) -> String {
+    format!("enforced/{label}")
 }
 
 fn stream_tags_key(label: &str) -> String {

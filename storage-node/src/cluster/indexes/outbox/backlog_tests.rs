@@ -35,6 +35,7 @@ pub(super) async fn start() -> Node {
         regions: crate::node::Regions::Own,
         shared_db: false,
         credentials_file: None,
+        access: Default::default(),
         security: Security::Insecure,
         api_listen: Some(([127, 0, 0, 1], 0).into()),
         replication_listen: None,

@@ -1,0 +1,126 @@
+//! The header in which an administrator's request names another requester.
+//!
+//! It names an issued key by its id and token, not by its rights. So the receiver applies its own, newest policies.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use http::request::Parts;
+use http::{HeaderName, HeaderValue};
+use serde::{Deserialize, Serialize};
+use stator_kit::access::Principal;
+use stator_kit::http::Peer;
+use stator_kit::sigv4::{SigV4Error, signs_header};
+
+use crate::{Identity, IssuedKeys, Requester, Route};
+
+/// Signers cover every `x-amz-` header.
+pub const CALLER_HEADER: HeaderName = HeaderName::from_static("x-amz-stator-caller");
+
+/// The value for [`Route::Component`].
+pub const AS_COMPONENT: HeaderValue = HeaderValue::from_static("self");
+
+/// Any other value is this, as JSON in base64.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Delegation {
+    key: NamedKey,
+    address: Option<IpAddr>,
+    is_tls: bool,
+    user_agent: Option<String>,
+    is_fill: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+enum NamedKey {
+    Unverified,
+    Administrator { id: String, principal: String },
+    Issued { id: String, token: Option<String> },
+}
+
+impl Requester {
+    /// The value of [`CALLER_HEADER`] that passes this requester on. A direct request arrives as [`Route::Forwarded`].
+    #[must_use]
+    pub fn to_header(&self) -> HeaderValue {
+        if self.route == Route::Component {
+            return AS_COMPONENT;
+        }
+        let key = match &self.identity {
+            Identity::Unverified => NamedKey::Unverified,
+            Identity::Administrator(principal) => NamedKey::Administrator {
+                id: principal.access_key_id().to_owned(),
+                principal: principal.name().to_owned(),
+            },
+            Identity::Issued(key) => NamedKey::Issued {
+                id: key.id.clone(),
+                token: key.session_token.as_ref().map(|token| token.expose().to_owned()),
+            },
+        };
+        let Peer { address, is_tls } = self.peer;
+        let user_agent = self.user_agent().map(str::to_owned);
+        let delegation =
+            Delegation { key, address, is_tls, user_agent, is_fill: self.route == Route::Fill };
+        let json = serde_json::to_vec(&delegation).expect("texts and flags serialise");
+        let mut value = HeaderValue::try_from(STANDARD.encode(json)).expect("base64 fits a header");
+        value.set_sensitive(true);
+        value
+    }
+
+    /// The requester that `self` names in `header`. The header of an issued key has no effect.
+    ///
+    /// # Errors
+    /// If the header is malformed, or names a key that is not valid.
+    pub fn on_behalf_of(
+        self,
+        header: &[u8],
+        issued: &dyn IssuedKeys,
+        now: SystemTime,
+    ) -> Result<Self, SigV4Error> {
+        if !self.identity.is_administrator() {
+            return Ok(self);
+        }
+        if header == AS_COMPONENT.as_bytes() {
+            return Ok(Self { route: Route::Component, ..self });
+        }
+        let parsed =
+            STANDARD.decode(header).ok().and_then(|json| serde_json::from_slice(&json).ok());
+        let Delegation { key, address, is_tls, user_agent, is_fill } = parsed.ok_or_else(|| {
+            SigV4Error::IncompleteSignature(format!("{CALLER_HEADER} is malformed"))
+        })?;
+        let identity = match key {
+            NamedKey::Unverified => self.identity,
+            NamedKey::Administrator { id, principal } => {
+                Identity::Administrator(Arc::new(Principal::new(principal).with_key(id)))
+            }
+            NamedKey::Issued { id, token } => {
+                let key = issued.issued_key(&id, token.as_deref().map(str::as_bytes))?;
+                key.check_expiry(now)?;
+                Identity::Issued(key)
+            }
+        };
+        let user_agent = user_agent.and_then(|text| text.try_into().ok());
+        let route = if is_fill { Route::Fill } else { Route::Forwarded };
+        Ok(Self { identity, peer: Peer { address, is_tls }, user_agent, route })
+    }
+
+    pub(crate) fn delegated(
+        self,
+        issued: &dyn IssuedKeys,
+        parts: &Parts,
+        now: SystemTime,
+    ) -> Result<Self, SigV4Error> {
+        match parts.headers.get(CALLER_HEADER) {
+            None => Ok(self),
+            Some(header) if signs_header(parts, &CALLER_HEADER) => {
+                self.on_behalf_of(header.as_bytes(), issued, now)
+            }
+            Some(_) => {
+                Err(SigV4Error::IncompleteSignature(format!("{CALLER_HEADER} must be signed")))
+            }
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! The partition keys and attributes that a request touches. They are computed only if a policy asks for them.
+
+mod statement;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use stator_model::expression::{ConditionExpression, ProjectionExpression, UpdateExpression};
+use stator_model::operations::{
+    Authorized, DeleteItemRequest, ItemAction, ItemProjection, PutItemRequest, QueryRequest,
+    ScanRequest, TransactGet, TransactWriteItem, UpdateItemRequest, ValidatedPage, ValidatedWrite,
+    WriteRequest,
+};
+use stator_model::partiql::Statement;
+use stator_model::{ApiError, AttributeValue, Item, KeyAttribute, PrimaryKey};
+
+use crate::KeyAttributes;
+
+/// Stands for keys or attributes that are unknown, so that `ForAllValues` does not hold for want of values.
+pub(crate) const UNLISTED: &str = "\0";
+
+#[derive(Clone, Copy, Debug, Default)]
+pub enum Items<'a> {
+    #[default]
+    None,
+    All,
+    /// One whole item.
+    Key(&'a PrimaryKey),
+    Get(&'a [Item], &'a ItemProjection),
+    Put(&'a PutItemRequest),
+    Update(&'a UpdateItemRequest),
+    Delete(&'a DeleteItemRequest),
+    Query(&'a QueryRequest),
+    Scan(&'a ScanRequest),
+    BatchWrite(&'a [WriteRequest]),
+    TransactGet(&'a TransactGet),
+    TransactWrite(&'a TransactWriteItem),
+    Statement(&'a Statement),
+}
+
+impl Items<'_> {
+    /// The values of one attribute of the partition key. A scan has none.
+    pub(crate) fn partition_keys(
+        self,
+        key: &KeyAttributes,
+        position: usize,
+    ) -> Result<Vec<String>, ApiError> {
+        let Some(KeyAttribute { name, .. }) = key.partition.get(position) else {
+            return Ok(Vec::new());
+        };
+        let of = |item: &Item| key_text(item.get(name));
+        Ok(match self {
+            Self::None | Self::All | Self::Scan(_) => Vec::new(),
+            Self::Key(key) => vec![key_text(Some(key.partition_key()))],
+            Self::Get(keys, _) => keys.iter().map(of).collect(),
+            Self::Put(request) => vec![of(&request.item)],
+            Self::Update(request) => vec![of(&request.key)],
+            Self::Delete(request) => vec![of(&request.key)],
+            Self::Query(request) => {
+                vec![key_text(copy_of(request)?.validate()?.key_condition.equal_to(name))]
+            }
+            Self::BatchWrite(writes) => writes.iter().map(key_or_item).map(of).collect(),
+            Self::TransactGet(get) => vec![of(&get.key)],
+            Self::TransactWrite(write) => vec![of(write.action.key_or_item())],
+            Self::Statement(statement) => statement::partition_keys(statement, key),
+        })
+    }
+
+    /// Top-level names. The key attributes of what is read always count, because `LastEvaluatedKey` shows them.
+    pub(crate) fn attributes(self, key: &KeyAttributes) -> Result<Vec<String>, ApiError> {
+        let mut names =
+            Names(key.partition.iter().chain(&key.sort).map(|key| key.name.clone()).collect());
+        match self {
+            Self::None | Self::All | Self::Key(_) => {}
+            Self::Get(_, projection) => names.projection(projection.parse()?.as_ref()),
+            Self::Put(request) => names.write(&copy_of(request)?.validate()?),
+            Self::Update(request) => names.write(&copy_of(request)?.validate()?),
+            Self::Delete(request) => names.write(&copy_of(request)?.validate()?),
+            Self::Query(request) => names.page(&copy_of(request)?.validate()?.page),
+            Self::Scan(request) => names.page(&copy_of(request)?.validate()?.page),
+            Self::BatchWrite(writes) => {
+                writes.iter().for_each(|write| names.item(key_or_item(write)))
+            }
+            Self::TransactGet(get) => names.projection(get.projection()?.as_ref()),
+            Self::TransactWrite(write) => {
+                let expressions = write.expressions()?;
+                names.item(write.action.key_or_item());
+                names.update(expressions.update.as_ref());
+                names.condition(expressions.condition.as_ref());
+            }
+            Self::Statement(statement) => names.statement(statement),
+        }
+        names.0.sort_unstable();
+        names.0.dedup();
+        Ok(names.0)
+    }
+}
+
+/// Validation consumes a request. The copy only yields its parsed expressions, and is never executed.
+fn copy_of<R: Clone>(request: &R) -> Result<Authorized<R>, ApiError> {
+    Authorized::new(request.clone(), |_| Ok(()))
+}
+
+fn key_or_item(write: &WriteRequest) -> &Item {
+    let (WriteRequest::Put(item) | WriteRequest::Delete(item)) = write;
+    item
+}
+
+fn key_text(value: Option<&AttributeValue>) -> String {
+    match value {
+        Some(AttributeValue::S(text)) => text.clone(),
+        Some(AttributeValue::N(number)) => number.to_string(),
+        Some(AttributeValue::B(bytes)) => STANDARD.encode(bytes),
+        _ => UNLISTED.to_owned(),
+    }
+}
+
+struct Names(Vec<String>);
+
+impl Names {
+    fn item(&mut self, item: &Item) {
+        self.0.extend(item.keys().cloned());
+    }
+
+    fn projection(&mut self, projection: Option<&ProjectionExpression>) {
+        self.0.extend(
+            projection.into_iter().flat_map(ProjectionExpression::attributes).map(str::to_owned),
+        );
+    }
+
+    fn condition(&mut self, condition: Option<&ConditionExpression>) {
+        self.0.extend(
+            condition.into_iter().flat_map(ConditionExpression::attributes).map(str::to_owned),
+        );
+    }
+
+    fn update(&mut self, update: Option<&UpdateExpression>) {
+        self.0.extend(update.into_iter().flat_map(UpdateExpression::attributes).map(str::to_owned));
+    }
+
+    fn page(&mut self, page: &ValidatedPage) {
+        self.projection(page.projection.as_ref());
+        self.condition(page.filter.as_ref());
+    }
+
+    fn write(&mut self, write: &ValidatedWrite) {
+        self.condition(write.condition.as_ref());
+        match &write.action {
+            ItemAction::Put { item } => self.item(item),
+            ItemAction::Update { expression, .. } => self.update(expression.as_ref()),
+            ItemAction::Delete { .. } => {}
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Long-polls the store for its snapshot.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{StatusCode, Uri};
+use stator_access::{Poll, SNAPSHOT_PATH};
+use stator_iam::is_issued_key_id;
+use stator_kit::rng::SharedRandom;
+use stator_kit::sigv4::AccessKey;
+use stator_kit::task::TaskOwner;
+use tokio::time::{Instant, sleep_until};
+use tracing::{info, warn};
+
+use super::{Policies, State, View};
+use crate::upstream::{FeedError, Tables, Upstream};
+
+/// A revocation holds within five seconds even if one poll is lost.
+const POLL_TIMEOUT: Duration = Duration::from_secs(4);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// How soon the cache notices that a store was upgraded.
+const ABSENT_INTERVAL: Duration = Duration::from_secs(3);
+const AMAZON_DOMAINS: [&str; 3] = [".amazonaws.com", ".amazonaws.com.cn", ".api.aws"];
+
+pub(crate) struct SnapshotFollower {
+    pub(crate) policies: Arc<Policies>,
+    pub(crate) upstream: Arc<Upstream>,
+    pub(crate) tables: Arc<Tables>,
+    pub(crate) region: String,
+    pub(crate) random: SharedRandom,
+    pub(crate) tasks: TaskOwner,
+}
+
+/// A load balancer of AWS may have a Stator behind it, so only the hosts of DynamoDB itself are ruled out.
+pub(crate) fn may_have_snapshot(endpoint: &Uri, key: &AccessKey) -> bool {
+    let host = endpoint.host().unwrap_or_default();
+    let is_amazon = AMAZON_DOMAINS.iter().any(|domain| host.ends_with(domain))
+        && host.split('.').any(|label| matches!(label, "dynamodb" | "dynamodb-fips" | "ddb"));
+    !is_amazon && !is_issued_key_id(&key.id)
+}
+
+impl SnapshotFollower {
+    pub(crate) async fn run(self) {
+        let (mut store_has_secret, mut is_failing) = (false, false);
+        loop {
+            let sent = Instant::now();
+            let interval = match self.poll(sent, &mut store_has_secret).await {
+                Ok(view) => {
+                    is_failing = false;
+                    self.enforce(view, sent);
+                    POLL_INTERVAL_MIN
+                }
+                Err(FeedError::Refused(status)) if self.means_absent(status) => {
+                    if !self.policies.are_absent() {
+                        info!(%status, "the upstream shares no policies: callers have the rights of the cache's key");
+                    }
+                    self.policies.set(State::Absent);
+                    self.upstream.key.set_names_callers(false);
+                    ABSENT_INTERVAL
+                }
+                Err(error) => {
+                    if !std::mem::replace(&mut is_failing, true) {
+                        warn!(?error, "cannot get identities and policies from the store");
+                    }
+                    RETRY_INTERVAL
+                }
+            };
+            sleep_until(sent + interval).await;
+        }
+    }
+
+    /// A store that has sent a snapshot loses its policies only by a rollback to a release without the route.
+    fn means_absent(&self, status: StatusCode) -> bool {
+        match self.policies.view() {
+            Some(_) => status == StatusCode::NOT_FOUND,
+            None => !matches!(status.as_u16(), 502..=504),
+        }
+    }
+
+    async fn poll(
+        &self,
+        sent: Instant,
+        store_has_secret: &mut bool,
+    ) -> Result<Arc<View>, FeedError> {
+        let known = self.policies.view();
+        let poll = Poll {
+            nonce: self.random.next_u128().to_be_bytes(),
+            known: known.as_ref().map(|view| view.digest.clone()),
+        };
+        let body = serde_json::to_vec(&poll).map_err(|_| FeedError::NoAnswer)?;
+        let sealed =
+            self.upstream.poll(SNAPSHOT_PATH, body.into(), sent + POLL_TIMEOUT).await?.into_body();
+        let key = self.upstream.key.current().ok_or(FeedError::NoAnswer)?;
+        let json = poll.open(Some(&key.access_key.secret), &sealed);
+        *store_has_secret |= json.is_some();
+        // `storage-node dev` knows no secret. Anybody can forge its answers, so they never replace an authenticated one.
+        let json = json.or_else(|| poll.open(None, &sealed).filter(|_| !*store_has_secret));
+        let json = json.ok_or(FeedError::Refused(StatusCode::OK))?;
+        if json.is_empty() {
+            return known.ok_or(FeedError::NoAnswer);
+        }
+        let region = self.region.clone();
+        let parsed =
+            self.tasks.spawn_blocking("parse snapshot", move || View::parse(&json, &region));
+        parsed.await.ok().flatten().map(Arc::new).ok_or(FeedError::NoAnswer)
+    }
+
+    fn enforce(&self, view: Arc<View>, confirmed: Instant) {
+        let before = self.policies.view();
+        self.upstream.key.set_names_callers(true);
+        self.policies.set(State::Enforced { view: Arc::clone(&view), confirmed });
+        let Some(before) = before else {
+            return info!("the cache enforces the store's policies");
+        };
+        for name in view.closed_tables.difference(&before.closed_tables) {
+            self.tables.forget(name);
+            self.tables.forget(&format!("{}{name}", view.arn_prefix));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dynamodb_is_never_polled() {
+        for (host, is_polled) in [
+            ("dynamodb.eu-west-1.amazonaws.com", false),
+            ("123456789012.ddb.eu-west-1.api.aws", false),
+            ("stator-1.elb.eu-west-1.amazonaws.com", true),
+            ("dynamodb.default.svc", true),
+        ] {
+            assert_eq!(
+                may_have_snapshot(&Uri::from_static(host), &AccessKey::new("a", "b")),
+                is_polled,
+                "{host}"
+            );
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! Whether the caches may serve a sender: see [`crate::access`].
+
+use stator_model::{ApiError, ErrorCode, Operation, PrimaryKey};
+use stator_policy::KeyKind;
+use tokio::time::Instant;
+
+use super::{Call, Proxy, handling};
+use crate::access::{Decider, Sender};
+use crate::answer::Answer;
+use crate::sidecar::Read;
+use crate::wire::Members;
+
+impl Proxy {
+    /// Every read asks this before it looks into a cache or joins a fill. After `false`, it is passed on.
+    pub(super) async fn admits(&self, call: &Call, tables: &[&str], index: Option<&str>) -> bool {
+        self.exempts(&call.sender, tables) || Box::pin(self.authorizes(call, tables, index)).await
+    }
+
+    /// As [`Self::admits`], for a GetItem of a whole item. It never waits, so `false` is not final.
+    pub(crate) fn admits_item(&self, sender: &Sender, table: &str, item: &PrimaryKey) -> bool {
+        let operation = Operation::GetItem;
+        self.exempts(sender, &[table])
+            || match (sender, &self.feed_reader) {
+                (Sender::Pod { key, .. }, Some(feed)) => feed.permits.cover_tables(&Read {
+                    key,
+                    operation,
+                    tables: &[table],
+                    index: None,
+                }),
+                _ => self
+                    .decider(sender)
+                    .is_some_and(|decider| decider.allows_item(operation, table, item)),
+            }
+    }
+
+    pub(super) fn exempts(&self, sender: &Sender, tables: &[&str]) -> bool {
+        match sender {
+            Sender::Client(requester) => self.policies.exempt(requester, tables),
+            Sender::Pod { key, .. } => {
+                self.feed_reader.as_ref().is_some_and(|feed| feed.permits.exempt(key))
+            }
+            Sender::Itself => true,
+        }
+    }
+
+    /// Whether the store decides an UpdateItem the same way with other `ReturnValues`.
+    pub(super) async fn may_ask_for_image(&self, sender: &Sender, table: &str) -> bool {
+        if self.exempts(sender, &[table]) {
+            return true;
+        }
+        Box::pin(self.wait_for_rules(&[table])).await;
+        self.exempts(sender, &[table])
+            || self
+                .decider(sender)
+                .is_some_and(|decider| !decider.may_depend_on(table, &[KeyKind::ReturnValues]))
+    }
+
+    /// A sidecar checks nothing, because it gets only the schemas that its pod may know.
+    pub(crate) async fn authorize_schema(
+        &self,
+        sender: &Sender,
+        operation: Operation,
+        table: &str,
+    ) -> Result<(), Answer> {
+        if !self.is_tenant(sender) {
+            return Ok(());
+        }
+        Box::pin(self.wait_for_rules(&[table])).await;
+        let decision = self
+            .decider(sender)
+            .ok_or_else(no_rights)
+            .and_then(|decider| decider.check_schema(operation, table));
+        decision.map_err(|refusal| self.auditor.refuse(sender, operation.as_str(), &refusal))
+    }
+
+    /// Calls about attribute lists name no table, so a right to any table is enough.
+    pub(crate) async fn authorize_lists(&self, sender: &Sender, name: &str) -> Result<(), Answer> {
+        if !self.is_tenant(sender) {
+            return Ok(());
+        }
+        if let Some(decider) = self.decider(sender) {
+            for table in decider.table_names() {
+                if decider.check_schema(Operation::GetItem, table).is_ok() {
+                    return Ok(());
+                }
+                tokio::task::consume_budget().await;
+            }
+        }
+        Err(self.auditor.refuse(sender, name, &no_rights()))
+    }
+
+    /// The answer to an operation that the cache never passes on.
+    pub(super) fn refuse(&self, call: &Call) -> Answer {
+        let denial = || {
+            let members = Members::parse(&call.body).ok()?;
+            let table = members.text("TableName").ok()??;
+            self.decider(&call.sender)?.check_bulk_put(&table).err()
+        };
+        match denial() {
+            Some(denial) => self.auditor.refuse(&call.sender, call.operation.as_str(), &denial),
+            None => handling::refusal(call.operation).into(),
+        }
+    }
+
+    pub(crate) fn decider(&self, sender: &Sender) -> Option<Decider> {
+        match sender {
+            Sender::Client(requester) => self.policies.decider(requester),
+            Sender::Pod { .. } | Sender::Itself => None,
+        }
+    }
+
+    fn is_tenant(&self, sender: &Sender) -> bool {
+        self.feed_reader.is_none() && sender.has_issued_key()
+    }
+
+    async fn authorizes(&self, call: &Call, tables: &[&str], index: Option<&str>) -> bool {
+        let Call { sender, operation, body, .. } = call;
+        if let (Sender::Pod { key, .. }, Some(feed)) = (sender, &self.feed_reader) {
+            let read = Read { key, operation: *operation, tables, index };
+            return feed.may_hit(Instant::now())
+                && feed.permits.cover(&read, body, sender, &self.upstream).await;
+        }
+        self.wait_for_rules(tables).await;
+        self.exempts(sender, tables)
+            || self.decider(sender).is_some_and(|decider| decider.allows_read(*operation, body))
+    }
+
+    /// The snapshot may lack a table that was created a moment ago.
+    async fn wait_for_rules(&self, tables: &[&str]) {
+        let Some(view) = self.policies.view() else {
+            return self.policies.catch_up(|_| true).await;
+        };
+        let missing = tables.iter().find(|name| view.table(name).is_none());
+        if let Some(name) = missing
+            && self.tables.get(name, Instant::now()).await.is_ok()
+        {
+            self.policies.catch_up(|view| view.table(name).is_some()).await;
+        }
+    }
+}
+
+fn no_rights() -> ApiError {
+    ApiError::new(
+        ErrorCode::AccessDeniedException,
+        "The caller is not authorized to use any table.",
+    )
+}

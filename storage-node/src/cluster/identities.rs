@@ -1,0 +1,215 @@
+//! IAM identities in the catalog: decodes them, knows how fresh they are, and changes them (ADR 0041).
+
+pub(super) mod plan;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::{Mutex, RwLock};
+use stator_access::{IssuedKey, IssuedKeys, KeyDirectory, STALENESS_MAX};
+use stator_iam::{Change, Directory, Seed};
+use stator_kit::clock::WallClock as _;
+use stator_kit::sigv4::SigV4Error;
+use stator_model::error::{ApiError, ErrorCode};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use self::plan::Order;
+use crate::cluster::catalog::rows::identities::{IdentityRow, IdentityRows};
+use crate::cluster::core::Cluster;
+use crate::cluster::core::room::Room;
+use crate::cluster::core::routing::REQUEST_TIMEOUT;
+use crate::cluster::message::ControlOperation;
+
+/// Changes arrive by replication. The confirmation only tells a current node from one that is cut off.
+const CONFIRM_EVERY: Duration = Duration::from_secs(5);
+const CONFLICT_BACKOFF_MAX: Duration = Duration::from_millis(30);
+
+pub struct Identities {
+    cluster: Arc<Cluster>,
+    decoded: RwLock<Decoded>,
+    /// The catalog has every change from before this moment. `None` after a start.
+    confirmed: Mutex<Option<Instant>>,
+    /// Concurrent changes from one node would only conflict.
+    changing: tokio::sync::Mutex<()>,
+}
+
+#[derive(Clone)]
+struct Decoded {
+    rows: Arc<IdentityRows>,
+    keys: Arc<KeyDirectory>,
+}
+
+impl Room for Identities {
+    fn start(self: Arc<Self>) {
+        self.cluster.run("identities", &self, async |room| {
+            room.cluster.tasks.token().run_until_cancelled(room.keep_up()).await;
+        });
+    }
+}
+
+impl IssuedKeys for Identities {
+    fn issued_key(
+        &self,
+        id: &str,
+        session_token: Option<&[u8]>,
+    ) -> Result<Arc<IssuedKey>, SigV4Error> {
+        let keys = self
+            .trusted()
+            .map_err(|error| SigV4Error::Unavailable(error.message.unwrap_or_default().into()))?;
+        keys.issued_key(id, session_token)
+    }
+}
+
+impl Identities {
+    pub(super) fn new(cluster: &Arc<Cluster>) -> Arc<Self> {
+        let keys = Arc::new(KeyDirectory::new(Directory::new(cluster.account_id())));
+        Arc::new(Self {
+            cluster: Arc::clone(cluster),
+            decoded: RwLock::new(Decoded { rows: Arc::default(), keys }),
+            confirmed: Mutex::default(),
+            changing: tokio::sync::Mutex::default(),
+        })
+    }
+
+    /// # Errors
+    /// A 5xx if a row cannot be decrypted or decoded.
+    pub fn current(&self) -> Result<Arc<KeyDirectory>, ApiError> {
+        Ok(self.decode()?.keys)
+    }
+
+    /// [`Self::current`], unless this node has been cut off for too long.
+    ///
+    /// # Errors
+    /// A 5xx.
+    pub fn trusted(&self) -> Result<Arc<KeyDirectory>, ApiError> {
+        if self.confirmed.lock().is_none_or(|confirmed| confirmed.elapsed() > STALENESS_MAX) {
+            return Err(ApiError::unavailable(
+                "This node cannot reach a majority of its cluster, so its IAM identities may be outdated.",
+            ));
+        }
+        self.current()
+    }
+
+    /// For new secrets and ids.
+    pub fn seed(&self) -> Seed {
+        let mut seed = Seed::default();
+        self.cluster.random.fill_bytes(&mut seed);
+        seed
+    }
+
+    /// Brings the whole catalog up to date.
+    ///
+    /// # Errors
+    /// Those of [`Cluster::barrier`].
+    pub async fn confirm(&self, deadline: Instant) -> Result<(), ApiError> {
+        let began = Instant::now();
+        self.cluster.barrier(deadline).await?;
+        let mut confirmed = self.confirmed.lock();
+        *confirmed = Some(began).max(*confirmed);
+        Ok(())
+    }
+
+    /// Commits the changes that `plan` makes of the newest identities. After a conflict, `plan` runs again.
+    ///
+    /// # Errors
+    /// ThrottlingException if nothing was changed until the deadline. After a 500 the outcome is unknown.
+    pub async fn change(
+        &self,
+        deadline: Instant,
+        plan: &mut (dyn FnMut(&KeyDirectory) -> Vec<Change> + Send),
+    ) -> Result<(), ApiError> {
+        let busy =
+            || ApiError::new(ErrorCode::ThrottlingException, "Too many concurrent IAM changes");
+        let _alone = timeout_at(deadline, self.changing.lock()).await.map_err(|_| busy())?;
+        while Instant::now() < deadline {
+            self.confirm(deadline).await?;
+            let Decoded { rows, keys } = self.decode()?;
+            let changes = plan(&keys);
+            if changes.is_empty() {
+                return Ok(());
+            }
+            match self.commit(&rows, changes, deadline).await {
+                Err(error) if error.code == plan::CONFLICT => {
+                    sleep(self.cluster.random.jitter(CONFLICT_BACKOFF_MAX)).await
+                }
+                outcome => return outcome,
+            }
+        }
+        Err(busy())
+    }
+
+    async fn commit(
+        &self,
+        basis: &IdentityRows,
+        changes: Vec<Change>,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        // A leader of an older release could not read the order.
+        plan::check_level(self.cluster.format_level())?;
+        let mut order = Order { basis: plan::digest(basis), ..Order::default() };
+        for Change { key: name, value } in changes {
+            match value {
+                Some(value) => order.put.push(self.seal(name, value)?),
+                None => order.delete.push(name),
+            }
+        }
+        let body = postcard::to_stdvec(&order)
+            .map_err(|problem| ApiError::internal(problem.to_string()))?;
+        self.cluster.control(ControlOperation::Identities, body.into(), deadline).await?;
+        // The caller's next request to this node should see the change. It is committed either way.
+        drop(self.confirm(deadline).await);
+        Ok(())
+    }
+
+    fn decode(&self) -> Result<Decoded, ApiError> {
+        let held = self.decoded.read().clone();
+        if Arc::ptr_eq(&held.rows, &self.cluster.catalog.current().identities) {
+            return Ok(held);
+        }
+        let mut held = self.decoded.write();
+        let rows = Arc::clone(&self.cluster.catalog.current().identities);
+        if !Arc::ptr_eq(&held.rows, &rows) {
+            let deleted = held.rows.keys().filter(|name| !rows.contains_key(*name));
+            let mut changes: Vec<Change> =
+                deleted.map(|name| Change { key: name.clone(), value: None }).collect();
+            for row in rows.values().filter(|row| held.rows.get(&row.name) != Some(row)) {
+                changes.push(Change { key: row.name.clone(), value: Some(self.open(row)?) });
+            }
+            let directory = held.keys.directory.apply(changes);
+            for row in directory.unreadable_rows() {
+                tracing::error!(row, "an IAM entity cannot be read, and grants nothing");
+            }
+            *held = Decoded { rows, keys: Arc::new(KeyDirectory::new(directory)) };
+        }
+        Ok(held.clone())
+    }
+
+    fn seal(&self, name: String, value: Vec<u8>) -> Result<IdentityRow, ApiError> {
+        Ok(IdentityRow { name, is_sealed: false, value: value.into() })
+    }
+
+    fn open(&self, row: &IdentityRow) -> Result<Vec<u8>, ApiError> {
+        Ok(row.value.to_vec())
+    }
+
+    async fn keep_up(&self) {
+        loop {
+            if !self.cluster.catalog.current().identities.is_empty() {
+                let deadline = Instant::now() + REQUEST_TIMEOUT;
+                let outcome = match self.cluster.leads_meta() {
+                    true => self.change(deadline, &mut |keys| self.upkeep(&keys.directory)).await,
+                    false => self.confirm(deadline).await,
+                };
+                if let Err(problem) = outcome {
+                    tracing::debug!(%problem, "the identities could not be confirmed");
+                }
+            }
+            sleep(CONFIRM_EVERY).await;
+        }
+    }
+
+    /// Rotates the keys of session tokens.
+    fn upkeep(&self, directory: &Directory) -> Vec<Change> {
+        directory.maintain(self.cluster.clock.now(), &self.seed())
+    }
+}

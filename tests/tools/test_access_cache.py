@@ -1,0 +1,314 @@
+"""Policies in a cluster of caches and in sidecars, over HTTP and the native protocol."""
+
+import base64
+import json
+import os
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from copy import deepcopy
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlencode
+
+import botocore.session
+import pytest
+from access_requests import SECRET, every_operation, filled_table, limited_requests, limited_rights
+from access_support import DENIED, REGION, Caller, Json, allow, code, eventually, policy, strings, unique
+from amazondax import AmazonDaxClient
+from botocore.exceptions import ClientError
+from conftest import conformance
+from cryptography.hazmat.primitives.asymmetric import padding, rsa
+from cryptography.hazmat.primitives.hashes import SHA256
+from test_api_tls import issue
+from test_encryption import under, with_vault
+
+ONLY_MINE = {"ForAllValues:StringEquals": {"dynamodb:LeadingKeys": "mine"}}
+
+
+@dataclass
+class Site:
+    """Starts programs, each with its own folder and audit log."""
+
+    folder: Path
+    stack: ExitStack
+
+    def start(self, program: str, name: str, *flags: str, port: int | None = None) -> str:
+        free, ops = conformance.free_ports(2)
+        address, home = f"127.0.0.1:{port or free}", self.folder / name
+        home.mkdir(exist_ok=True)
+        command = [os.environ[program], *flags, f"--listen={address}", f"--ops-listen=127.0.0.1:{ops}"]
+        command += [f"--data-dir={home / 'data'}"]
+        self.stack.callback(conformance.Running(["env", "-i", *command], ops, home / "log").stop)
+        return f"http://{address}"
+
+    def cache(self, name: str, store: Caller, *flags: str, port: int | None = None) -> str:
+        own = [f"--upstream={store.url}", f"--credentials-file={self.folder / 'keys.json'}", *key_flags(store)]
+        return self.start("STATOR_DAX_PROXY", name, "serve", *own, *flags, port=port)
+
+    def sidecar(self, name: str, cluster: str, *flags: str) -> str:
+        return self.start("STATOR_DAX_PROXY", name, "sidecar", f"--cluster={cluster}", *flags)
+
+    def has_event(self, name: str, *texts: str) -> bool:
+        lines = (self.folder / name / "log").read_text().splitlines()
+        return any(all(text in line for text in ("eventName", *texts)) for line in lines)
+
+
+AUDITED = ("--audit-log=stdout", "--audit-data-events=all")
+
+
+def key_flags(caller: Caller) -> list[str]:
+    return [f"--aws-access-key-id={caller.key}", f"--aws-secret-access-key={caller.secret}"]
+
+
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+    with ExitStack() as stack:
+        yield Site(tmp_path_factory.mktemp("site"), stack)
+
+
+@pytest.fixture
+def site(shared: Site) -> Iterator[Site]:
+    with ExitStack() as stack:
+        yield Site(shared.folder, stack)
+
+
+@pytest.fixture(scope="module")
+def admin(shared: Site) -> Caller:
+    keys = shared.folder / "keys.json"
+    key = {"accessKeyId": conformance.ACCESS_KEY, "secretAccessKey": conformance.SECRET_KEY, "principal": "root"}
+    keys.write_text(json.dumps({"credentials": [key]}))
+    return Caller(shared.start("STATOR_STORAGE_NODE", "store", "dev", f"--credentials-file={keys}", *AUDITED))
+
+
+@pytest.fixture(scope="module")
+def replica(shared: Site, admin: Caller) -> str:
+    first, second = (f"127.0.0.1:{port}" for port in conformance.free_ports(2))
+    flags = [f"--peers=a={first},b={second}", "--insecure-peers", "--audit-log=stdout"]
+    shared.cache("primary", admin, "--node-name=a", f"--peer-listen={first}", *flags)
+    return shared.cache("replica", admin, "--node-name=b", f"--peer-listen={second}", *flags)
+
+
+@pytest.fixture
+def table(admin: Caller) -> Json:
+    return filled_table(admin)
+
+
+def item(table: Json, key: str = "mine") -> Json:
+    return {"TableName": table["TableName"], "Key": strings(pk=key)}
+
+
+def put(caller: Caller, table: Json, key: str, shown: str) -> None:
+    caller.must("PutItem", TableName=table["TableName"], Item=strings(pk=key, shown=shown))
+
+
+def becomes_hit(read: Callable[..., Json], request: Json, shown: str = "yes") -> None:
+    def holds() -> bool:
+        answer = read(**request)
+        return answer["ResponseMetadata"]["HTTPHeaders"]["x-stator-cache"] == "hit" and f'"{shown}"' in json.dumps(
+            answer
+        )
+
+    eventually(holds)
+
+
+@contextmanager
+def native(caller: Caller) -> Iterator[Any]:
+    session = botocore.session.get_session()
+    session.set_credentials(caller.key, caller.secret, caller.token)
+    with AmazonDaxClient(session, region_name=REGION, endpoints=[caller.url.removeprefix("http://")]) as client:
+        yield client
+
+
+def refusal(call: Callable[..., Json], **request: Any) -> str | None:
+    try:
+        call(**request)
+    except ClientError as error:
+        return error.response["Error"]["Code"]
+    return None
+
+
+def pod(site: Site, admin: Caller, cluster: str, *rights: Json) -> Caller:
+    """Starts a sidecar with a new role. Returns the application's own session, named after the role."""
+
+    def encoded(data: bytes) -> str:
+        return base64.urlsafe_b64encode(data).decode().rstrip("=")
+
+    iam, name, key = admin.client("iam"), unique("pod"), rsa.generate_private_key(65537, 2048)
+    issuer = f"https://{name}.invalid"
+    provider = iam.create_open_id_connect_provider(Url=issuer, ClientIDList=["stator"])["OpenIDConnectProviderArn"]
+    public = {"kty": "RSA", "kid": "1", "e": "AQAB", "n": encoded(key.public_key().public_numbers().n.to_bytes(256))}
+    form = {"Action": "PutOpenIDConnectProviderKeys", "Version": "2010-05-08", "OpenIDConnectProviderArn": provider}
+    body = urlencode(form | {"Keys": json.dumps({"keys": [public]})}).encode()
+    assert admin.send("iam", "POST", "/", body, {"Content-Type": "application/x-www-form-urlencoded"})[0] == 200
+    trust = {"Effect": "Allow", "Principal": {"Federated": provider}, "Action": "sts:AssumeRoleWithWebIdentity"}
+    role = iam.create_role(RoleName=name, AssumeRolePolicyDocument=policy(trust))["Role"]["Arn"]
+    iam.put_role_policy(RoleName=name, PolicyName="rights", PolicyDocument=policy(*rights))
+    claims = {"iss": issuer, "sub": "web", "aud": "stator", "iat": int(time.time()), "exp": int(time.time()) + 600}
+    token = ".".join(encoded(json.dumps(part).encode()) for part in ({"alg": "RS256", "kid": "1"}, claims))
+    token += "." + encoded(key.sign(token.encode(), padding.PKCS1v15(), SHA256()))
+    file = site.folder / f"{name}.token"
+    file.write_text(token)
+    url = site.sidecar(name, cluster, f"--aws-role-arn={role}", f"--aws-web-identity-token-file={file}", *AUDITED)
+    return session_of(site, Caller(url, name=name))
+
+
+def session_of(site: Site, app: Caller, **limits: str) -> Caller:
+    role, token = app.arn.replace(":user/", ":role/"), (site.folder / f"{app.name}.token").read_text()
+    assume = app.client("sts").assume_role_with_web_identity
+    key = assume(RoleArn=role, RoleSessionName="app", WebIdentityToken=token, **limits)["Credentials"]
+    return replace(app, key=key["AccessKeyId"], secret=key["SecretAccessKey"], token=key["SessionToken"])
+
+
+@pytest.mark.parametrize("door", ["replica", "sidecar"])
+def test_a_limited_key_stays_limited(site: Site, admin: Caller, replica: str, table: Json, door: str) -> None:
+    rights = limited_rights()
+    user = pod(site, admin, replica, *rights) if door == "sidecar" else admin.new_user(*rights).at(replica)
+    within, beyond = limited_requests(table)
+    for operation, body in within:
+        assert SECRET not in json.dumps(user.must(operation, **body))
+    becomes_hit(user.at(replica).client("dynamodb").get_item, item(table) | {"ProjectionExpression": "shown"})
+    for operation, body in beyond:
+        if operation in ("GetItem", "BatchGetItem", "Query"):
+            admin.at(replica).must(operation, **body)
+        expected = "ValidationException" if (door, operation) == ("sidecar", "StartBulkPutItems") else DENIED
+        assert code(user.call(operation, body)) == expected, (operation, body)
+    with native(user) as dax:
+        assert dax.get_item(**item(table), ProjectionExpression="shown")["Item"] == strings(shown="yes")
+        assert refusal(dax.get_item, **item(table)) == DENIED
+    eventually(lambda: site.has_event("store", "UpdateItem", user.key, '"forwarded"'))
+    assert refusal(user.client("iam").list_users) == "AccessDenied"
+    assert user.name in user.client("sts").get_caller_identity()["Arn"]
+
+
+def test_a_key_without_rights_learns_and_evicts_nothing(site: Site, admin: Caller, replica: str, table: Json) -> None:
+    user, read = admin.new_user().at(replica), admin.at(replica).client("dynamodb").get_item
+    becomes_hit(read, item(table, "theirs"), SECRET)
+    put(admin, table, "theirs", "past the cache")
+    for operation, body in every_operation(table).items():
+        assert code(user.call(operation, body)) == DENIED, operation
+    statements = ["nonsense", f"DELETE FROM \"{table['TableName']}\" WHERE pk = 'theirs'"]
+    user.call("BatchExecuteStatement", {"Statements": [{"Statement": text} for text in statements]})
+    assert code(user.call("PutItem", {"TableName": table["TableName"], "Item": strings(no="key")})) == DENIED
+    with native(user) as dax:
+        assert refusal(dax.get_item, **item(table, "theirs")) == DENIED
+    eventually(lambda: site.has_event("replica", "DescribeTable", user.arn, "AccessDenied"))
+    assert read(**item(table, "theirs"))["Item"]["shown"] == {"S": SECRET}
+
+
+def test_a_revocation_reaches_open_connections_and_sidecars(
+    site: Site, admin: Caller, replica: str, table: Json
+) -> None:
+    user = admin.new_user(allow("dynamodb:GetItem")).at(replica)
+    local = user.at(site.sidecar("static", replica, *key_flags(user)))
+    with native(user) as direct, native(local) as nearby:
+        becomes_hit(local.client("dynamodb").get_item, item(table))
+        assert [refusal(dax.get_item, **item(table)) for dax in (direct, nearby)] == [None, None]
+        admin.client("iam").delete_access_key(UserName=user.name, AccessKeyId=user.key)
+        eventually(lambda: all(refusal(dax.get_item, **item(table)) for dax in (direct, nearby)), seconds=5)
+
+
+def test_a_deny_reaches_the_sidecar_of_an_administrator(site: Site, admin: Caller, replica: str, table: Json) -> None:
+    local = admin.at(site.sidecar("root", replica, *key_flags(admin)))
+    becomes_hit(local.client("dynamodb").get_item, item(table))
+    deny = allow("dynamodb:GetItem", Effect="Deny", Principal="*", Condition=ONLY_MINE)
+    admin.must("PutResourcePolicy", ResourceArn=table["TableArn"], Policy=policy(deny))
+    eventually(lambda: code(local.call("GetItem", item(table))) == DENIED, seconds=5)
+    put(local, table, "mine", "written through")
+    assert code(local.call("GetItem", item(table))) == DENIED
+    becomes_hit(local.client("dynamodb").get_item, item(table, "theirs"), SECRET)
+
+
+def test_a_pod_gets_hits_within_its_rights(site: Site, admin: Caller, replica: str, table: Json) -> None:
+    app = pod(site, admin, replica, allow("dynamodb:GetItem", Condition=ONLY_MINE), allow("dynamodb:PutItem"))
+    with native(app) as dax:
+        eventually(lambda: dax.get_item(**item(table)) and site.has_event(app.name, f"{app.name}/app", '"hit"'))
+    read = app.client("dynamodb").get_item
+    put(admin.at(replica), table, "mine", "changed")
+    becomes_hit(read, item(table), "changed")
+    narrower = session_of(site, app, Policy=policy(allow("dynamodb:PutItem")))
+    assert code(narrower.call("GetItem", item(table))) == DENIED
+    assert code(replace(app, secret="wrong").call("GetItem", item(table))) == "InvalidSignatureException"
+
+    put(app, table, "theirs", "written through")
+    assert refusal(read, **item(table, "theirs")) == DENIED
+    put(admin.at(replica), table, "theirs", "hidden from the feed")
+    opposite = policy(allow("dynamodb:GetItem"), allow("dynamodb:GetItem", Effect="Deny", Condition=ONLY_MINE))
+    admin.client("iam").put_role_policy(RoleName=app.name, PolicyName="rights", PolicyDocument=opposite)
+    eventually(lambda: refusal(read, **item(table)) == DENIED, seconds=5)
+    becomes_hit(read, item(table, "theirs"), "hidden from the feed")
+
+
+def test_the_feed_names_only_items_that_the_key_may_read_whole(admin: Caller, replica: str, table: Json) -> None:
+    def follow(user: Caller, cursor: bytes) -> bytes:
+        name = table["TableName"].encode()
+        status, answer = user.send(
+            "dynamodb", "POST", "/v1/follow", b"\1" + cursor + bytes([0, 1, len(name)]) + name, {}
+        )
+        assert status == 200
+        return answer
+
+    cases: list[tuple[list[Json], list[str]]] = [
+        ([allow("dynamodb:GetItem")], ["mine", "theirs"]),
+        ([allow("dynamodb:GetItem", Condition=ONLY_MINE)], ["mine"]),
+        (limited_rights(), []),
+        ([], []),
+    ]
+    for rights, expected in cases:
+        user = admin.new_user(*rights).at(replica)
+        cursor = follow(user, b"\0")[1:-3]
+        for key in ("mine", "theirs"):
+            put(admin.at(replica), table, key, "changed")
+        changes = follow(user, b"\1" + cursor)
+        assert [key for key in ("mine", "theirs") if key.encode() in changes] == expected
+        assert user.send("dynamodb", "POST", "/v1/access", b"{}", {})[0] == 404
+
+
+def test_attribute_names_are_in_no_file_and_outlive_a_restart(site: Site, admin: Caller, table: Json) -> None:
+    marker, [port] = unique("marker"), conformance.free_ports(1)
+    writes = [{"PutRequest": {"Item": strings(pk=key, **{marker + key: marker})}} for key in "ab"]
+    with native(admin.at(site.cache("lists", admin, *AUDITED, port=port))) as dax:
+        dax.batch_write_item(RequestItems={table["TableName"]: deepcopy(writes)})
+        site.stack.close()
+        site.cache("lists", admin, *AUDITED, port=port)
+        eventually(lambda: refusal(dax.batch_write_item, RequestItems={table["TableName"]: deepcopy(writes)}) is None)
+        assert dax.get_item(**item(table, "b"))["Item"] == writes[1]["PutRequest"]["Item"]
+    site.stack.close()
+    files = [path for path in (site.folder / "lists").rglob("*") if path.is_file()]
+    assert len(files) == 3 and not [path for path in files if marker.encode() in path.read_bytes()]
+
+
+def test_required_tls_closes_the_plain_port(site: Site, admin: Caller, table: Json, tmp_path: Path) -> None:
+    tls, [port] = issue(tmp_path / "tls"), conformance.free_ports(1)
+    plain = admin.at(site.cache("tls", admin, f"--tls-dir={tls}", f"--tls-listen=127.0.0.1:{port}", "--require-tls"))
+    assert "requires TLS" in json.dumps(plain.call("GetItem", item(table)))
+    assert plain.send("dynamodb", "GET", "/", b"", {})[0] == 200
+    with pytest.raises(ClientError), native(plain) as dax:
+        dax.get_item(**item(table))
+    user = admin.new_user(allow("dynamodb:*", Condition={"Bool": {"aws:SecureTransport": "true"}}))
+    secure = user.at(f"https://127.0.0.1:{port}").client("dynamodb", verify=str(tls / "ca.crt"))
+    becomes_hit(secure.get_item, item(table))
+    secure.delete_item(**item(table))
+
+
+def test_a_revoked_key_closes_cached_items(site: Site, admin: Caller, tmp_path: Path) -> None:
+    with with_vault(tmp_path, 1) as (region, vault):
+        store = admin.at(region.url("api"))
+        table, cached = store.new_table(**under("mine")), admin.at(site.cache("vault", store))
+        put(store, table, "mine", "yes")
+        clients = [
+            caller.client("dynamodb")
+            for caller in (cached, admin.at(site.sidecar("vault-pod", cached.url, *key_flags(admin))))
+        ]
+        reads = [(client.get_item, item(table)) for client in clients]
+        reads += [(client.scan, {"TableName": table["TableName"]}) for client in clients]
+        for read, request in reads:
+            becomes_hit(read, request)
+        vault.status = 403
+        eventually(lambda: code(store.call("GetItem", item(table))))
+        eventually(lambda: all(refusal(read, **request) for read, request in reads), seconds=5)
+        vault.status = 200
+        eventually(lambda: code(store.call("GetItem", item(table))) is None)
+        for read, request in reads:
+            becomes_hit(read, request)
