@@ -155,6 +155,25 @@ impl Client {
         Ok(Request::from_parts(parts, Full::from(body)))
     }
 
+    /// Calls IAM, and returns the XML of a success.
+    pub async fn iam(&self, parameters: &[(&str, &str)]) -> Result<String> {
+        let form =
+            form_urlencoded::Serializer::new(String::new()).extend_pairs(parameters).finish();
+        let request = Request::post(&*self.endpoint)
+            .header("content-type", "application/x-www-form-urlencoded");
+        let (mut parts, ()) = request.body(())?.into_parts();
+        let key = self.key.as_deref().context("IAM needs a key")?;
+        let key = AccessKey::new(&key.id, &key.secret);
+        sign(&mut parts, form.as_bytes(), &key, "us-east-1", "iam", SystemWallClock.now())?;
+        let sent = self.send(Request::from_parts(parts, Full::from(form)));
+        let (status, body) = tokio::time::timeout(DEADLINE, sent)
+            .await
+            .context("no answer within the deadline")??;
+        let xml = String::from_utf8(body.into())?;
+        anyhow::ensure!(status == StatusCode::OK, "{status}: {xml}");
+        Ok(xml)
+    }
+
     async fn send(&self, request: Request<Full<Bytes>>) -> Result<(StatusCode, Bytes), SendError> {
         let response = self.http.request(request).await.map_err(SendError::Request)?;
         let (parts, body) = response.into_parts();

@@ -45,6 +45,8 @@ enum Subject {
     Backup,
     /// A global table: latency, cost and catch-up, and a new replica of `--items` items.
     Regions,
+    /// The cost of ten policies and encryption.
+    Access,
 }
 
 pub(crate) fn run(options: &Options) -> Result<()> {
@@ -68,6 +70,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     match (&options.only, options.subject) {
         (Some(only), _) => bench.args(["--only", only]),
         (None, Some(Subject::Regions)) => return regions(options),
+        (None, Some(Subject::Access)) => bench.arg("--access"),
         (None, Some(Subject::Dax)) => bench.arg("--dax"),
         (None, Some(Subject::Backup)) => bench.args(["--backup", &options.items]),
         (None, None) if options.scale => bench.args(["--scale", &options.items]),

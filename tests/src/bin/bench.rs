@@ -6,6 +6,8 @@
 #![expect(clippy::indexing_slicing, reason = "JSON: an absent member reads as null")]
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command-line tool")]
 
+#[path = "bench/access.rs"]
+mod access;
 #[path = "bench/backup.rs"]
 mod backup;
 #[path = "bench/dax.rs"]
@@ -71,6 +73,9 @@ pub(crate) struct Options {
     /// Instead of all rows, measures the hits, misses and memory of the cache.
     #[arg(long)]
     dax: bool,
+    /// Instead of all rows, measures the cost of ten policies and encryption.
+    #[arg(long)]
+    access: bool,
     /// Instead of all rows, backs up, restores, exports and imports a table with this many items, and measures its clients during
     /// backups.
     #[arg(long, conflicts_with_all = ["scale", "delete", "dax"])]
@@ -141,6 +146,13 @@ fn median(values: impl Iterator<Item = f64>) -> f64 {
 fn main() -> Result<()> {
     let options = Options::parse();
     let runtime = Runtime::new().context("no runtime")?;
+    if options.access {
+        return access::run(
+            &runtime,
+            &options.bin_dir,
+            (options.rounds, Duration::from_secs(options.seconds)),
+        );
+    }
     if options.dax {
         let measured = (options.rounds, Duration::from_secs(options.seconds));
         return cache::run(&runtime, &options.bin_dir, measured);

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use stator_tests::client::{Client, Key};
 use stator_tests::node_processes::root_key;
 
+use crate::access::{GUARDED, user_with_ten_policies};
 use crate::network::far;
 
 // The labels of the deployments, which end the names of their rows.
@@ -115,6 +116,24 @@ impl Servers {
         let store = format!("--backup-store=file://{}", store.display());
         let single = servers.cluster_with(SINGLE, 1, &[&store]).await?;
         servers.endpoints.push(single);
+        Ok(servers)
+    }
+
+    /// Two clusters. The second one is encrypted, and its client has ten policies.
+    pub(crate) async fn start_guarded(bin: &Path, folder: &Path, nodes: usize) -> Result<Self> {
+        let mut servers = Self::none(bin, folder)?;
+        let (label, master_key) =
+            (if nodes == 1 { SINGLE } else { THREE }, folder.join("master.key"));
+        std::fs::write(
+            &master_key,
+            (0..32).map(|byte| format!("{:02x}", byte * 7)).collect::<String>(),
+        )?;
+        let flag = format!("--master-key-file={}", master_key.display());
+        let plain = servers.cluster(label, nodes).await?;
+        let mut guarded =
+            servers.cluster_with(&format!("{label}{GUARDED}"), nodes, &[&flag]).await?;
+        guarded.key = Some(user_with_ten_policies(&guarded.client()).await?);
+        servers.endpoints.extend([plain, guarded]);
         Ok(servers)
     }
 
