@@ -14,6 +14,7 @@ pub mod catalog;
 mod control;
 mod core;
 mod database;
+mod encryption;
 mod expiry;
 mod faults;
 mod formats;

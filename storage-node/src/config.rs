@@ -206,6 +206,8 @@ pub struct DevArgs {
     #[command(flatten)]
     pub backups: BackupArgs,
     #[command(flatten)]
+    pub keys: crate::keys::KeyArgs,
+    #[command(flatten)]
     pub upkeep: UpkeepArgs,
 }
 
@@ -320,6 +322,9 @@ pub struct ServeArgs {
     /// Use no TLS between nodes. Then anybody who reaches the RPC port can read and write everything.
     #[arg(long, env = "STATOR_INSECURE")]
     pub insecure: bool,
+    /// Open no RPC port while `--peers` names only this node and there is no `--tls-dir`. No other node can join it.
+    #[arg(long, env = "STATOR_NO_RPC")]
+    pub no_rpc: bool,
     /// Address of the DynamoDB API.
     #[arg(long, env = "STATOR_API_LISTEN", default_value = "0.0.0.0:8000")]
     pub api_listen: SocketAddr,
@@ -355,6 +360,8 @@ pub struct ServeArgs {
     pub console: ConsoleArgs,
     #[command(flatten)]
     pub backups: BackupArgs,
+    #[command(flatten)]
+    pub keys: crate::keys::KeyArgs,
     #[command(flatten)]
     pub upkeep: UpkeepArgs,
 }

@@ -46,6 +46,7 @@ impl FormatLevel {
     pub const HISTORIES: Self = Self(3);
     /// IAM identities, and resource policies that are enforced.
     pub const ACCESS: Self = Self(3);
+    pub const ENCRYPTION: Self = Self(3);
     pub const GLOBAL_TABLES: Self = Self(3);
 
     /// The newest level that this program reads and writes. Whoever raises it describes in `docs/internals/formats.md` what the

@@ -8,6 +8,7 @@
 
 pub use stator_backup_files as backup_files;
 pub use stator_engine as engine;
+pub use stator_keys as keys;
 pub use stator_replication::{self as replication, rpc};
 pub use stator_table as table;
 pub use stator_types as types;

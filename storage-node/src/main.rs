@@ -157,6 +157,7 @@ fn dev(args: DevArgs) -> anyhow::Result<NodeOptions> {
         memory,
         console,
         backups,
+        keys,
         upkeep,
     } = args;
     if credentials_file.is_none() {
@@ -196,6 +197,7 @@ fn dev(args: DevArgs) -> anyhow::Result<NodeOptions> {
         throttling,
         unsupported_settings: UnsupportedSettings::Store,
         index_wait: DEV_INDEX_WAIT,
+        keys: Arc::new(keys.open()?),
         upkeep: upkeep.upkeep(),
         backups: backup_place,
         recovery_days: backups.recovery_days,
@@ -218,6 +220,7 @@ fn serve(args: ServeArgs) -> anyhow::Result<NodeOptions> {
         credentials_file,
         tls_dir,
         insecure: _,
+        no_rpc,
         api_listen,
         rpc_listen: _,
         admin_listen,
@@ -230,11 +233,15 @@ fn serve(args: ServeArgs) -> anyhow::Result<NodeOptions> {
         memory,
         console,
         backups,
+        keys,
         upkeep,
     } = args;
     let groups = groups.unwrap_or_else(|| default_groups(sorted.len()));
+    let is_alone = sorted.iter().all(|peer| peer.name == node_name);
+    let has_rpc = !(no_rpc && is_alone && tls_dir.is_none());
     let security = match tls_dir {
         Some(dir) => Security::Tls(dir),
+        None if !has_rpc => Security::Insecure,
         None => {
             tracing::warn!(%rpc_listen, "node-to-node RPC has no TLS: anybody who reaches the port can read and write everything");
             Security::Insecure
@@ -261,7 +268,7 @@ fn serve(args: ServeArgs) -> anyhow::Result<NodeOptions> {
         access: access.options(),
         security,
         api_listen: Some(api_listen),
-        rpc_listen: Some(rpc_listen),
+        rpc_listen: has_rpc.then_some(rpc_listen),
         admin_listen: Some(admin_listen),
         replication_listen,
         ops_listen: Some(ops_listen),
@@ -271,6 +278,7 @@ fn serve(args: ServeArgs) -> anyhow::Result<NodeOptions> {
         throttling,
         unsupported_settings: UnsupportedSettings::Refuse,
         index_wait: Duration::ZERO,
+        keys: Arc::new(keys.open()?),
         upkeep: upkeep.upkeep(),
         backups: backups
             .store()

@@ -8,6 +8,7 @@
 pub mod bounds;
 pub mod deleted;
 pub mod groups;
+pub mod keyring;
 mod pace;
 pub mod rows;
 pub mod sizes;
@@ -24,6 +25,7 @@ use tokio::sync::watch;
 
 use self::rows::global::{PEERS_KEY, PeersRow};
 use self::rows::identities::{IDENTITY_PREFIX, IdentityRow, IdentityRows};
+use self::rows::keys::{DATA_KEY_PREFIX, DataKeyRow, data_key_key};
 use self::rows::{
     ARCHIVE_PREFIX, ArchiveRow, BACKUP_PREFIX, BackupIdRow, BackupRow, CLUSTER_KEY, COUNTERS_KEY,
     ClusterRow, CountersRow, DROPPED_PREFIX, DroppedRow, ENDING_PREFIX, EndingRow, FILES_PREFIX,
@@ -60,6 +62,8 @@ pub struct CatalogState {
     pub formats: FormatsRow,
     /// The same `Arc` for as long as no identity changes.
     pub identities: Arc<IdentityRows>,
+    /// Empty in an unencrypted cluster.
+    pub keys: Arc<BTreeMap<StorageId, Arc<DataKeyRow>>>,
     /// By id.
     pub nodes: Arc<BTreeMap<NodeId, NodeRow>>,
     /// By id.
@@ -92,6 +96,7 @@ pub struct Catalog {
     /// Held while the cache is rebuilt, so that an older version never replaces a newer one.
     rebuilding: Mutex<()>,
     versions: watch::Sender<u64>,
+    pub(super) keyring: keyring::Keyring,
     /// The leader of the meta group holds it while it changes the catalog.
     pub(super) latch: Arc<tokio::sync::Mutex<()>>,
     /// Number and bytes of the items of all tables, as last counted.
@@ -103,12 +108,16 @@ impl Catalog {
     ///
     /// # Errors
     /// [`CatalogError`], also for a row of a newer format version.
-    pub fn open(engine: Arc<dyn Engine>) -> Result<Self, CatalogError> {
+    pub(super) fn open(
+        engine: Arc<dyn Engine>,
+        keyring: keyring::Keyring,
+    ) -> Result<Self, CatalogError> {
         let catalog = Self {
             engine,
             current: RwLock::default(),
             rebuilding: Mutex::new(()),
             versions: watch::channel(0).0,
+            keyring,
             latch: Arc::default(),
             sizes: Mutex::default(),
         };
@@ -261,6 +270,9 @@ fn with_rows(
             ARCHIVE_PREFIX => {
                 take_row(&mut next.archives, state, key, |row| row.table_id, archive_key)?;
             }
+            DATA_KEY_PREFIX => {
+                take_row(&mut next.keys, state, key, |row| row.storage_id, data_key_key)?;
+            }
             JOB_PREFIX => take_row(&mut next.jobs, state, key, |row| row.id, job_key)?,
             TRANSFER_PREFIX => {
                 take_row(&mut next.transfers, state, key, |row| row.id, transfer_key)?;
@@ -326,6 +338,7 @@ fn whole(
         cluster,
         formats: read(state, FORMATS_KEY)?.unwrap_or_default(),
         identities: identities(held, state)?,
+        keys: by_id(state, DATA_KEY_PREFIX, |row: &DataKeyRow| row.storage_id)?,
         forming: read(state, FORMING_KEY)?,
         ending: Arc::new(ending.into_iter().map(|row| row.group_id).collect()),
         tables: Arc::new(tables),

@@ -11,6 +11,7 @@ use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::CountersRow;
 use crate::cluster::core::Cluster;
 use crate::cluster::core::change::Change;
+use crate::cluster::encryption::Encryption;
 use crate::cluster::membership::{join_plan, leave_plan, node_plan, replace_plan};
 use crate::cluster::message::{ControlMessage, ControlOperation, Refusal};
 use crate::cluster::tables::plan::Planner;
@@ -22,6 +23,7 @@ use crate::replication::GroupId;
 pub struct Control {
     cluster: Arc<Cluster>,
     archive: Arc<Archive>,
+    encryption: Arc<Encryption>,
     unsupported_settings: UnsupportedSettings,
 }
 
@@ -29,11 +31,13 @@ impl Control {
     pub(super) fn new(
         cluster: &Arc<Cluster>,
         archive: &Arc<Archive>,
+        encryption: &Arc<Encryption>,
         unsupported_settings: UnsupportedSettings,
     ) -> Arc<Self> {
         Arc::new(Self {
             cluster: Arc::clone(cluster),
             archive: Arc::clone(archive),
+            encryption: Arc::clone(encryption),
             unsupported_settings,
         })
     }
@@ -52,8 +56,8 @@ impl Control {
             false => self.archive.store_state.unavailable(),
         };
         let request_id = message.request_id;
-        self.cluster
-            .change_catalog(request_id, deadline, |state, counters| {
+        self.encryption
+            .change_catalog(request_id, deadline, self.unsupported_settings, |state, counters| {
                 // By the very catalog that is changed: a group may just have begun to end.
                 let groups: Vec<GroupId> = state.receiving_groups().collect();
                 let planner = Planner {

@@ -4,6 +4,7 @@ pub(super) mod change;
 pub(super) mod clocks;
 pub(super) mod disks;
 pub(super) mod groups;
+mod keys;
 pub(super) mod metrics;
 pub(super) mod nodes;
 pub(super) mod obstacle;

@@ -11,11 +11,13 @@ pub use self::options::{DatabaseMetrics, DatabaseOptions};
 use super::global::GlobalTables;
 use crate::cluster::archive::Archive;
 use crate::cluster::backups::{Backups, BackupsOptions};
+use crate::cluster::catalog::keyring::Keyring;
 use crate::cluster::catalog::{Catalog, CatalogError};
 use crate::cluster::control::Control;
 use crate::cluster::core::disks::Disks;
 use crate::cluster::core::room::{Room, Rooms};
 use crate::cluster::core::{Cluster, Levels};
+use crate::cluster::encryption::Encryption;
 use crate::cluster::expiry::Expiry;
 use crate::cluster::formats::Formats;
 use crate::cluster::health::Health;
@@ -57,6 +59,7 @@ pub struct Database {
     pub rollbacks: Arc<Rollbacks>,
     pub status: Arc<Status>,
     pub control: Arc<Control>,
+    encryption: Arc<Encryption>,
     /// The rooms that have hooks, in the order in which they start.
     started: Vec<Arc<dyn Room>>,
 }
@@ -67,7 +70,8 @@ impl Database {
     /// # Errors
     /// [`CatalogError`].
     pub fn open(options: DatabaseOptions) -> Result<Arc<Self>, CatalogError> {
-        let catalog = Catalog::open(Arc::clone(&options.engine))?;
+        let keyring = Keyring::new(Arc::clone(&options.keys), Arc::clone(&options.random));
+        let catalog = Catalog::open(Arc::clone(&options.engine), keyring)?;
         Ok(Arc::new_cyclic(|this: &Weak<Self>| {
             Self::assemble(open_core(&options, catalog, this.clone()), options)
         }))
@@ -99,8 +103,7 @@ impl Database {
         let tables = rooms.add(Tables::new(core, &streams));
         rooms.add(Expiry::new(core, &items, upkeep));
         let wait = options.index_wait;
-        let indexes =
-            rooms.add(Indexes::new(core, &throughput, &items, &tables, wait, metrics.indexes));
+        let indexes = rooms.add(Indexes::new(core, &throughput, &tables, wait, metrics.indexes));
         let global = rooms.add(GlobalTables::new(
             core,
             &throughput,
@@ -124,7 +127,8 @@ impl Database {
         let health = rooms.add(Health::new(core, metrics.health));
         let scrubber = Scrubber::new(core, &health);
         let rollbacks = Rollbacks::new(core, &health, &scrubber);
-        let control = Control::new(core, &archive, options.unsupported_settings);
+        let encryption = rooms.add(Encryption::new(core, metrics.encryption));
+        let control = Control::new(core, &archive, &encryption, options.unsupported_settings);
         let status = rooms.add(Arc::new(Status {
             cluster: Arc::clone(core),
             archive: Arc::clone(&archive),
@@ -158,6 +162,7 @@ impl Database {
             rollbacks,
             status,
             control,
+            encryption,
             started: rooms.0,
         }
     }

@@ -26,7 +26,7 @@ use crate::cluster::message::{Refusal, WriteOutcome};
 use crate::cluster::options::Upkeep;
 use crate::engine::{Direction, Keyspace};
 use crate::table::expiry::is_expired;
-use crate::table::{ReturnValues, StoredItem, WriteAction, WriteOperation};
+use crate::table::{ReturnValues, WriteAction, WriteOperation};
 
 /// Items and bytes that one step reads.
 const STEP_ITEMS: usize = 512;
@@ -100,7 +100,7 @@ impl Expiry {
         let is_led = || local.lead().and_then(|leader| leader.check(partition)).is_ok();
         while is_led() && self.cluster.may_delete_by_time() {
             let started = Instant::now();
-            let step = self.expired_items(&lower, &upper, attribute)?;
+            let step = self.expired_items(table, &lower, &upper, attribute)?;
             let deletions = step.expired.into_iter().map(|key| async move {
                 let deleted = self.expire_item(table, partition, key, attribute).await;
                 if let Err(refusal) = deleted {
@@ -122,19 +122,21 @@ impl Expiry {
     /// Reads the next items of a partition and picks those that have expired.
     fn expired_items(
         &self,
+        table: &Table,
         lower: &Bound<Vec<u8>>,
         upper: &Bound<Vec<u8>>,
         attribute: &str,
     ) -> Result<Step, Refusal> {
         let (lower, upper) = (lower.as_ref().map(Vec::as_slice), upper.as_ref().map(Vec::as_slice));
         let now = self.now_seconds();
+        let table_key = self.cluster.serving_key(table)?;
         let mut step = Step::default();
         let mut bytes = 0;
         let items = self.cluster.engine.scan(Keyspace::Items, lower, upper, Direction::Forward);
         for (read, entry) in (1..).zip(items) {
             let (key, value) = entry?;
             bytes += value.len();
-            let value = StoredItem::open(value)?.attribute(attribute)?;
+            let value = table_key.open_item(&key, value)?.attribute(attribute)?;
             if value.is_some_and(|value| is_expired(&value, now)) {
                 step.expired.push(key.clone());
             }

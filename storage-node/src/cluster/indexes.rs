@@ -21,7 +21,6 @@ use self::metrics::IndexMetrics;
 use crate::cluster::core::Cluster;
 use crate::cluster::core::room::Room;
 use crate::cluster::group::LocalGroup;
-use crate::cluster::items::Items;
 use crate::cluster::tables::Tables;
 use crate::cluster::throughput::Throughput;
 use crate::replication::GroupId;
@@ -29,7 +28,6 @@ use crate::replication::GroupId;
 pub struct Indexes {
     cluster: Arc<Cluster>,
     throughput: Arc<Throughput>,
-    items: Arc<Items>,
     tables: Arc<Tables>,
     /// How long a read of a global index waits for earlier changes.
     index_wait: Duration,
@@ -57,7 +55,6 @@ impl Indexes {
     pub(super) fn new(
         cluster: &Arc<Cluster>,
         throughput: &Arc<Throughput>,
-        items: &Arc<Items>,
         tables: &Arc<Tables>,
         index_wait: Duration,
         metrics: IndexMetrics,
@@ -65,7 +62,6 @@ impl Indexes {
         Arc::new(Self {
             cluster: Arc::clone(cluster),
             throughput: Arc::clone(throughput),
-            items: Arc::clone(items),
             tables: Arc::clone(tables),
             index_wait,
             metrics,

@@ -136,6 +136,10 @@ pub enum DataRequest {
     Store(store::StoreMessage),
     /// Since format level 3.
     Global(global::GlobalMessage),
+    /// Encrypt the next existing items of a partition. Since format level 3.
+    Sweep(SweepMessage),
+    /// Share a data key that a key service has unwrapped for you. Since format level 3.
+    DataKey(StorageId),
 }
 
 /// The answer of another node.
@@ -196,6 +200,10 @@ pub enum DataAnswer {
     Reshape(ReshapeAnswer),
     /// To `Global`.
     Global(global::GlobalAnswer),
+    /// To `Sweep`: the position at which to continue, unless the table ends.
+    Swept(Option<Bytes>),
+    /// To `DataKey`: wrapped by the master key.
+    DataKey(crate::keys::WrappedKey),
 }
 
 /// Why a node did not do what it was asked.
@@ -291,6 +299,15 @@ pub struct ControlMessage {
     /// The request body, mostly JSON.
     pub body: Bytes,
     /// Time left for the request.
+    pub deadline_millis: u32,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct SweepMessage {
+    pub table: String,
+    pub route: Route,
+    /// A position in the partition.
+    pub from: Bytes,
     pub deadline_millis: u32,
 }
 

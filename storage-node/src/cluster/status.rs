@@ -67,6 +67,7 @@ impl Status {
             .is_short
             .then(text)
             .or_else(|| self.scrubber.state()?.remark(name))
+            .or_else(|| self.cluster.catalog.key_source().file_problem())
     }
 
     pub fn node_status(&self) -> NodeStatus {
@@ -129,6 +130,7 @@ impl Status {
             holds: self.cluster.replication.held_groups(),
             clock_millis: Some(self.cluster.clock.wall_millis()),
             vitals: Some(self.health.vitals()),
+            master_keys: self.cluster.catalog.key_source().master_key_ids(),
             backup_store: self.archive.store_state.report(),
             backups: self.backups.backups_as_leader(),
         }

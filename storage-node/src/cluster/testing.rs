@@ -290,6 +290,17 @@ impl TestNodes {
         self.table(name).await
     }
 
+    pub(in crate::cluster) async fn restart_with_keys(
+        &mut self,
+        at: usize,
+        master_keys: &[[u8; 32]],
+    ) {
+        let node = self.nodes[at].cluster.node_id();
+        self.crash(&[node]).await;
+        self.key_source(node).set_master_keys(master_keys);
+        self.nodes[at] = self.restart(node).await;
+    }
+
     /// Stops all nodes at once.
     pub(in crate::cluster) async fn stop(self) {
         futures::future::join_all(self.wires.take_all().into_iter().map(machines::end)).await;

@@ -286,6 +286,7 @@ impl Joining {
             throttling: self.options.throttling,
             unsupported_settings: self.options.unsupported_settings,
             index_wait: self.options.index_wait,
+            keys: Arc::clone(&self.options.keys),
             upkeep: self.options.upkeep,
             newest_level: self.options.newest_level,
             backup_store,

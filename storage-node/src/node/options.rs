@@ -79,6 +79,8 @@ pub struct NodeOptions {
     pub unsupported_settings: UnsupportedSettings,
     /// The longest time that a read of a global index waits for changes that were acknowledged before it.
     pub index_wait: Duration,
+    /// Master keys and the key service.
+    pub keys: Arc<crate::keys::KeySource>,
     /// Times of background work.
     pub upkeep: Upkeep,
     /// Where backups go.

@@ -20,11 +20,11 @@ use stator_types::APPEND_SUFFIX_LEN;
 
 use crate::codec::CodecError;
 
-const STREAM: u8 = 0x01;
-const OUTBOX: u8 = 0x02;
+pub(crate) const STREAM: u8 = 0x01;
+pub(crate) const OUTBOX: u8 = 0x02;
 const MARK: u8 = 0x03;
 const TRIMMED: u8 = 0x04;
-const CHANGE: u8 = 0x05;
+pub(crate) const CHANGE: u8 = 0x05;
 const READER: u8 = 0x06;
 const RECORD_VERSION: u8 = 1;
 

@@ -46,6 +46,9 @@ pub enum CodecError {
     /// Written by a newer release.
     #[error("format version {found} is newer than {known}, the newest this release reads")]
     NewerVersion { found: u8, known: u8 },
+    /// The reader has no key. The bytes may well be intact.
+    #[error("the attributes are encrypted, and this node does not have their key yet")]
+    Encrypted,
 }
 
 /// Appends the attributes of `item`.

@@ -12,6 +12,7 @@ pub mod changes;
 pub mod codec;
 mod codec_find;
 pub mod codec_json;
+pub mod encryption;
 pub mod evaluate;
 pub mod expiry;
 pub mod index;
@@ -25,7 +26,8 @@ pub mod testing;
 pub mod version;
 
 pub use changes::IndexUnits;
+pub use encryption::TableKey;
 pub use evaluate::{Evaluated, Mutation, ReturnValues, WriteAction, WriteOperation};
 pub use index::IndexDefinition;
 pub use index_check::ItemRules;
-pub use stored::StoredItem;
+pub use stored::{ItemHeader, StoredItem};

@@ -5,7 +5,7 @@
 //! HLC      8 bytes, big endian: when the item was last written
 //! size     4 bytes, big endian: DynamoDB's size of the item in bytes
 //! origin   version 2 only: timestamp and Region of the write that won in a global table, 8 bytes each
-//! body     attributes, see codec.rs
+//! body     attributes, see codec.rs and encryption.rs
 //! ```
 //! The size stands in front, so that pages are limited and capacity is computed without decoding the attributes.
 
@@ -16,6 +16,7 @@ use stator_types::Hlc;
 use crate::codec::{CodecError, Reader, decode_attributes, encode_attributes};
 use crate::codec_find::find_attribute;
 use crate::codec_json::attributes_to_json;
+use crate::encryption::is_sealed;
 use crate::version::{RegionId, Version};
 
 /// The newest format version of a stored item. Only an item with an origin has it.
@@ -25,7 +26,7 @@ const ORIGIN_LEN: usize = 16;
 
 const HEADER_LEN: usize = 13;
 
-/// A stored item. Its header has been read, and its attributes are still encoded.
+/// A stored item. Its header has been read, and its attributes are still encoded. They are never encrypted.
 #[derive(Debug, Clone)]
 pub struct StoredItem {
     bytes: Bytes,
@@ -33,6 +34,38 @@ pub struct StoredItem {
     pub hlc: Hlc,
     /// DynamoDB's size of the item (docs/internals/dynamodb.md, "Item size").
     pub size_bytes: usize,
+}
+
+/// The part of a stored item that needs no key.
+#[derive(Debug, Clone, Copy)]
+pub struct ItemHeader {
+    pub hlc: Hlc,
+    pub size_bytes: usize,
+    pub is_encrypted: bool,
+    pub(crate) len: usize,
+}
+
+impl ItemHeader {
+    /// # Errors
+    /// A newer format version, or bytes too short to be a stored item.
+    pub fn read(bytes: &[u8]) -> Result<Self, CodecError> {
+        let mut reader = Reader::new(bytes);
+        let version = reader.byte()?;
+        if version > STORED_ITEM_VERSION {
+            return Err(CodecError::NewerVersion { found: version, known: STORED_ITEM_VERSION });
+        }
+        if version == 0 {
+            return Err(CodecError::Corrupt("format version 0"));
+        }
+        let hlc = reader.take(8)?.iter().fold(0_u64, |acc, &b| acc << 8 | u64::from(b));
+        let size = reader.take(4)?.iter().fold(0_usize, |acc, &b| acc << 8 | usize::from(b));
+        let mut len = HEADER_LEN;
+        if version != WITHOUT_ORIGIN {
+            len += reader.take(ORIGIN_LEN)?.len();
+        }
+        let is_encrypted = bytes.get(len..).is_some_and(is_sealed);
+        Ok(Self { hlc: Hlc(hlc), size_bytes: size, is_encrypted, len })
+    }
 }
 
 impl StoredItem {
@@ -67,25 +100,13 @@ impl StoredItem {
         Bytes::from(out)
     }
 
-    /// Reads the header.
+    /// Reads the header. Values from the engine need [`TableKey::open_item`](crate::TableKey::open_item).
     ///
     /// # Errors
-    /// A newer format version, or bytes too short to be a stored item.
+    /// As [`ItemHeader::read`], or [`CodecError::Encrypted`].
     pub fn open(bytes: Bytes) -> Result<Self, CodecError> {
-        let mut reader = Reader::new(&bytes);
-        let version = reader.byte()?;
-        if version > STORED_ITEM_VERSION {
-            return Err(CodecError::NewerVersion { found: version, known: STORED_ITEM_VERSION });
-        }
-        if version == 0 {
-            return Err(CodecError::Corrupt("format version 0"));
-        }
-        let hlc = reader.take(8)?.iter().fold(0_u64, |acc, &b| acc << 8 | u64::from(b));
-        let size = reader.take(4)?.iter().fold(0_usize, |acc, &b| acc << 8 | usize::from(b));
-        if version != WITHOUT_ORIGIN {
-            reader.take(ORIGIN_LEN)?;
-        }
-        Ok(Self { bytes, hlc: Hlc(hlc), size_bytes: size })
+        let ItemHeader { hlc, size_bytes, is_encrypted, .. } = ItemHeader::read(&bytes)?;
+        if is_encrypted { Err(CodecError::Encrypted) } else { Ok(Self { bytes, hlc, size_bytes }) }
     }
 
     /// The version of the item, if it is not that of a write in this Region at [`Self::hlc`].

@@ -78,6 +78,7 @@ impl Member {
             throttling: Throttling::Off,
             unsupported_settings: UnsupportedSettings::Store,
             index_wait: Duration::ZERO,
+            keys: Arc::default(),
             backups: BackupPlace::None,
             recovery_days: None,
             backup_schedule: None,

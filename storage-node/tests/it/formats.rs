@@ -54,6 +54,7 @@ pub(crate) fn dev_of_release(data_dir: PathBuf, newest: FormatLevel) -> NodeOpti
         throttling: Throttling::Off,
         unsupported_settings: UnsupportedSettings::Store,
         index_wait: Duration::ZERO,
+        keys: Arc::default(),
         backups: BackupPlace::None,
         recovery_days: None,
         backup_schedule: None,

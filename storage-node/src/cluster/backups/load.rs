@@ -314,11 +314,11 @@ impl Backups {
                     StoredItem::with_origin(&item.attributes, item.size_bytes, hlc, item.origin),
                 )
             });
-            return Ok(led.puts(puts));
+            return led.puts(puts);
         }
         let mut changes = led.opening();
         for item in items {
-            let old = self.items.stored(&item.key)?;
+            let old = led.item(&*self.cluster.engine, &item.key)?;
             // Cap the timestamp at the group's clock, so that a later write always has a later timestamp.
             let hlc = item.hlc.map_or(hlc, |own| Hlc(own).min(hlc));
             if item.hlc.is_some() && old.as_ref().is_some_and(|old| old.hlc >= hlc) {

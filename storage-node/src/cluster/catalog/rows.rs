@@ -9,6 +9,7 @@
 //! 0x05 | table name             TableRow       a table and its partitions
 //! 0x06 | storage id 8           DroppedRow     a table whose data is still being removed
 //! 0x08                          PeersRow       paired Regions, see `global.rs`
+//! 0x09 | storage id 8           DataKeyRow     a wrapped data key, see `keys.rs`
 //! 0x0a                          FormatsRow     the level of the formats; none: the first
 //! 0x0b to 0x0d                  backups and their like, see `backups.rs`
 //! 0x0e                          exports, imports and bulk puts, see `transfers.rs`
@@ -27,6 +28,7 @@ mod contents;
 mod extras;
 pub mod global;
 pub mod identities;
+pub mod keys;
 mod layout;
 mod older;
 mod replacements;
@@ -76,7 +78,7 @@ const NODE: u8 = 0x03;
 const GROUP: u8 = 0x04;
 const TABLE: u8 = 0x05;
 const DROPPED: u8 = 0x06;
-// 0x07 and 0x09 are reserved, see ADR 0024.
+// 0x07 is reserved, see ADR 0024.
 const FORMATS: u8 = 0x0a;
 
 /// A row that cannot be read.

@@ -181,11 +181,6 @@ fn serve_refuses_promises_and_keeps_nothing_of_them() {
     let before = catalog.row().clone();
     for (operation, body, member) in [
         (
-            ControlOperation::UpdateTable,
-            r#"{"TableName":"orders","SSESpecification":{"Enabled":true}}"#.to_owned(),
-            "SSESpecification",
-        ),
-        (
             ControlOperation::UpdateContinuousBackups,
             r#"{"TableName":"orders","PointInTimeRecoverySpecification":{"PointInTimeRecoveryEnabled":true}}"#.to_owned(),
             "point-in-time recovery",

@@ -40,7 +40,7 @@ impl Cluster {
         let mut groups: BTreeMap<GroupId, GroupStatus> =
             wanted.iter().map(|(id, voters)| (*id, self.leaderless(*id, voters))).collect();
         let state = self.catalog.current();
-        let mut voters = BTreeMap::new();
+        let (mut voters, mut master_keys) = (BTreeMap::new(), Vec::new());
         let mut nodes = Vec::new();
         let mut silent = Vec::new();
         let mut stalled = BTreeSet::new();
@@ -52,6 +52,7 @@ impl Cluster {
                     }
                     stalled.extend(report.stalled.iter().map(|group| (*group, node.name.as_str())));
                     nodes.push(report.node);
+                    master_keys.push((node.name.as_str(), report.master_keys));
                     let led = report.led.into_iter().map(|group| (GroupId(group.group_id), group));
                     groups.extend(led.filter(|(id, _)| !state.has_ended(*id)));
                     voters.extend(report.voters);
@@ -108,6 +109,7 @@ impl Cluster {
             format_level: self.format_level().number(),
             // See `Backups::backup_store_status`.
             backup_store: None,
+            encryption: Some(super::keys::encryption_status(&state, &master_keys)),
             findings: None,
             under_replicated_groups: u32::try_from(under_replicated).unwrap_or(u32::MAX),
         }

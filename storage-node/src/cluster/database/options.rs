@@ -15,6 +15,7 @@ use crate::cluster::backups::metrics::BackupMetrics;
 use crate::cluster::backups::schedule::BackupSchedule;
 use crate::cluster::backups::second_store::state::SecondStoreOptions;
 use crate::cluster::core::metrics::TableMetrics;
+use crate::cluster::encryption::metrics::EncryptionMetrics;
 use crate::cluster::global::metrics::GlobalMetrics;
 use crate::cluster::health::metrics::HealthMetrics;
 use crate::cluster::indexes::metrics::IndexMetrics;
@@ -26,6 +27,7 @@ use crate::disk::Disk;
 use crate::engine::Engine;
 use crate::formats::FormatLevel;
 use crate::identity::VolumeIdentity;
+use crate::keys::KeySource;
 use crate::replication::Replication;
 use crate::rpc::Transport;
 use crate::throttle::Throttling;
@@ -51,6 +53,7 @@ pub struct DatabaseOptions {
     pub unsupported_settings: UnsupportedSettings,
     /// How long a read of a global index waits at most for changes that were acknowledged before it.
     pub index_wait: Duration,
+    pub keys: Arc<KeySource>,
     pub upkeep: Upkeep,
     /// The newest level of formats that this program knows.
     pub newest_level: FormatLevel,
@@ -76,6 +79,7 @@ pub struct DatabaseMetrics {
     pub(super) tables: TableMetrics,
     pub(super) archive: ArchiveMetrics,
     pub(super) indexes: IndexMetrics,
+    pub(super) encryption: EncryptionMetrics,
     pub(super) global: GlobalMetrics,
     pub(super) backups: BackupMetrics,
     pub(super) reshape: ReshapeMetrics,
@@ -91,6 +95,7 @@ impl DatabaseMetrics {
             tables: TableMetrics::register(registry),
             archive: ArchiveMetrics::register(registry),
             indexes: IndexMetrics::register(registry),
+            encryption: EncryptionMetrics::register(registry),
             global: GlobalMetrics::register(registry),
             backups: BackupMetrics::register(registry),
             reshape: ReshapeMetrics::register(registry),

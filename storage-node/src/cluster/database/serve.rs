@@ -95,6 +95,10 @@ impl Database {
                 let deadline = deadline_in(ask.deadline_millis);
                 self.reshape.reshape_as_leader(&ask, deadline).await.map(DataAnswer::Reshape)
             }
+            DataRequest::Sweep(ask) => {
+                self.encryption.sweep_as_leader(&ask).await.map(DataAnswer::Swept)
+            }
+            DataRequest::DataKey(id) => self.encryption.key_for_peer(id).map(DataAnswer::DataKey),
             DataRequest::Scrub(ask) => scrubber.scrub_for_peer(ask).await.map(DataAnswer::Scrub),
             DataRequest::Store(ask) => Box::pin(backups.store_for_router(ask)).await.map(done),
             DataRequest::Global(ask) => {

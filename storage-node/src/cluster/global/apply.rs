@@ -23,7 +23,6 @@ use crate::cluster::group::leader::{Entry, Leader, Unconfirmed};
 use crate::cluster::group::partition::{DecidedChange, LedPartition};
 use crate::cluster::message::Refusal;
 use crate::cluster::message::global::{GlobalAnswer, GlobalAsk, Target};
-use crate::engine::Keyspace;
 use crate::table::StoredItem;
 use crate::table::codec::decode_attributes;
 use crate::table::replicated::VersionedItem;
@@ -137,6 +136,7 @@ impl GlobalTables {
         let keys: Vec<Bytes> =
             items.iter().map(|item| storage.key(&item.position).into()).collect();
         let latches = leader.local.latch_all(keys.iter().map(Bytes::as_ref), deadline).await?;
+        self.cluster.serving_key(&table)?;
         let led = leader.admit(&partition)?.with_readers(&self.cluster.catalog, &table)?;
         led.global().ok_or(Refusal::NotExecuted)?;
         let has_room = leader
@@ -158,12 +158,7 @@ impl GlobalTables {
             let mut held = match written.remove(key) {
                 Some(held) => held,
                 None => {
-                    let old = self
-                        .cluster
-                        .engine
-                        .get(Keyspace::Items, key)?
-                        .map(StoredItem::open)
-                        .transpose()?;
+                    let old = led.item(&*self.cluster.engine, key)?;
                     let tombstone = led.tombstone(&*self.cluster.engine, key, old.as_ref())?;
                     (old, tombstone)
                 }
@@ -229,7 +224,8 @@ impl GlobalTables {
         );
         self.throughput.charge_write(&led.table, partition_id, units, &writes.index_units);
         self.throughput.traffic.wrote(partition_id, key, writes.changes.size_bytes());
-        let stored = writes.changes.value_of(key).map(StoredItem::open).transpose()?;
+        let stored =
+            writes.changes.value_of(key).map(|value| led.key.open_item(key, value)).transpose()?;
         *held = (stored, origin.filter(|_| new.is_none()));
         Ok(writes.changes)
     }

@@ -21,6 +21,7 @@ use crate::cluster::message::global::{ChangesAsk, GlobalAnswer, GlobalAsk, LogRe
 use crate::cluster::streams::view::PartitionLog;
 use crate::engine::{Direction, EngineSnapshot};
 use crate::replication::{GroupId, PartitionId};
+use crate::table::TableKey;
 use crate::table::change_log::ChangePosition;
 use crate::table::replicated::{LoggedChange, VersionedItem};
 use crate::table::version::RegionId;
@@ -186,7 +187,26 @@ impl GlobalTables {
         }
         next.sort_by_key(|cursor| (cursor.partition_id, cursor.position));
         next.dedup_by_key(|cursor| cursor.partition_id);
-        Ok((Reply::Changes { cursors: next, is_complete }, all))
+        Ok((Reply::Changes { cursors: next, is_complete }, self.decrypted(table, &all).await?))
+    }
+
+    /// Each Region has its own keys.
+    async fn decrypted(
+        &self,
+        table: &Table,
+        items: &[VersionedItem],
+    ) -> Result<Vec<VersionedItem>, ApiError> {
+        let open = |key: &TableKey| {
+            items
+                .iter()
+                .cloned()
+                .map(|item| {
+                    let attributes = item.attributes.map(|image| key.open(image)).transpose()?;
+                    Ok(VersionedItem { attributes, ..item })
+                })
+                .collect()
+        };
+        self.cluster.decrypt(table.storage_id(), soon(), open).await
     }
 
     /// Another Region has read changes that this one does not have.

@@ -18,7 +18,7 @@ use crate::cluster::group::stage::check_whole;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::global::{GlobalAnswer, GlobalAsk, ItemPage, Target};
 use crate::engine::{Direction, EngineSnapshot, Keyspace};
-use crate::table::StoredItem;
+use crate::table::ItemHeader;
 use crate::table::keys::{StorageId, borrowed, common, position_of_key, tombstone_key};
 use crate::table::replicated::VersionedItem;
 use crate::table::version::{RegionId, Tombstone};
@@ -104,6 +104,7 @@ impl GlobalTables {
         leader.check(&partition)?;
         leader.local.check_readable()?;
         check_whole(&*state, partition.group_id, partition.partition_id, partition.epoch)?;
+        let key = self.cluster.serving_key(&table)?;
         let (stored, before) = rows(&*state, table.storage_id(), &partition, span)?;
         let span = Span { from: span.from.clone(), before };
         let (tombstones, next) = rows(&*state, table.storage_id().tombstones(), &partition, &span)?;
@@ -111,7 +112,7 @@ impl GlobalTables {
         for (position, value) in
             stored.into_iter().take_while(|(position, _)| is_before(position, next.as_ref()))
         {
-            let item = StoredItem::open(value)?;
+            let item = key.open_item(&table.storage_id().key(&position), value)?;
             items.push(VersionedItem {
                 position,
                 version: item.version(region),
@@ -233,7 +234,7 @@ fn rows(
                 + if storage == storage.tombstones() {
                     0
                 } else {
-                    StoredItem::open(value.clone())?.size_bytes
+                    ItemHeader::read(&value)?.size_bytes
                 };
             rows.push((position, value));
         }

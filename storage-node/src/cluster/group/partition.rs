@@ -15,12 +15,12 @@ use super::versions::tombstone_write;
 use crate::cluster::catalog::rows::{PartitionRow, ReadersRow};
 use crate::cluster::catalog::{Catalog, Table};
 use crate::cluster::message::Refusal;
-use crate::engine::Keyspace;
+use crate::engine::{Engine, Keyspace};
 use crate::replication::{Cause, EngineWrite, PartitionId};
-use crate::table::StoredItem;
 use crate::table::changes::{self, IndexUnits, ItemChange, Readers, owed};
 use crate::table::keys::{StorageId, in_epoch};
 use crate::table::version::Version;
+use crate::table::{StoredItem, TableKey};
 use crate::types::Hlc;
 
 /// A partition that its group holds in the epoch that the request names, or that the group has never written.
@@ -38,6 +38,8 @@ pub(in crate::cluster) struct LedPartition {
     pub(in crate::cluster) table: Arc<Table>,
     /// What every change owes.
     pub(in crate::cluster) readers: Arc<ReadersRow>,
+    /// Encrypts everything that this type writes.
+    pub(in crate::cluster) key: TableKey,
     partition: PartitionRow,
     /// The next write has to make the partition known to its group.
     is_new: bool,
@@ -105,7 +107,7 @@ impl Checked {
     ///
     /// # Errors
     /// [`Refusal::NotExecuted`] while `catalog` is older than what the partition owes, or while its readers are about to
-    /// change.
+    /// change, or while this node lacks the data key.
     pub(in crate::cluster) fn with_readers(
         &self,
         catalog: &Catalog,
@@ -141,7 +143,9 @@ impl Checked {
                 (table, false, Arc::clone(readers))
             }
         };
-        Ok(LedPartition { table, readers, partition: self.partition.clone(), is_new })
+        // A table gets its key together with a new version of its readers, so this catalog has the key.
+        let key = catalog.table_key(table.storage_id())?;
+        Ok(LedPartition { table, readers, key, partition: self.partition.clone(), is_new })
     }
 
     /// Writes what another partition has, whose readers know of it.
@@ -219,6 +223,16 @@ impl LedPartition {
         &self,
         change: &DecidedChange<'_>,
     ) -> Result<ItemWrites, Refusal> {
+        let ItemWrites { changes, index_units } = self.plain_writes(change)?;
+        Ok(ItemWrites { changes: self.sealed(changes)?, index_units })
+    }
+
+    pub(in crate::cluster) fn sealed(&self, mut changes: Changes) -> Result<Changes, Refusal> {
+        self.key.seal_writes(&mut changes.writes, &mut changes.appends)?;
+        Ok(changes)
+    }
+
+    fn plain_writes(&self, change: &DecidedChange<'_>) -> Result<ItemWrites, Refusal> {
         self.check_timestamp(change.old, change.hlc)?;
         let mut out = ItemWrites { changes: self.opening(), ..ItemWrites::default() };
         out.changes.note_written(self.partition.partition_id, change.hlc);
@@ -271,13 +285,26 @@ impl LedPartition {
         Ok(out)
     }
 
-    /// Puts stored items under their keys, in a table whose changes nobody reads.
-    pub(in crate::cluster) fn puts(&self, items: impl Iterator<Item = (Bytes, Bytes)>) -> Changes {
+    /// Puts stored items under their keys, and tells no reader.
+    pub(in crate::cluster) fn puts(
+        &self,
+        items: impl Iterator<Item = (Bytes, Bytes)>,
+    ) -> Result<Changes, Refusal> {
         let mut changes = self.opening();
         let put = |(key, value)| EngineWrite { keyspace: Keyspace::Items, key, value: Some(value) };
         changes.writes.extend(items.map(put));
         changes.note_written(self.partition.partition_id, Hlc::ZERO);
-        changes
+        self.sealed(changes)
+    }
+
+    /// The item under `key`, as this node has it.
+    pub(in crate::cluster) fn item(
+        &self,
+        engine: &dyn Engine,
+        key: &[u8],
+    ) -> Result<Option<StoredItem>, Refusal> {
+        let value = engine.get(Keyspace::Items, key)?;
+        Ok(value.map(|value| self.key.open_item(key, value)).transpose()?)
     }
 
     /// Makes the partition known to its group, if it is new.
@@ -295,7 +322,7 @@ impl LedPartition {
     pub(in crate::cluster) fn assumed(table: Arc<Table>, is_new: bool) -> Self {
         let readers = Arc::new(table.row.readers());
         let partition = table.row.partitions[0].clone();
-        Self { table, readers, partition, is_new }
+        Self { table, readers, key: TableKey::default(), partition, is_new }
     }
 }
 

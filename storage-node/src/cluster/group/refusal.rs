@@ -6,6 +6,7 @@
 use stator_model::error::ApiError;
 
 use crate::cluster::catalog::CatalogError;
+use crate::cluster::catalog::keyring::KeyUnavailable;
 use crate::cluster::catalog::rows::RowError;
 use crate::cluster::message::Refusal;
 use crate::engine::EngineError;
@@ -33,7 +34,17 @@ impl From<EngineError> for Refusal {
 
 impl From<CodecError> for Refusal {
     fn from(problem: CodecError) -> Self {
-        Self::storage(&problem)
+        match problem {
+            // This node's catalog is behind the data.
+            CodecError::Encrypted => Self::NotExecuted,
+            _ => Self::storage(&problem),
+        }
+    }
+}
+
+impl From<KeyUnavailable> for Refusal {
+    fn from(_: KeyUnavailable) -> Self {
+        Self::NotExecuted
     }
 }
 

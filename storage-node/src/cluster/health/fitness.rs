@@ -98,7 +98,8 @@ impl Health {
 
     /// Why other nodes should lead in place of this one.
     pub(in crate::cluster) fn trouble(&self) -> Option<UnfitReason> {
-        self.fitness.lock().trouble()
+        let of_keys = self.cluster.catalog.missing_master_key().map(|_| UnfitReason::MasterKey);
+        of_keys.or_else(|| self.fitness.lock().trouble())
     }
 
     /// Whether another node has just answered that it is fit to lead.
@@ -107,7 +108,8 @@ impl Health {
     }
 
     pub(in crate::cluster) fn vitals(&self) -> Vitals {
-        self.fitness.lock().vitals()
+        let is_unfit = self.trouble().is_some();
+        Vitals { is_unfit, ..self.fitness.lock().vitals() }
     }
 }
 

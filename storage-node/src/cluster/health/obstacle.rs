@@ -77,9 +77,15 @@ impl Health {
             self.cluster.other_nodes().any(|node| !self.cluster.reach.is_silent(node));
         let has_catalog = state.cluster.is_some();
         let of_groups = obstacle_of(&groups, has_catalog, hears_others);
+        let of_keys = self.cluster.catalog.missing_master_key().map(|problem| Obstacle {
+            reason: problem.to_string(),
+            cause: NodeCause::Other,
+            extent: Extent::Final,
+        });
         // On a tie, the later entry wins.
 
-        let obstacles = [self.cluster.clocks.obstacle(), rollback, of_groups, self.hanging_disk()];
+        let obstacles =
+            [self.cluster.clocks.obstacle(), of_keys, rollback, of_groups, self.hanging_disk()];
         let obstacles = obstacles.into_iter().flatten();
         obstacles.max_by_key(|obstacle| obstacle.extent)
     }

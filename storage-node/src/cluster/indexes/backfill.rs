@@ -144,7 +144,7 @@ struct Step<'a> {
     indexes: &'a Indexes,
     leader: Leader,
     partition: &'a PartitionRow,
-    table: &'a Table,
+    table: &'a Arc<Table>,
     index: &'a IndexDefinition,
 }
 
@@ -183,10 +183,12 @@ impl Step<'_> {
         if self.row()? != row {
             return Err(Refusal::NotExecuted);
         }
+        let cluster = &self.indexes.cluster;
+        let led = self.leader.check(self.partition)?.with_readers(&cluster.catalog, self.table)?;
         let mut appends = Vec::new();
         for key in &keys {
             // An item that was deleted meanwhile has left its own record, if any.
-            let Some(stored) = self.indexes.items.stored(key)? else { continue };
+            let Some(stored) = led.item(&*cluster.engine, key)? else { continue };
             let item = stored.item()?;
             let (id, epoch) = (self.partition.partition_id, self.partition.epoch);
             appends.extend(changes::backfill(id.0, epoch.0, self.index, &item, stored.hlc));
@@ -200,7 +202,8 @@ impl Step<'_> {
         };
         let value = Some(next.encode());
         let cursor = EngineWrite { keyspace: Keyspace::System, key: self.key(), value };
-        let entry = Entry::new(self.partition, Changes::of_rows(vec![cursor], appends));
+        let entry =
+            Entry::new(self.partition, led.sealed(Changes::of_rows(vec![cursor], appends))?);
         self.leader.log(entry, Unconfirmed::new(()), latches, deadline).await?;
         Ok(BackfillProgress { done: false, items: u32::try_from(keys.len()).unwrap_or(u32::MAX) })
     }

@@ -12,7 +12,7 @@ use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{IndexStatusRow, PartitionRow};
 use crate::cluster::group::LocalGroup;
 use crate::cluster::message::Parcel;
-use crate::table::StoredItem;
+use crate::table::ItemHeader;
 
 impl Indexes {
     /// Waits until the global indexes of `table` have every change that this node acknowledged before the call, but not longer
@@ -50,9 +50,17 @@ impl Indexes {
         if !index.is_some_and(|index| serves(index.status)) {
             return;
         }
+        // The same holds while an existing table is encrypted.
+        let state = self.cluster.catalog.current();
+        if table
+            .and_then(|table| state.keys.get(&table.storage_id()))
+            .is_some_and(|row| row.sweep_from.is_some())
+        {
+            return;
+        }
         let now = self.cluster.now_millis();
         let entries = parcel.changes.iter().filter_map(|change| change.put.as_ref());
-        for entry in entries.filter_map(|(_, stored)| StoredItem::open(stored.clone()).ok()) {
+        for entry in entries.filter_map(|(_, stored)| ItemHeader::read(stored).ok()) {
             let took = Duration::from_millis(now.saturating_sub(entry.hlc.millis()));
             self.metrics.delivered_to_index(took);
         }

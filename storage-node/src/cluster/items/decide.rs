@@ -52,7 +52,7 @@ pub(in crate::cluster) trait Knowledge {
     fn capacity(&self, led: &LedPartition) -> Result<(), ApiError>;
     /// Whether the partition may owe its global indexes another change.
     fn backlog(&self, led: &LedPartition) -> Result<(), ApiError>;
-    fn item(&self) -> Result<Option<StoredItem>, Refusal>;
+    fn item(&self, led: &LedPartition) -> Result<Option<StoredItem>, Refusal>;
     /// Whether the disks have room for more data.
     fn check_space(&self, led: &LedPartition) -> Result<(), ApiError>;
     fn tombstone(
@@ -140,7 +140,7 @@ pub(in crate::cluster) fn decide<'a>(
     {
         return refuse(Why::Throttled, error);
     }
-    let old = leader.item()?;
+    let old = leader.item(&led)?;
     if !asker.allows(old.as_ref())? {
         return refuse(Why::Item, ApiError::conditional_check_failed(None));
     }

@@ -13,7 +13,6 @@ use crate::cluster::group::leader::Leader;
 use crate::cluster::group::partition::{Checked, LedPartition};
 use crate::cluster::message::Refusal;
 use crate::cluster::message::transactions::Attempt;
-use crate::engine::Keyspace;
 use crate::table::version::Version;
 use crate::table::{IndexUnits, StoredItem};
 use crate::types::Hlc;
@@ -40,13 +39,8 @@ impl Items {
         key: &'a Bytes,
     ) -> Result<Known<'a>, Refusal> {
         let checked = leader.admit(partition)?;
+        self.cluster.serving_key(table)?;
         Ok(Known { items: self, leader, table, checked, key })
-    }
-
-    /// A stored item as this node has it.
-    pub(in crate::cluster) fn stored(&self, key: &[u8]) -> Result<Option<StoredItem>, Refusal> {
-        let bytes = self.cluster.engine.get(Keyspace::Items, key)?;
-        Ok(bytes.map(StoredItem::open).transpose()?)
     }
 }
 
@@ -72,8 +66,8 @@ impl Knowledge for Known<'_> {
         })
     }
 
-    fn item(&self) -> Result<Option<StoredItem>, Refusal> {
-        self.items.stored(self.key)
+    fn item(&self, led: &LedPartition) -> Result<Option<StoredItem>, Refusal> {
+        led.item(&*self.items.cluster.engine, self.key)
     }
 
     fn check_space(&self, led: &LedPartition) -> Result<(), ApiError> {

@@ -21,8 +21,8 @@ use crate::cluster::group::stage::check_whole;
 use crate::cluster::message::{DataAnswer, DataRequest, ReadMessage, Refusal};
 use crate::engine::Keyspace;
 use crate::replication::{Epoch, GroupId, PartitionId};
-use crate::table::StoredItem;
 use crate::table::keys::epoch_of;
+use crate::table::{StoredItem, TableKey};
 
 const UNREADABLE: &str = "a stored item cannot be read";
 
@@ -80,25 +80,45 @@ impl Items {
             if !consistent && let Some(local) = self.readable(partition.group_id) {
                 match self.read_key(&local, partition.partition_id, &engine_key) {
                     // A snapshot may have begun to replace the group's data meanwhile.
-                    Ok(bytes) if local.replica.is_readable() => return open(bytes),
+                    Ok(bytes) if local.replica.is_readable() => {
+                        return self.open(&table, &engine_key, bytes, deadline).await;
+                    }
                     Err(Refusal::StorageFailed) if self.cluster.is_alone() => {
                         return Err(ApiError::internal(UNREADABLE));
                     }
                     Ok(_) | Err(_) => {}
                 }
             }
+            let engine_key = Bytes::from(engine_key);
             let routed = RoutedRead {
                 items: self,
                 group: partition.group_id,
                 consistent,
-                keys: vec![(partition.partition_id, engine_key.into())],
+                keys: vec![(partition.partition_id, engine_key.clone())],
             };
             match self.cluster.route(&routed, deadline).await {
-                Ok(items) => return open(items.into_iter().next().flatten()),
+                Ok(items) => {
+                    let value = items.into_iter().next().flatten();
+                    return self.open(&table, &engine_key, value, deadline).await;
+                }
                 Err(RouteError::Api(error)) => return Err(error),
                 Err(RouteError::Stale) => table = self.cluster.renewed(&table, deadline).await?,
             }
         }
+    }
+
+    /// Decrypts what a replica has under `key`. An inaccessible table does not even tell that it has nothing there.
+    pub(in crate::cluster) async fn open(
+        &self,
+        table: &Table,
+        key: &[u8],
+        value: Option<Bytes>,
+        deadline: Instant,
+    ) -> Result<Option<StoredItem>, ApiError> {
+        let open = |table_key: &TableKey| {
+            value.clone().map(|value| table_key.open_item(key, value)).transpose()
+        };
+        self.cluster.decrypt(table.storage_id(), deadline, open).await
     }
 
     /// An item as this node's replica has it.
@@ -191,10 +211,10 @@ impl Items {
         let reads = groups.iter().map(|(read, _)| self.cluster.route(read, deadline));
         let answers = futures::future::try_join_all(reads).await?;
         let mut items = vec![None; keys.len()];
-        for ((_, places), answer) in groups.iter().zip(answers) {
-            for (place, bytes) in places.iter().zip(answer) {
+        for ((read, places), answer) in groups.iter().zip(answers) {
+            for ((place, (_, key)), bytes) in places.iter().zip(&read.keys).zip(answer) {
                 if let Some(slot) = items.get_mut(*place) {
-                    *slot = open(bytes)?;
+                    *slot = self.open(table, key, bytes, deadline).await?;
                 }
             }
         }
@@ -269,14 +289,4 @@ impl Routed for RoutedRead<'_> {
             _ => None,
         }
     }
-}
-
-fn open(bytes: Option<Bytes>) -> Result<Option<StoredItem>, ApiError> {
-    bytes.map(StoredItem::open).transpose().map_err(|problem| unreadable(&problem))
-}
-
-/// Logs why a stored item cannot be read. The caller gets an internal error.
-pub(in crate::cluster) fn unreadable(problem: &dyn std::error::Error) -> ApiError {
-    tracing::error!(%problem, "a stored item cannot be read");
-    ApiError::internal(UNREADABLE)
 }

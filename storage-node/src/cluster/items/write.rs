@@ -29,6 +29,7 @@ use crate::cluster::group::leader::{Entry, Leader};
 use crate::cluster::message::{DataAnswer, DataRequest, Refusal, WriteMessage, WriteOutcome};
 use crate::replication::{GroupId, RequestId};
 use crate::table::WriteOperation;
+use crate::table::keys::StorageId;
 
 /// A write of one item, parsed, validated, and checked against the table's schema.
 #[derive(Debug)]
@@ -140,7 +141,16 @@ impl Items {
     ) -> Result<WriteOutcome, Refusal> {
         let local = self.cluster.local_group(message.route.group_id)?;
         local.replica.read_index(deadline).await?;
-        local.lead()?.repeated(message.request_id)?.ok_or(Refusal::StaleRoute)
+        let first = local.lead()?.repeated(message.request_id)?.ok_or(Refusal::StaleRoute)?;
+        self.opened(message.route.storage_id, first)
+    }
+
+    /// Decrypts an outcome that the group remembers. The write has taken effect, so no failure may claim otherwise.
+    fn opened(&self, table: StorageId, outcome: WriteOutcome) -> Result<WriteOutcome, Refusal> {
+        let Some(attributes) = outcome.attributes else { return Ok(outcome) };
+        let key = self.cluster.catalog.table_key(table).unwrap_or_default();
+        let attributes = key.open(attributes).map_err(|_| Refusal::Unknown)?;
+        Ok(WriteOutcome { attributes: Some(attributes), ..outcome })
     }
 
     async fn write_as_leader(
@@ -153,7 +163,7 @@ impl Items {
         let latch = local.latch(&key, deadline).await?;
         let leader = local.lead()?;
         if let Some(first) = leader.repeated(request_id)? {
-            return Ok(first);
+            return self.opened(table.storage_id(), first);
         }
         let known = self.known(&leader, table, partition, &key)?;
         let Allowed { led, entry, units, index_units, attributes, .. } =
@@ -180,7 +190,11 @@ impl Items {
             }
             Some(entry) => {
                 let entry = Entry { request_id: Some(request_id), ..entry };
-                leader.log(entry, outcome, latch, deadline).await
+                let outcome = outcome.map(|outcome| WriteOutcome {
+                    attributes: outcome.attributes.map(|item| led.key.seal(item)),
+                    ..outcome
+                });
+                self.opened(table.storage_id(), leader.log(entry, outcome, latch, deadline).await?)
             }
         }
     }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use stator_model::admin::{BackupStoreStatus, GroupStatus, NodeStatus};
 
+use crate::keys::MasterKeyId;
 use crate::replication::{GroupId, NodeId};
 
 /// What a node reports to another about itself and the groups that it leads, as JSON.
@@ -26,6 +27,9 @@ pub(in crate::cluster) struct NodeReport {
     pub(in crate::cluster) clock_millis: Option<u64>,
     /// Older versions do not report them.
     pub(in crate::cluster) vitals: Option<Vitals>,
+    /// The ids of its master keys, the current one first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::cluster) master_keys: Vec<MasterKeyId>,
     /// What it knows of the object store for backups. Since format level 2.
     pub(in crate::cluster) backup_store: StoreReport,
     /// Whether the cluster can back up. Only the leader of the meta group knows.

@@ -17,7 +17,7 @@ use crate::cluster::throughput::traffic::Counted;
 use crate::cluster::throughput::traffic::samples::Samples;
 use crate::engine::{Direction, Keyspace};
 use crate::replication::PartitionId;
-use crate::table::StoredItem;
+use crate::table::ItemHeader;
 use crate::table::keys::{KeyRange, StorageId, borrowed};
 
 /// Items and bytes that one step reads.
@@ -169,7 +169,7 @@ impl Reshaper {
         for (read, entry) in (1..).zip(items) {
             let (key, value) = entry?;
             bytes += value.len();
-            let size_bytes = StoredItem::open(value)?.size_bytes as u64;
+            let size_bytes = ItemHeader::read(&value)?.size_bytes as u64;
             (size.items, size.bytes) = (size.items + 1, size.bytes + size_bytes);
             samples.add(&key, size_bytes);
             if read >= STEP_ITEMS || bytes >= STEP_BYTES {

@@ -1,6 +1,7 @@
 mod by_themselves;
 mod churn;
 mod clients;
+mod encryption;
 mod endings;
 mod history;
 mod steps;

@@ -16,6 +16,7 @@ use crate::cluster::message::{
     Refusal, ShardOutcome, StreamAnswer, StreamAsk, StreamMessage, StreamPage, StreamPlace,
 };
 use crate::replication::{GroupId, PartitionId};
+use crate::table::TableKey;
 use crate::table::change_log::ChangePosition;
 
 impl Streams {
@@ -92,7 +93,22 @@ impl Streams {
         let (start_millis, partition_id) = shard;
         let ask = StreamAsk::Records { start_millis, from, since_millis, limit };
         match self.ask_partition(source, PartitionId(partition_id), ask, deadline).await? {
-            StreamAnswer::Page(page) => Ok(page),
+            StreamAnswer::Page(page) => {
+                let open = |key: &TableKey| {
+                    page.records
+                        .iter()
+                        .map(|(position, bytes)| {
+                            let record = key.open_stream_record(bytes)?;
+                            Ok((
+                                *position,
+                                if key.encrypts() { record.encode() } else { bytes.clone() },
+                            ))
+                        })
+                        .collect()
+                };
+                let records = self.cluster.decrypt(source.storage_id, deadline, open).await?;
+                Ok(StreamPage { records, ..page })
+            }
             _ => Err(unexpected()),
         }
     }

@@ -27,6 +27,11 @@ impl Tables {
         {
             add_restore_summary(&mut description, job);
         }
+        if table.is_active()
+            && self.cluster.catalog.current().check_accessible(table.storage_id()).is_err()
+        {
+            description.table_status = TableStatus::InaccessibleEncryptionCredentials;
+        }
         description
     }
 }

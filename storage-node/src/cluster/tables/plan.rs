@@ -82,7 +82,6 @@ impl Planner<'_> {
         cluster: &ClusterRow,
         counters: &mut CountersRow,
     ) -> Result<TableRow, ApiError> {
-        self.unsupported_settings.check_create(&request)?;
         let CreateTableRequest { settings, names_class, tags, resource_policy } = request;
         let name = settings.table_name.clone();
         if state.tables.contains_key(name.as_str()) {
@@ -193,7 +192,6 @@ impl Planner<'_> {
         counters: &mut CountersRow,
     ) -> Result<Change, ApiError> {
         let request = UpdateTableRequest::parse(body)?;
-        self.unsupported_settings.check_update(&request)?;
         let table = find(state, &request.table_name)?;
         // Only a node of an earlier release sends them here.
         if !request.check_replicas(&cluster.region, |_| false)?.is_empty() {

@@ -32,6 +32,7 @@ use crate::engine::testing::{RecordingEngine, Written};
 use crate::formats::FormatLevel;
 use crate::identity::bootstrap::{Admission, Applicant};
 use crate::identity::{Founding, VolumeIdentity};
+use crate::keys::KeySource;
 use crate::node::group_configs;
 use crate::replication::testing::LossyDirectory;
 use crate::replication::{
@@ -53,6 +54,7 @@ pub(super) struct Site {
     metrics: Mutex<Vec<ReplicationMetrics>>,
     /// For the file `scrub` of each process.
     directories: Mutex<Vec<TempDir>>,
+    keys: Mutex<BTreeMap<NodeId, Arc<KeySource>>>,
 }
 
 #[derive(Clone)]
@@ -106,6 +108,7 @@ impl Site {
             machines,
             metrics,
             directories,
+            keys: Mutex::default(),
         }
     }
 
@@ -154,6 +157,11 @@ impl Site {
 }
 
 impl TestNodes {
+    /// It outlives the node's processes. A process manages keys only if it starts with a master key.
+    pub(in crate::cluster) fn key_source(&self, node: NodeId) -> Arc<KeySource> {
+        Arc::clone(self.site.keys.lock().entry(node).or_default())
+    }
+
     /// The processes that run now, by the ids of their nodes.
     pub(in crate::cluster) fn running(&self) -> Vec<Arc<Database>> {
         self.wires.serving.lock().values().cloned().collect()
@@ -356,6 +364,7 @@ impl TestNodes {
             throttling: Throttling::Off,
             unsupported_settings: UnsupportedSettings::Store,
             index_wait: Duration::ZERO,
+            keys: self.key_source(node_id),
             upkeep: site.upkeep,
             newest_level: FormatLevel::NEWEST,
             backup_store: Some(self.store.clone()),

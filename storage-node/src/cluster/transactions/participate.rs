@@ -102,7 +102,21 @@ impl Transactions {
             Outcome::Aborted => None,
             Outcome::Pending => return Err(Refusal::NotExecuted),
         };
-        self.finish_locked(&leader, locked, hlc, latches, deadline).await
+        let count = locked.len();
+        locked.retain(|(_, row)| hlc.is_none() || !self.waits_for_key(row));
+        let is_all = locked.len() == count;
+        self.finish_locked(&leader, locked, hlc, latches, deadline).await?;
+        if is_all { Ok(()) } else { Err(Refusal::NotExecuted) }
+    }
+
+    /// Such a lock stays. It must not keep the items of other tables locked.
+    fn waits_for_key(&self, row: &LockRow) -> bool {
+        let (catalog, id) = (&self.cluster.catalog, row.route.storage_id);
+        row.change != LockedChange::Nothing
+            && catalog.table_key(id).is_err()
+            && catalog
+                .table(&row.table)
+                .is_some_and(|table| table.storage_id() == id && table.is_active())
     }
 
     /// Frees locks, and with a `commit` timestamp writes the changes that they stand for.
@@ -168,11 +182,15 @@ impl Transactions {
             Err(Refusal::StaleRoute) => return Ok(None),
             checked => checked?,
         };
+        let led = checked.with_readers(&self.cluster.catalog, &table)?;
         Ok(Some(Decided {
-            led: checked.with_readers(&self.cluster.catalog, &table)?,
             key: key.clone(),
-            old: self.items.stored(key)?,
-            change: row.change.clone(),
+            old: led.item(&*self.cluster.engine, key)?,
+            change: match &row.change {
+                LockedChange::Put(item) => LockedChange::Put(led.key.open(item.clone())?),
+                other => other.clone(),
+            },
+            led,
             charge: Default::default(),
         }))
     }
@@ -202,7 +220,10 @@ fn lock_chunks(decided: &[Decided], message: &PrepareMessage, hlc: Hlc) -> Vec<C
             hlc: hlc.0,
             table: one.led.table.row.name.clone(),
             route: one.led.table.route(partition),
-            change: one.change.clone(),
+            change: match &one.change {
+                LockedChange::Put(item) => LockedChange::Put(one.led.key.seal(item.clone())),
+                other => other.clone(),
+            },
         };
         chunk.add_row(lock_write(partition.partition_id, &one.key, Some(&row)));
         if chunk.size_bytes() > COMMAND_SIZE_BYTES_MAX {

@@ -21,13 +21,12 @@ use crate::cluster::catalog::Table;
 use crate::cluster::core::routing::RouteError;
 use crate::cluster::group::state::deletion_mark_of;
 use crate::cluster::group::transaction_rows::lock_key;
-use crate::cluster::items::read::unreadable;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::transactions::{ReadVersionsMessage, Version};
 use crate::engine::{EngineSnapshot, Keyspace};
 use crate::replication::{GroupId, PartitionId};
-use crate::table::StoredItem;
 use crate::table::keys::StorageId;
+use crate::table::{ItemHeader, StoredItem};
 
 /// The reads of one group, with their places in the client's order.
 struct GroupReads {
@@ -89,11 +88,11 @@ impl Transactions {
             });
             return Err(ApiError::transaction_canceled(reasons.collect()).into());
         }
-        let items = first
-            .into_iter()
-            .map(|version| version.item.map(StoredItem::open).transpose())
-            .collect::<Result<Vec<_>, _>>()
-            .map_err(|problem| unreadable(&problem))?;
+        let mut items = Vec::with_capacity(keys.len());
+        for ((table, key), version) in keys.iter().zip(first) {
+            let key = table.stored_key(table.partition_for(key)?, key);
+            items.push(self.items.open(table, &key, version.item, deadline).await?);
+        }
         for ((table, key), item) in keys.iter().zip(&items) {
             let size = item.as_ref().map_or(0, |stored| stored.size_bytes);
             if let Ok(partition) = table.partition_for(key) {
@@ -173,14 +172,14 @@ fn version(
     with_item: bool,
 ) -> Result<Version, Refusal> {
     let is_locked = state.get(Keyspace::System, &lock_key(partition_id, key))?.is_some();
-    let stored = state.get(Keyspace::Items, key)?.map(StoredItem::open).transpose()?;
+    let stored = state.get(Keyspace::Items, key)?;
     let hlc = match &stored {
-        Some(stored) => stored.hlc,
+        Some(stored) => ItemHeader::read(stored)?.hlc,
         None => deletion_mark_of(state, partition_id, key)?,
     };
     Ok(Version {
         exists: stored.is_some(),
-        item: stored.filter(|_| with_item).map(|stored| stored.as_bytes().clone()),
+        item: stored.filter(|_| with_item),
         hlc: hlc.0,
         is_locked,
     })

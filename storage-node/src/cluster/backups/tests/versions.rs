@@ -163,9 +163,9 @@ async fn stored(nodes: &TestNodes, name: &str, key: &str) -> StoredItem {
     let table = nodes.table(name).await;
     let key = write(&table, key, None).key;
     let key = table.stored_key(table.partition_for(&key).unwrap(), &key);
-    let read = || nodes.nodes[0].items.stored(&key).unwrap();
+    let read = || nodes.nodes[0].cluster.engine.get(crate::engine::Keyspace::Items, &key).unwrap();
     nodes.eventually("applied", || read().is_some()).await;
-    read().unwrap()
+    StoredItem::open(read().unwrap()).unwrap()
 }
 
 /// Waits for the restore of the table.

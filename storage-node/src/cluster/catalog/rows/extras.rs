@@ -32,7 +32,7 @@ pub struct TableExtras {
     pub archive: Option<ArchiveReaderRow>,
     /// The job that fills the table. The table is being created until the job is done.
     pub loading: Option<LoadId>,
-    /// While partitions are told their readers: these differ from the readers before by the archive alone.
+    /// While partitions are told their readers: these differ from the readers before at most by the archive.
     pub only_archive_is_unsettled: bool,
     /// It follows the fields above, together with the cuts of all partitions, unless it is the default.
     #[serde(skip)]
@@ -58,6 +58,11 @@ impl TableRow {
             return;
         }
         self.extras.archive = archive;
+        self.renew_readers(version);
+    }
+
+    /// Makes the partitions demand the catalog `version` of their leaders. Stream and indexes stay, and the table stays active.
+    pub fn renew_readers(&mut self, version: u64) {
         // If a stream or an index begins at the same time, they have not begun either.
         self.extras.only_archive_is_unsettled |= self.readers_settled;
         self.readers_version = version;

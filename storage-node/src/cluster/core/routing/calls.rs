@@ -21,7 +21,7 @@ use crate::cluster::message::transactions::{
 };
 use crate::cluster::message::{
     BackfillMessage, BackfillProgress, ControlMessage, DataAnswer, DataRequest, Parcel,
-    SetReadersMessage, StreamAnswer, StreamMessage, ThroughputMessage,
+    SetReadersMessage, StreamAnswer, StreamMessage, SweepMessage, ThroughputMessage,
 };
 use crate::formats::FormatLevel;
 use crate::replication::{GroupId, NodeId};
@@ -161,6 +161,11 @@ calls! { |call, deadline_millis|
         to: call.route.group_id,
         send: DataRequest::Backfill(Self { deadline_millis, ..call.clone() }),
         take: DataAnswer::Backfilled(progress) => progress,
+    }
+    SweepMessage -> Option<Bytes> {
+        to: call.route.group_id,
+        send: DataRequest::Sweep(Self { deadline_millis, ..call.clone() }),
+        take: DataAnswer::Swept(next) => next,
     }
     ProgressMessage -> GroupProgress {
         to: call.group,

@@ -32,11 +32,12 @@ pub(in crate::cluster) enum UnfitReason {
     Network,
     Pause,
     Damage,
+    MasterKey,
 }
 
 impl UnfitReason {
-    pub(in crate::cluster) const ALL: [Self; 4] =
-        [Self::Disk, Self::Network, Self::Pause, Self::Damage];
+    pub(in crate::cluster) const ALL: [Self; 5] =
+        [Self::Disk, Self::Network, Self::Pause, Self::Damage, Self::MasterKey];
 
     pub(in crate::cluster) fn label(self) -> &'static str {
         match self {
@@ -44,6 +45,7 @@ impl UnfitReason {
             Self::Network => "network",
             Self::Pause => "pause",
             Self::Damage => "damage",
+            Self::MasterKey => "master_key",
         }
     }
 
@@ -53,6 +55,7 @@ impl UnfitReason {
             Self::Network => "calls between it and other nodes fail",
             Self::Pause => "its process was paused for more than a second",
             Self::Damage => "it has failed to read some of its data",
+            Self::MasterKey => "it lacks the master key",
         }
     }
 }

@@ -48,6 +48,7 @@ pub(super) async fn start() -> Node {
         throttling: Throttling::Off,
         unsupported_settings: UnsupportedSettings::Store,
         index_wait: Duration::ZERO,
+        keys: Arc::default(),
         backups: BackupPlace::None,
         recovery_days: None,
         backup_schedule: None,

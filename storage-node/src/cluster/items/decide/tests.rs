@@ -68,7 +68,7 @@ impl Knowledge for Leader {
         self.ask("backlog")
     }
 
-    fn item(&self) -> Result<Option<StoredItem>, Refusal> {
+    fn item(&self, _: &LedPartition) -> Result<Option<StoredItem>, Refusal> {
         self.ask("item").unwrap();
         let stored = |item| StoredItem::open(StoredItem::encode(item, Hlc(5))).unwrap();
         Ok(self.item.as_ref().map(stored))

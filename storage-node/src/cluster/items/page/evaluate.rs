@@ -10,9 +10,9 @@ use super::PageQuery;
 use super::source::Fetch;
 use crate::cluster::message::{PageOutcome, Refusal};
 use crate::engine::{Direction, EngineSnapshot, Keyspace};
-use crate::table::StoredItem;
 use crate::table::codec_json::item_to_json;
 use crate::table::keys::{KeyRange, borrowed};
+use crate::table::{StoredItem, TableKey};
 
 /// How long a partition works on a page before it answers, so that the router does not take it for dead. The router then asks
 /// for the rest.
@@ -31,6 +31,7 @@ pub(super) struct PageBudget {
 
 pub(super) async fn evaluate_page(
     state: &dyn EngineSnapshot,
+    table_key: &TableKey,
     range: &KeyRange,
     query: &PageQuery,
     room: PageBudget,
@@ -49,9 +50,9 @@ pub(super) async fn evaluate_page(
     loop {
         let Some(entry) = entries.next() else { break };
         let (key, value) = entry?;
-        let stored = StoredItem::open(value)?;
+        let stored = table_key.open_item(&key, value)?;
         let item = match fetch {
-            Some(fetch) => fetch.item(state, &key)?,
+            Some(fetch) => fetch.item(state, table_key, &key)?,
             None => None,
         };
         let size = size_of(&stored);

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::evaluate::{PageBudget, evaluate_page};
 use super::source::Fetch;
 use super::{PageQuery, PageSource, PageTexts};
+use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::PartitionRow;
 use crate::cluster::core::Cluster;
 use crate::cluster::core::routing::{Routed, deadline_in};
@@ -34,7 +35,7 @@ pub(super) struct RoutedPage<'a> {
 impl Items {
     async fn page_here(
         &self,
-        partition: &PartitionRow,
+        (table, partition): (&Table, &PartitionRow),
         range: &KeyRange,
         query: &PageQuery,
         room: PageBudget,
@@ -52,7 +53,8 @@ impl Items {
         // One snapshot, so that the entries of an index fit their items.
         let state = self.cluster.engine.snapshot();
         check_whole(&*state, local.replica.id(), partition.partition_id, partition.epoch)?;
-        let outcome = evaluate_page(&*state, range, query, room, fetch).await;
+        let key = self.cluster.serving_key(table)?;
+        let outcome = evaluate_page(&*state, &key, range, query, room, fetch).await;
         if !query.consistent {
             local.check_readable()?;
         }
@@ -86,7 +88,7 @@ impl Items {
             first_always: message.first_always,
         };
         let query = from_message(message).map_err(|error| Refusal::api(&error))?;
-        self.page_here(&partition, &range, &query, room, fetch, deadline).await
+        self.page_here((&table, &partition), &range, &query, room, fetch, deadline).await
     }
 }
 
@@ -103,7 +105,16 @@ impl Routed for RoutedPage<'_> {
 
     async fn local(&self, _: &Cluster, deadline: Instant) -> Result<PageOutcome, Refusal> {
         let (query, fetch) = (self.query, self.source.fetch());
-        self.items.page_here(self.partition, &self.range, query, self.room, fetch, deadline).await
+        self.items
+            .page_here(
+                (self.source.table, self.partition),
+                &self.range,
+                query,
+                self.room,
+                fetch,
+                deadline,
+            )
+            .await
     }
 
     fn request(&self, deadline_millis: u32) -> DataRequest {

@@ -11,7 +11,7 @@ use crate::cluster::catalog::table::route_to;
 use crate::cluster::message::{Refusal, Route};
 use crate::engine::{EngineSnapshot, Keyspace};
 use crate::table::keys::{KeyRange, PREFIX_LEN, StorageId, common, epoch_of, set_epoch};
-use crate::table::{IndexDefinition, StoredItem};
+use crate::table::{IndexDefinition, StoredItem, TableKey};
 
 /// A table or one of its indexes.
 #[derive(Debug, Clone, Copy)]
@@ -100,6 +100,7 @@ impl Fetch<'_> {
     pub(super) fn item(
         &self,
         state: &dyn EngineSnapshot,
+        table_key: &TableKey,
         entry_key: &[u8],
     ) -> Result<Option<StoredItem>, Refusal> {
         let Some(key) = self.index.item_key(entry_key, self.table.in_epoch(epoch_of(entry_key)))
@@ -107,7 +108,8 @@ impl Fetch<'_> {
             tracing::error!(index = self.index.name, "the key of an entry is damaged");
             return Err(Refusal::StorageFailed);
         };
-        Ok(state.get(Keyspace::Items, &key)?.map(StoredItem::open).transpose()?)
+        let value = state.get(Keyspace::Items, &key)?;
+        Ok(value.map(|value| table_key.open_item(&key, value)).transpose()?)
     }
 }
 
