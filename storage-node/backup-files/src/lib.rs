@@ -6,6 +6,7 @@
 pub mod store;
 
 pub mod entry;
+pub mod envelope;
 pub mod manifest;
 pub mod names;
 pub mod read;
@@ -13,6 +14,7 @@ pub mod write;
 
 pub mod check;
 pub mod claim;
+pub mod identities;
 pub mod merge;
 pub mod notes;
 pub mod retention;

@@ -10,6 +10,7 @@ use stator_table::change_log::ChangePosition;
 use stator_types::Hlc;
 
 use crate::entry::{FileEntry, stamp};
+use crate::envelope::Opener;
 use crate::names::place;
 use crate::read::{FileError, check_head};
 use crate::store::BackupStore;
@@ -20,6 +21,8 @@ pub trait Manifest: Serialize + DeserializeOwned {
     const FORMAT: &'static str;
     /// The newest version, which is written.
     const VERSION: u32 = 1;
+    /// Whether the file only coordinates writers, and so is never encrypted.
+    const IS_PLAIN: bool = false;
 }
 
 /// `cluster.json`: who writes into the folder. See [`crate::claim::claim`].
@@ -187,20 +190,21 @@ pub struct SuccessorManifest {
 }
 
 macro_rules! manifests {
-    ($($kind:ident $format:literal,)*) => {
+    ($($kind:ident $format:literal $(plain: $is_plain:literal)?,)*) => {
         $(impl Manifest for $kind {
             const FORMAT: &'static str = $format;
+            $(const IS_PLAIN: bool = $is_plain;)?
         })*
     };
 }
 manifests! {
-    ClusterManifest "stator-cluster",
+    ClusterManifest "stator-cluster" plain: true,
     CopyManifest "stator-copy",
     BackupManifest "stator-backup",
     TableManifest "stator-table",
-    GroupManifest "stator-group",
-    SuccessorManifest "stator-successor",
-    PartitionMark "stator-end",
+    GroupManifest "stator-group" plain: true,
+    SuccessorManifest "stator-successor" plain: true,
+    PartitionMark "stator-end" plain: true,
 }
 
 /// The file of a manifest.
@@ -235,7 +239,11 @@ pub fn read<M: Manifest>(path: &str, file: &[u8]) -> Result<M, FileError> {
 /// # Errors
 /// [`FileError`].
 pub async fn load<M: Manifest>(store: &BackupStore, path: &str) -> Result<M, FileError> {
-    read(path, &store.get(path).await?)
+    let file = store.get(path).await?;
+    if M::IS_PLAIN {
+        return read(path, &file);
+    }
+    read(path, &Opener::new(store).open(path, file).await?)
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@
 //! of the copy in their order, which is that of the keys, and both are read side by side.
 
 mod runs;
+mod scratch_file;
 #[cfg(test)]
 mod tests;
 

@@ -24,6 +24,7 @@ pub struct DeletionNote {
 
 impl Manifest for DeletionNote {
     const FORMAT: &'static str = "stator-note";
+    const IS_PLAIN: bool = true;
 }
 
 impl DeletionNote {

@@ -7,6 +7,7 @@ use bytes::buf::{Buf as _, Reader};
 use flate2::bufread::MultiGzDecoder;
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use stator_keys::KeyError;
 use stator_model::value::Item;
 use stator_table::version::{RegionId, Version};
 use stator_types::Hlc;
@@ -30,6 +31,9 @@ pub enum FileError {
         "{path} has version {found} of the format {format}, and this release reads versions up to {known}"
     )]
     NewerVersion { path: String, format: String, found: u32, known: u32 },
+    /// The file may well be intact.
+    #[error("{path} is encrypted, and {problem}")]
+    Key { path: String, problem: KeyError },
     /// The store has no such file, or does not give it out.
     #[error(transparent)]
     Store(#[from] StoreError),

@@ -14,6 +14,7 @@ use stator_kit::task::blocking;
 use stator_model::operations::JobId;
 
 use crate::entry::FileEntry;
+use crate::envelope::{ANY_NAME, FileKey, Opener};
 use crate::manifest::{BackupManifest, Manifest, read, write};
 use crate::names;
 use crate::read::{FileError, check};
@@ -52,7 +53,8 @@ pub async fn mirror_backup(
 ) -> Result<(), MirrorError> {
     let path = names::within(folder, "backup.json");
     let text = from.get(&path).await.map_err(|problem| MirrorError::Source(problem.into()))?;
-    let backup: BackupManifest = read(&path, &text).map_err(MirrorError::Source)?;
+    let plain = Opener::new(from).open(&path, text.clone()).await.map_err(MirrorError::Source)?;
+    let backup: BackupManifest = read(&path, &plain).map_err(MirrorError::Source)?;
     let there = to.list(folder).await.map_err(MirrorError::Target)?;
     let there: BTreeMap<String, u64> =
         there.into_iter().map(|file| (file.path, file.size_bytes)).collect();
@@ -63,13 +65,23 @@ pub async fn mirror_backup(
         let is_listed = |file: &FileEntry| there.get(&file.path) == Some(&file.size_bytes);
         try_join_all(files.iter().map(|file| copy_file(from, to, file, is_listed(file)))).await?;
     }
-    put_unless_equal(to, &path, text).await.map_err(MirrorError::Target)
+    put_unless_equal(to, &path, &plain, text).await.map_err(MirrorError::Target)
 }
 
-async fn put_unless_equal(store: &BackupStore, path: &str, body: Bytes) -> Result<(), StoreError> {
+/// `body` is `plain` as it is stored. No two encryptions of it are equal.
+pub(crate) async fn put_unless_equal(
+    store: &BackupStore,
+    path: &str,
+    plain: &Bytes,
+    body: Bytes,
+) -> Result<(), StoreError> {
+    if has(store, path, plain).await? { Ok(()) } else { store.put(path, body).await }
+}
+
+async fn has(store: &BackupStore, path: &str, plain: &Bytes) -> Result<bool, StoreError> {
     match store.get(path).await {
-        Ok(stored) if stored == body => Ok(()),
-        Ok(_) | Err(StoreError::Missing { .. }) => store.put(path, body).await,
+        Ok(stored) => Ok(Opener::new(store).open(path, stored).await.is_ok_and(|it| it == plain)),
+        Err(StoreError::Missing { .. }) => Ok(false),
         Err(problem) => Err(problem),
     }
 }
@@ -86,18 +98,23 @@ pub async fn table_list_path(store: &BackupStore) -> Result<String, StoreError> 
 ///
 /// # Errors
 /// [`StoreError`].
-pub async fn put_table_list(store: &BackupStore, list: Bytes) -> Result<(), StoreError> {
+pub async fn put_table_list(
+    store: &BackupStore,
+    key: &FileKey,
+    list: Bytes,
+) -> Result<(), StoreError> {
     let last = last_table_list(store).await?;
     if let Some(last) = last
-        && store.get(&numbered_table_list(last)).await? == list
+        && has(store, &numbered_table_list(last), &list).await?
     {
         return Ok(());
     }
+    let body = key.seal(ANY_NAME, list.clone());
     // Release 0.2 reads only this file, so it is updated whenever the store allows that.
-    match put_unless_equal(store, TABLE_LIST, list.clone()).await {
+    match put_unless_equal(store, TABLE_LIST, &list, body.clone()).await {
         Ok(()) if last.is_none() => Ok(()),
         Ok(()) | Err(StoreError::Refused { .. }) => {
-            store.put(&numbered_table_list(last.unwrap_or(0).saturating_add(1)), list).await
+            store.put(&numbered_table_list(last.unwrap_or(0).saturating_add(1)), body).await
         }
         Err(problem) => Err(problem),
     }
@@ -161,11 +178,13 @@ impl Manifest for DeletionManifest {
 /// [`StoreError`].
 pub async fn note_deletion(
     store: &BackupStore,
+    key: &FileKey,
     id: JobId,
     note: &DeletionManifest,
 ) -> Result<(), StoreError> {
     let path = format!("{NOTES}/{:014}-{id}.json", note.deleted_millis);
-    put_unless_equal(store, &path, write(note)).await
+    let plain = write(note);
+    put_unless_equal(store, &path, &plain, key.seal(&path, plain.clone())).await
 }
 
 /// The time of a deletion and the backup, as the path of a note says it. `None` for other files.
@@ -265,10 +284,12 @@ mod tests {
         let (backup_arn, backup_name) = ("arn".to_owned(), "b".to_owned());
         let note = DeletionManifest { backup_arn, backup_name, deleted_millis: 1 };
         for list in ["a", "a", "b", "b", "a"] {
-            put_table_list(&second, Bytes::from_static(list.as_bytes())).await.unwrap();
+            put_table_list(&second, &FileKey::default(), Bytes::from_static(list.as_bytes()))
+                .await
+                .unwrap();
             assert_eq!(second.get(&table_list_path(&second).await.unwrap()).await.unwrap(), list);
             mirror_backup(&first, &second, FOLDER).await.unwrap();
-            note_deletion(&second, id, &note).await.unwrap();
+            note_deletion(&second, &FileKey::default(), id, &note).await.unwrap();
         }
         assert_eq!(second.list(TABLE_LISTS).await.unwrap().len(), 2);
     }
@@ -277,7 +298,9 @@ mod tests {
     async fn a_store_that_can_replace_files_has_one_list() {
         let store = BackupStore::in_memory();
         for list in ["a", "b"] {
-            put_table_list(&store, Bytes::from_static(list.as_bytes())).await.unwrap();
+            put_table_list(&store, &FileKey::default(), Bytes::from_static(list.as_bytes()))
+                .await
+                .unwrap();
         }
         assert_eq!(files(&store).await, [(TABLE_LIST.to_owned(), Bytes::from_static(b"b"))]);
     }
@@ -314,7 +337,9 @@ mod tests {
         let delete = async |id: &str, deleted_millis: u64| {
             let (backup_arn, backup_name) = ("arn".to_owned(), "b".to_owned());
             let note = DeletionManifest { backup_arn, backup_name, deleted_millis };
-            note_deletion(&second, JobId::parse(id).unwrap(), &note).await.unwrap();
+            note_deletion(&second, &FileKey::default(), JobId::parse(id).unwrap(), &note)
+                .await
+                .unwrap();
         };
         delete(id.unwrap(), 900).await;
         delete("01489602797150-00000001", 10_000).await;

@@ -21,6 +21,7 @@ use std::path::Path as FilePath;
 use std::sync::Arc;
 
 use object_store::path::Path;
+use stator_keys::KeySource;
 
 use self::connection::Connection;
 use self::place::{Service, StoreUrl, joined};
@@ -39,6 +40,9 @@ pub struct BackupStore {
     bucket: Arc<Bucket>,
     /// Within the bucket.
     folder: String,
+    /// For reading encrypted files. Every store that is derived from this one has them too.
+    pub(crate) keys: Arc<KeySource>,
+    pub(crate) refuses_plain_files: bool,
 }
 
 /// One bucket, container or directory, and the way into it.
@@ -102,6 +106,17 @@ impl BackupStore {
         Self::at(&StoreSettings::default(), place)
     }
 
+    #[must_use]
+    pub fn with_keys(self, keys: &Arc<KeySource>) -> Self {
+        Self { keys: Arc::clone(keys), ..self }
+    }
+
+    /// For files that are known to be encrypted. Anybody who can write to the store could forge plain ones.
+    #[must_use]
+    pub fn refusing_plain_files(self, refuses_plain_files: bool) -> Self {
+        Self { refuses_plain_files, ..self }
+    }
+
     /// A folder below this one.
     ///
     /// # Errors
@@ -109,13 +124,13 @@ impl BackupStore {
     pub fn folder(&self, folder: &str) -> Result<Self, StoreError> {
         let folder = joined(&self.folder, folder.trim_matches('/'));
         Path::parse(&folder).map_err(|error| refused(&self.to_string(), error.to_string()))?;
-        Ok(Self { bucket: Arc::clone(&self.bucket), folder })
+        Ok(Self { folder, ..self.clone() })
     }
 
     /// The sibling folder whose name is this folder's name plus `suffix`.
     #[must_use]
     pub fn with_suffix(&self, suffix: &str) -> Self {
-        Self { bucket: Arc::clone(&self.bucket), folder: format!("{}{suffix}", self.folder) }
+        Self { folder: format!("{}{suffix}", self.folder), ..self.clone() }
     }
 
     #[must_use]
@@ -132,7 +147,7 @@ impl BackupStore {
         let place = self.bucket.place.other(bucket, folder);
         let place = place.map_err(|reason| refused(&self.to_string(), reason))?;
         if place.service == Service::Memory {
-            return Ok(Self { bucket: Arc::clone(&self.bucket), folder: place.folder });
+            return Ok(Self { folder: place.folder, ..self.clone() });
         }
         self.sibling(place)
     }
@@ -144,7 +159,7 @@ impl BackupStore {
     pub fn other_location(&self, url: &str) -> Result<Self, StoreError> {
         let place = StoreUrl::parse(url).map_err(|reason| refused("location", reason))?;
         if place.service == Service::Directory {
-            return Self::at(&StoreSettings::default(), place);
+            return Ok(Self::at(&StoreSettings::default(), place)?.with_keys(&self.keys));
         }
         if place.service != self.bucket.place.service {
             let reason = "the options of this node are for another kind of store";
@@ -163,9 +178,9 @@ impl BackupStore {
     fn sibling(&self, place: StoreUrl) -> Result<Self, StoreError> {
         let Bucket { settings, place: own, connection } = &*self.bucket;
         if place.bucket == own.bucket {
-            return Ok(Self::with(settings, place, Arc::clone(connection)));
+            return Ok(Self::with(settings, place, Arc::clone(connection)).with_keys(&self.keys));
         }
-        Self::at(settings, place)
+        Ok(Self::at(settings, place)?.with_keys(&self.keys))
     }
 
     /// Fails if no client can be built now.
@@ -177,7 +192,12 @@ impl BackupStore {
 
     fn with(settings: &StoreSettings, place: StoreUrl, connection: Arc<Connection>) -> Self {
         let folder = place.folder.clone();
-        Self { bucket: Arc::new(Bucket { settings: settings.clone(), place, connection }), folder }
+        Self {
+            bucket: Arc::new(Bucket { settings: settings.clone(), place, connection }),
+            folder,
+            keys: Arc::default(),
+            refuses_plain_files: false,
+        }
     }
 }
 

@@ -147,6 +147,7 @@ struct Closed {
 
 impl Manifest for Closed {
     const FORMAT: &'static str = "stator-closed";
+    const IS_PLAIN: bool = true;
 }
 
 /// Closes a history for all writers. `successor` is the name of a folder beside it.

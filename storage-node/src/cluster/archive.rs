@@ -28,6 +28,7 @@
 
 mod clock;
 mod copier;
+mod keys;
 pub(super) mod metrics;
 mod overflow;
 mod partition_copy;
@@ -50,6 +51,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use self::metrics::ArchiveMetrics;
 use self::running_copies::RunningCopies;
@@ -61,6 +63,7 @@ use crate::cluster::core::room::Room;
 use crate::cluster::group::LocalGroup;
 use crate::cluster::options::Upkeep;
 use crate::replication::GroupId;
+use crate::table::keys::StorageId;
 
 /// Files of changes that a node makes at the same time. Each takes a few MiB of memory.
 const FILES_AT_ONCE: usize = 8;
@@ -73,6 +76,8 @@ pub struct Archive {
     pub(super) store_state: StoreState,
     /// The upload backlog of each group that this node leads.
     waiting: Mutex<BTreeMap<GroupId, Waiting>>,
+    /// Since when this node has lacked the data keys of tables whose changes wait.
+    keyless_since: Mutex<BTreeMap<StorageId, Instant>>,
     /// A permit for each file of changes in memory.
     files: Semaphore,
     pub(super) copies: RunningCopies,
@@ -111,8 +116,9 @@ impl Archive {
         Arc::new_cyclic(|this| Self {
             cluster: Arc::clone(cluster),
             upkeep,
-            store,
+            store: store.map(|store| store.with_keys(cluster.catalog.key_source())),
             store_state,
+            keyless_since: Mutex::default(),
             waiting: Mutex::default(),
             files: Semaphore::new(FILES_AT_ONCE),
             copies: RunningCopies::default(),

@@ -22,6 +22,7 @@
 //! | `comparison` | verify a restored table against its source files |
 //! | `request`, `describe` | handle client requests, and describe backups |
 //! | `restore_cluster` | restore all tables of a lost cluster |
+//! | `identities` | save users, roles and policies for `restore_cluster` |
 //! | `stores` | whether all nodes see the same object store |
 //! | `second_store` | mirror backups into another store |
 //! | `transfers` | exports, imports and bulk puts |
@@ -36,6 +37,7 @@ mod describe;
 mod driver;
 mod due;
 mod history;
+mod identities;
 mod lineage;
 pub(in crate::cluster) mod load;
 pub(super) mod metrics;
@@ -111,13 +113,15 @@ impl Backups {
         options: BackupsOptions,
         metrics: BackupMetrics,
     ) -> Arc<Self> {
+        let (mut second, keys) = (options.second_store, cluster.catalog.key_source());
+        second.store = second.store.map(|opened| opened.map(|store| store.with_keys(keys)));
         Arc::new(Self {
             cluster: Arc::clone(cluster),
             items: Arc::clone(items),
             archive: Arc::clone(archive),
             timing: options.timing,
             store_work: StoreWork::default(),
-            second: SecondStore::new(options.second_store),
+            second: SecondStore::new(second),
             recovery_days: options.recovery_days,
             schedule: options.schedule,
             scratch: options.scratch,

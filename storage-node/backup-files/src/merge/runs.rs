@@ -2,13 +2,16 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
-use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, BufWriter, Read as _, Seek as _, Write as _};
+use std::io::{self, BufRead as _, BufReader, BufWriter, Read as _, Write as _};
 use std::iter::Peekable;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::sync::Arc;
 
+use stator_keys::DataKey;
 use stator_table::version::{self, RegionId};
 use stator_types::Hlc;
+
+use super::scratch_file::ScratchFile;
 
 /// So many files of one size become one larger file. So a month of changes needs some dozens of open files at the most.
 const FAN_IN: usize = 16;
@@ -23,6 +26,8 @@ pub struct Scratch {
     pub directory: PathBuf,
     /// Memory for changes before they go to the disk.
     pub memory_bytes: usize,
+    /// Encrypts the files.
+    pub key: Option<Arc<DataKey>>,
 }
 
 /// What an item was at some time. Orders by key, then by time.
@@ -54,7 +59,7 @@ pub(super) struct Runs {
     memory: Vec<Version>,
     memory_bytes: usize,
     /// Files on disk. Those of each level are made of [`FAN_IN`] of the level before.
-    levels: Vec<Vec<File>>,
+    levels: Vec<Vec<ScratchFile>>,
 }
 
 type Source = Box<dyn Iterator<Item = io::Result<Version>> + Send>;
@@ -109,7 +114,7 @@ impl Runs {
         versions: impl Iterator<Item = io::Result<Version>>,
         level: usize,
     ) -> io::Result<()> {
-        let file = write_run(&self.scratch.directory, versions)?;
+        let file = write_run(&self.scratch, versions)?;
         if self.levels.len() <= level {
             self.levels.resize_with(level + 1, Vec::new);
         }
@@ -200,11 +205,11 @@ pub(super) fn next_key<I: Iterator<Item = io::Result<Version>>>(
 /// Writes versions one after another: length of the key (u32), key, timestamp (u64), length of the item (u32, all ones for none), item.
 /// Then 0 (u8), or 1 (u8) and the origin's timestamp and Region (u64 each). Integers are big-endian.
 fn write_run(
-    directory: &Path,
+    scratch: &Scratch,
     versions: impl Iterator<Item = io::Result<Version>>,
-) -> io::Result<File> {
-    let mut run = BufWriter::with_capacity(BUFFER_BYTES, tempfile::tempfile_in(directory)?);
-    let put_bytes = |run: &mut BufWriter<File>, bytes: &[u8]| {
+) -> io::Result<ScratchFile> {
+    let mut run = BufWriter::with_capacity(BUFFER_BYTES, ScratchFile::new(scratch)?);
+    let put_bytes = |run: &mut BufWriter<ScratchFile>, bytes: &[u8]| {
         let len = u32::try_from(bytes.len()).map_err(io::Error::other)?;
         run.write_all(&len.to_be_bytes())?;
         run.write_all(bytes)
@@ -228,10 +233,10 @@ fn write_run(
     Ok(file)
 }
 
-struct RunReader(BufReader<File>);
+struct RunReader(BufReader<ScratchFile>);
 
 impl RunReader {
-    fn new(file: File) -> Self {
+    fn new(file: ScratchFile) -> Self {
         Self(BufReader::with_capacity(BUFFER_BYTES, file))
     }
 

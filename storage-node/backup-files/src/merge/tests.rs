@@ -131,8 +131,11 @@ impl History {
     /// What a merge makes of the files.
     fn merged(&self, wanted: Wanted, mistake: Mistake) -> Vec<Row> {
         let folder = tempfile::tempdir().unwrap();
-        let scratch =
-            Scratch { directory: folder.path().to_path_buf(), memory_bytes: MEMORY_BYTES };
+        let scratch = Scratch {
+            directory: folder.path().to_path_buf(),
+            memory_bytes: MEMORY_BYTES,
+            key: Some(scratch_key()),
+        };
         let [.., since, cut] = self.moments.map(Hlc);
         let cut = if mistake == Mistake::LaterCut { Hlc(u64::MAX) } else { cut };
         let mut merge = match wanted {
@@ -247,7 +250,8 @@ fn a_row_tells_its_key_also_when_the_item_is_gone() {
 
 #[test]
 fn a_copy_that_does_not_fit_is_refused() {
-    let scratch = || Scratch { directory: std::env::temp_dir(), memory_bytes: MEMORY_BYTES };
+    let scratch =
+        || Scratch { directory: std::env::temp_dir(), memory_bytes: MEMORY_BYTES, key: None };
     let refusal = |stamps: [u64; 2], order: [u8; 2]| {
         let mut file = ItemFileWriter::new("music");
         for (stamp, key) in stamps.into_iter().zip(order) {
@@ -268,4 +272,9 @@ fn a_copy_that_does_not_fit_is_refused() {
         refusal([1, 6], [low, high]),
         "items/1 is damaged: it has an item that is newer than the requested timestamp"
     );
+}
+
+fn scratch_key() -> std::sync::Arc<stator_keys::DataKey> {
+    let random: stator_kit::rng::SharedRandom = std::sync::Arc::new(stator_kit::rng::OsRandom);
+    stator_keys::DataKey::generate(&random).into()
 }

@@ -12,7 +12,8 @@ use tokio_util::sync::CancellationToken;
 use super::Archive;
 use super::quiet::{FILE_SIZE_BYTES_MAX, FileOfItems, ItemScan, Priority, next_file};
 use super::running_copies::Copying;
-use crate::backup_files::{FileEntry, names};
+use crate::backup_files::envelope::ANY_NAME;
+use crate::backup_files::{FileEntry, FinishedFile, StoreError, names};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::PartitionRow;
 use crate::cluster::core::routing::REQUEST_TIMEOUT;
@@ -22,6 +23,7 @@ use crate::cluster::group::leader::Leader;
 use crate::cluster::message::archive::{CopiedFile, CopyAnswer, CopyPeriod};
 use crate::disk::Disk;
 use crate::engine::{EngineError, Keyspace};
+use crate::table::TableKey;
 use crate::table::change_log::ChangePosition;
 use crate::table::codec::CodecError;
 use crate::types::Hlc;
@@ -54,7 +56,11 @@ impl From<EngineError> for Stop {
 
 impl From<CodecError> for Stop {
     fn from(problem: CodecError) -> Self {
-        Self::unreadable(&problem)
+        match problem {
+            // The table got its key during the scan. The next poll restarts the copy.
+            CodecError::Encrypted => Self::Abandoned,
+            _ => Self::unreadable(&problem),
+        }
     }
 }
 
@@ -210,10 +216,10 @@ impl<'a> Copier<'a> {
                 let file = file.named(format!("{attempt}/{name}"));
                 let path = format!("{}/{}", self.folder, file.entry.path);
                 self.paths.push(path.clone());
-                self.put(&path, &file.body).await?;
-                self.items += file.entry.items;
+                let entry = self.put(&path, &file).await?;
+                self.items += entry.items;
                 self.bytes += made.size_bytes;
-                self.files.push(file.entry);
+                self.files.push(entry);
                 self.report_progress();
             }
             if !made.has_more {
@@ -291,6 +297,7 @@ impl<'a> Copier<'a> {
     ) -> Result<(FileOfItems, ItemScan, Priority), Stop> {
         let (archive, term) = (Arc::clone(self.archive), self.copying.term);
         let (table, group) = (Arc::clone(self.table), self.partition.group_id);
+        let key = self.table_key().await?;
         let stopped = CancellationToken::new();
         let _guard = stopped.clone().drop_guard();
         let made = self.archive.cluster.tasks.spawn_blocking("copy items", move || {
@@ -308,23 +315,48 @@ impl<'a> Copier<'a> {
                 }
             };
             let name = &table.row.name;
-            let made = next_file(&mut items, &mut priority, name, FILE_SIZE_BYTES_MAX, check)?;
+            let made =
+                next_file(&mut items, &mut priority, name, &key, FILE_SIZE_BYTES_MAX, check)?;
             Ok((made, items, priority))
         });
         made.await.map_err(|_| Stop::Abandoned)?
     }
 
-    /// Uploads a file. Retries transient errors for up to `AWAY_MAX`.
-    async fn put(&self, path: &str, body: &Bytes) -> Result<(), Stop> {
+    /// Waits for the table's data key, unless it was revoked.
+    async fn table_key(&self) -> Result<TableKey, Stop> {
+        let (catalog, id) = (&self.archive.cluster.catalog, self.table.storage_id());
+        let started = Instant::now();
+        loop {
+            let problem = match catalog.table_key(id) {
+                Ok(key) => return Ok(key),
+                Err(problem) => problem,
+            };
+            catalog
+                .current()
+                .check_accessible(id)
+                .map_err(|error| Stop::Failed(error.to_string()))?;
+            if started.elapsed() >= AWAY_MAX {
+                return Err(Stop::Failed(problem.to_string()));
+            }
+            sleep(RETRY_AFTER).await;
+            self.leader()?;
+        }
+    }
+
+    /// Uploads a file, and returns the entry of the stored bytes. Retries transient errors for up to `AWAY_MAX`.
+    async fn put(&self, path: &str, file: &FinishedFile) -> Result<FileEntry, Stop> {
         let started = Instant::now();
         loop {
             self.leader()?;
             let put = async {
                 let permit = self.archive.standing_permit().await?;
-                self.archive.put_in(&permit.store, path, body.clone()).await
+                let key = self.archive.file_key(self.table.storage_id())?;
+                let FinishedFile { body, entry } = key.seal_file(ANY_NAME, file.clone()).await?;
+                self.archive.put_in(&permit.store, path, body).await?;
+                Ok::<_, StoreError>(entry)
             };
             let problem = match put.await {
-                Ok(()) => return Ok(()),
+                Ok(entry) => return Ok(entry),
                 Err(problem) => problem,
             };
             if !problem.may_pass() || started.elapsed() >= AWAY_MAX {

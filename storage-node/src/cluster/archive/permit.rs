@@ -63,7 +63,7 @@ impl Archive {
         subject: SubjectRow,
     ) -> Result<BackupStore, StoreError> {
         let suffix = state.history_of(subject).map_or("", |history| &history.suffix);
-        Ok(self.store()?.with_suffix(suffix))
+        Ok(self.store()?.with_suffix(suffix).refusing_plain_files(state.began_encrypted(subject)))
     }
 
     /// Gets a permit for what the caller has decided to write. `reach` is the timestamp of its newest change.

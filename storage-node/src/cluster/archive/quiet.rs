@@ -15,8 +15,8 @@ use tokio::time::Instant;
 use super::copier::Stop;
 use crate::backup_files::{FinishedFile, ItemFileWriter};
 use crate::engine::{Direction, Engine, Keyspace, ScanIterator};
-use crate::table::StoredItem;
 use crate::table::codec::CodecError;
+use crate::table::{StoredItem, TableKey};
 
 /// Items and bytes that one step reads.
 const STEP_ITEMS_MAX: usize = 256;
@@ -81,7 +81,10 @@ pub(super) struct FileOfItems {
 
 impl ItemScan {
     /// Gives the next items to `take`, until that returns `false`. Returns whether there may be more.
-    fn read(&mut self, mut take: impl FnMut(Bytes) -> Result<bool, Stop>) -> Result<bool, Stop> {
+    fn read(
+        &mut self,
+        mut take: impl FnMut(&[u8], Bytes) -> Result<bool, Stop>,
+    ) -> Result<bool, Stop> {
         match self {
             Self::Live { engine, lower, upper } => {
                 let bounds = (lower.as_ref().map(|key| &**key), upper.as_ref().map(|key| &**key));
@@ -89,7 +92,7 @@ impl ItemScan {
                 let mut last = None;
                 for row in rows {
                     let (key, value) = row?;
-                    if !take(value)? {
+                    if !take(&key, value)? {
                         last = Some(key);
                         break;
                     }
@@ -102,7 +105,8 @@ impl ItemScan {
             }
             Self::Held(rows) => {
                 for row in rows {
-                    if !take(row?.1)? {
+                    let (key, value) = row?;
+                    if !take(&key, value)? {
                         return Ok(true);
                     }
                 }
@@ -118,6 +122,7 @@ pub(super) fn next_file(
     items: &mut ItemScan,
     priority: &mut Priority,
     table: &str,
+    table_key: &TableKey,
     size_bytes_max: usize,
     check: impl Fn() -> Result<(), Stop>,
 ) -> Result<FileOfItems, Stop> {
@@ -125,7 +130,7 @@ pub(super) fn next_file(
     let made = std::thread::scope(|scope| {
         let (sender, receiver) = sync_channel(1);
         let writer = scope.spawn(move || write(table, &receiver, nice));
-        let read = read(items, size_bytes_max, &sender, check);
+        let read = read(items, table_key, size_bytes_max, &sender, check);
         drop(sender);
         let written = writer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         // Report the writer's error first: the reader then only saw a closed channel.
@@ -140,6 +145,7 @@ pub(super) fn next_file(
 /// Returns DynamoDB's size of the items, and whether there may be more.
 fn read(
     items: &mut ItemScan,
+    table_key: &TableKey,
     size_bytes_max: usize,
     sender: &SyncSender<Vec<StoredItem>>,
     check: impl Fn() -> Result<(), Stop>,
@@ -148,9 +154,9 @@ fn read(
     loop {
         let started = Instant::now();
         let (mut step, mut bytes) = (Vec::new(), 0);
-        let has_more = items.read(|value| {
+        let has_more = items.read(|key, value| {
             bytes += value.len();
-            let stored = StoredItem::open(value)?;
+            let stored = table_key.open_item(key, value)?;
             size_bytes += stored.size_bytes as u64;
             step.push(stored);
             Ok(step.len() < STEP_ITEMS_MAX && bytes < STEP_SIZE_BYTES_MAX)
@@ -271,7 +277,9 @@ mod tests {
         let mut files = Vec::new();
         loop {
             let priority = &mut Priority::default();
-            let made = next_file(&mut items, priority, "t", 1 << 20, || Ok(())).unwrap();
+            let made =
+                next_file(&mut items, priority, "t", &TableKey::default(), 1 << 20, || Ok(()))
+                    .unwrap();
             files.extend(made.file.map(|file| (file.entry.items, file.entry.last.0)));
             if !made.has_more {
                 return files;
@@ -321,14 +329,16 @@ mod tests {
     fn a_copy_that_may_not_go_on_makes_no_file() {
         let stop = || Err(Stop::Abandoned);
         let priority = &mut Priority::default();
-        let made = next_file(&mut live(&engine(3, 1)), priority, "t", 1 << 20, stop);
+        let made =
+            next_file(&mut live(&engine(3, 1)), priority, "t", &TableKey::default(), 1 << 20, stop);
         assert!(matches!(made, Err(Stop::Abandoned)));
         let engine = MemoryEngine::new();
         let mut batch = WriteBatch::new();
         batch.put(Keyspace::Items, "a", vec![1; 20]);
         engine.write(batch).unwrap();
         let engine: Arc<dyn Engine> = Arc::new(engine);
-        let made = next_file(&mut live(&engine), priority, "t", 1 << 20, || Ok(()));
+        let made =
+            next_file(&mut live(&engine), priority, "t", &TableKey::default(), 1 << 20, || Ok(()));
         assert!(matches!(made, Err(Stop::Failed(_))), "the item is damaged");
     }
 }

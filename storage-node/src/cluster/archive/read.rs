@@ -12,6 +12,7 @@ use crate::cluster::catalog::rows::{ArchiveReaderRow, PartitionRow, Row};
 use crate::cluster::group::state::{archived_key, partitions_of, retired_of};
 use crate::engine::{Direction, Engine, EngineError, Keyspace};
 use crate::replication::{Epoch, GroupId, PartitionId};
+use crate::table::TableKey;
 use crate::table::change_log::{
     ChangePosition, change_partition, change_prefix, key_at, position_of, reader_key,
 };
@@ -221,13 +222,15 @@ impl Part {
         self,
         engine: &dyn Engine,
         table: &str,
+        key: &TableKey,
     ) -> Result<Option<(FinishedFile, Batch)>, EngineError> {
         let mut file = ChangeFileWriter::new(table);
         let mut batch = Batch::default();
         self.for_each(engine, |position, value| {
             let record = ChangeRecord::decode(value).map_err(damaged)?;
-            let pushed =
-                file.push(record.hlc, record.origin, &record.keys, record.new_image.as_deref());
+            let image =
+                record.new_image.map(|image| key.open(image)).transpose().map_err(damaged)?;
+            let pushed = file.push(record.hlc, record.origin, &record.keys, image.as_deref());
             pushed.map_err(damaged)?;
             batch.add(position, value);
             Ok(batch.positions.len() < FILE_RECORDS_MAX && file.len_bytes() < FILE_SIZE_BYTES_MAX)
@@ -339,7 +342,7 @@ mod tests {
     fn a_part_ends_where_the_stamp_was_closed() {
         let engine = engine_with(&[PartitionId(3), PartitionId(4)], 100);
         let part = Part { partition_id: PartitionId(3), epoch: Epoch(1), after: at(10), upto: 90 };
-        let (file, batch) = part.to_file(&engine, "t").unwrap().unwrap();
+        let (file, batch) = part.to_file(&engine, "t", &TableKey::default()).unwrap().unwrap();
         let ends = (batch.positions.first().copied(), batch.positions.last().copied());
         assert_eq!(ends, (Some(at(11)), Some(at(90))));
         assert_eq!(
@@ -349,7 +352,12 @@ mod tests {
         let (waiting, last) = part.count(&engine, 30).unwrap();
         assert_eq!((waiting.records, last), (30, at(40)));
         assert_eq!(part.to_batch(&engine, 7).unwrap().positions.len(), 7);
-        assert!(Part { after: at(90), ..part }.to_file(&engine, "t").unwrap().is_none());
+        assert!(
+            Part { after: at(90), ..part }
+                .to_file(&engine, "t", &TableKey::default())
+                .unwrap()
+                .is_none()
+        );
         // Records of an earlier epoch are from another group's log.
         let moved = Part { epoch: Epoch(2), upto: 5, ..part };
         assert_eq!(moved.count(&engine, 1_000).unwrap().0.records, 90);

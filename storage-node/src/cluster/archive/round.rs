@@ -9,6 +9,7 @@ use tokio::sync::{Mutex, OwnedRwLockReadGuard};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Archive;
+use super::keys::no_key;
 use super::permit::Permit;
 use super::read::{Batch, Count, Part, PendingPartition, survey};
 use super::rows::{ArchivedRow, PositionRow, READER};
@@ -234,7 +235,12 @@ impl<'a> Work<'a> {
         };
         let _permit = permit.map_err(|_| Refusal::NotExecuted)?;
         let (part, name) = (Part::of(&job.place, self.upto), table.row.name.clone());
-        let file = read(self.archive, move |engine| part.to_file(engine, &name)).await?;
+        let key = match self.archive.cluster.catalog.table_key(job.place.storage_id) {
+            Ok(key) => key,
+            Err(problem) => return self.without_key(job, reader, no_key(problem)).await,
+        };
+        self.archive.keyless_since.lock().remove(&job.place.storage_id);
+        let file = read(self.archive, move |engine| part.to_file(engine, &name, &key)).await?;
         let Some((file, batch)) = file else {
             return Ok(Step::Last);
         };
@@ -259,11 +265,40 @@ impl<'a> Work<'a> {
         let table_id = uuid::Uuid::from_u128(table.row.table_id.0).to_string();
         let span = names::span(&table_id, reader.span_millis);
         let folder = names::changes(&span, job.place.partition.partition_id.0);
-        let named = ChangeFile::new(&folder, row.position, through, file.entry);
-        if let Err(problem) = self.archive.put_in(store, &named.entry.path, file.body).await {
+        let path = |entry| ChangeFile::new(&folder, row.position, through, entry).entry.path;
+        let put = async {
+            let key = self.archive.file_key(table.storage_id())?;
+            let file = key.seal_file(&path(file.entry.clone()), file).await?;
+            self.archive.put_in(store, &path(file.entry), file.body).await
+        };
+        if let Err(problem) = put.await {
             return Ok(Step::Away(problem));
         }
         self.remove(job, &batch, row).await?;
+        Ok(Step::More)
+    }
+
+    /// Waits for the data key of a partition that has records, or ends its span.
+    async fn without_key(
+        &self,
+        job: &mut Job,
+        reader: ArchiveReaderRow,
+        problem: StoreError,
+    ) -> Result<Step, Refusal> {
+        let (part, place) = (Part::of(&job.place, self.upto), &mut job.place);
+        if read(self.archive, move |engine| part.to_batch(engine, 1)).await?.positions.is_empty() {
+            return Ok(Step::Last);
+        }
+        if !self.archive.note_missing_key(place.storage_id) {
+            return Ok(Step::Away(problem));
+        }
+        place.row = Some(PositionRow {
+            span_millis: reader.span_millis,
+            position: place.position(),
+            gap_after: Some(self.archived.through),
+        });
+        let table = self.tables.get(&place.storage_id).map(|table| table.row.name.as_str());
+        tracing::warn!(table, %problem, "the recovery window ends, and restarts when the key is back");
         Ok(Step::More)
     }
 

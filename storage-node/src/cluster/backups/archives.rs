@@ -127,8 +127,9 @@ impl Backups {
                 partitions,
             };
             let path = names::within(&folder, "table.json");
+            let key = self.archive.manifest_key().map_err(JobError::from)?;
             self.archive
-                .put_in_span(span.began_millis, &path, write(&manifest))
+                .put_in_span(span.began_millis, &path, key.seal(&path, write(&manifest)))
                 .await
                 .map_err(JobError::from)?;
         }

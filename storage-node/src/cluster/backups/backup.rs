@@ -135,6 +135,10 @@ impl Backups {
             }
             made
         };
+        // The archive may have files that are plain, or that need a retired key.
+        if self.cluster.catalog.current().is_encrypted() {
+            return attempt(false).await;
+        }
         match attempt(true).await {
             Err(Failure(reason)) => {
                 tracing::warn!(

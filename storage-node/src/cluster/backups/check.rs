@@ -142,8 +142,17 @@ impl Backups {
     async fn check_subjects(&self, subjects: Vec<SubjectRow>, depth: Depth) -> Vec<SubjectRow> {
         let groups = &GroupFiles::default();
         let checks = subjects.into_iter().map(|subject| async move {
-            let problem = Box::pin(self.check_subject(subject, depth, groups)).await.err()?;
-            Some((subject, RetryLater::from(problem).0))
+            let checked = Box::pin(self.check_subject(subject, depth, groups)).await;
+            let mut lacking = self.store_work.lacking_keys.lock();
+            lacking.remove(&subject);
+            match checked.err()? {
+                JobError::Key(reason) => {
+                    tracing::warn!(?subject, reason, "a restore would lack a master key");
+                    lacking.insert(subject, reason);
+                    None
+                }
+                problem => Some((subject, RetryLater::from(problem).0)),
+            }
         });
         let checks = futures::stream::iter(checks).buffer_unordered(SUBJECTS_AT_ONCE);
         let failed: Vec<_> = checks.filter_map(std::future::ready).collect().await;
@@ -270,7 +279,7 @@ fn is_lost<T>(loaded: Result<T, FileError>) -> Result<bool, FileError> {
     }
 }
 
-fn is_available(state: &CatalogState, subject: SubjectRow) -> bool {
+pub(super) fn is_available(state: &CatalogState, subject: SubjectRow) -> bool {
     match subject {
         SubjectRow::Backup(id) => {
             state.backups.get(&id).is_some_and(|row| row.state == BackupStateRow::Available)

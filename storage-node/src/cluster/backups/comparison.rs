@@ -27,7 +27,7 @@ use crate::cluster::core::routing::{REQUEST_TIMEOUT, RouteError};
 use crate::cluster::message::Refusal;
 use crate::cluster::message::count::{CompareMessage, CountAnswer, CountMessage};
 use crate::engine::{Direction, Engine, Keyspace};
-use crate::table::StoredItem;
+use crate::table::TableKey;
 use crate::table::keys::KeyRange;
 
 /// How many partitions of a table are counted concurrently.
@@ -149,8 +149,9 @@ impl Backups {
         let term = leader.term();
         let range = partition.stored_range(table.storage_id());
         let (engine, after) = (Arc::clone(&self.cluster.engine), message.after.clone());
+        let key = self.cluster.catalog.table_key(table.storage_id())?;
         let counted = self.cluster.tasks.spawn_blocking("count items", move || {
-            count(&*engine, &range, after.as_deref(), STEP_TIME)
+            count(&*engine, &key, &range, after.as_deref(), STEP_TIME)
         });
         let counted = counted.await.map_err(|_| Refusal::NotExecuted)??;
         // Once another node leads, a snapshot may replace the items.
@@ -217,6 +218,7 @@ fn restored_response(table_name: &str, job: &JobRow, compare: bool) -> RestoredR
 /// Counts the items of a range that follow the key `after`, until `time` has elapsed.
 fn count(
     engine: &dyn Engine,
+    table_key: &TableKey,
     range: &KeyRange,
     after: Option<&[u8]>,
     time: Duration,
@@ -227,7 +229,7 @@ fn count(
     let mut answer = CountAnswer::default();
     for entry in engine.scan(Keyspace::Items, lower, upper, Direction::Forward) {
         let (key, value) = entry?;
-        let stored = StoredItem::open(value)?;
+        let stored = table_key.open_item(&key, value)?;
         answer.contents.add(&stored.attributes(), stored.size_bytes);
         if started.elapsed() >= time {
             answer.next = Some(key);
@@ -243,6 +245,7 @@ mod tests {
 
     use super::*;
     use crate::engine::{MemoryEngine, WriteBatch};
+    use crate::table::StoredItem;
     use crate::types::Hlc;
 
     #[test]
@@ -258,11 +261,14 @@ mod tests {
         }
         engine.write(batch).unwrap();
         let range = (Bound::Included(vec![7]), Bound::Excluded(vec![8]));
-        let at_once = count(&engine, &range, None, Duration::from_secs(60)).unwrap();
+        let at_once =
+            count(&engine, &TableKey::default(), &range, None, Duration::from_secs(60)).unwrap();
         assert_eq!(at_once, CountAnswer { contents: whole, next: None });
         let (mut steps, mut sum, mut after) = (0, ContentsRow::default(), None);
         loop {
-            let step = count(&engine, &range, after.as_deref(), Duration::ZERO).unwrap();
+            let step =
+                count(&engine, &TableKey::default(), &range, after.as_deref(), Duration::ZERO)
+                    .unwrap();
             sum += step.contents;
             steps += 1;
             after = step.next;

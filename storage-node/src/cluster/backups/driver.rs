@@ -20,10 +20,12 @@ use tokio_util::sync::CancellationToken;
 use super::Backups;
 use super::due::mirrors::unmirrored_since;
 use super::due::{Memory, Terms, Work, due};
+use super::identities::identity_rows;
 use super::restore_cluster::TablesManifest;
 use super::retry::RetryLater;
 use super::store_work::CheckTimes;
 use super::transfers::due::TRANSFERS;
+use crate::backup_files::check::Depth;
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::formats::FormatLevel;
@@ -72,7 +74,14 @@ impl Backups {
         let token = self.cluster.tasks.token();
         let mut versions = self.cluster.catalog.versions();
         let mut driver = Driver::default();
+        let keys = self.cluster.catalog.key_source();
+        let mut key_ids = keys.master_key_ids();
         loop {
+            // Warn of a removed key while its owner may still have it.
+            if key_ids != keys.master_key_ids() {
+                key_ids = keys.master_key_ids();
+                self.store_work.checks.add(|asked| asked.all = asked.all.max(Some(Depth::Listing)));
+            }
             let leads = self.cluster.leads_meta()
                 && self.archive.has_store()
                 && self.cluster.format_level() >= FormatLevel::BACKUPS;
@@ -92,6 +101,9 @@ impl Backups {
                 };
                 driver.memory.grown.append(&mut self.store_work.grown.lock());
                 wanted = due(&state, now, terms, &mut driver.memory);
+                if state.store_fault().is_none() && identity_rows(&self.cluster).is_some() {
+                    wanted.extend([None, terms.second_store].map(Work::SaveIdentities));
+                }
                 let waits =
                     unmirrored_since(&state, terms.second_store).filter(|_| self.second.is_set());
                 self.metrics.unmirrored(waits.map_or(0, |since| now.saturating_sub(since)));
@@ -278,6 +290,7 @@ impl Backups {
             Work::FindGaps => Box::pin(self.find_gaps()),
             Work::ApplyDefault => Box::pin(self.apply_default_recovery()),
             Work::ListTables => Box::pin(self.list_tables_in_store()),
+            Work::SaveIdentities(second) => Box::pin(self.save_identities(second)),
             Work::KeepHistory => Box::pin(self.keep_history()),
             Work::CheckStore => Box::pin(self.check_store()),
             Work::CompareStores => Box::pin(async { Ok(self.compare_backup_stores().await) }),

@@ -14,6 +14,7 @@ use crate::cluster::catalog::rows::{
 };
 use crate::cluster::catalog::store::Files;
 use crate::cluster::catalog::{CatalogState, Table};
+use crate::keys::MasterKeyId;
 use crate::types::Hlc;
 
 const DAY_MILLIS: u64 = 24 * 60 * 60 * 1_000;
@@ -62,6 +63,8 @@ pub(super) enum Work {
     CheckStore,
     /// Remove copies of deleted backups from the second store.
     TendSecondStore,
+    /// Write the identities into the first store, or into the second one with this mark.
+    SaveIdentities(Option<u64>),
 }
 
 impl Work {
@@ -107,6 +110,7 @@ impl Work {
             | Work::CompareStores
             | Work::KeepHistory
             | Work::CheckStore
+            | Work::SaveIdentities(_)
             | Work::TendSecondStore => planned.version == now.version,
         }
     }
@@ -119,6 +123,8 @@ pub(super) struct Memory {
     pub(super) grown: BTreeMap<TableId, u64>,
     /// Cached hashes of table settings, recomputed when a table changes.
     settings: BTreeMap<TableId, (Arc<Table>, u64)>,
+    /// The master key with which `settings` was computed.
+    master_key: Option<MasterKeyId>,
     /// The table list in the store, if known.
     pub(super) listed: Option<TablesManifest>,
     /// The last catalog version whose tables matched `listed`.
@@ -128,6 +134,10 @@ pub(super) struct Memory {
 impl Memory {
     fn settings_of(&mut self, table: &Arc<Table>, state: &CatalogState) -> u64 {
         let id = table.row.table_id;
+        if self.master_key != state.master_key_id() {
+            self.master_key = state.master_key_id();
+            self.settings.clear();
+        }
         match self.settings.get(&id) {
             Some((known, hash)) if Arc::ptr_eq(known, table) => *hash,
             _ => {
@@ -153,10 +163,11 @@ impl Memory {
     }
 }
 
-/// A hash of what `table.json` says. Never 0.
+/// A hash of what `table.json` says, and of its master key. Never 0.
 pub(super) fn settings_hash(table: &Table, state: &CatalogState) -> u64 {
     let record = table.record(state.recovery_of(table).map(|(days, _)| days));
-    let text = serde_json::to_vec(&(record, table.groups_for_store())).unwrap_or_default();
+    let mut text = serde_json::to_vec(&(record, table.groups_for_store())).unwrap_or_default();
+    text.extend(state.master_key_id().into_iter().flat_map(|id| id.0));
     xxhash_rust::xxh3::xxh3_64(&text).max(1)
 }
 
@@ -259,11 +270,16 @@ fn of_table(
             works.push(Work::WriteSettings(id));
         }
         let recovery = state.recovery_of(table).filter(|_| table.is_active());
+        let has_old_keys = |copy: &CopyRow| {
+            state.has_newer_keys(table.storage_id(), copy.began_millis, now_millis)
+        };
         if let Some((_, since_millis)) = recovery
+            && state.check_accessible(table.storage_id()).is_ok()
             && table.row.readers_settled
             && !table.row.is_handing_over()
             && (needs_copy(span, since_millis, now_millis, memory.grown.get(&id).copied())
-                || has_broken_newest_copy(state, id, span))
+                || has_broken_newest_copy(state, id, span)
+                || span.copies.last().is_some_and(has_old_keys))
         {
             works.push(Work::CopyTable(id));
         }

@@ -7,11 +7,13 @@ use stator_kit::task::blocking;
 use tokio::sync::mpsc;
 
 use super::Backups;
-use super::retry::{Failure, JobError, retry};
+use super::retry::{Failure, JobError, RetryBudget, retry};
 use super::source::Source;
-use crate::backup_files::FileEntry;
+use crate::backup_files::envelope::Opener;
 use crate::backup_files::manifest::PartitionFiles;
 use crate::backup_files::merge::{Merge, Merged, Row, Scratch};
+use crate::backup_files::{FileEntry, FinishedFile};
+use crate::keys::DataKey;
 
 /// Files that are read ahead.
 const FILES_AHEAD: usize = 2;
@@ -50,7 +52,9 @@ impl Backups {
         rows: R,
     ) -> Result<R::Output, JobError> {
         let (read, to_merge) = mpsc::channel(FILES_AHEAD);
-        let scratch = Scratch { directory: self.scratch.clone(), memory_bytes: SORTED_BYTES };
+        let encrypts = !self.cluster.catalog.key_source().master_key_ids().is_empty();
+        let key = encrypts.then(|| DataKey::generate(&self.cluster.random).into());
+        let scratch = Scratch { directory: self.scratch.clone(), memory_bytes: SORTED_BYTES, key };
         let merge = merge(scratch);
         let merging = self
             .cluster
@@ -74,9 +78,17 @@ async fn read_files(
 ) -> Result<(), Failure> {
     let changes = files.changes.iter().map(|entry| (entry, true));
     let items = files.items.iter().map(|entry| (entry, false));
+    let mut opener = Opener::new(&source.store);
     for (entry, is_change) in changes.chain(items) {
         let body = retry(|| source.store.get(&entry.path)).await?;
-        let entry = entry.clone();
+        let (stored, mut retry_budget) =
+            (FinishedFile { body, entry: entry.clone() }, RetryBudget::new());
+        let FinishedFile { body, entry } = loop {
+            match opener.open_file(stored.clone()).await {
+                Ok(plain) => break plain,
+                Err(problem) => retry_budget.wait(problem).await?,
+            }
+        };
         let file = if is_change { Read::Changes(entry, body) } else { Read::Items(entry, body) };
         if read.send(file).await.is_err() {
             // The merge has ended early, and reports its own error.

@@ -50,7 +50,7 @@ impl Backups {
         // A deposed leader may have finished the same copy. The first manifest wins.
         let finish = || async {
             let store = self.archive.permit_in_span(span, own.ended()).await?.store;
-            store.put_new(&path, write(&own)).await?;
+            store.put_new(&path, self.archive.manifest_key()?.seal(&path, write(&own))).await?;
             let manifest: CopyManifest = load(&store, &path).await?;
             let items = Vec::from_iter(manifest.partitions.iter().flat_map(|files| &files.items));
             let defect = damage(check::files(&store, &folder, &items, Depth::Listing).await)?;

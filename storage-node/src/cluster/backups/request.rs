@@ -298,6 +298,6 @@ fn span_with(state: &CatalogState, table_id: TableId, since: Hlc, cut: Hlc) -> O
 pub(super) fn into_api_error(obstacle: JobError) -> ApiError {
     match obstacle {
         JobError::Transient(reason) => ApiError::unavailable(reason),
-        JobError::Permanent(reason) => ApiError::validation(reason),
+        JobError::Permanent(reason) | JobError::Key(reason) => ApiError::validation(reason),
     }
 }

@@ -29,6 +29,7 @@ use super::retry::{JobError, RetryLater};
 use super::source::{ClosedTimestamps, GroupFiles, Span, last_of, spans, unless_damaged};
 use super::window::second_at;
 use crate::backup_files::check::{self, Depth};
+use crate::backup_files::envelope::ANY_NAME;
 use crate::backup_files::manifest::{
     BackupManifest, ClusterManifest, Manifest, TableRecord, load, write,
 };
@@ -54,6 +55,9 @@ const LATEST: Hlc = Hlc(u64::MAX);
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct TablesManifest {
     tables: Vec<TableName>,
+    /// Makes the list differ after a rotation, so that it is written under the new key.
+    #[serde(rename = "masterKeyId", default, skip_serializing_if = "Option::is_none")]
+    master_key_id: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -76,7 +80,10 @@ impl TablesManifest {
             table_name: table.row.name.clone(),
             table_id: table_uuid(table.row.table_id),
         });
-        Self { tables: tables.collect() }
+        Self {
+            tables: tables.collect(),
+            master_key_id: state.master_key_id().map(|id| id.to_string()),
+        }
     }
 }
 
@@ -169,8 +176,9 @@ impl Backups {
     pub(super) async fn list_tables_in_store(&self) -> Result<Done, RetryLater> {
         let tables = TablesManifest::of(&self.cluster.catalog.current());
         let permit = self.archive.permit(Hlc::ZERO).await.map_err(JobError::from)?;
+        let key = self.archive.manifest_key().map_err(JobError::from)?;
         self.archive
-            .put_in(&permit.store, TABLE_LIST, write(&tables))
+            .put_in(&permit.store, TABLE_LIST, key.seal(ANY_NAME, write(&tables)))
             .await
             .map_err(JobError::from)?;
         Ok(Done { listed: Some(tables), ..Done::default() })
@@ -254,6 +262,7 @@ impl Backups {
         let Inventory { tables: found, unreadable } =
             find_tables(&store, limit).await.map_err(into_api_error)?;
         warnings.extend(unreadable);
+        warnings.extend(self.restore_identities_from(&store).await?);
         let common = wanted.unwrap_or_else(|| common_moment(found.values()));
         let mut tables = Vec::new();
         for (table_id, found) in &found {
@@ -427,7 +436,11 @@ async fn cluster_id(store: &BackupStore) -> Result<Option<String>, JobError> {
 /// Finds the tables that the cluster last had, keyed by id. Each comes with its best backup for a restore to `limit`.
 async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<Inventory, JobError> {
     let (list, mut damaged) = (load(store, &table_list_path(store).await?).await, Vec::new());
-    let living: Option<TablesManifest> = unless_damaged(list, &mut damaged)?;
+    let living: Option<TablesManifest> = match list {
+        // Without the newest key, the restore would fall back to outdated backups.
+        Err(problem @ FileError::Key { .. }) => return Err(problem.into()),
+        list => unless_damaged(list, &mut damaged)?,
+    };
     let mut unreadable = Vec::from_iter(
         damaged.iter().map(|damage| format!("Deleted tables may be restored too: {damage}")),
     );
@@ -454,7 +467,9 @@ async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<Inventory, JobEr
             }
             // A backup without a manifest is incomplete.
             Err(FileError::Store(StoreError::Missing { .. })) => Ok(None),
-            Err(damaged @ FileError::Damaged { .. }) => Ok(Some(Err(damaged))),
+            Err(damaged @ (FileError::Damaged { .. } | FileError::Key { .. })) => {
+                Ok(Some(Err(damaged)))
+            }
             Err(problem) => Err(JobError::from(problem)),
         }
     });

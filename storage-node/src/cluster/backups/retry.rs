@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 use crate::backup_files::StoreError;
 use crate::backup_files::read::FileError;
 use crate::cluster::message::Refusal;
+use crate::keys::KeyError;
 
 /// A job fails after this long without progress, so it survives a shorter outage of the store.
 const STALL_MAX: Duration = Duration::from_secs(3_600);
@@ -25,6 +26,8 @@ pub(in crate::cluster) enum JobError {
     Transient(String),
     /// No retry can succeed.
     Permanent(String),
+    /// A key is missing or revoked. The job fails, but its files do not count as damaged.
+    Key(String),
 }
 
 /// The human-readable reason why a job has failed.
@@ -63,7 +66,8 @@ pub(in crate::cluster) struct RetryLater(pub(in crate::cluster) String);
 
 impl From<JobError> for RetryLater {
     fn from(obstacle: JobError) -> Self {
-        let (JobError::Transient(reason) | JobError::Permanent(reason)) = obstacle;
+        let (JobError::Transient(reason) | JobError::Permanent(reason) | JobError::Key(reason)) =
+            obstacle;
         Self(reason)
     }
 }
@@ -88,7 +92,10 @@ impl From<FileError> for JobError {
     fn from(problem: FileError) -> Self {
         match problem {
             FileError::Store(problem) => problem.into(),
-            FileError::Scratch(_) => Self::Transient(problem.to_string()),
+            FileError::Scratch(_) | FileError::Key { problem: KeyError::Unreachable(_), .. } => {
+                Self::Transient(problem.to_string())
+            }
+            FileError::Key { .. } => Self::Key(problem.to_string()),
             _ => Self::Permanent(problem.to_string()),
         }
     }
@@ -161,7 +168,7 @@ impl RetryBudget {
     ) -> Result<(), Failure> {
         let reason = match obstacle.into() {
             JobError::Transient(reason) if self.since.elapsed() < STALL_MAX => reason,
-            JobError::Transient(reason) | JobError::Permanent(reason) => {
+            JobError::Transient(reason) | JobError::Permanent(reason) | JobError::Key(reason) => {
                 return Err(Failure(reason));
             }
         };

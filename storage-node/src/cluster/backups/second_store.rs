@@ -69,7 +69,7 @@ impl Backups {
     }
 
     /// The folder in the second store with the same name as that of the present history.
-    fn second_history(&self) -> Result<BackupStore, StoreError> {
+    pub(super) fn second_history(&self) -> Result<BackupStore, StoreError> {
         Ok(self.second.store()?.with_suffix(self.cluster.catalog.current().history_suffix()))
     }
 
@@ -121,6 +121,8 @@ impl Backups {
             Err(MirrorError::Source(problem)) => match JobError::from(problem) {
                 // The first store is unavailable, which is reported elsewhere.
                 JobError::Transient(reason) => return Err(RetryLater(reason)),
+                // The check reports the key.
+                JobError::Key(_) => return Ok(Done::for_now(LOOK_EVERY)),
                 JobError::Permanent(reason) => MirrorRow::Failed { reason, since_millis },
             },
             Err(MirrorError::Target(problem)) => {
@@ -185,7 +187,7 @@ impl Backups {
         if *listed != wanted {
             // A failed or cancelled write may still have taken effect.
             *listed = None;
-            put_table_list(store, list).await?;
+            put_table_list(store, &self.archive.manifest_key()?, list).await?;
             *listed = wanted;
         }
         Ok(())
@@ -227,7 +229,8 @@ impl Backups {
         ];
         suffixes.dedup();
         let second = self.second.store().ok();
-        suffixes.into_iter().filter_map(|suffix| Some(second?.with_suffix(suffix))).collect()
+        let stores = suffixes.into_iter().filter_map(|suffix| Some(second?.with_suffix(suffix)));
+        stores.map(|store| store.refusing_plain_files(state.began_encrypted(subject))).collect()
     }
 
     async fn try_to_mirror(
@@ -298,9 +301,10 @@ impl Backups {
             deleted_millis,
         };
         let noted = match self.second_history() {
-            Ok(store) if self.second.mark().is_some() => {
-                note_deletion(&store, row.id.into(), &note).await
-            }
+            Ok(store) if self.second.mark().is_some() => match self.archive.manifest_key() {
+                Ok(key) => note_deletion(&store, &key, row.id.into(), &note).await,
+                Err(problem) => Err(problem),
+            },
             Ok(store) => {
                 let reason = self.second.problem().unwrap_or_default();
                 Err(StoreError::Unavailable { store: store.to_string(), reason })

@@ -103,10 +103,15 @@ impl Source {
         let Some((manifest, through)) = reached.filter(|(_, through)| cut <= *through) else {
             return Ok(None);
         };
-        let copies = copies(cluster, &folder, &mut Vec::new()).await?;
+        let mut unreadable = Vec::new();
+        let copies = copies(cluster, &folder, &mut unreadable).await?;
         let span = Span { copies, folder, manifest, through };
         let copy = copy_for(&span.copies, since);
         let missing = || {
+            let needs_key = |problem: &FileError| matches!(problem, FileError::Key { .. });
+            if let Some(problem) = unreadable.into_iter().rfind(needs_key) {
+                return problem.into();
+            }
             JobError::Permanent(format!(
                 "a snapshot in {} is missing in the backup store",
                 span.folder
@@ -282,14 +287,14 @@ async fn copies(
     Ok(copies)
 }
 
-/// `None` for a file that is missing or damaged. Adds the damage to `damaged`.
+/// `None` for a file that is missing, is damaged or needs an absent key. Adds the last two errors to `damaged`.
 pub(super) fn unless_damaged<T>(
     loaded: Result<T, FileError>,
     damaged: &mut Vec<FileError>,
 ) -> Result<Option<T>, FileError> {
     match loaded {
         Err(FileError::Store(StoreError::Missing { .. })) => Ok(None),
-        Err(damage @ FileError::Damaged { .. }) => {
+        Err(damage @ (FileError::Damaged { .. } | FileError::Key { .. })) => {
             damaged.push(damage);
             Ok(None)
         }

@@ -73,6 +73,8 @@ pub(in crate::cluster) struct StoreWork {
     pub(in crate::cluster) warnings: Mutex<Vec<String>>,
     /// The schedule's contribution to `warnings`.
     pub(in crate::cluster) schedule_warnings: Mutex<Vec<String>>,
+    /// Why the last check could not decrypt these backups and spans. It is no defect, so the catalog does not record it.
+    pub(in crate::cluster) lacking_keys: Mutex<BTreeMap<SubjectRow, String>>,
     /// Bytes of the changes since the newest copy, by table, until the driver takes them.
     pub(in crate::cluster) grown: Mutex<BTreeMap<TableId, u64>>,
 }
@@ -86,6 +88,7 @@ impl Default for StoreWork {
             checked: Mutex::default(),
             warnings: Mutex::default(),
             schedule_warnings: Mutex::default(),
+            lacking_keys: Mutex::default(),
             grown: Mutex::default(),
         }
     }

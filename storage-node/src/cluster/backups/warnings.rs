@@ -4,6 +4,7 @@ use stator_model::admin::BackupStoreStatus;
 use stator_model::operations::stream_label;
 
 use super::Backups;
+use super::check::is_available;
 use crate::cluster::archive::metrics::WarningKind;
 use crate::cluster::archive::store_state::{BackupsUnavailable, NO_STORE};
 use crate::cluster::catalog::CatalogState;
@@ -42,6 +43,9 @@ impl Backups {
             let of_checks =
                 self.archive.store_state.probe_failure.lock().clone().into_iter().chain(overdue);
             found.splice(..0, of_checks.map(|text| Warning { kind: WarningKind::Check, text }));
+            let mut lacking = self.store_work.lacking_keys.lock();
+            lacking.retain(|subject, _| is_available(state, *subject));
+            found.extend(lacking.values().next().map(|reason| { let count = lacking.len(); let text = format!("{count} of the backups and recovery windows cannot be restored: {reason}. Put that key back, below the current one"); Warning { kind: WarningKind::Check, text } }));
             let of_schedule = self.store_work.schedule_warnings.lock().clone().into_iter();
             found.extend(of_schedule.map(|text| Warning { kind: WarningKind::Schedule, text }));
             // The status already reports this one as the store's problem.

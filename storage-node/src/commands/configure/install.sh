@@ -53,7 +53,7 @@ To renew only the certificates, run: sh $0 certificates"
         fi
     done
     keep_previous
-    for path in tls credentials.json backup-* storage-node.env; do
+    for path in tls credentials.json backup-* master-key-file kms-secret key-service-ca storage-node.env; do
         if [ -d "$path" ]; then put_directory "$path"; elif [ -f "$path" ]; then put "$path" 640; fi
     done
     put key.env 600

@@ -20,8 +20,15 @@ const SETTINGS_DIR: &str = "/etc/stator";
 const DATA_DIR: &str = "/var/lib/stator/node";
 
 /// The flags that name local files. Each node gets a copy under the flag's name.
-pub(super) const COPIED: [&str; 4] =
-    ["backup-secret", "backup-ca", "backup-copy-secret", "backup-copy-ca"];
+pub(super) const COPIED: [&str; 7] = [
+    "backup-secret",
+    "backup-ca",
+    "backup-copy-secret",
+    "backup-copy-ca",
+    "master-key-file",
+    "kms-secret",
+    "key-service-ca",
+];
 
 const RESERVED: &str = "--node-name --rack --peers --address --data-dir --credentials-file --tls-dir --insecure \
     --api-listen --rpc-listen --admin-listen --ops-listen";
@@ -56,6 +63,7 @@ impl Shared {
             .map_err(invalid)?;
         let args = ServeArgs::from_arg_matches(&matches).map_err(invalid)?;
         args.validate().map_err(invalid)?;
+        args.keys.open().map_err(invalid)?;
         let mirror = args.backups.mirror.mirror().map(|mirror| mirror.store);
         for store in args.backups.store().iter().chain(&mirror) {
             BackupStore::open(store, "").map_err(invalid)?;

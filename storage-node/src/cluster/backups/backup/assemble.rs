@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use futures::{StreamExt as _, TryStreamExt as _};
 use tokio::time::Instant;
 
+use crate::backup_files::envelope::FileKey;
 use crate::backup_files::manifest::{BackupManifest, CopyManifest, PartitionFiles, load, write};
 use crate::backup_files::{BackupStore, FileEntry, FileError, StoreError, names};
 use crate::cluster::backups::Backups;
@@ -172,7 +173,10 @@ pub(super) async fn finish(
 ) -> Result<BackupManifest, Failure> {
     let write = || async {
         let store = backups.archive.permit_in(history).await?.store;
-        write_once(&store, folder, own).await.map(|(written, stored)| (store, written, stored))
+        let key = backups.archive.manifest_key()?;
+        write_once(&store, &key, folder, own)
+            .await
+            .map(|(written, stored)| (store, written, stored))
     };
     let (store, written, stored) = retry(write).await?;
     let mut superfluous = stored;
@@ -196,11 +200,12 @@ pub(super) async fn finish(
 /// Writes the manifest unless one exists. Returns the stored manifest, and the size of every file in the folder.
 async fn write_once(
     store: &BackupStore,
+    key: &FileKey,
     folder: &str,
     own: &BackupManifest,
 ) -> Result<(BackupManifest, BTreeMap<String, u64>), JobError> {
     let path = names::within(folder, "backup.json");
-    store.put_new(&path, write(own)).await?;
+    store.put_new(&path, key.seal(&path, write(own))).await?;
     let written = load(store, &path).await?;
     let stored = store.list(folder).await?;
     Ok((written, stored.into_iter().map(|file| (file.path, file.size_bytes)).collect()))

@@ -139,7 +139,11 @@ impl Backups {
         }
         let path = names::within(&folder.path, NOTE);
         let note = Note { span_millis: folder.span_millis, partitions: recorded.partitions };
-        retry(|| self.archive.put_in_span(folder.span_millis, &path, write(&note))).await?;
+        retry(|| async {
+            let body = self.archive.manifest_key()?.seal(&path, write(&note));
+            self.archive.put_in_span(folder.span_millis, &path, body).await
+        })
+        .await?;
         retry(|| self.change_recording(row.id, RecordingRow::Over)).await?;
         Ok(Some(CopyManifest { partitions: note.partitions }))
     }

@@ -57,6 +57,7 @@ impl Planner<'_> {
         let name = table_name_of(&request.table_name);
         let table = state.tables.get(name).filter(|table| table.is_active());
         let table = table.ok_or_else(|| backup_table_not_found(name))?;
+        state.check_accessible(table.storage_id())?;
         self.check_backups("backups", state)?;
         if state.backups.len() >= BACKUPS_MAX {
             return Err(ApiError::new(

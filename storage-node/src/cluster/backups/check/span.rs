@@ -39,7 +39,7 @@ impl Backups {
         let manifest = load::<TableManifest>(store, &names::within(&folder, "table.json")).await;
         let open = state.table_by_id(table_id).filter(|_| span.ended.is_none());
         let manifest = match (manifest.map_err(JobError::from), open) {
-            (Err(passing @ JobError::Transient(_)), _) => return Err(passing),
+            (Err(passing @ (JobError::Transient(_) | JobError::Key(_))), _) => return Err(passing),
             (Ok(manifest), None) => manifest,
             (Ok(manifest), Some(table))
                 if table.groups_for_store().iter().map(|id| &id.0).eq(&manifest.groups) =>

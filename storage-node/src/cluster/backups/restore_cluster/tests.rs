@@ -3,6 +3,7 @@ use stator_model::operations::CreateTableRequest;
 
 use super::*;
 use crate::backup_files::FileEntry;
+use crate::backup_files::envelope::FileKey;
 use crate::backup_files::manifest::{
     CopyManifest, GroupManifest, PartitionFiles, PartitionMark, TableManifest,
 };
@@ -256,8 +257,8 @@ async fn the_newest_list_of_a_store_that_cannot_replace_files_counts() {
     let server = MockS3::start(&[Quirk::NoReplace, Quirk::NoDelete]).await;
     for name in ["old", "new"] {
         let table = TableName { table_name: name.to_owned(), table_id: name.to_owned() };
-        let list = write(&TablesManifest { tables: vec![table] });
-        put_table_list(&server.store(), list).await.unwrap();
+        let list = write(&TablesManifest { tables: vec![table], master_key_id: None });
+        put_table_list(&server.store(), &FileKey::default(), list).await.unwrap();
     }
     let found = find_tables(&server.store(), LATEST).await.unwrap().tables;
     assert_eq!(found.keys().collect::<Vec<_>>(), ["new"]);

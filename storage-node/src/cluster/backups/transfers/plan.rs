@@ -88,6 +88,7 @@ impl Planner<'_> {
         let table = state.tables.get(table_name_of(&parsed.table_arn));
         let table = table.filter(|table| table.is_active());
         let table = table.ok_or_else(|| backup_table_not_found(&parsed.table_arn))?;
+        state.check_accessible(table.storage_id())?;
         self.check_transfer("exports", TransferKind::Export, state)?;
         let row = self.new_transfer(given, work, (&table.row.name, table.row.table_id), state);
         Ok(Change::of_rows(vec![(transfer_key(row.id), Some(row.encode()))], answer(&row)?))
@@ -155,6 +156,7 @@ impl Planner<'_> {
         if !table.is_active() {
             return Err(ApiError::table_not_found(&table.row.name));
         }
+        state.check_accessible(table.storage_id())?;
         self.check_transfer("bulk puts", TransferKind::BulkPut, state)?;
         let work = TransferWorkRow::BulkPut {
             input_bytes: None,

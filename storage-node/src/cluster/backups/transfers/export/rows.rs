@@ -185,7 +185,7 @@ mod tests {
         push(3, GONE, None);
         push(3, BRIEF, Some(BRIEF));
         push(4, BRIEF, None);
-        let scratch = Scratch { directory: std::env::temp_dir(), memory_bytes: 1 << 20 };
+        let scratch = Scratch { directory: std::env::temp_dir(), memory_bytes: 1 << 20, key: None };
         let mut merge = match since {
             Some(since) => Merge::between(schema(), since, Hlc(9 << 16), scratch),
             None => Merge::until(schema(), Hlc(9 << 16), scratch),
