@@ -68,6 +68,12 @@ pub fn is_secret_row(key: &str) -> bool {
     key.starts_with("secret/")
 }
 
+/// Whether the row stays out of all backups. With it, a restored copy could issue sessions that the original accepts.
+#[must_use]
+pub fn is_token_key_row(key: &str) -> bool {
+    key.starts_with(TOKEN_KEY_ROWS)
+}
+
 impl Directory {
     /// No call grows keys and values beyond this, because every node and cache holds all rows.
     pub const BYTES_MAX: usize = 4 << 20;

@@ -23,7 +23,7 @@ pub use self::api::{Answer, Call, Environment, Invocation, Resource, Service};
 pub use self::caller::{Caller, Denied, Session, WebIdentity};
 pub use self::context::{Circumstances, NoKeys};
 pub use self::credential::{Credential, CredentialError};
-pub use self::directory::{Change, Directory, Provider, is_secret_row};
+pub use self::directory::{Change, Directory, Provider, is_secret_row, is_token_key_row};
 pub use self::error::{Error, ErrorCode};
 pub use self::ids::{Seed, is_issued_key_id};
 pub use self::token::TOKEN_LENGTH_MAX;

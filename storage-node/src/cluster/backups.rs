@@ -68,11 +68,13 @@ use self::store_work::StoreWork;
 use crate::cluster::archive::Archive;
 use crate::cluster::core::Cluster;
 use crate::cluster::core::room::Room;
+use crate::cluster::identities::Identities;
 use crate::cluster::items::Items;
 use crate::cluster::options::StoreTiming;
 
 pub struct Backups {
     cluster: Arc<Cluster>,
+    identities: Arc<Identities>,
     items: Arc<Items>,
     archive: Arc<Archive>,
     timing: StoreTiming,
@@ -108,6 +110,7 @@ impl Room for Backups {
 impl Backups {
     pub(super) fn new(
         cluster: &Arc<Cluster>,
+        identities: &Arc<Identities>,
         items: &Arc<Items>,
         archive: &Arc<Archive>,
         options: BackupsOptions,
@@ -117,6 +120,7 @@ impl Backups {
         second.store = second.store.map(|opened| opened.map(|store| store.with_keys(keys)));
         Arc::new(Self {
             cluster: Arc::clone(cluster),
+            identities: Arc::clone(identities),
             items: Arc::clone(items),
             archive: Arc::clone(archive),
             timing: options.timing,

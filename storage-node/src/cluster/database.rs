@@ -86,6 +86,7 @@ impl Database {
     }
 
     /// A room gets only the rooms that it calls, so the order of these lines is the order of the layers.
+    #[expect(clippy::too_many_lines, reason = "one list of all rooms")]
     fn assemble(cluster: Arc<Cluster>, options: DatabaseOptions) -> Self {
         let DatabaseOptions { upkeep, metrics, second_store, recovery_days, scratch, .. } = options;
         let (store, problem) = (options.backup_store, options.backup_store_problem);
@@ -111,7 +112,14 @@ impl Database {
             upkeep.global,
             metrics.global,
         ));
-        let backups = rooms.add(Backups::new(core, &items, &archive, of_backups, metrics.backups));
+        let backups = rooms.add(Backups::new(
+            core,
+            &identities,
+            &items,
+            &archive,
+            of_backups,
+            metrics.backups,
+        ));
         let reshape = rooms.add(Reshaper::new(
             core,
             &throughput,

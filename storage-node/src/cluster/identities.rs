@@ -1,13 +1,15 @@
 //! IAM identities in the catalog: decodes them, knows how fresh they are, and changes them (ADR 0041).
 
 pub(super) mod plan;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use stator_access::{IssuedKey, IssuedKeys, KeyDirectory, STALENESS_MAX};
-use stator_iam::{Change, Directory, Seed};
+use stator_iam::{Change, Directory, Seed, is_secret_row};
 use stator_kit::clock::WallClock as _;
 use stator_kit::sigv4::SigV4Error;
 use stator_model::error::{ApiError, ErrorCode};
@@ -23,6 +25,11 @@ use crate::cluster::message::ControlOperation;
 /// Changes arrive by replication. The confirmation only tells a current node from one that is cut off.
 const CONFIRM_EVERY: Duration = Duration::from_secs(5);
 const CONFLICT_BACKOFF_MAX: Duration = Duration::from_millis(30);
+
+/// Rows with this prefix have no value, and are not part of the directory.
+const MARKERS: &str = "cluster/";
+/// Outlives the last identity, so that backups also record the deletion of that one.
+const IN_USE: &str = "cluster/in-use";
 
 pub struct Identities {
     cluster: Arc<Cluster>,
@@ -138,6 +145,34 @@ impl Identities {
         Err(busy())
     }
 
+    /// Adds the rows of a lost cluster. Returns the names of those that this cluster has with other contents, and keeps.
+    ///
+    /// A second restore from `source` adds nothing, because it would bring back what was deleted since the first.
+    pub(in crate::cluster) async fn restore(
+        &self,
+        source: &str,
+        rows: &[Change],
+    ) -> Result<Vec<String>, ApiError> {
+        let (done, mut kept) = (format!("{MARKERS}restored/{source}"), Vec::new());
+        self.change(Instant::now() + REQUEST_TIMEOUT, &mut |keys| {
+            kept.clear();
+            if self.cluster.catalog.current().identities.contains_key(&done) {
+                return Vec::new();
+            }
+            let mut added = vec![marker(&done)];
+            for row in rows {
+                match keys.directory.row(&row.key) {
+                    None => added.push(row.clone()),
+                    held if held == row.value.as_deref() => {}
+                    Some(_) => kept.push(row.key.clone()),
+                }
+            }
+            added
+        })
+        .await?;
+        Ok(kept)
+    }
+
     async fn commit(
         &self,
         basis: &IdentityRows,
@@ -147,7 +182,7 @@ impl Identities {
         // A leader of an older release could not read the order.
         plan::check_level(self.cluster.format_level())?;
         let mut order = Order { basis: plan::digest(basis), ..Order::default() };
-        for Change { key: name, value } in changes {
+        for Change { key: name, value } in changes.into_iter().chain([marker(IN_USE)]) {
             match value {
                 Some(value) => order.put.push(self.seal(name, value)?),
                 None => order.delete.push(name),
@@ -175,6 +210,7 @@ impl Identities {
             for row in rows.values().filter(|row| held.rows.get(&row.name) != Some(row)) {
                 changes.push(Change { key: row.name.clone(), value: Some(self.open(row)?) });
             }
+            changes.retain(|change| !change.key.starts_with(MARKERS));
             let directory = held.keys.directory.apply(changes);
             for row in directory.unreadable_rows() {
                 tracing::error!(row, "an IAM entity cannot be read, and grants nothing");
@@ -185,11 +221,23 @@ impl Identities {
     }
 
     fn seal(&self, name: String, value: Vec<u8>) -> Result<IdentityRow, ApiError> {
-        Ok(IdentityRow { name, is_sealed: false, value: value.into() })
+        let sealed = if is_secret_row(&name) {
+            self.cluster.seal_secret(name.as_bytes(), &value)?
+        } else {
+            None
+        };
+        Ok(IdentityRow {
+            name,
+            is_sealed: sealed.is_some(),
+            value: sealed.unwrap_or_else(|| value.into()),
+        })
     }
 
     fn open(&self, row: &IdentityRow) -> Result<Vec<u8>, ApiError> {
-        Ok(row.value.to_vec())
+        match row.is_sealed {
+            true => Ok(self.cluster.open_secret(row.name.as_bytes(), &row.value)?),
+            false => Ok(row.value.to_vec()),
+        }
     }
 
     async fn keep_up(&self) {
@@ -208,8 +256,21 @@ impl Identities {
         }
     }
 
-    /// Rotates the keys of session tokens.
+    /// Rotates the keys of session tokens, and encrypts the secrets from before the master key.
     fn upkeep(&self, directory: &Directory) -> Vec<Change> {
-        directory.maintain(self.cluster.clock.now(), &self.seed())
+        let (rotation, state) = (
+            directory.maintain(self.cluster.clock.now(), &self.seed()),
+            self.cluster.catalog.current(),
+        );
+        if !rotation.is_empty() || !state.is_encrypted() {
+            return rotation;
+        }
+        let plain =
+            state.identities.values().filter(|row| is_secret_row(&row.name) && !row.is_sealed);
+        plain.map(|row| Change { key: row.name.clone(), value: Some(row.value.to_vec()) }).collect()
     }
+}
+
+fn marker(name: &str) -> Change {
+    Change { key: name.to_owned(), value: Some(Vec::new()) }
 }

@@ -37,7 +37,7 @@ const ROOMS: &[(&str, &str)] = &[
     ("archive", ""),
     ("tables", "streams archive::store_state"),
     ("expiry", "items tables"),
-    ("indexes", "throughput items tables"),
+    ("indexes", "throughput tables"),
     ("global", "throughput streams tables"),
     ("backups", "identities items archive tables"),
     ("reshape", "throughput transactions streams tables backups"),

@@ -101,6 +101,9 @@ impl Api {
             let mut snapshot = Snapshot::new(&own.identities.current()?.directory);
             for (name, table) in state.tables.iter().filter(|(_, table)| !table.row.is_hidden()) {
                 snapshot.tables.insert(name.to_string(), table.rules().clone());
+                if state.check_accessible(table.storage_id()).is_err() {
+                    snapshot.closed_tables.insert(name.to_string());
+                }
             }
             let json = serde_json::to_vec(&snapshot)
                 .map_err(|problem| ApiError::internal(problem.to_string()))?;

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use super::Backups;
 use super::due::mirrors::unmirrored_since;
 use super::due::{Memory, Terms, Work, due};
-use super::identities::identity_rows;
+use super::identities::Rights;
 use super::restore_cluster::TablesManifest;
 use super::retry::RetryLater;
 use super::store_work::CheckTimes;
@@ -101,7 +101,7 @@ impl Backups {
                 };
                 driver.memory.grown.append(&mut self.store_work.grown.lock());
                 wanted = due(&state, now, terms, &mut driver.memory);
-                if state.store_fault().is_none() && identity_rows(&self.cluster).is_some() {
+                if state.store_fault().is_none() && Rights::exist_in(&state) {
                     wanted.extend([None, terms.second_store].map(Work::SaveIdentities));
                 }
                 let waits =

@@ -24,6 +24,7 @@ use super::Backups;
 use super::check::damage;
 use super::describe::{table_uuid, uuid_text};
 use super::driver::Done;
+use super::identities::RestoredRights;
 use super::request::into_api_error;
 use super::retry::{JobError, RetryLater};
 use super::source::{ClosedTimestamps, GroupFiles, Span, last_of, spans, unless_damaged};
@@ -262,12 +263,14 @@ impl Backups {
         let Inventory { tables: found, unreadable } =
             find_tables(&store, limit).await.map_err(into_api_error)?;
         warnings.extend(unreadable);
-        warnings.extend(self.restore_identities_from(&store).await?);
+        let mut rights = self.restore_identities_from(&store).await?;
+        warnings.append(&mut rights.warnings);
         let common = wanted.unwrap_or_else(|| common_moment(found.values()));
         let mut tables = Vec::new();
         for (table_id, found) in &found {
             let choice = found.choose(common, limit);
-            let restored = self.restore_one_of_all(&store, table_id, &found.name, choice, common);
+            let restored =
+                self.restore_one_of_all(&store, table_id, &found.name, choice, common, &rights);
             tables.push(restored.await);
             warnings.extend(found.warnings());
         }
@@ -305,6 +308,7 @@ impl Backups {
         name: &str,
         choice: Option<Choice<'_>>,
         common: Hlc,
+        rights: &RestoredRights,
     ) -> RestoredTable {
         let mut table_report =
             RestoredTable { table_name: name.to_owned(), ..RestoredTable::default() };
@@ -337,6 +341,9 @@ impl Backups {
         let ordered = match record.request() {
             Err(reason) => Err(ApiError::validation(reason)),
             Ok(mut request) => {
+                if let Some(policies) = &rights.table_policies {
+                    request.resource_policy = policies.get(table_id).cloned();
+                }
                 let restore = RestoreRow {
                     table_name: name.to_owned(),
                     source,

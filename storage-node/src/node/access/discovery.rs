@@ -37,7 +37,7 @@ pub(super) fn start(
         ..ClientOptions::default()
     };
     let client = HttpClient::new(client, tasks);
-    for issuer in options.oidc_issuers.iter().cloned() {
+    for issuer in options.oidc_issuers.clone() {
         let (client, database, token) = (client.clone(), Arc::clone(database), tasks.token());
         tasks.spawn("OIDC discovery", async move {
             token.run_until_cancelled(follow(&issuer, &client, &database)).await;

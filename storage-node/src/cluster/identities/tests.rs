@@ -1,0 +1,86 @@
+use super::*;
+use crate::cluster::Upkeep;
+use crate::cluster::testing::{TestNodes, simulate};
+use crate::formats::FormatLevel;
+
+const ROW: &str = "secret/access-key/A";
+
+fn secret(text: &str) -> Change {
+    let value = format!("\x01{{\"created\":1,\"secret\":\"{text}\"}}");
+    Change { key: ROW.to_owned(), value: Some(value.into()) }
+}
+
+async fn commit(nodes: &TestNodes, change: Change) -> Result<(), ApiError> {
+    nodes.nodes[0]
+        .identities
+        .change(Instant::now() + REQUEST_TIMEOUT, &mut |_| vec![change.clone()])
+        .await
+}
+
+fn held(nodes: &TestNodes) -> Option<Vec<u8>> {
+    nodes.nodes[0].identities.current().unwrap().directory.row(ROW).map(<[u8]>::to_vec)
+}
+
+#[test]
+fn a_node_that_is_cut_off_trusts_its_identities_for_the_stated_time() {
+    simulate(async {
+        let nodes = TestNodes::start_at(FormatLevel::ACCESS, 1, Upkeep::default()).await;
+        commit(&nodes, secret("a")).await.unwrap();
+        sleep(2 * CONFIRM_EVERY).await;
+        let trusting =
+            || nodes.nodes.iter().map(|node| node.identities.trusted().is_ok()).collect::<Vec<_>>();
+        nodes.cut_off(0, true);
+        sleep(STALENESS_MAX - 2 * CONFIRM_EVERY).await;
+        assert_eq!(trusting(), [true; 3]);
+        sleep(2 * CONFIRM_EVERY + Duration::from_millis(1)).await;
+        assert_eq!(trusting(), [false, true, true]);
+        nodes.cut_off(0, false);
+        nodes.eventually("the node trusts its identities again", || trusting() == [true; 3]).await;
+        nodes.stop().await;
+    });
+}
+
+#[test]
+fn secrets_from_before_the_master_key_get_encrypted() {
+    simulate(async {
+        let mut nodes = TestNodes::start_at(FormatLevel::ACCESS, 1, Upkeep::default()).await;
+        commit(&nodes, secret("classified")).await.unwrap();
+        for at in 0..3 {
+            nodes.restart_with_keys(at, &[[1; 32]]).await;
+        }
+        let stored = || nodes.nodes[0].cluster.catalog.current().identities[ROW].value.clone();
+        nodes
+            .eventually("the secret is encrypted", || {
+                !String::from_utf8_lossy(&stored()).contains("classified")
+            })
+            .await;
+        assert_eq!(held(&nodes), secret("classified").value);
+        nodes.stop().await;
+    });
+}
+
+#[test]
+fn a_restore_replaces_nothing_and_revives_nothing_when_repeated() {
+    simulate(async {
+        let nodes = TestNodes::start_at(FormatLevel::ACCESS, 1, Upkeep::default()).await;
+        let identities = &nodes.nodes[0].identities;
+        assert!(identities.restore("lost", &[secret("a")]).await.unwrap().is_empty());
+        assert_eq!(identities.restore("other", &[secret("b")]).await.unwrap(), [ROW]);
+        assert_eq!(held(&nodes), secret("a").value);
+        commit(&nodes, Change { key: ROW.to_owned(), value: None }).await.unwrap();
+        identities.restore("lost", &[secret("a")]).await.unwrap();
+        assert_eq!(held(&nodes), None);
+        nodes.stop().await;
+    });
+}
+
+#[test]
+fn nothing_is_stored_below_level_3() {
+    simulate(async {
+        let nodes = TestNodes::start_at(FormatLevel::BACKUPS, 1, Upkeep::default()).await;
+        let refused = commit(&nodes, secret("a")).await.unwrap_err();
+        assert!(refused.message.unwrap().contains("raise-formats"));
+        assert!(nodes.nodes[0].cluster.catalog.current().identities.is_empty());
+        nodes.stop().await;
+    });
+}
