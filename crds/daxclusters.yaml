@@ -52,6 +52,34 @@ spec:
           spec:
             description: Desired state of a cache cluster.
             properties:
+              audit:
+                description: 'The audit log. Absent: none.'
+                properties:
+                  dataEvents:
+                    description: 'The data operations to log, besides control operations and refusals. Absent: `none`.'
+                    enum:
+                    - none
+                    - writes
+                    - all
+                    type: string
+                  destination:
+                    description: 'Absent, or `stdout`: the pods'' logs. `store`: the backup store of a storage cluster.'
+                    enum:
+                    - stdout
+                    - store
+                    type: string
+                  tables:
+                    description: Limits `dataEvents` to these tables.
+                    items:
+                      pattern: ^[a-zA-Z0-9_.-]{3,255}$
+                      type: string
+                    type: array
+                type: object
+                x-kubernetes-validations:
+                - message: 'tables: needs dataEvents writes or all'
+                  rule: '!has(self.tables) || (has(self.dataEvents) && self.dataEvents != ''none'')'
+                - message: 'destination: a cache has no store'
+                  rule: '!has(self.destination) || self.destination == ''stdout'''
               coherent:
                 default: false
                 description: |-
@@ -143,16 +171,45 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
               tls:
                 default: {}
-                description: The certificate with which cache nodes serve clients under TLS, on port 9111.
+                description: |-
+                  The certificate with which cache nodes serve clients under TLS, on port 9111. The operator's CA is `ca.crt` of the Secret
+                  `NAME-dax-tls`.
                 properties:
+                  issuerRef:
+                    description: The cert-manager issuer from which the operator requests the certificate.
+                    properties:
+                      group:
+                        description: 'Absent: `cert-manager.io`.'
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      kind:
+                        description: 'Absent: `Issuer`.'
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of the issuer.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  required:
+                    description: 'Refuse plain text. Absent: false.'
+                    type: boolean
                   secretName:
                     description: |-
-                      A Secret of type kubernetes.io/tls with a certificate for the names of the Service. Absent: the operator issues a certificate.
-                      Its authority, which clients have to trust, is the member ca.crt of the Secret NAME-dax-tls.
+                      A Secret of type kubernetes.io/tls with a certificate for the names of the Service. Without this and `issuerRef`, the operator
+                      issues a certificate.
                     maxLength: 253
                     minLength: 1
                     type: string
                 type: object
+                x-kubernetes-validations:
+                - message: at most one of secretName and issuerRef may be given
+                  rule: '!(has(self.secretName) && has(self.issuerRef))'
               tolerations:
                 description: Taints that the pods tolerate, as in a pod.
                 items:

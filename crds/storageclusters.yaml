@@ -64,6 +64,32 @@ spec:
                 x-kubernetes-validations:
                 - message: accountId is fixed at creation
                   rule: self == oldSelf
+              audit:
+                description: 'The audit log. Absent: none.'
+                properties:
+                  dataEvents:
+                    description: 'The data operations to log, besides control operations and refusals. Absent: `none`.'
+                    enum:
+                    - none
+                    - writes
+                    - all
+                    type: string
+                  destination:
+                    description: 'Absent, or `stdout`: the pods'' logs. `store`: the backup store of a storage cluster.'
+                    enum:
+                    - stdout
+                    - store
+                    type: string
+                  tables:
+                    description: Limits `dataEvents` to these tables.
+                    items:
+                      pattern: ^[a-zA-Z0-9_.-]{3,255}$
+                      type: string
+                    type: array
+                type: object
+                x-kubernetes-validations:
+                - message: 'tables: needs dataEvents writes or all'
+                  rule: '!has(self.tables) || (has(self.dataEvents) && self.dataEvents != ''none'')'
               autoscaling:
                 description: 'Limits within which the operator makes room when disks fill. Absent: it makes none.'
                 properties:
@@ -295,6 +321,108 @@ spec:
                 - fieldPath: .copyTo
                   message: 'copyTo.destination: must not overlap destination'
                   rule: '!has(self.copyTo) || !((self.copyTo.destination + ''/'').startsWith(self.destination + ''/'') || (self.destination + ''/'').startsWith(self.copyTo.destination + ''/''))'
+              encryption:
+                description: Encrypts volumes and backups, and opens those of `restore`. It cannot be undone.
+                properties:
+                  certificateAuthority:
+                    description: 'The CA of Vault or KMS. Absent: the public ones.'
+                    properties:
+                      configMapName:
+                        description: A ConfigMap of this namespace.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      key:
+                        default: ca.crt
+                        description: Its member.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      secretName:
+                        description: A Secret of this namespace.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    type: object
+                    x-kubernetes-validations:
+                    - message: exactly one of secretName and configMapName must be given
+                      rule: has(self.secretName) != has(self.configMapName)
+                  kms:
+                    description: AWS KMS, for the keys that tables name.
+                    properties:
+                      endpoint:
+                        description: 'URL of KMS. Absent: that of the Region.'
+                        pattern: ^https?://
+                        type: string
+                      region:
+                        description: The AWS Region of the keys.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      secretName:
+                        description: 'A Secret with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. Absent: the pods'' own identity at AWS.'
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - region
+                    type: object
+                  secretName:
+                    description: |-
+                      Your Secret with the member `master.key`: one key a line, each 32 bytes in base64. Keep a copy outside Kubernetes. To rotate, add a
+                      first line and keep the others, which older backups need.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  serviceAccountName:
+                    description: The service account of the storage pods, with which they log in to Vault or KMS.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  vault:
+                    description: Vault's transit engine, for the keys that tables name.
+                    properties:
+                      address:
+                        description: URL of Vault.
+                        pattern: ^https?://
+                        type: string
+                      authMount:
+                        description: 'Path of that authentication. Absent: `kubernetes`.'
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      namespace:
+                        description: The Vault namespace.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      role:
+                        description: A role of Vault's Kubernetes authentication, with the audience `vault`.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      tokenSecretName:
+                        description: A Secret with the member `token`.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      transitMount:
+                        description: 'Path of the transit engine. Absent: `transit`.'
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - address
+                    type: object
+                    x-kubernetes-validations:
+                    - message: exactly one of tokenSecretName and role must be given
+                      rule: has(self.tokenSecretName) != has(self.role)
+                required:
+                - secretName
+                type: object
+                x-kubernetes-validations:
+                - message: at most one of vault and kms may be given
+                  rule: '!(has(self.vault) && has(self.kms))'
               env:
                 description: Further environment variables, as in a container. They override other variables, but not the flags that the operator sets.
                 items:
@@ -473,6 +601,46 @@ spec:
                 - configured
                 - full
                 type: string
+              tls:
+                description: |-
+                  TLS on the API and admin ports. A given Secret also needs `ca.crt`, and the names `SERVICE.NAMESPACE.svc` and
+                  `*.NAME-storage.NAMESPACE.svc`. Absent: plain text only.
+                properties:
+                  issuerRef:
+                    description: The cert-manager issuer from which the operator requests the certificate.
+                    properties:
+                      group:
+                        description: 'Absent: `cert-manager.io`.'
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      kind:
+                        description: 'Absent: `Issuer`.'
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of the issuer.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  required:
+                    description: 'Refuse plain text. Absent: false.'
+                    type: boolean
+                  secretName:
+                    description: |-
+                      A Secret of type kubernetes.io/tls with a certificate for the names of the Service. Without this and `issuerRef`, the operator
+                      issues a certificate.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: at most one of secretName and issuerRef may be given
+                  rule: '!(has(self.secretName) && has(self.issuerRef))'
               tolerations:
                 description: Taints that the pods tolerate, as in a pod.
                 items:
@@ -517,6 +685,10 @@ spec:
             - fieldPath: .nodesPerRack
               message: 'nodesPerRack: two nodes are worse than one, because neither can go on without the other: use one, or three or more'
               rule: self.racks.size() * self.nodesPerRack != 2
+            - message: 'audit.destination: store needs spec.backup'
+              rule: '!has(self.audit) || !has(self.audit.destination) || self.audit.destination != ''store'' || has(self.backup)'
+            - message: 'encryption.serviceAccountName: must equal backup.serviceAccountName, because a pod has one service account'
+              rule: '!has(self.backup) || !has(self.backup.serviceAccountName) || !has(self.encryption) || !has(self.encryption.serviceAccountName) || self.backup.serviceAccountName == self.encryption.serviceAccountName'
           status:
             description: Observed state of the storage cluster.
             properties:
@@ -719,6 +891,27 @@ spec:
                 - acceptedAt
                 - restore
                 - tables
+                type: object
+              tls:
+                description: How far `spec.tls` is applied.
+                properties:
+                  secretName:
+                    description: The Secret whose `ca.crt` clients must trust.
+                    type: string
+                  serverName:
+                    description: A name in the certificate of every node.
+                    type: string
+                  stage:
+                    description: '`Offered`: the nodes begin to accept TLS. `Preferred`: clients use it. `Required`: the nodes refuse plain text once they are updated.'
+                    enum:
+                    - Offered
+                    - Preferred
+                    - Required
+                    type: string
+                required:
+                - secretName
+                - serverName
+                - stage
                 type: object
               unwellNodes:
                 description: The storage nodes that do not serve, with the reason that they report.

@@ -338,7 +338,7 @@ spec:
                 - writeCapacityUnits
                 type: object
               resourcePolicy:
-                description: A resource policy, as a JSON document.
+                description: A resource policy, as a JSON document. An empty text deletes it.
                 type: string
               sseSpecification:
                 description: Encryption at rest.
@@ -347,10 +347,10 @@ spec:
                     description: Whether the table is encrypted with another key than the service's own.
                     type: boolean
                   kmsMasterKeyID:
-                    description: ARN of the key.
+                    description: ARN, id or alias of the key. Only an ARN is compared with the key of an adopted table.
                     type: string
                   kmsMasterKeyRef:
-                    description: The key as a Kubernetes object.
+                    description: The key as a Kubernetes object. Not supported.
                     properties:
                       from:
                         description: The object that is referred to.
@@ -373,6 +373,32 @@ spec:
               stator:
                 description: Fields that ACK does not have.
                 properties:
+                  access:
+                    description: The service accounts that may use the table. Their pods need the annotation `stator.dev/identity`. Removing an entry revokes it.
+                    items:
+                      description: What the pods of one service account may do with a table.
+                      properties:
+                        level:
+                          description: '`read`: items, indexes and the stream. `write`: also put, update and delete items.'
+                          enum:
+                          - read
+                          - write
+                          type: string
+                        serviceAccount:
+                          description: A service account of this namespace.
+                          maxLength: 253
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                          type: string
+                      required:
+                      - level
+                      - serviceAccount
+                      type: object
+                    maxItems: 100
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - serviceAccount
+                    x-kubernetes-list-type: map
                   merge:
                     description: Allows `tableReplicas` to join tables that both have items. For each key, the later write wins.
                     type: boolean
@@ -420,7 +446,7 @@ spec:
                 description: The change stream.
                 properties:
                   resourcePolicy:
-                    description: A resource policy for the stream, as a JSON document.
+                    description: A resource policy for the stream, as a JSON document. An empty text deletes it.
                     type: string
                   streamEnabled:
                     description: Whether it is on.
@@ -857,6 +883,9 @@ spec:
                 properties:
                   ignoredRestore:
                     description: A `spec.stator.restore` that came too late and had no effect.
+                    type: string
+                  keyName:
+                    description: The key of `sseSpecification`, by the name that the operator last applied.
                     type: string
                   managedFields:
                     description: |-

@@ -65,6 +65,7 @@ crds:
 
 webhook:
   # Give each pod with the annotation `stator.dev/dax-sidecar: NAME` a cache of its own, in front of the DaxCluster NAME.
+  # Give each pod with `stator.dev/identity: NAME` a role in the StorageCluster NAME.
   enabled: true
 
 networkPolicies:
@@ -126,6 +127,15 @@ storageCluster:
   #   region: us-east-1
   #   secretName: backup-store
   #   recoveryPeriodInDays: 7
+  # TLS on the API and admin ports.
+  # tls:
+  #   required: true
+  # The audit log.
+  # audit:
+  #   dataEvents: writes
+  # Encrypts volumes and backups. You create the Secret in the namespace of each cluster.
+  # encryption:
+  #   secretName: master
   # `classic`: error messages in the wording that DynamoDB had until 2026.
   wording: current
   # Two racks never run on Kubernetes nodes with the same value of this label. Nodes without the label may run any rack.

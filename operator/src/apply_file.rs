@@ -24,8 +24,16 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const PERIOD: Duration = Duration::from_millis(100);
 
 const API_VERSION: &str = "stator.dev/v1alpha1";
-const OTHER_KINDS: [&str; 5] =
-    ["StorageCluster", "DaxCluster", "GlobalTable", "Backup", "ScheduledBackup"];
+const OTHER_KINDS: [&str; 8] = [
+    "AccessKey",
+    "Policy",
+    "Role",
+    "StorageCluster",
+    "DaxCluster",
+    "GlobalTable",
+    "Backup",
+    "ScheduledBackup",
+];
 
 /// Why a manifest could not be applied.
 #[derive(Debug, Error)]
@@ -137,6 +145,9 @@ fn read(value: Value, say: &mut (dyn FnMut(String) + Send)) -> Result<Option<Tab
     }
     if table.spec.lists_replicas() {
         return Err("spec.tableReplicas: without Kubernetes, use `stator replica join`".to_owned());
+    }
+    if !table.spec.grants().is_empty() {
+        say("spec.stator.access: has no meaning without Kubernetes; skipped".to_owned());
     }
     let known = serde_json::to_value(&table.spec).unwrap_or_default();
     match unknown_field(value.get("spec").unwrap_or(&Value::Null), &known, "spec") {
@@ -400,10 +411,10 @@ mod tests {
     #[tokio::test]
     async fn what_is_not_built_is_refused() {
         let service = OneTable::default();
-        let text = format!("{ORDERS}  resourcePolicy: '{{}}'\n");
+        let text = format!("{ORDERS}  sseSpecification: {{kmsMasterKeyRef: {{}}}}\n");
         let error = applied(&service, &text).await.unwrap_err();
         assert!(
-            error.to_string().contains("spec.resourcePolicy: not supported by this version"),
+            error.to_string().contains("kmsMasterKeyRef: not supported by this version"),
             "{error}"
         );
         assert!(service.table.lock().is_none());

@@ -5,8 +5,10 @@
 
 mod backup_store;
 pub mod dax;
+pub mod identity;
 mod pod_template;
 pub mod secrets;
+pub mod security;
 pub mod sidecar;
 pub mod storage;
 pub mod table;
@@ -182,6 +184,12 @@ pub(crate) fn with_requests(given: &Map<String, Value>, requests: &Value) -> Val
 pub(crate) fn extend(object: &mut Value, more: Value) {
     if let (Value::Object(object), Value::Object(more)) = (object, more) {
         object.extend(more);
+    }
+}
+
+fn append(object: &mut Value, pointer: &str, items: Vec<Value>) {
+    if let Some(list) = object.pointer_mut(pointer).and_then(Value::as_array_mut) {
+        list.extend(items);
     }
 }
 

@@ -1,6 +1,7 @@
 //! The controllers. Each observes, plans, applies and reports; every decision is made in `plan`.
 
 mod absence;
+pub mod access;
 pub mod adoption;
 mod autoscaling;
 pub mod backup;
@@ -11,6 +12,7 @@ mod database;
 pub mod dax_cluster;
 mod deletions;
 mod disruption;
+mod encryption;
 pub mod global_table;
 mod replacement;
 mod replication;
@@ -21,6 +23,7 @@ mod secrets;
 pub mod storage_cluster;
 pub mod table;
 mod table_restore;
+mod tls;
 mod volume_growth;
 
 use std::{sync::Arc, time::Duration};
@@ -183,6 +186,7 @@ pub fn start(context: &Arc<Context>, tasks: &TaskOwner) {
     );
     run(global_tables, context, tasks, global_table::reconcile);
     start_backups(context, tasks);
+    access::start(context, tasks);
 }
 
 /// The objects in the namespace of another one.

@@ -1,5 +1,6 @@
 //! The custom resources, and the definitions that are generated from them.
 
+pub mod access;
 pub mod backup;
 pub mod backup_copies;
 pub mod backup_store;
@@ -8,6 +9,7 @@ pub mod dax_cluster;
 pub mod global_table;
 pub mod replication;
 pub mod scheduled_backup;
+pub mod security;
 pub mod storage_cluster;
 pub mod table;
 mod table_status;
@@ -78,9 +80,12 @@ fn quote_words_of_yaml_1_1(text: &str) -> String {
 
 fn definitions() -> Vec<CustomResourceDefinition> {
     vec![
+        access::AccessKey::crd(),
         Backup::crd(),
         DaxCluster::crd(),
         GlobalTable::crd(),
+        access::Policy::crd(),
+        access::Role::crd(),
         ScheduledBackup::crd(),
         StorageCluster::crd(),
         Table::crd(),

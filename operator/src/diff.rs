@@ -74,6 +74,12 @@ pub fn hash(wanted: &Value) -> String {
     format!("{:016x}", xxhash_rust::xxh3::xxh3_64(wanted.to_string().as_bytes()))
 }
 
+/// Whether two texts are equal, or the same JSON in another layout.
+pub fn is_same_json(left: &str, right: &str) -> bool {
+    let parse = |text| serde_json::from_str::<Value>(text).ok();
+    left == right || parse(left).is_some_and(|left| Some(left) == parse(right))
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;

@@ -3,18 +3,12 @@
 use std::{path::Path, process::ExitCode, sync::Arc};
 
 use clap::Parser as _;
-use stator_kit::{
-    clock::SystemWallClock,
-    http::{ClientOptions, HttpClient},
-    sigv4::AccessKey,
-    task::TaskOwner,
-    text,
-};
+use stator_kit::{clock::SystemWallClock, sigv4::AccessKey, task::TaskOwner, text};
 use stator_operator::{
     apply_file,
     config::{Cli, Command},
     run,
-    service::{Clients as _, SignedClients},
+    service::{Clients as _, Endpoint, SignedClients},
 };
 
 /// Room for thousands of Tables. A larger file is a mistake, such as a disk image.
@@ -51,9 +45,10 @@ async fn apply(file: &Path, endpoint: &str, region: &str, key: AccessKey) -> any
     let text = text::read(file, MANIFEST_BYTES_MAX)
         .map_err(|problem| anyhow::anyhow!("{} {problem}", file.display()))?;
     let tasks = TaskOwner::new("apply");
-    let http = HttpClient::new(ClientOptions::default(), &tasks);
-    let clients = SignedClients::new(http, Arc::new(SystemWallClock), None);
-    let service = clients.tables(endpoint, region, key);
+
+    let clients = SignedClients::new(&tasks, Arc::new(SystemWallClock), None);
+    let service =
+        clients.tables(&Endpoint { url: endpoint.to_owned(), authority: None }, region, key);
     apply_file::apply(&text, service.as_ref(), &mut |line| println!("{line}")).await?;
     Ok(())
 }

@@ -108,8 +108,59 @@ impl StorageNames {
     }
 
     /// URL of the DynamoDB API for clients in Kubernetes.
-    pub fn endpoint(&self) -> String {
-        format!("http://{}.{}.svc:{API_PORT}", self.service(), self.namespace)
+    pub fn endpoint(&self, is_tls: bool) -> String {
+        format!("{}://{}:{API_PORT}", scheme(is_tls), self.host())
+    }
+
+    pub fn admin_endpoint(&self, pod: &str, is_tls: bool) -> String {
+        format!("{}://{}:{ADMIN_PORT}", scheme(is_tls), self.pod_host(pod))
+    }
+
+    /// Of the Service that clients use.
+    pub fn host(&self) -> String {
+        format!("{}.{}.svc", self.service(), self.namespace)
+    }
+
+    /// Of the tokens for this cluster. No other cluster accepts it, nor does the API server.
+    pub fn audience(&self) -> String {
+        format!("stator.dev/{}/{}", self.namespace, self.cluster)
+    }
+
+    pub fn api_certificate_names(&self, domain: &str) -> Vec<String> {
+        let mut all = vec![
+            self.service(),
+            format!("{}.{}", self.service(), self.namespace),
+            "localhost".to_owned(),
+        ];
+        for host in [self.host(), self.pod_host("*")] {
+            all.extend([format!("{host}.{domain}"), host]);
+        }
+        all
+    }
+
+    /// ConfigMap from which pods with a role take endpoint and Region.
+    pub fn client_settings(&self) -> String {
+        format!("{}-client", self.cluster)
+    }
+
+    /// Secret with the certificate that the API and admin ports serve, whatever its source.
+    pub fn api_tls_secret(&self) -> String {
+        format!("{}-api-tls", self.cluster)
+    }
+
+    /// Secret with the operator's authority for these ports.
+    pub fn api_ca_secret(&self) -> String {
+        format!("{}-api-ca", self.cluster)
+    }
+
+    /// Secret with the certificate of that authority.
+    pub fn api_issued_secret(&self) -> String {
+        format!("{}-api-issued", self.cluster)
+    }
+
+    /// The Certificate for these ports, and its Secret.
+    pub fn api_cert_manager_secret(&self) -> String {
+        format!("{}-api-cert-manager", self.cluster)
     }
 
     /// `host:port` of the metrics of all nodes of the DaxCluster of the same name, whether there is one or not.
@@ -183,8 +234,9 @@ impl DaxNames {
     }
 
     /// URL for clients.
-    pub fn endpoint(&self) -> String {
-        format!("http://{}.{}.svc:{DAX_PORT}", self.service(), self.namespace)
+    pub fn endpoint(&self, is_tls: bool) -> String {
+        let port = if is_tls { DAX_TLS_PORT } else { DAX_PORT };
+        format!("{}://{}.{}.svc:{port}", scheme(is_tls), self.service(), self.namespace)
     }
 
     /// URL for clients of the native protocol under TLS.
@@ -201,6 +253,11 @@ impl DaxNames {
     /// The Secret with the operator's certificate that clients see.
     pub fn tls_secret(&self) -> String {
         format!("{}-dax-tls", self.cluster)
+    }
+
+    /// The Certificate that clients see, and its Secret.
+    pub fn cert_manager_secret(&self) -> String {
+        format!("{}-dax-cert-manager", self.cluster)
     }
 
     /// The ConfigMap with the settings that its sidecars share.
@@ -257,4 +314,8 @@ impl DaxNames {
         all.push("localhost".to_owned());
         all
     }
+}
+
+fn scheme(is_tls: bool) -> &'static str {
+    if is_tls { "https" } else { "http" }
 }

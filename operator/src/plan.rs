@@ -1,6 +1,7 @@
 //! All decisions of the operator: pure functions from an observation to the next step and a report.
 
 pub mod absence;
+pub mod access;
 pub mod adoption;
 pub mod autoscaling;
 pub mod backup;
@@ -8,6 +9,7 @@ pub mod budget;
 pub mod certificate;
 pub mod dax_cluster;
 pub mod deletion;
+pub mod encryption;
 pub mod fence;
 pub mod global_table;
 pub mod hibernation;
@@ -27,6 +29,7 @@ pub mod table;
 pub mod table_changes;
 pub mod table_rules;
 pub mod timetable;
+pub mod tls;
 pub mod volume_growth;
 pub mod volumes;
 
@@ -215,6 +218,7 @@ pub fn paused(before: &[Condition]) -> Vec<Condition> {
         said(READY),
     ];
     conditions.extend(kept(condition::HIBERNATED));
+    conditions.extend(kept(condition::ENCRYPTED));
     conditions
 }
 

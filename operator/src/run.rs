@@ -12,7 +12,6 @@ use clap::Args;
 use prometheus_client::registry::Registry;
 use stator_kit::{
     clock::{SharedClock, SystemWallClock},
-    http::{ClientOptions, HttpClient},
     ops::{self, Readiness},
     rng::{OsRandom, RandomSource as _, SharedRandom},
     shutdown,
@@ -133,10 +132,10 @@ pub async fn run(args: RunArgs) -> anyhow::Result<()> {
     let leadership = elector.leadership();
     let leaders_client = client::connect(config, &metrics, Some(leadership.clone()))?;
     let tasks = TaskOwner::new("operator");
-    let http = HttpClient::new(ClientOptions::default(), &tasks);
+
     let context = Arc::new(Context::new(
         Kubernetes::new(leaders_client, pod_name.clone()),
-        Arc::new(SignedClients::new(http, Arc::clone(&clock), Some(leadership))),
+        Arc::new(SignedClients::new(&tasks, Arc::clone(&clock), Some(leadership))),
         defaults,
         Arc::clone(&clock),
         random,
@@ -146,7 +145,8 @@ pub async fn run(args: RunArgs) -> anyhow::Result<()> {
     if let Some(service) = webhook_service {
         let names = Names { namespace, service, configuration: webhook_configuration };
         let authority = Authority { names, kubernetes: Kubernetes::new(client, pod_name), clock };
-        let webhook = Webhook::new(context.defaults.clone(), metrics.clone());
+        let webhook =
+            Webhook::new(authority.kubernetes.clone(), context.defaults.clone(), metrics.clone());
         serve_webhook(webhook_listen, webhook, authority, &ops_tasks).await?;
     }
 

@@ -2,6 +2,7 @@
 
 mod admin;
 mod dynamodb;
+pub mod iam;
 mod signed;
 
 use std::sync::Arc;
@@ -14,7 +15,9 @@ use thiserror::Error;
 
 use crate::{
     crd::TableSpec,
+    names::StorageNames,
     plan::{
+        access::Call,
         backup::{BackupCopy, ServiceBackup},
         restore::RestoreReport,
         storage_cluster::{ClusterView, ReturningCluster},
@@ -154,12 +157,41 @@ pub trait AdminService: Send + Sync {
     ) -> BoxFuture<'a, Result<(), ServiceError>>;
 }
 
+/// IAM at one endpoint.
+pub trait IamService: Send + Sync {
+    /// Returns the XML of a successful answer.
+    fn call<'a>(&'a self, call: &'a Call) -> BoxFuture<'a, Result<String, ServiceError>>;
+}
+
+#[derive(Clone, Debug)]
+pub struct Endpoint {
+    pub url: String,
+    /// For `https`: the only CAs to trust, in PEM.
+    pub authority: Option<String>,
+}
+
+impl Endpoint {
+    pub fn api(names: &StorageNames, authority: Option<String>) -> Self {
+        Self { url: names.endpoint(authority.is_some()), authority }
+    }
+
+    pub fn admin(names: &StorageNames, pod: &str, authority: Option<&str>) -> Self {
+        Self {
+            url: names.admin_endpoint(pod, authority.is_some()),
+            authority: authority.map(str::to_owned),
+        }
+    }
+}
+
 /// Creates clients. Tests have an implementation of their own.
 pub trait Clients: Send + Sync {
     /// Of the DynamoDB API at `endpoint`.
-    fn tables(&self, endpoint: &str, region: &str, key: AccessKey) -> Arc<dyn TableService>;
+    fn tables(&self, endpoint: &Endpoint, region: &str, key: AccessKey) -> Arc<dyn TableService>;
     /// Of the same API, for backups.
-    fn backups(&self, endpoint: &str, region: &str, key: AccessKey) -> Arc<dyn BackupService>;
+    fn backups(&self, endpoint: &Endpoint, region: &str, key: AccessKey) -> Arc<dyn BackupService>;
     /// Of the admin API at `endpoint`.
-    fn admin(&self, endpoint: &str, region: &str, key: AccessKey) -> Arc<dyn AdminService>;
+    fn admin(&self, endpoint: &Endpoint, region: &str, key: AccessKey) -> Arc<dyn AdminService>;
+
+    /// Of IAM at `endpoint`.
+    fn iam(&self, endpoint: &Endpoint, region: &str, key: AccessKey) -> Arc<dyn IamService>;
 }

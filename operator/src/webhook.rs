@@ -1,9 +1,11 @@
 //! The admission webhook. The API server calls it before it creates a pod with our annotation.
 //!
-//! Every operator answers, leading or not, because the decision depends only on the pod and the defaults
+//! Every operator answers, leading or not, because the decision writes nothing
 //! ([`crate::children::sidecar`]). With `failurePolicy: Ignore` the API server creates pods without a cache while no operator runs.
+//! It refuses pods that request a role meanwhile, because their SDK would call AWS.
 
 pub mod certificate;
+pub mod lookups;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +34,7 @@ use tracing::warn;
 
 use self::certificate::Authority;
 use crate::{
+    apply::Kubernetes,
     children::sidecar::{Injection, inject},
     controller::ReconcileError,
     defaults::Defaults,
@@ -52,13 +55,14 @@ const LOOK: Duration = Duration::from_secs(30);
 const RETRY: Duration = Duration::from_secs(2);
 
 pub struct Webhook {
+    kubernetes: Kubernetes,
     defaults: Defaults,
     metrics: Metrics,
 }
 
 impl Webhook {
-    pub fn new(defaults: Defaults, metrics: Metrics) -> Self {
-        Self { defaults, metrics }
+    pub fn new(kubernetes: Kubernetes, defaults: Defaults, metrics: Metrics) -> Self {
+        Self { kubernetes, defaults, metrics }
     }
 
     /// Serves on `listener` as soon as there is a certificate, and renews it, until the token of `tasks` is cancelled.
@@ -124,7 +128,7 @@ impl Webhook {
         let Ok(body) = read_body(request.into_body(), BODY_BYTES_MAX, deadline).await else {
             return status(StatusCode::BAD_REQUEST);
         };
-        let review = self.review(&body);
+        let review = Box::pin(self.review(&body)).await;
         let Ok(json) = serde_json::to_vec(&review) else {
             return status(StatusCode::INTERNAL_SERVER_ERROR);
         };
@@ -135,14 +139,14 @@ impl Webhook {
     }
 
     /// Answers one `AdmissionReview`.
-    pub fn review(&self, body: &[u8]) -> AdmissionReview<DynamicObject> {
+    pub async fn review(&self, body: &[u8]) -> AdmissionReview<DynamicObject> {
         let review: Result<AdmissionReview<Pod>, _> = serde_json::from_slice(body);
         let request = review.map_err(|error| error.to_string()).and_then(|review| {
             let request: Result<AdmissionRequest<Pod>, _> = review.try_into();
             request.map_err(|error| error.to_string())
         });
         let (response, outcome) = match request {
-            Ok(request) => self.decide(&request),
+            Ok(request) => Box::pin(self.decide(&request)).await,
             Err(error) => {
                 warn!(error, "cannot read a request of the API server");
                 (AdmissionResponse::invalid(error), "unreadable")
@@ -153,13 +157,16 @@ impl Webhook {
         response.into_review()
     }
 
-    fn decide(&self, request: &AdmissionRequest<Pod>) -> (AdmissionResponse, &'static str) {
+    async fn decide(&self, request: &AdmissionRequest<Pod>) -> (AdmissionResponse, &'static str) {
         let allowed = AdmissionResponse::from(request);
         let Some(pod) = &request.object else {
             return (allowed, "untouched");
         };
         let namespace = request.namespace.as_deref().unwrap_or_default();
-        match inject(pod, namespace, &self.defaults) {
+        let lookups = lookups::look_up(pod, namespace, &self.kubernetes, &self.defaults).await;
+        match lookups.map_or_else(Injection::Refused, |lookups| {
+            inject(pod, namespace, &self.defaults, &lookups)
+        }) {
             Injection::Nothing => (allowed, "untouched"),
             Injection::Refused(reason) => (allowed.deny(reason), "refused"),
             Injection::Patch(operations) => {
@@ -191,7 +198,14 @@ mod tests {
     use crate::children::sidecar::{MEMORY_ANNOTATION, SIDECAR_ANNOTATION};
 
     fn webhook() -> Webhook {
-        Webhook::new(Defaults::default(), Metrics::default())
+        let unavailable = tower::service_fn(|_| async {
+            Ok::<_, std::convert::Infallible>(status(StatusCode::FORBIDDEN))
+        });
+        Webhook::new(
+            Kubernetes::new(kube::Client::new(unavailable, "shop"), None),
+            Defaults::default(),
+            Metrics::default(),
+        )
     }
 
     /// As the API server asks.
@@ -225,32 +239,32 @@ mod tests {
         .into_bytes()
     }
 
-    fn answer(body: &[u8]) -> Value {
-        let review = serde_json::to_value(webhook().review(body)).unwrap();
+    async fn answer(body: &[u8]) -> Value {
+        let review = serde_json::to_value(Box::pin(webhook().review(body)).await).unwrap();
         assert_eq!(review["kind"], "AdmissionReview");
         review["response"].clone()
     }
 
-    #[test]
-    fn a_pod_is_patched_refused_or_left_alone() {
-        let injected = answer(&question(json!({SIDECAR_ANNOTATION: "default"})));
+    #[tokio::test]
+    async fn a_pod_is_patched_refused_or_left_alone() {
+        let injected = answer(&question(json!({SIDECAR_ANNOTATION: "default"}))).await;
         assert_eq!(
             (&injected["allowed"], &injected["uid"], &injected["patchType"]),
             (&json!(true), &json!("u-1"), &json!("JSONPatch"))
         );
-        let left = answer(&question(json!({})));
+        let left = answer(&question(json!({}))).await;
         assert_eq!((&left["allowed"], &left["patch"]), (&json!(true), &Value::Null));
         let annotations = json!({SIDECAR_ANNOTATION: "default", MEMORY_ANNOTATION: "x"});
-        let refused = answer(&question(annotations));
+        let refused = answer(&question(annotations)).await;
         assert_eq!(refused["allowed"], false);
         let reason = refused["status"]["message"].as_str().unwrap();
         assert!(reason.contains(MEMORY_ANNOTATION), "{reason}");
     }
 
-    #[test]
-    fn what_is_no_question_is_refused() {
+    #[tokio::test]
+    async fn what_is_no_question_is_refused() {
         for body in [&b""[..], b"{}", b"{\"request\": 1}"] {
-            assert_eq!(answer(body)["allowed"], false);
+            assert_eq!(answer(body).await["allowed"], false);
         }
     }
 

@@ -12,7 +12,7 @@ metadata:
 rules:
   # The controllers watch these.
   - apiGroups: [stator.dev]
-    resources: [tables, globaltables, backups, scheduledbackups, storageclusters, daxclusters]
+    resources: [tables, globaltables, backups, scheduledbackups, storageclusters, daxclusters, roles, policies, accesskeys]
     verbs: [get, list, watch]
   # The finalizer of a Table, and the spec of one that adopts a table.
   - apiGroups: [stator.dev]
@@ -31,7 +31,7 @@ rules:
     verbs: [create, patch, delete]
   # Owner references that block their owner's deletion, where the API server asks for this right.
   - apiGroups: [stator.dev]
-    resources: [storageclusters/finalizers, daxclusters/finalizers]
+    resources: [storageclusters/finalizers, daxclusters/finalizers, accesskeys/finalizers]
     verbs: [update]
   # The clusters `default`, created for the first Table of a namespace, and those of a GlobalTable's local Regions.
   - apiGroups: [stator.dev]
@@ -46,7 +46,17 @@ rules:
       - scheduledbackups/status
       - storageclusters/status
       - daxclusters/status
+      - roles/status
+      - policies/status
+      - accesskeys/status
     verbs: [patch]
+  # The issuer and the public keys of service account tokens.
+  - nonResourceURLs: [/.well-known/openid-configuration, /openid/v1/jwks]
+    verbs: [get]
+  # For `tls.issuerRef`.
+  - apiGroups: [cert-manager.io]
+    resources: [certificates]
+    verbs: [get, create, patch]
   # Children, by server-side apply. It needs `patch`, and `create` for new objects.
   # The StatefulSet of a rack is deleted when its last storage node has left, and made anew around its pods when volumes grow.
   - apiGroups: [apps]
@@ -82,7 +92,7 @@ rules:
     resources: [networkpolicies]
     verbs: [get, delete]
   {{- end }}
-  # Access keys are created once and read again. The list of callers and the certificates are patched.
+  # A cluster's keys are created once and read again. The list of callers, certificates and the Secrets of AccessKeys are patched.
   - apiGroups: [""]
     resources: [secrets]
     verbs: [get, create, patch]
@@ -196,5 +206,18 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [stator.dev]
-    resources: [tables, globaltables, backups, scheduledbackups, storageclusters, daxclusters]
+    resources: [tables, globaltables, backups, scheduledbackups, storageclusters, daxclusters, roles, policies, accesskeys]
     verbs: [get, list, watch]
+---
+# As with Kubernetes' own Roles, `admin` may write these, and `edit` may not.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ .Release.Name }}-admin
+  labels:
+    {{- include "stator.labels" . | nindent 4 }}
+    rbac.authorization.k8s.io/aggregate-to-admin: "true"
+rules:
+  - apiGroups: [stator.dev]
+    resources: [roles, policies, accesskeys]
+    verbs: [create, delete, deletecollection, patch, update]

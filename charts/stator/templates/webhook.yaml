@@ -1,5 +1,6 @@
 {{- if .Values.webhook.enabled }}
 # Adds a cache to pods that request one by an annotation. While no operator runs, pods are created without it (`Ignore`).
+# Also adds roles. Those pods are refused meanwhile (`Fail`), because their SDK would call AWS.
 apiVersion: v1
 kind: Service
 metadata:
@@ -44,6 +45,31 @@ webhooks:
       - name: asks-for-a-cache
         expression: "has(object.metadata.annotations) && 'stator.dev/dax-sidecar' in object.metadata.annotations"
     failurePolicy: Ignore
+    reinvocationPolicy: IfNeeded
+    sideEffects: None
+    timeoutSeconds: 5
+  - name: identity.stator.dev
+    admissionReviewVersions: [v1]
+    clientConfig:
+      service:
+        name: {{ include "stator.name" . }}-webhook
+        namespace: {{ .Release.Namespace }}
+        path: /inject-dax
+    rules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [CREATE]
+        resources: [pods]
+        scope: Namespaced
+    namespaceSelector:
+      matchExpressions:
+        - key: kubernetes.io/metadata.name
+          operator: NotIn
+          values: [kube-system]
+    matchConditions:
+      - name: asks-for-a-role
+        expression: "has(object.metadata.annotations) && 'stator.dev/identity' in object.metadata.annotations && object.metadata.annotations['stator.dev/identity'] != 'false'"
+    failurePolicy: Fail
     reinvocationPolicy: IfNeeded
     sideEffects: None
     timeoutSeconds: 5

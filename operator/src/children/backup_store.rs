@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::extend;
+use super::{append, extend};
 use crate::crd::backup_store::{BackupStore, CertificateAuthority};
 
 /// The names that belong to one of the two stores.
@@ -105,17 +105,11 @@ fn options(store: &BackupStore) -> BTreeMap<String, String> {
     known.chain(store.options.clone()).collect()
 }
 
-fn authority_volume(authority: &CertificateAuthority) -> Value {
+pub(super) fn authority_volume(authority: &CertificateAuthority) -> Value {
     let items = json!([{"key": authority.key, "path": "ca.crt"}]);
     match &authority.config_map_name {
         Some(name) => json!({"configMap": {"name": name, "items": items}}),
         None => json!({"secret": {"secretName": authority.secret_name, "items": items}}),
-    }
-}
-
-fn append(object: &mut Value, pointer: &str, items: Vec<Value>) {
-    if let Some(list) = object.pointer_mut(pointer).and_then(Value::as_array_mut) {
-        list.extend(items);
     }
 }
 

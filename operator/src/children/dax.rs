@@ -26,10 +26,12 @@ pub fn image<'a>(cluster: &'a DaxCluster, defaults: &'a Defaults) -> &'a str {
     cluster.spec.image.as_deref().unwrap_or(&defaults.dax_proxy_image)
 }
 
-/// The Secret with the certificate that the cache nodes show to clients: the user's own, else the one that the operator issues.
+/// The Secret with the certificate that the cache nodes show to clients: the user's own, cert-manager's or the operator's.
 pub fn tls_secret(cluster: &DaxCluster) -> String {
-    let given = cluster.spec.tls.secret_name.clone();
-    given.unwrap_or_else(|| DaxNames::of(cluster).tls_secret())
+    let (tls, names) = (&cluster.spec.tls, DaxNames::of(cluster));
+    let issued =
+        if tls.issuer_ref.is_some() { names.cert_manager_secret() } else { names.tls_secret() };
+    tls.secret_name.clone().unwrap_or(issued)
 }
 
 /// All objects of the cluster but its Secrets, in the order in which they are written.

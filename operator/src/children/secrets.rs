@@ -8,12 +8,14 @@ use std::collections::BTreeMap;
 use k8s_openapi::{
     ByteString, api::core::v1::Secret, apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
+use kube::ResourceExt as _;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use stator_kit::{rng::RandomSource, sigv4::AccessKey, text};
 
 use super::{Child, MANAGED_BY};
 use crate::apply::FIELD_MANAGER;
+use crate::crd::access;
 use crate::names::{STORAGE_CLUSTER_LABEL, StorageNames};
 
 /// Member of a Secret with an access key's id, and the environment variable of the AWS SDKs.
@@ -22,6 +24,9 @@ pub const ACCESS_KEY_ID: &str = "AWS_ACCESS_KEY_ID";
 pub const SECRET_ACCESS_KEY: &str = "AWS_SECRET_ACCESS_KEY";
 /// Member of the Secret with the list of callers.
 pub const CREDENTIALS_FILE: &str = "credentials.json";
+/// On the Secret of an `AccessKey`: the `spec.revision` for which its key was issued.
+pub const REVISION_LABEL: &str = "stator.dev/revision";
+const ACCESS_KEY_LABEL: &str = "stator.dev/access-key";
 
 #[derive(Clone, PartialEq, Eq)]
 pub struct KeyPair {
@@ -155,12 +160,14 @@ struct Credential {
 /// The three principals of a storage cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Keys {
-    /// For users and their applications.
+    /// For administrators.
     pub root: KeyPair,
     /// For the operator.
     pub operator: KeyPair,
     /// For cache nodes.
     pub dax: KeyPair,
+    /// The CA against which the operator verifies the storage nodes. `None`: it uses plain text.
+    pub authority: Option<String>,
 }
 
 impl Keys {
@@ -204,6 +211,29 @@ pub fn certificate_names(names: &StorageNames) -> Vec<String> {
     all
 }
 
+/// Unlike the Secrets of a cluster, it goes with its object.
+pub fn access_key_secret(object: &access::AccessKey, key: &KeyPair) -> Child {
+    let (name, revision) = (object.name_any(), object.spec.revision.to_string());
+    let labels =
+        super::labels("access-key", &[(ACCESS_KEY_LABEL, &name), (REVISION_LABEL, &revision)]);
+    let [id, secret] = [&key.id, &key.secret].map(|text| ByteString(text.clone().into_bytes()));
+    let content = json!({"type": "Opaque", "data": {ACCESS_KEY_ID: id, SECRET_ACCESS_KEY: secret}});
+    let namespace = object.namespace().unwrap_or_default();
+    Child::new(
+        ("v1", "Secret", "secrets"),
+        &namespace,
+        name,
+        super::owner(object).as_ref(),
+        &labels,
+        content,
+    )
+}
+
+/// Stricter than [`is_ours`], which also holds for a cluster's root key.
+pub fn belongs_to(secret: &Secret, object: &access::AccessKey) -> bool {
+    secret.labels().get(ACCESS_KEY_LABEL) == Some(&object.name_any())
+}
+
 #[cfg(test)]
 mod tests {
     use stator_kit::rng::SeededRandom;
@@ -242,6 +272,7 @@ mod tests {
     #[test]
     fn the_list_of_callers_is_stable() {
         let keys = Keys {
+            authority: None,
             root: KeyPair::generate(&SeededRandom::new(1)),
             operator: KeyPair::generate(&SeededRandom::new(2)),
             dax: KeyPair::generate(&SeededRandom::new(3)),

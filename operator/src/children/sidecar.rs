@@ -1,6 +1,6 @@
 //! The cache that a pod requests by an annotation: a native sidecar (ADR 0020).
 //!
-//! The operator looks nothing up for it and writes only names into the pod, since a pod may be created before its
+//! The operator writes only names into the pod, since a pod may be created before its
 //! DaxCluster. The cluster's settings reach the sidecar by a ConfigMap, which the kubelet reads at each start of the container.
 
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
@@ -8,17 +8,18 @@ use serde_json::{Value, json};
 
 use super::{
     NONROOT, container_security_context, extend,
+    identity::{IDENTITY_ANNOTATION, Identity, Lookups, additions},
     secrets::{ACCESS_KEY_ID, SECRET_ACCESS_KEY},
 };
 use crate::{
     defaults::Defaults,
     diff::quantity,
-    names::{DAX_PORT, DAX_TLS_PORT, DISPOSABLE_VOLUMES_ANNOTATION, DaxNames},
+    names::{DAX_PORT, DISPOSABLE_VOLUMES_ANNOTATION, DaxNames},
 };
 
 /// Requests a cache. The value names the DaxCluster of the same namespace; `false` requests none.
 pub const SIDECAR_ANNOTATION: &str = "stator.dev/dax-sidecar";
-/// Names the Secret with the application's access key. Default: the root key of the storage cluster of that name.
+/// Names the Secret with the application's access key. Default: the pod's role, or else the root key of the storage cluster of that name.
 pub const CREDENTIALS_ANNOTATION: &str = "stator.dev/dax-sidecar-credentials";
 /// The size of the cache, as a quantity. Default: [`MEMORY_DEFAULT`].
 pub const MEMORY_ANNOTATION: &str = "stator.dev/dax-sidecar-memory";
@@ -31,7 +32,7 @@ pub const CONTAINER: &str = "stator-dax";
 const DATA_VOLUME: &str = "stator-dax-data";
 
 /// The init containers that connect a pod to a service mesh.
-const MESH_CONTAINERS: [&str; 6] = [
+pub(super) const MESH_CONTAINERS: [&str; 6] = [
     "istio-init",
     "istio-validation",
     "istio-proxy",
@@ -51,11 +52,11 @@ const OPS_PORT: u16 = 19_091;
 /// The answer about a pod.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Injection {
-    /// It stays as it is: it requests no cache, or has one.
+    /// It stays as it is: it requests nothing, or has it.
     Nothing,
     /// Operations of JSON Patch (RFC 6902).
     Patch(Vec<Value>),
-    /// It cannot have the cache that it requests, for this reason.
+    /// It cannot have what it requests, for this reason.
     Refused(String),
 }
 
@@ -68,33 +69,68 @@ fn is_operator(pod: &Pod, namespace: &str, defaults: &Defaults) -> bool {
 }
 
 /// Decides about a pod that is about to be created in `namespace`.
-pub fn inject(pod: &Pod, namespace: &str, defaults: &Defaults) -> Injection {
-    let Some(cluster) = annotation(pod, SIDECAR_ANNOTATION).filter(|name| *name != "false") else {
-        return Injection::Nothing;
-    };
-    let Some(spec) = &pod.spec else {
-        return Injection::Nothing;
-    };
-    if is_operator(pod, namespace, defaults) || has_sidecar(spec) {
-        return Injection::Nothing;
-    }
-    if spec.host_network == Some(true) {
-        return Injection::Refused(format!(
-            "{SIDECAR_ANNOTATION}: a pod with hostNetwork shares its loopback interface with the whole node"
-        ));
-    }
-    match Request::read(pod, cluster, namespace) {
-        Ok(request) => {
-            let (container, volumes) = request.container(defaults);
-            let mut operations = patch(spec, container, volumes, defaults);
-            operations.push(mark_disposable(pod));
-            Injection::Patch(operations)
-        }
+pub fn inject(pod: &Pod, namespace: &str, defaults: &Defaults, lookups: &Lookups) -> Injection {
+    match operations(pod, namespace, defaults, lookups) {
+        Ok(operations) if operations.is_empty() => Injection::Nothing,
+        Ok(operations) => Injection::Patch(operations),
         Err(reason) => Injection::Refused(reason),
     }
 }
 
-fn annotation<'a>(pod: &'a Pod, name: &str) -> Option<&'a str> {
+/// The DaxCluster that the pod names, if the name is valid.
+pub(crate) fn requested_cache(pod: &Pod) -> Option<&str> {
+    annotation(pod, SIDECAR_ANNOTATION)
+        .filter(|text| *text != "false" && name(SIDECAR_ANNOTATION, text, "a DaxCluster").is_ok())
+}
+
+fn operations(
+    pod: &Pod,
+    namespace: &str,
+    defaults: &Defaults,
+    lookups: &Lookups,
+) -> Result<Vec<Value>, String> {
+    let Some(spec) = pod.spec.as_ref().filter(|_| !is_operator(pod, namespace, defaults)) else {
+        return Ok(Vec::new());
+    };
+    let cache = annotation(pod, SIDECAR_ANNOTATION).filter(|name| *name != "false");
+    let identity = Identity::read(pod, namespace)?;
+    let (mut operations, mut volumes) = (Vec::new(), Vec::new());
+    // First, because the sidecar shifts the indexes of init containers.
+    if let Some(identity) = &identity
+        && let Some(volume) = identity.volume(spec)
+    {
+        operations = identity.patch(spec, cache.is_some(), lookups);
+        volumes.push(volume);
+    }
+    let Some(cluster) = cache.filter(|_| !has_sidecar(spec)) else {
+        if !volumes.is_empty() {
+            operations.extend(additions("/spec/volumes", spec.volumes.is_some(), volumes));
+        }
+        return Ok(operations);
+    };
+    if spec.host_network == Some(true) {
+        return Err(format!(
+            "{SIDECAR_ANNOTATION}: a pod with hostNetwork shares its loopback interface with the whole node"
+        ));
+    }
+    let mut request = Request::read(pod, cluster, namespace)?;
+    request.authority = request.authority.or(lookups.cache_authority.as_deref());
+    let (mut container, own_volumes) = request.container(defaults);
+    if let Some(identity) = &identity {
+        if annotation(pod, CREDENTIALS_ANNOTATION).is_some() {
+            return Err(format!(
+                "{CREDENTIALS_ANNOTATION}: a pod with {IDENTITY_ANNOTATION} uses its role, not a key"
+            ));
+        }
+        identity.equip_sidecar(&mut container);
+    }
+    volumes.extend(own_volumes);
+    operations.extend(patch(spec, container, volumes, defaults));
+    operations.push(mark_disposable(pod));
+    Ok(operations)
+}
+
+pub(super) fn annotation<'a>(pod: &'a Pod, name: &str) -> Option<&'a str> {
     let annotations = pod.metadata.annotations.as_ref()?;
     annotations.get(name).map(String::as_str)
 }
@@ -137,14 +173,6 @@ impl<'a> Request<'a> {
         Ok(Self { cluster, credentials, authority, memory_bytes })
     }
 
-    fn endpoint(&self) -> String {
-        let host = format!("{}.{}.svc", self.cluster.service(), self.cluster.namespace);
-        match self.authority {
-            Some(_) => format!("https://{host}:{DAX_TLS_PORT}"),
-            None => format!("http://{host}:{DAX_PORT}"),
-        }
-    }
-
     /// The sidecar and its volumes.
     fn container(&self, defaults: &Defaults) -> (Value, Vec<Value>) {
         let key = |name: &str| json!({"name": name, "valueFrom": {"secretKeyRef": {"name": self.credentials, "key": name}}});
@@ -153,7 +181,7 @@ impl<'a> Request<'a> {
         let mut mounts = vec![json!({"name": DATA_VOLUME, "mountPath": "/data"})];
         let mut volumes = vec![json!({"name": DATA_VOLUME, "emptyDir": {}})];
         let mut args = vec![
-            format!("--cluster={}", self.endpoint()),
+            format!("--cluster={}", self.cluster.endpoint(self.authority.is_some())),
             format!("--listen=127.0.0.1:{DAX_PORT}"),
             format!("--ops-listen={}", defaults.pods.listen(OPS_PORT)),
             "--data-dir=/data".to_owned(),
@@ -218,7 +246,7 @@ fn mark_disposable(pod: &Pod) -> Value {
 }
 
 /// Checks the name of an object by the rules of Kubernetes, so that the refusal says which annotation is wrong.
-fn name<'a>(annotation: &str, text: &'a str, what: &str) -> Result<&'a str, String> {
+pub(super) fn name<'a>(annotation: &str, text: &'a str, what: &str) -> Result<&'a str, String> {
     let inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let ends = text.bytes().next().is_some_and(inner) && text.bytes().last().is_some_and(inner);
     let all = text.bytes().all(|byte| inner(byte) || byte == b'-' || byte == b'.');
@@ -241,13 +269,7 @@ fn patch(spec: &PodSpec, container: Value, volumes: Vec<Value>, defaults: &Defau
         }
         None => operations.push(add("/spec/initContainers", json!([container]))),
     }
-    match &spec.volumes {
-        Some(_) => {
-            let each = volumes.into_iter();
-            operations.extend(each.map(|volume| add("/spec/volumes/-", volume)));
-        }
-        None => operations.push(add("/spec/volumes", json!(volumes))),
-    }
+    operations.extend(additions("/spec/volumes", spec.volumes.is_some(), volumes));
     let there = |secret: &Value| {
         spec.image_pull_secrets
             .iter()
@@ -274,4 +296,4 @@ fn patch(spec: &PodSpec, container: Value, volumes: Vec<Value>, defaults: &Defau
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

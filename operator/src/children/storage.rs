@@ -8,7 +8,7 @@ use stator_model::admin::REPLICATION_PORT;
 use super::{
     CONFIG_MAP, Child, NETWORK_POLICY, POD_DISRUPTION_BUDGET, SERVICE, STATEFUL_SET,
     TERMINATION_MESSAGES, backup_store, container_security_context, extend, labels, owner,
-    pod_security_context, pod_template::PodTemplate, probes, with_requests,
+    pod_security_context, pod_template::PodTemplate, probes, security, with_requests,
 };
 use crate::{
     crd::{StorageCluster, storage_cluster::Rack},
@@ -279,6 +279,7 @@ impl<'a> Builder<'a> {
         if let Some(store) = &spec.backup {
             backup_store::add(&mut pod, store);
         }
+        security::add_to_storage(&mut pod, self.cluster);
         pod
     }
 

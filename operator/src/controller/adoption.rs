@@ -6,7 +6,7 @@ use kube::{
     runtime::controller::Action,
 };
 
-use super::{Context, ReconcileError, absence, report::report, table};
+use super::{Context, ReconcileError, absence, database::Database, report::report, table};
 use crate::{
     crd::{Table, TableSpec},
     names::StorageNames,
@@ -82,12 +82,11 @@ async fn describe(
         let message = format!("StorageCluster {} is not available", names.cluster);
         return waits("WaitingForStorageCluster", message);
     };
-    let Some(key) = context.operator_key(&names).await? else {
+    let Some(database) = Database::connect(&cluster, context).await? else {
         let message = format!("Secret {} is missing", names.operator_secret());
         return waits("WaitingForStorageCluster", message);
     };
-    let service = context.clients.tables(&names.endpoint(), &cluster.spec.region, key.access_key());
-    match service.describe(&adopted.spec).await {
+    match database.tables.describe(&adopted.spec).await {
         Ok(Some(table)) => Ok(Ok(spec_of(&name, &table))),
         Ok(None) => waits(
             "TableNotFound",

@@ -29,7 +29,7 @@ pub(super) async fn reconcile(
     object: Arc<DeserializeGuard<Backup>>,
     context: Arc<Context>,
 ) -> Result<Action, ReconcileError> {
-    reconcile_backup(&readable(&object)?, &context).await
+    Box::pin(reconcile_backup(&readable(&object)?, &context)).await
 }
 
 /// Observes, takes one step, and reports.

@@ -91,7 +91,7 @@ async fn trouble_of(
     Ok(shared_claim_trouble(field, name, modes.as_deref(), pods))
 }
 
-async fn has_authority(
+pub(super) async fn has_authority(
     authority: &CertificateAuthority,
     namespace: &str,
     context: &Context,

@@ -21,7 +21,7 @@ pub const CERTIFICATE: &str = "tls.crt";
 pub const PRIVATE_KEY: &str = "tls.key";
 
 /// Annotation of the Secret with the certificate: when the last step of a renewal was taken.
-const CHANGED_ANNOTATION: &str = "stator.dev/certificate-changed";
+pub(super) const CHANGED_ANNOTATION: &str = "stator.dev/certificate-changed";
 
 /// An authority and a certificate that it signs.
 pub struct Certificates<'a> {
@@ -157,7 +157,7 @@ pub fn part(secret: &Secret, member_name: &'static str) -> Result<String, Reconc
     })
 }
 
-fn changed(secret: &Secret) -> Option<SystemTime> {
+pub(super) fn changed(secret: &Secret) -> Option<SystemTime> {
     let annotations = secret.metadata.annotations.as_ref()?;
     let changed: Timestamp = annotations.get(CHANGED_ANNOTATION)?.parse().ok()?;
     Some(changed.into())

@@ -12,7 +12,7 @@ use kube::{api::ObjectMeta, runtime::controller::Action};
 use parking_lot::Mutex;
 use stator_kit::{clock::SharedClock, rng::SharedRandom};
 
-use super::report::Reported as _;
+use super::{access::grants::Reports, report::Reported as _};
 use crate::{
     apply::Kubernetes,
     children::secrets::KeyPair,
@@ -38,9 +38,12 @@ pub struct Context {
     pub metrics: Metrics,
     /// After this time an object that needs no change is checked again.
     pub resync: Duration,
+    /// By namespace, while it has objects that grant access.
+    pub(super) access: Mutex<BTreeMap<String, Reports>>,
     /// Failures in a row, by object. An object is removed when its reconcile succeeds.
     failures: Mutex<BTreeMap<String, u32>>,
     /// Since when the clusters are missing that Tables need; at most one entry for each cluster that a manifest names.
+    /// Also since when a role has no grants.
     missed: Mutex<BTreeMap<String, SystemTime>>,
     /// Objects whose condition `Degraded` is true, by kind.
     degraded: Mutex<BTreeMap<&'static str, BTreeSet<String>>>,
@@ -64,6 +67,7 @@ impl Context {
             random,
             metrics,
             resync,
+            access: Mutex::default(),
             failures: Mutex::default(),
             missed: Mutex::default(),
             degraded: Mutex::default(),

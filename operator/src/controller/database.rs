@@ -4,18 +4,19 @@ use std::sync::Arc;
 
 use stator_kit::sigv4::AccessKey;
 
-use super::{Context, ReconcileError};
+use super::{Context, ReconcileError, tls};
 use crate::{
     crd::StorageCluster,
-    names::{ADMIN_PORT, STORAGE_CLUSTER_LABEL, StorageNames},
+    names::{STORAGE_CLUSTER_LABEL, StorageNames},
     observe,
-    service::{AdminService, BackupService, ServiceError, TableService},
+    service::{AdminService, BackupService, Endpoint, IamService, ServiceError, TableService},
 };
 
 pub(super) struct Database {
     pub(super) tables: Arc<dyn TableService>,
     pub(super) backups: Arc<dyn BackupService>,
     names: StorageNames,
+    endpoint: Endpoint,
     region: String,
     key: AccessKey,
 }
@@ -31,14 +32,19 @@ impl Database {
             return Ok(None);
         };
         let (key, region) = (key.access_key(), cluster.spec.region.clone());
-        let endpoint = names.endpoint();
+        let endpoint = Endpoint::api(&names, tls::authority(cluster, context).await?);
         Ok(Some(Self {
             tables: context.clients.tables(&endpoint, &region, key.clone()),
             backups: context.clients.backups(&endpoint, &region, key.clone()),
             names,
+            endpoint,
             region,
             key,
         }))
+    }
+
+    pub(super) fn iam(&self, context: &Context) -> Arc<dyn IamService> {
+        context.clients.iam(&self.endpoint, &self.region, self.key.clone())
     }
 
     /// Whether the storage nodes belong to the cluster that the operator knows. After the loss of all volumes they form another one,
@@ -62,7 +68,7 @@ impl Database {
         let pods = observe::pods(&context.kubernetes, &self.names.namespace, label).await?;
         let ready = pods.iter().find(|pod| pod.is_ready && !pod.is_terminating);
         let name = ready.or_else(|| pods.first()).map(|pod| pod.name.as_str()).unwrap_or_default();
-        let endpoint = format!("http://{}:{ADMIN_PORT}", self.names.pod_host(name));
+        let endpoint = Endpoint::admin(&self.names, name, self.endpoint.authority.as_deref());
         Ok(context.clients.admin(&endpoint, &self.region, self.key.clone()))
     }
 }

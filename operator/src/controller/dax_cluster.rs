@@ -8,12 +8,14 @@ use kube::{Resource as _, core::DeserializeGuard, runtime::controller::Action};
 use super::{
     Context, ReconcileError, is_paused, live_cluster, readable,
     report::{report, report_failure, report_pause},
-    secrets,
+    secrets, tls,
 };
 use crate::{
     children::{
         Child,
         dax::{self, DaxError},
+        owner,
+        security::certificate,
         storage,
     },
     crd::{DaxCluster, StorageCluster, dax_cluster::DaxClusterStatus},
@@ -111,19 +113,32 @@ async fn prepare(
         Ok(children) => children,
         Err(error) => return Ok(Err(unresolved(&error))),
     };
-    match &cluster.spec.tls.secret_name {
-        // A pod whose Secret is missing does not start, and only the pod's own status would say so.
-        Some(given) => {
-            let missing = secrets::missing_of_given_certificate(&names.namespace, given, context);
-            if let Some(message) = missing.await? {
-                let reason = "TlsSecretNotUsable";
-                return Ok(Err(Health::Recoverable { available: false, reason, message }));
-            }
-        }
-        None => secrets::dax_certificates(names, context).await?,
+    if let Some(message) = client_certificate(cluster, names, context).await? {
+        let reason = "TlsSecretNotUsable";
+        return Ok(Err(Health::Recoverable { available: false, reason, message }));
     }
     secrets::dax_peer_certificates(names, context).await?;
     Ok(Ok(children))
+}
+
+/// Returns what is missing. A pod whose Secret is missing does not start, and only the pod's own status would say so.
+async fn client_certificate(
+    cluster: &DaxCluster,
+    names: &DaxNames,
+    context: &Context,
+) -> Result<Option<String>, ReconcileError> {
+    let secret = dax::tls_secret(cluster);
+    if let Some(issuer) = &cluster.spec.tls.issuer_ref {
+        let hosts = names.certificate_names(&context.defaults.cluster_domain);
+        let child =
+            certificate(issuer, &names.namespace, secret.clone(), &hosts, owner(cluster).as_ref());
+        if let Some(message) = tls::request(&child, context).await? {
+            return Ok(Some(message));
+        }
+    } else if cluster.spec.tls.secret_name.is_none() {
+        return secrets::dax_certificates(names, context).await.map(|()| None);
+    }
+    secrets::missing_of_given_certificate(&names.namespace, &secret, context).await
 }
 
 /// What is wrong with the first pod that is not ready. The pods are read only while one of them is not.

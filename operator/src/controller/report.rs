@@ -10,6 +10,7 @@ use super::{Context, ReconcileError};
 use crate::{
     crd::{
         Backup, DaxCluster, GlobalTable, ScheduledBackup, StorageCluster, Table,
+        access::{AccessKey, AccessStatus, Policy, Role},
         backup::BackupStatus,
         condition::{self, Condition},
         dax_cluster::DaxClusterStatus,
@@ -72,6 +73,17 @@ reported! {
     ScheduledBackup, ScheduledBackupStatus, false;
     StorageCluster, StorageClusterStatus, false;
     DaxCluster, DaxClusterStatus, false;
+    Role, AccessStatus, true;
+}
+
+impl Reported for Policy {
+    const KIND: &'static str = "Policy";
+    const IS_IN_ACK: bool = true;
+}
+
+impl Reported for AccessKey {
+    const KIND: &'static str = "AccessKey";
+    const IS_IN_ACK: bool = false;
 }
 
 /// Reports `health`, and counts the object as degraded while something is wrong with it. `status` comes without conditions.
@@ -96,6 +108,7 @@ pub(super) async fn report<K: Reported>(
         of_backups.map(|message| EventDraft::warning(condition::BACKUPS_DEGRADED, message));
     let event = health.transition(before).or(of_backups);
     conditions.extend(backups);
+    conditions.extend(condition::find(status.conditions(), condition::ENCRYPTED).cloned());
     write(object, status, conditions, event, context).await
 }
 

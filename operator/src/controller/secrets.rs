@@ -12,8 +12,13 @@ use crate::{
 };
 
 /// The three access keys. Missing ones are generated.
-pub(super) async fn keys(names: &StorageNames, context: &Context) -> Result<Keys, ReconcileError> {
+pub(super) async fn keys(
+    names: &StorageNames,
+    authority: Option<String>,
+    context: &Context,
+) -> Result<Keys, ReconcileError> {
     Ok(Keys {
+        authority,
         root: key(names, names.root_secret(), context).await?,
         operator: key(names, names.operator_secret(), context).await?,
         dax: key(names, names.dax_secret(), context).await?,

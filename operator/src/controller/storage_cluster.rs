@@ -10,11 +10,11 @@ use super::{
     autoscaling::{grown, make_room},
     backup_store,
     disruption::disrupt,
-    is_paused, live_cluster, readable,
+    encryption, is_paused, live_cluster, readable,
     replacement::replace,
     report::{report, report_failure, report_pause},
     resize::{outsiders, resize, standing},
-    secrets,
+    secrets, tls,
     volume_growth::grow_volumes,
 };
 use crate::{
@@ -23,7 +23,7 @@ use crate::{
         storage::{self, Standing},
     },
     crd::{StorageCluster, StorageClusterSpec, backup_store::ClusterRestore},
-    names::{ADMIN_PORT, STORAGE_CLUSTER_LABEL, StorageNames},
+    names::{STORAGE_CLUSTER_LABEL, StorageNames},
     observe,
     plan::{
         EventDraft, Health,
@@ -35,9 +35,10 @@ use crate::{
             was_restored,
         },
         table::LATER,
+        tls::endpoint,
         volumes::class_trouble,
     },
-    service::{AdminService, ServiceError},
+    service::{AdminService, Endpoint, ServiceError},
 };
 
 pub(super) async fn reconcile(
@@ -90,8 +91,13 @@ async fn converge(written: &StorageCluster, context: &Context) -> Result<Action,
     let store_trouble = backup_store::trouble(cluster, &names, context).await?;
     let before = cluster.status.clone().unwrap_or_default();
     let is_new = before.image.is_none();
-    if let Some(message) = store_trouble.clone().filter(|_| is_new) {
-        let reason = "BackupStoreNotUsable";
+    let key_trouble = encryption::trouble(cluster, served.as_ref(), context).await?;
+    let tls_trouble = Box::pin(tls::converge(cluster, context))
+        .await?
+        .map(|message| ("TlsSecretNotUsable", message));
+    let hold = key_trouble.clone().map(|message| ("MasterKeyNotUsable", message)).or(tls_trouble);
+    let trouble = hold.clone().or_else(|| Some(("BackupStoreNotUsable", store_trouble.clone()?)));
+    if let Some((reason, message)) = trouble.filter(|_| is_new) {
         let health = Health::Recoverable { available: false, reason, message };
         report(cluster, before, &health, context).await?;
         return Ok(context.again(Some(LATER)));
@@ -100,6 +106,11 @@ async fn converge(written: &StorageCluster, context: &Context) -> Result<Action,
     if store_trouble.is_some() {
         // The pods keep the settings with which they run.
         usable.spec.backup = served.as_ref().and_then(|served| served.backup.clone());
+    }
+    if key_trouble.is_some()
+        && let Some(served) = &served
+    {
+        usable.spec.encryption.clone_from(&served.encryption);
     }
     let standing = standing(&usable, served.as_ref(), &names, context).await?;
     let (keys, sets) = apply(&usable, &standing, &names, context).await?;
@@ -114,6 +125,10 @@ async fn converge(written: &StorageCluster, context: &Context) -> Result<Action,
         status.restore = Some(accepted(restore, &[], observed.now));
     }
     let mut plan = plan(&observed);
+    match hold {
+        Some((reason, message)) => plan.hold(reason, message),
+        None => Box::pin(tls::advance(&observed, &mut plan, &keys, context)).await?,
+    }
     disrupt(&observed, &mut plan, &keys, context).await?;
     if let Some(restore) = plan.restore.clone() {
         bring_back(&restore, &observed, &mut plan, &keys, context).await;
@@ -164,7 +179,7 @@ async fn observe(
     };
     Ok(StorageObservation {
         image: storage::image(cluster, &context.defaults).to_owned(),
-        endpoint: names.endpoint(),
+        endpoint: endpoint(cluster),
         present,
         cluster: view,
         outsiders,
@@ -218,7 +233,7 @@ async fn apply(
     names: &StorageNames,
     context: &Context,
 ) -> Result<(Keys, Vec<StatefulSetView>), ReconcileError> {
-    let keys = secrets::keys(names, context).await?;
+    let keys = secrets::keys(names, tls::authority(cluster, context).await?, context).await?;
     secrets::certificates(names, context).await?;
     context.kubernetes.converge(&keys.credentials(names)).await?;
     let children = storage::children(cluster, &context.defaults, standing);
@@ -254,7 +269,7 @@ pub(super) fn admin(
     keys: &Keys,
     context: &Context,
 ) -> Arc<dyn AdminService> {
-    let endpoint = format!("http://{}:{ADMIN_PORT}", StorageNames::of(cluster).pod_host(pod));
+    let endpoint = Endpoint::admin(&StorageNames::of(cluster), pod, keys.authority.as_deref());
     context.clients.admin(&endpoint, &cluster.spec.region, keys.operator.access_key())
 }
 

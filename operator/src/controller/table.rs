@@ -6,7 +6,9 @@ use k8s_openapi::api::core::v1::Namespace;
 use kube::{Api, Resource as _, core::DeserializeGuard, runtime::controller::Action};
 
 use super::{
-    Context, ReconcileError, absence, adoption,
+    Context, ReconcileError, absence,
+    access::grants::await_grants,
+    adoption,
     database::Database,
     live, readable, replication,
     report::{note, report, report_failure},
@@ -83,7 +85,7 @@ async fn converge(
     older_sibling: Option<String>,
     context: &Context,
 ) -> Result<Action, ReconcileError> {
-    let (observed, database) = observe(table, older_sibling, context).await?;
+    let (observed, database) = Box::pin(observe(table, older_sibling, context)).await?;
     let mut plan = plan(&observed);
     let before = &observed.table;
     let noted = match plan.step {
@@ -121,6 +123,7 @@ async fn converge(
     }
     let mut status = status(before, &plan);
     Box::pin(replication::table_replicas(table, &mut plan, &mut status, context)).await?;
+    await_grants(table, &mut plan, context);
     report(table, status, &plan.health, context).await?;
     Ok(context.again(plan.again))
 }

@@ -42,6 +42,8 @@ pub const READY: &str = "Ready";
 pub const HIBERNATED: &str = "Hibernated";
 /// A backup or a part of a recovery window cannot be restored, or the store needs attention. Present only while it is true.
 pub const BACKUPS_DEGRADED: &str = "BackupsDegraded";
+/// Whether all tables of a storage cluster are encrypted. Absent with storage nodes that cannot encrypt.
+pub const ENCRYPTED: &str = "Encrypted";
 /// ACK: the service matches the spec.
 pub const ACK_RESOURCE_SYNCED: &str = "ACK.ResourceSynced";
 /// ACK: no progress until the spec changes.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::condition::{Condition, Progress, any_object};
+use super::security::{Audit, ClientTls};
 use super::storage_cluster::{Volume, pod_labels};
 
 /// Desired state of a cache cluster.
@@ -71,9 +72,14 @@ pub struct DaxClusterSpec {
     /// The DynamoDB endpoint behind the cache. Absent: the storage cluster of the same name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub upstream: Option<Upstream>,
-    /// The certificate with which cache nodes serve clients under TLS, on port 9111.
+    /// The certificate with which cache nodes serve clients under TLS, on port 9111. The operator's CA is `ca.crt` of the Secret
+    /// `NAME-dax-tls`.
     #[serde(default)]
-    pub tls: DaxTls,
+    pub tls: ClientTls,
+    /// The audit log. Absent: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[x_kube(validation = Rule::new("!has(self.destination) || self.destination == 'stdout'").message("destination: a cache has no store"))]
+    pub audit: Option<Audit>,
     /// The small volume of each cache node. Cannot be changed.
     #[serde(default = "default_volume")]
     #[x_kube(validation = Rule::new("self == oldSelf").message("volume cannot be changed: claim templates are immutable"))]
@@ -147,17 +153,6 @@ pub struct Upstream {
     pub callers_secret_name: Option<String>,
 }
 
-/// The certificate that cache nodes show to clients.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct DaxTls {
-    /// A Secret of type kubernetes.io/tls with a certificate for the names of the Service. Absent: the operator issues a certificate.
-    /// Its authority, which clients have to trust, is the member ca.crt of the Secret NAME-dax-tls.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 253))]
-    pub secret_name: Option<String>,
-}
-
 fn default_replicas() -> i32 {
     1
 }
@@ -196,7 +191,8 @@ impl Default for DaxClusterSpec {
             fill_consistency: default_fill_consistency(),
             coherent: false,
             upstream: None,
-            tls: DaxTls::default(),
+            tls: ClientTls::default(),
+            audit: None,
             volume: default_volume(),
             image: None,
             image_pull_policy: None,

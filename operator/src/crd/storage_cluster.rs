@@ -10,6 +10,7 @@ use serde_json::{Map, Value};
 use super::{
     backup_store::{BackupStore, ClusterRestore, ClusterRestoreStatus},
     condition::{Condition, Progress, any_object},
+    security::{Audit, ClientTls, Encryption, TlsStatus},
 };
 
 /// Desired state of a storage cluster.
@@ -46,6 +47,12 @@ use super::{
 #[x_kube(validation = Rule::new("self.racks.size() * self.nodesPerRack != 2")
     .message("nodesPerRack: two nodes are worse than one, because neither can go on without the other: use one, or three or more")
     .field_path(".nodesPerRack"))]
+#[x_kube(validation = Rule::new("!has(self.audit) || !has(self.audit.destination) || self.audit.destination != 'store' || has(self.backup)")
+    .message("audit.destination: store needs spec.backup"))]
+#[x_kube(validation = Rule::new(
+    "!has(self.backup) || !has(self.backup.serviceAccountName) || !has(self.encryption) || !has(self.encryption.serviceAccountName) \
+     || self.backup.serviceAccountName == self.encryption.serviceAccountName")
+    .message("encryption.serviceAccountName: must equal backup.serviceAccountName, because a pod has one service account"))]
 #[serde(rename_all = "camelCase")]
 pub struct StorageClusterSpec {
     /// The failure domains, normally one for each zone. When a rack is added, its nodes join the cluster. When one is removed, its nodes
@@ -153,6 +160,16 @@ pub struct StorageClusterSpec {
     /// How other Regions reach the replication port, which requires mutual TLS.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replication: Option<ReplicationService>,
+    /// TLS on the API and admin ports. A given Secret also needs `ca.crt`, and the names `SERVICE.NAMESPACE.svc` and
+    /// `*.NAME-storage.NAMESPACE.svc`. Absent: plain text only.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tls: Option<ClientTls>,
+    /// The audit log. Absent: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub audit: Option<Audit>,
+    /// Encrypts volumes and backups, and opens those of `restore`. It cannot be undone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<Encryption>,
 }
 
 /// The Service `NAME-replication`.
@@ -322,6 +339,9 @@ impl Default for StorageClusterSpec {
             wording: None,
             backup: None,
             replication: None,
+            tls: None,
+            audit: None,
+            encryption: None,
             restore: None,
         }
     }
@@ -391,6 +411,9 @@ pub struct StorageClusterStatus {
     /// The lost cluster whose tables this one began with.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore: Option<ClusterRestoreStatus>,
+    /// How far `spec.tls` is applied.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tls: Option<TlsStatus>,
 }
 
 /// A storage node with a new volume.

@@ -9,6 +9,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::access::Grant;
 pub use super::table_status::*;
 
 /// Desired state of a DynamoDB table.
@@ -158,7 +159,7 @@ pub struct TableSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("enum" = ["ENABLE", "DISABLE", "ENABLED", "DISABLED"]))]
     pub contributor_insights: Option<String>,
-    /// A resource policy, as a JSON document.
+    /// A resource policy, as a JSON document. An empty text deletes it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resource_policy: Option<String>,
     /// Replicas in other Regions. Each needs its own `Table` that lists this Region. Only `regionName` is supported. Emptying the list
@@ -178,7 +179,24 @@ pub struct TableSpec {
 /// The storage cluster of a table that names none.
 pub const DEFAULT_STORAGE_CLUSTER: &str = "default";
 
+/// The key of a table whose `sseSpecification` is enabled and names none.
+pub const MANAGED_KEY: &str = "alias/aws/dynamodb";
+
 impl TableSpec {
+    pub fn grants(&self) -> &[Grant] {
+        self.stator.as_ref().and_then(|stator| stator.access.as_deref()).unwrap_or_default()
+    }
+
+    pub fn stream_policy(&self) -> Option<&str> {
+        self.stream_specification.as_ref()?.resource_policy.as_deref()
+    }
+
+    /// `None` for the cluster's own key.
+    pub fn key_name(&self) -> Option<&str> {
+        let sse = self.sse_specification.as_ref().filter(|sse| sse.enabled == Some(true))?;
+        Some(sse.kms_master_key_id.as_deref().unwrap_or(MANAGED_KEY))
+    }
+
     pub fn lists_replicas(&self) -> bool {
         self.table_replicas.as_ref().is_some_and(|replicas| !replicas.is_empty())
     }
@@ -322,7 +340,7 @@ pub struct StreamSpecification {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("enum" = ["NEW_IMAGE", "OLD_IMAGE", "NEW_AND_OLD_IMAGES", "KEYS_ONLY"]))]
     pub stream_view_type: Option<String>,
-    /// A resource policy for the stream, as a JSON document.
+    /// A resource policy for the stream, as a JSON document. An empty text deletes it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resource_policy: Option<String>,
 }
@@ -334,10 +352,10 @@ pub struct SseSpecification {
     /// Whether the table is encrypted with another key than the service's own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub enabled: Option<bool>,
-    /// ARN of the key.
+    /// ARN, id or alias of the key. Only an ARN is compared with the key of an adopted table.
     #[serde(rename = "kmsMasterKeyID", skip_serializing_if = "Option::is_none")]
     pub kms_master_key_id: Option<String>,
-    /// The key as a Kubernetes object.
+    /// The key as a Kubernetes object. Not supported.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kms_master_key_ref: Option<ResourceReference>,
     /// `AES256` or `KMS`.
@@ -462,6 +480,10 @@ pub struct TableStator {
     /// Allows `tableReplicas` to join tables that both have items. For each key, the later write wins.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub merge: Option<bool>,
+    /// The service accounts that may use the table. Their pods need the annotation `stator.dev/identity`. Removing an entry revokes it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 100), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["serviceAccount"]))]
+    pub access: Option<Vec<Grant>>,
 }
 
 /// The data that a new table begins with. Indexes and throughput come with it; then the manifest's settings apply.

@@ -75,6 +75,9 @@ pub struct TableStatorStatus {
     /// value.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub managed_fields: Vec<String>,
+    /// The key of `sseSpecification`, by the name that the operator last applied.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_name: Option<String>,
     /// The span to which the table can be restored. It is at most an hour old; DescribeContinuousBackups tells the present one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovery: Option<RecoveryWindow>,

@@ -99,7 +99,7 @@ pub fn plan(
         ready_replicas: i64::from(ready),
         progress,
         image: Some(image.to_owned()),
-        endpoint: Some(names.endpoint()),
+        endpoint: Some(names.endpoint(object.spec.tls.is_required())),
         tls_endpoint: Some(names.tls_endpoint(cluster_domain)),
         primary,
     };

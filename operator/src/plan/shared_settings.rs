@@ -9,7 +9,10 @@ use stator_model::admin::GlobalTableStatus;
 
 use super::table_changes::{ServiceTable, next_change};
 use crate::{
-    crd::table::{GlobalSecondaryIndex, OnDemandThroughput, ProvisionedThroughput, TableSpec},
+    crd::table::{
+        GlobalSecondaryIndex, OnDemandThroughput, ProvisionedThroughput, StreamSpecification,
+        TableSpec,
+    },
     diff,
 };
 
@@ -75,10 +78,15 @@ pub fn preserve(
             ));
         }
     }
-    let alone = TableSpec {
-        stream_specification: spec.stream_specification.take(),
-        ..TableSpec::default()
-    };
+    // The stream's policy is not shared, so it stays in the spec.
+    let stream_specification =
+        spec.stream_specification.as_mut().map(|stream| StreamSpecification {
+            stream_enabled: stream.stream_enabled.take(),
+            stream_view_type: stream.stream_view_type.take(),
+            resource_policy: None,
+        });
+    spec.stream_specification.take_if(|stream| stream.resource_policy.is_none());
+    let alone = TableSpec { stream_specification, ..TableSpec::default() };
     if next_change(&alone, table).is_some() {
         differences.push(
             "spec.streamSpecification: a table with replicas keeps its NEW_AND_OLD_IMAGES stream"

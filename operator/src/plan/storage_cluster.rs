@@ -10,6 +10,7 @@ use stator_model::admin::NodeState;
 use super::{
     Health,
     budget::{self, Budget, Excused},
+    encryption::{self, EncryptionView},
     fence::{self, FenceStep},
     hibernation::{self, WAKING},
     kube_nodes,
@@ -17,6 +18,7 @@ use super::{
     replacement::{self, REPLACING, StrandedPod},
     resize::{self, ADDING, COPYING, REMOVING, ResizeStep},
     rollout::{self, RolloutStep},
+    tls,
 };
 use crate::{
     crd::{
@@ -90,6 +92,7 @@ pub struct ClusterView {
     pub store_location: Option<String>,
     /// The warnings of the storage nodes about backups and recovery windows. `None` while they are unknown.
     pub store_warnings: Option<Vec<String>>,
+    pub encryption: Option<EncryptionView>,
 }
 
 /// A storage node, as the cluster reports it.
@@ -192,6 +195,21 @@ pub struct StoragePlan {
     pub again: Option<Duration>,
 }
 
+impl StoragePlan {
+    /// Keeps the pods that run, because a new one might lack a Secret.
+    pub fn hold(&mut self, reason: &'static str, message: String) {
+        // A pod that does not run may be waiting for a Secret that the template no longer names.
+        if !matches!(self.rollout, RolloutStep::DeletePod { .. }) {
+            self.rollout = RolloutStep::Wait(message.clone());
+        }
+        (self.restore, self.resize, self.again) = (None, None, Some(super::table::LATER));
+        if !matches!(self.health, Health::Terminal { .. } | Health::Hibernated { .. }) {
+            self.health =
+                Health::Recoverable { available: self.health.is_available(), reason, message };
+        }
+    }
+}
+
 impl StorageObservation {
     /// Whether the pod of this node is ready, and is not stopping.
     pub(super) fn serves(&self, node: &str) -> bool {
@@ -217,7 +235,11 @@ pub fn plan(observed: &StorageObservation) -> StoragePlan {
         changed @ Health::Terminal { reason: IDENTITY_CHANGED, .. } => changed,
         other => fences.health(observed, &unwell, other.is_available()).unwrap_or(other),
     };
-    let restore = due_restore(&observed.object).filter(|_| health == Health::Synced).cloned();
+    // Tables that return before the cluster has its key would be written in plain text first.
+    let has_key = observed.object.spec.encryption.is_none()
+        || encryption::condition(observed).as_ref().is_some_and(encryption::has_begun);
+    let restore =
+        due_restore(&observed.object).filter(|_| health == Health::Synced && has_key).cloned();
     // One thing at a time.
     let is_free =
         fences.nodes.is_empty() && matches!(rollout, RolloutStep::Done | RolloutStep::Wait(_));
@@ -506,7 +528,12 @@ pub(super) fn status(
     let restore = observed.object.status.as_ref().and_then(|status| status.restore.clone());
     StorageClusterStatus {
         observed_generation: observed.object.metadata.generation,
-        conditions: store::backups_degraded(observed).into_iter().collect(),
+        conditions: store::backups_degraded(observed)
+            .into_iter()
+            .chain(encryption::condition(observed))
+            .collect(),
+        tls: tls::stage(&observed.object)
+            .map(|stage| tls::status(stage, &StorageNames::of(&observed.object))),
         backup_location: cluster_id
             .as_ref()
             .and_then(|id| location(&observed.object, id, observed.cluster.as_ref().ok())),

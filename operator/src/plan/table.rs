@@ -16,7 +16,9 @@ use super::{
     deletion::{self, Policy},
     restore::RestoreSource,
     shared_settings,
-    table_changes::{ServiceTable, TableChange, busy, managed_fields, mismatch, next_change},
+    table_changes::{
+        ServiceTable, TableChange, busy, managed_fields, mismatch, next_change, renamed_key,
+    },
     table_rules::{lacks_throughput, unsupported, violations},
 };
 use crate::crd::{
@@ -346,6 +348,12 @@ fn converge(observed: &TableObservation) -> TablePlan {
             };
             TablePlan::new(TableStep::Create(Box::new(spec.clone())), health).again(SOON)
         }
+        ServiceState::Present(table) if table.status == "INACCESSIBLE_ENCRYPTION_CREDENTIALS" => {
+            let message = format!("table {name} is closed until its key is accessible again");
+            let health =
+                Health::Recoverable { available: false, reason: "KeyInaccessible", message };
+            TablePlan::new(TableStep::Report, health).service(table).again(LATER)
+        }
         ServiceState::Present(table) if table.status != "ACTIVE" => {
             if let Some(plan) = restore::progress(observed, table) {
                 return plan;
@@ -375,7 +383,8 @@ fn change(observed: &TableObservation, table: &ServiceTable, read_only: bool) ->
     let waits_for = busy(table);
     let next = match waits_for {
         Some(_) => None,
-        None => next_change(&wanted, table),
+        None => next_change(&wanted, table)
+            .or_else(|| renamed_key(spec, table, status?.key_name.as_deref())),
     };
     let records_settings = match applied {
         Some(_) => next.is_none() && waits_for.is_none(),

@@ -1,6 +1,7 @@
 //! Compares an existing table with its manifest and finds the next change. UpdateTable takes one kind of change at a time.
 
 mod indexes;
+mod security;
 mod settings;
 
 use std::collections::BTreeMap;
@@ -11,6 +12,7 @@ use crate::crd::table::{
 };
 
 pub use indexes::ServiceIndex;
+pub use security::renamed_key;
 pub use settings::{ServiceRecovery, ServiceRestore, ServiceTimeToLive, tags, window};
 
 /// The parts of a table's description that are compared or reported.
@@ -60,6 +62,12 @@ pub struct ServiceTable {
     pub contributor_insights: Option<bool>,
     /// Absent if the endpoint does not know it.
     pub recovery: Option<ServiceRecovery>,
+    /// Absent under the cluster's own key.
+    pub key_arn: Option<String>,
+    /// Absent if the manifest does not manage it, and empty if there is none.
+    pub policy: Option<String>,
+    /// The same for the stream.
+    pub stream_policy: Option<String>,
 }
 
 /// One change that fits into one call.
@@ -115,6 +123,10 @@ pub enum TableChange {
     TimeToLive { attribute_name: String, enabled: bool },
     /// Switch point-in-time recovery, or change its period.
     Recovery { enabled: bool, period_in_days: Option<i64> },
+    /// Set a resource policy. An empty one deletes it.
+    Policy { arn: String, policy: String },
+    /// Switch to this key, or to the cluster's own.
+    Key(Option<String>),
     /// Set tags.
     Tag { arn: String, tags: BTreeMap<String, String> },
     /// Remove tags.
@@ -131,6 +143,8 @@ impl TableChange {
             Self::OnDemandThroughput(_) => "onDemandThroughput",
             Self::WarmThroughput(_) => "warmThroughput",
             Self::ContributorInsights(_) => "contributorInsights",
+            Self::Policy { .. } => "resourcePolicy",
+            Self::Key(_) => "sseSpecification",
             Self::TableClass(_) => "tableClass",
             Self::CreateIndex { .. }
             | Self::DeleteIndex(_)
@@ -187,6 +201,9 @@ pub fn next_change(spec: &TableSpec, table: &ServiceTable) -> Option<TableChange
         && wanted != table.deletion_protection_enabled
     {
         return Some(TableChange::DeletionProtection(wanted));
+    }
+    if let Some(change) = security::next_change(spec, table) {
+        return Some(change);
     }
     if let Some(wanted) = &spec.billing_mode
         && *wanted != table.billing_mode
@@ -270,6 +287,8 @@ pub fn managed_fields(spec: &TableSpec) -> Vec<String> {
         ("globalSecondaryIndexes", spec.global_secondary_indexes.is_some()),
         ("onDemandThroughput", spec.on_demand_throughput.is_some()),
         ("provisionedThroughput", spec.provisioned_throughput.is_some()),
+        ("resourcePolicy", spec.resource_policy.is_some()),
+        ("sseSpecification", spec.sse_specification.is_some()),
         ("streamSpecification", spec.stream_specification.is_some()),
         ("tableClass", spec.table_class.is_some()),
         ("tableReplicas", spec.table_replicas.is_some()),

@@ -224,23 +224,17 @@ pub fn lacks_throughput(spec: &TableSpec) -> bool {
 
 /// The fields that ask for something that this version does not support. A field that is empty, or off, asks for nothing.
 pub fn unsupported(spec: &TableSpec) -> Vec<&'static str> {
+    let sse = spec.sse_specification.clone().unwrap_or_default();
+    let is_enabled = sse.enabled == Some(true);
     let present = [
+        ("spec.sseSpecification.kmsMasterKeyRef", sse.kms_master_key_ref.is_some()),
         (
-            "spec.sseSpecification",
-            spec.sse_specification.as_ref().is_some_and(|sse| {
-                sse.enabled == Some(true)
-                    || sse.kms_master_key_id.is_some()
-                    || sse.kms_master_key_ref.is_some()
-            }),
+            "spec.sseSpecification.kmsMasterKeyID without enabled",
+            sse.kms_master_key_id.is_some() && !is_enabled,
         ),
-        ("spec.resourcePolicy", is_policy(spec.resource_policy.as_deref())),
         (
-            "spec.streamSpecification.resourcePolicy",
-            is_policy(
-                spec.stream_specification
-                    .as_ref()
-                    .and_then(|stream| stream.resource_policy.as_deref()),
-            ),
+            "spec.sseSpecification.sseType AES256",
+            is_enabled && sse.sse_type.as_deref() == Some("AES256"),
         ),
         (
             "spec.tableReplicas with more than regionName",
@@ -257,10 +251,6 @@ fn has_overrides(replica: &TableReplica) -> bool {
         || replica.provisioned_throughput_override.is_some()
         || replica.table_class_override.is_some()
         || indexes.any(|index| index.provisioned_throughput_override.is_some())
-}
-
-fn is_policy(text: Option<&str>) -> bool {
-    text.is_some_and(|text| !text.trim().is_empty())
 }
 
 #[cfg(test)]
@@ -390,7 +380,7 @@ mod tests {
     #[test]
     fn what_is_on_is_named() {
         let mut spec = orders();
-        spec.resource_policy = Some("{}".to_owned());
-        assert_eq!(unsupported(&spec), ["spec.resourcePolicy"]);
+        spec.sse_specification = serde_json::from_str(r#"{"kmsMasterKeyRef": {}}"#).unwrap();
+        assert_eq!(unsupported(&spec), ["spec.sseSpecification.kmsMasterKeyRef"]);
     }
 }

@@ -37,6 +37,8 @@ impl AdminService for AdminClient {
                 ..view(status)
             };
             let answer: Value = read(&body)?;
+            view.encryption =
+                answer.get("encryption").and_then(|said| serde_json::from_value(said.clone()).ok());
             let nodes = answer.get("nodes").and_then(Value::as_array).into_iter().flatten();
             for (node, said) in view.nodes.iter_mut().zip(nodes) {
                 node.damage = damage(said);
@@ -326,6 +328,7 @@ fn view(status: ClusterStatus) -> ClusterView {
         under_replicated_groups: status.under_replicated_groups,
         format_level: status.format_level,
         store_problem: None,
+        encryption: None,
         store_location: None,
         store_warnings: None,
     }

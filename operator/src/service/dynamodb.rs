@@ -43,12 +43,32 @@ impl DynamoDbClient {
         })
     }
 
+    /// Empty if the resource has none.
+    async fn policy(&self, arn: &str) -> Result<String, ServiceError> {
+        match self.call::<Value>("GetResourcePolicy", json!({"ResourceArn": arn})).await {
+            Ok(answer) => {
+                Ok(answer.get("Policy").and_then(Value::as_str).unwrap_or_default().to_owned())
+            }
+            Err(error) if error.is("PolicyNotFoundException") => Ok(String::new()),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Reads the settings that DescribeTable does not show, if the manifest manages them, and the span of recovery.
     async fn describe_settings(
         &self,
         spec: &TableSpec,
         table: &mut ServiceTable,
     ) -> Result<(), ServiceError> {
+        if spec.resource_policy.is_some() {
+            table.policy = Some(self.policy(&table.arn).await?);
+        }
+        if spec.stream_policy().is_some()
+            && table.stream_view_type.is_some()
+            && let Some(arn) = &table.latest_stream_arn
+        {
+            table.stream_policy = Some(self.policy(arn).await?);
+        }
         if spec.time_to_live.is_some() {
             let request = json!({"TableName": spec.table_name});
             let answer: DescribedExpiry = self.call("DescribeTimeToLive", request).await?;

@@ -1,14 +1,17 @@
 //! HTTP requests signed with the operator's key.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::{Method, Request, StatusCode};
+use parking_lot::Mutex;
 use serde::Deserialize;
 use stator_kit::{
     clock::SharedClock,
-    http::HttpClient,
+    http::{ClientOptions, HttpClient},
     sigv4::{AccessKey, Signer},
+    task::TaskOwner,
+    tls::{ALPN_HTTP1, MutualTls, ReloadingClientConfig, TlsFiles},
 };
 use stator_model::admin::ADMIN_SERVICE_NAME;
 use tokio::time::Instant;
@@ -16,54 +19,84 @@ use tokio::time::Instant;
 use crate::lease::Leadership;
 
 use super::{
-    AdminService, BackupService, Clients, ServiceError, TableService, admin::AdminClient,
-    dynamodb::DynamoDbClient,
+    AdminService, BackupService, Clients, Endpoint, IamService, ServiceError, TableService,
+    admin::AdminClient, dynamodb::DynamoDbClient, iam,
 };
 
 /// Longer than an election and a write to the catalog take. A reconcile that has waited longer should read everything again.
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// Creates the real clients. They share one pool of connections.
+/// Beyond this, all pools are dropped. That clears away those of deleted clusters and replaced CAs.
+const POOLS_MAX: usize = 1024;
+
+/// Creates the real clients.
 pub struct SignedClients {
-    http: HttpClient,
+    /// By the CAs that they trust, so that the CA of one namespace vouches for no other.
+    pools: Mutex<BTreeMap<Option<String>, HttpClient>>,
+    tasks: TaskOwner,
     clock: SharedClock,
     leadership: Option<Leadership>,
 }
 
 impl SignedClients {
-    /// With `leadership` the clients send requests only while this operator leads.
-    pub fn new(http: HttpClient, clock: SharedClock, leadership: Option<Leadership>) -> Self {
-        Self { http, clock, leadership }
+    /// With `leadership` the clients send requests only while this operator leads, and no resource policy locks them out.
+    pub fn new(tasks: &TaskOwner, clock: SharedClock, leadership: Option<Leadership>) -> Self {
+        Self { pools: Mutex::default(), tasks: tasks.clone(), clock, leadership }
     }
 
-    fn client(&self, endpoint: &str, region: &str, service: &str, key: AccessKey) -> SignedClient {
+    fn pool(&self, endpoint: &Endpoint) -> Result<HttpClient, String> {
+        let mut pools = self.pools.lock();
+        if let Some(pool) = pools.get(&endpoint.authority) {
+            return Ok(pool.clone());
+        }
+        let tls = endpoint.authority.as_deref().map(trusting).transpose();
+        let tls = tls.map_err(|error| format!("cannot load the cluster's CA: {error}"))?;
+        let pool = HttpClient::new(ClientOptions { tls, ..ClientOptions::default() }, &self.tasks);
+        if pools.len() >= POOLS_MAX {
+            pools.clear();
+        }
+        pools.insert(endpoint.authority.clone(), pool.clone());
+        Ok(pool)
+    }
+
+    fn client(
+        &self,
+        endpoint: &Endpoint,
+        region: &str,
+        service: &str,
+        key: AccessKey,
+    ) -> SignedClient {
         SignedClient {
-            http: self.http.clone(),
+            http: self.pool(endpoint),
             clock: Arc::clone(&self.clock),
             leadership: self.leadership.clone(),
-            endpoint: endpoint.trim_end_matches('/').to_owned(),
+            endpoint: endpoint.url.trim_end_matches('/').to_owned(),
             signer: Signer::new(key, region, service),
         }
     }
 }
 
 impl Clients for SignedClients {
-    fn tables(&self, endpoint: &str, region: &str, key: AccessKey) -> Arc<dyn TableService> {
+    fn tables(&self, endpoint: &Endpoint, region: &str, key: AccessKey) -> Arc<dyn TableService> {
         Arc::new(DynamoDbClient { client: self.client(endpoint, region, "dynamodb", key) })
     }
 
-    fn backups(&self, endpoint: &str, region: &str, key: AccessKey) -> Arc<dyn BackupService> {
+    fn backups(&self, endpoint: &Endpoint, region: &str, key: AccessKey) -> Arc<dyn BackupService> {
         Arc::new(DynamoDbClient { client: self.client(endpoint, region, "dynamodb", key) })
     }
 
-    fn admin(&self, endpoint: &str, region: &str, key: AccessKey) -> Arc<dyn AdminService> {
+    fn admin(&self, endpoint: &Endpoint, region: &str, key: AccessKey) -> Arc<dyn AdminService> {
         Arc::new(AdminClient { client: self.client(endpoint, region, ADMIN_SERVICE_NAME, key) })
+    }
+
+    fn iam(&self, endpoint: &Endpoint, region: &str, key: AccessKey) -> Arc<dyn IamService> {
+        Arc::new(self.client(endpoint, region, "iam", key))
     }
 }
 
 /// One endpoint under one key.
 pub(super) struct SignedClient {
-    http: HttpClient,
+    http: Result<HttpClient, String>,
     clock: SharedClock,
     leadership: Option<Leadership>,
     endpoint: String,
@@ -113,6 +146,9 @@ impl SignedClient {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
+        if self.leadership.is_some() {
+            request = request.header("x-amz-stator-caller", "self");
+        }
         let unreachable =
             |error: String| ServiceError::Unreachable(format!("{}: {error}", self.endpoint));
         let request = request.body(body).map_err(|error| unreachable(error.to_string()))?;
@@ -129,6 +165,8 @@ impl SignedClient {
         };
         let answer = self
             .http
+            .as_ref()
+            .map_err(|error| unreachable(error.clone()))?
             .send(Request::from_parts(parts, body), Instant::now() + lasts)
             .await
             .map_err(|error| unreachable(with_causes(&error)))?;
@@ -160,7 +198,10 @@ struct ErrorBody {
 
 /// A 4xx is a refusal, unless it asks to try again (throttling, or something that is busy or too new).
 fn refusal(endpoint: &str, status: StatusCode, body: &[u8]) -> ServiceError {
-    let ErrorBody { code, message } = serde_json::from_slice(body).unwrap_or_default();
+    let ErrorBody { code, message } = serde_json::from_slice(body).unwrap_or_else(|_| {
+        let text = |name| iam::text(&String::from_utf8_lossy(body), name).unwrap_or_default();
+        ErrorBody { code: text("Code"), message: text("Message") }
+    });
     let code = code.rsplit('#').next().unwrap_or_default();
     let code = match status {
         StatusCode::BAD_REQUEST | StatusCode::CONFLICT
@@ -185,6 +226,14 @@ fn refusal(endpoint: &str, status: StatusCode, body: &[u8]) -> ServiceError {
         return ServiceError::Refused { code, message };
     }
     ServiceError::Unreachable(format!("{endpoint} answered {}: {code} {message}", status.as_u16()))
+}
+
+/// The kit loads CAs only from files.
+fn trusting(authority: &str) -> Result<ReloadingClientConfig, Box<dyn std::error::Error>> {
+    let directory = tempfile::tempdir()?;
+    let files = TlsFiles::in_directory(directory.path());
+    std::fs::write(&files.authorities, authority)?;
+    Ok(ReloadingClientConfig::load(files, MutualTls::Off, &[ALPN_HTTP1])?)
 }
 
 #[cfg(test)]

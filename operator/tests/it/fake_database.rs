@@ -15,16 +15,21 @@ use stator_operator::{
         storage_cluster::{ClusterView, GroupView, NodeView, ReturningCluster, ReturningTable},
         table_changes::{ServiceTable, TableChange},
     },
-    service::{AdminService, BackupService, Clients, ServiceError, TableService},
+    service::{
+        AdminService, BackupService, Clients, Endpoint, IamService, ServiceError, TableService,
+    },
 };
 
-use crate::fake_replication::FakeReplication;
+use crate::{fake_iam::FakeIam, fake_replication::FakeReplication};
 
 /// The cluster. Clones share it.
 #[derive(Clone, Default)]
 pub(crate) struct FakeDatabase {
     state: Arc<Mutex<State>>,
     pub(crate) replication: FakeReplication,
+    pub(crate) iam: FakeIam,
+    /// The URLs of all clients so far.
+    pub(crate) endpoints: Arc<Mutex<Vec<String>>>,
     /// Of an admin client. Regions differ only in `replication`.
     region: String,
 }
@@ -93,6 +98,7 @@ impl FakeDatabase {
             under_replicated_groups: 0,
             format_level: 2,
             store_problem: None,
+            encryption: None,
             store_location: None,
             store_warnings: Some(Vec::new()),
         };
@@ -198,15 +204,23 @@ fn lost<T>() -> Result<T, ServiceError> {
 }
 
 impl Clients for FakeDatabase {
-    fn tables(&self, _: &str, _: &str, _: AccessKey) -> Arc<dyn TableService> {
+    fn iam(&self, endpoint: &Endpoint, _: &str, _: AccessKey) -> Arc<dyn IamService> {
+        self.endpoints.lock().push(endpoint.url.clone());
+        Arc::new(self.iam.clone())
+    }
+
+    fn tables(&self, endpoint: &Endpoint, _: &str, _: AccessKey) -> Arc<dyn TableService> {
+        self.endpoints.lock().push(endpoint.url.clone());
         Arc::new(self.clone())
     }
 
-    fn backups(&self, _: &str, _: &str, _: AccessKey) -> Arc<dyn BackupService> {
+    fn backups(&self, endpoint: &Endpoint, _: &str, _: AccessKey) -> Arc<dyn BackupService> {
+        self.endpoints.lock().push(endpoint.url.clone());
         Arc::new(self.clone())
     }
 
-    fn admin(&self, _: &str, region: &str, _: AccessKey) -> Arc<dyn AdminService> {
+    fn admin(&self, endpoint: &Endpoint, region: &str, _: AccessKey) -> Arc<dyn AdminService> {
+        self.endpoints.lock().push(endpoint.url.clone());
         Arc::new(Self { region: region.to_owned(), ..self.clone() })
     }
 }

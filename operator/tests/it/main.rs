@@ -5,6 +5,7 @@
     reason = "a test may stop at what it did not expect"
 )]
 
+mod access;
 mod adoption;
 mod autoscaling;
 mod backups;
@@ -13,6 +14,7 @@ mod clusters;
 mod drains;
 mod fake_api;
 mod fake_database;
+mod fake_iam;
 mod fake_replication;
 mod fences;
 mod global_tables;
@@ -23,4 +25,5 @@ mod replacements;
 mod resizes;
 mod restores;
 mod scenarios;
+mod security;
 mod world;

@@ -634,3 +634,83 @@ spec:
   billingMode: PAY_PER_REQUEST
   stator:
     restore: {backup: nightly, sourceTableName: orders}
+---
+apiVersion: stator.dev/v1alpha1
+kind: Role
+metadata:
+  name: no-trust
+  annotations:
+    stator.dev/expected: "exactly one of assumeRolePolicyDocument"
+spec: {}
+---
+apiVersion: stator.dev/v1alpha1
+kind: Role
+metadata:
+  name: other-namespace
+  annotations:
+    stator.dev/expected: "spec.stator.serviceAccounts"
+spec: {stator: {serviceAccounts: ["other:web"]}}
+---
+apiVersion: stator.dev/v1alpha1
+kind: AccessKey
+metadata:
+  name: kkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkk
+  annotations:
+    stator.dev/expected: "at most 54 characters"
+spec: {}
+---
+apiVersion: stator.dev/v1alpha1
+kind: StorageCluster
+metadata:
+  name: two-certificates
+  annotations:
+    stator.dev/expected: "at most one of secretName"
+spec: {tls: {secretName: a, issuerRef: {name: b}}}
+---
+apiVersion: stator.dev/v1alpha1
+kind: StorageCluster
+metadata:
+  name: audit-without-store
+  annotations:
+    stator.dev/expected: "store needs spec.backup"
+spec: {audit: {destination: store}}
+---
+apiVersion: stator.dev/v1alpha1
+kind: StorageCluster
+metadata:
+  name: audit-without-events
+  annotations:
+    stator.dev/expected: "needs dataEvents"
+spec: {audit: {tables: [orders]}}
+---
+apiVersion: stator.dev/v1alpha1
+kind: StorageCluster
+metadata:
+  name: vault-without-login
+  annotations:
+    stator.dev/expected: "exactly one of tokenSecretName"
+spec: {encryption: {secretName: a, vault: {address: "https://vault"}}}
+---
+apiVersion: stator.dev/v1alpha1
+kind: StorageCluster
+metadata:
+  name: two-key-services
+  annotations:
+    stator.dev/expected: "at most one of vault"
+spec: {encryption: {secretName: a, vault: {address: "https://vault", role: r}, kms: {region: r}}}
+---
+apiVersion: stator.dev/v1alpha1
+kind: StorageCluster
+metadata:
+  name: two-accounts
+  annotations:
+    stator.dev/expected: "must equal backup.serviceAccountName"
+spec: {encryption: {secretName: a, serviceAccountName: a}, backup: {destination: "s3://bucket", serviceAccountName: b}}
+---
+apiVersion: stator.dev/v1alpha1
+kind: DaxCluster
+metadata:
+  name: audit-to-store
+  annotations:
+    stator.dev/expected: "a cache has no store"
+spec: {audit: {destination: store}}

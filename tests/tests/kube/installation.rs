@@ -98,7 +98,7 @@ pub(crate) fn backup_manifests(namespace: &str) -> impl Iterator<Item = String> 
 }
 
 /// The default key of `s3-server`.
-fn backup_key() -> Value {
+pub(crate) fn backup_key() -> Value {
     json!({
         "apiVersion": "v1", "kind": "Secret", "metadata": {"name": BACKUP_KEY},
         "stringData": {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "secret"},

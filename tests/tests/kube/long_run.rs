@@ -3,6 +3,8 @@
 //!
 //! `cargo xtask reliability --kubernetes` runs it, and the suite skips it. It needs the local cluster, where names of pods resolve.
 
+mod security;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

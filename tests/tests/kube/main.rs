@@ -22,6 +22,7 @@
     reason = "a test of real processes in real time"
 )]
 
+mod access;
 mod backups;
 mod cache_cluster;
 mod chart;

@@ -52,7 +52,7 @@ fn what_cannot_be_done_is_terminal_and_done_in_no_part() {
     let encrypted = example()
         .replace("name: orders", "name: encrypted")
         .replace("tableName: orders", "tableName: encrypted")
-        + "  sseSpecification: {enabled: true}\n";
+        + "  sseSpecification: {enabled: true, kmsMasterKeyRef: {from: {name: key}}}\n";
     try_apply(&encrypted).unwrap();
     wait_condition("table/encrypted", "ACK.Terminal", LIMIT);
     let table = get(&["table", "encrypted"]);

@@ -52,7 +52,7 @@ fn application() -> Value {
     }))
 }
 
-fn pod(name: &str, annotations: &Value) -> Value {
+pub(crate) fn pod(name: &str, annotations: &Value) -> Value {
     json!({
         "apiVersion": "v1",
         "kind": "Pod",
@@ -93,7 +93,7 @@ fn dry_run(manifest: &Value, namespace: &str) -> Value {
 }
 
 /// Waits until the operator has made its certificate, and the API server trusts it.
-fn registered() {
+pub(crate) fn registered() {
     wait_for("the webhook's registration", LIMIT, || {
         let registration = get(&["mutatingwebhookconfiguration", "stator-operator"]);
         let bundle = &registration["webhooks"][0]["clientConfig"]["caBundle"];

@@ -10,7 +10,7 @@ use super::{
 use crate::{
     children::{
         TERMINATION_MESSAGES, container_security_context, extend, pod_security_context, probes,
-        with_requests,
+        security, with_requests,
     },
     crd::DaxCluster,
     defaults::Defaults,
@@ -52,6 +52,13 @@ pub(super) fn pod(
     }
     if !spec.tolerations.is_empty() {
         extend(&mut pod, json!({"tolerations": spec.tolerations}));
+    }
+    security::require_tls(&mut pod, spec.tls.is_required());
+    if let Some(secret) = &upstream.authority_secret {
+        security::trust_upstream(&mut pod, secret);
+    }
+    if let Some(audit) = &spec.audit {
+        security::add_audit(&mut pod, audit, false);
     }
     Ok(pod)
 }

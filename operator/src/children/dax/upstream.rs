@@ -5,7 +5,7 @@ use thiserror::Error;
 use crate::{
     crd::{DaxCluster, StorageCluster},
     names::StorageNames,
-    plan::hibernation,
+    plan::{hibernation, tls},
 };
 
 /// The endpoint behind the cache, and what it takes to use it.
@@ -13,6 +13,8 @@ use crate::{
 pub struct ResolvedUpstream {
     /// URL of the DynamoDB API.
     pub endpoint: String,
+    /// Secret with the CA of a storage cluster that serves TLS.
+    pub authority_secret: Option<String>,
     pub region: String,
     /// Part of the ARNs that policies name. Unknown for an endpoint that is no storage cluster.
     pub account_id: Option<String>,
@@ -59,7 +61,8 @@ pub fn resolve(
         let storage = storage.ok_or_else(|| DaxError::NoStorageCluster(name.clone()))?;
         let names = StorageNames::of(storage);
         return Ok(ResolvedUpstream {
-            endpoint: names.endpoint(),
+            endpoint: tls::endpoint(storage),
+            authority_secret: tls::is_preferred(storage).then(|| names.api_tls_secret()),
             region: storage.spec.region.clone(),
             account_id: Some(storage.spec.account_id.clone()),
             wording: storage.spec.wording.clone(),
@@ -76,6 +79,7 @@ pub fn resolve(
         endpoint: need("upstream.endpoint", upstream.endpoint)?,
         region: need("upstream.region", upstream.region)?,
         account_id: None,
+        authority_secret: None,
         wording: None,
         key_secret: need("upstream.credentialsSecretName", upstream.credentials_secret_name)?,
         callers_secret: need("upstream.callersSecretName", upstream.callers_secret_name)?,

@@ -4,7 +4,11 @@ use crate::children::dax::{
     tests::{dax, storage},
 };
 
-fn pod(annotations: Value, spec: Value) -> Pod {
+fn inject(pod: &Pod, namespace: &str, defaults: &Defaults) -> Injection {
+    super::inject(pod, namespace, defaults, &Lookups::default())
+}
+
+pub(crate) fn pod(annotations: Value, spec: Value) -> Pod {
     serde_json::from_value(json!({
         "metadata": {"annotations": annotations},
         "spec": spec,
@@ -25,8 +29,12 @@ fn injected(pod: &Pod) -> Vec<Value> {
 
 /// The pod after the operations. A field that k8s-openapi's structs do not know is lost in it.
 fn patched(pod: &Pod) -> Pod {
+    apply(pod, injected(pod))
+}
+
+pub(crate) fn apply(pod: &Pod, operations: Vec<Value>) -> Pod {
     let mut whole = serde_json::to_value(pod).unwrap();
-    for operation in injected(pod) {
+    for operation in operations {
         assert_eq!(operation["op"], "add");
         let path = operation["path"].as_str().unwrap();
         let (parent, last) = path.rsplit_once('/').unwrap();

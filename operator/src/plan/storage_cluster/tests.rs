@@ -56,6 +56,7 @@ pub(crate) fn world() -> World {
             under_replicated_groups: 0,
             format_level: 2,
             store_problem: None,
+            encryption: None,
             store_location: None,
             store_warnings: Some(Vec::new()),
         }),

@@ -1,6 +1,6 @@
 //! The status of a `Table`.
 
-use super::{TablePlan, restore::ignored};
+use super::{TablePlan, TableStep, restore::ignored};
 use crate::{
     crd::{
         condition::AckResourceMetadata,
@@ -8,7 +8,10 @@ use crate::{
             GlobalSecondaryIndexDescription, RestoreSummary, Table, TableStatorStatus, TableStatus,
         },
     },
-    plan::table_changes::{ServiceTable, managed_fields, window},
+    plan::{
+        Health,
+        table_changes::{ServiceTable, TableChange, managed_fields, window},
+    },
 };
 
 /// The status that follows from a plan, without conditions.
@@ -29,6 +32,16 @@ pub fn status(object: &Table, plan: &TablePlan) -> TableStatus {
     if let Some(table) = &plan.service {
         stator.ignored_restore = ignored(object, plan.restore.as_ref());
         stator.recovery = window(stator.recovery.as_ref(), table.recovery.as_ref());
+    }
+    let sets_key = matches!(
+        plan.step,
+        TableStep::Create(_) | TableStep::Update { change: TableChange::Key(_), .. }
+    );
+    // A step that failed has another health.
+    if plan.health == Health::Synced
+        || (sets_key && matches!(plan.health, Health::Progressing { .. }))
+    {
+        stator.key_name = object.spec.key_name().map(str::to_owned).or(stator.key_name);
     }
     let mut status = TableStatus {
         observed_generation: object.metadata.generation,

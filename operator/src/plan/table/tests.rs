@@ -269,7 +269,8 @@ fn the_younger_of_two_is_terminal() {
 fn what_is_not_built_is_refused_whole() {
     check(
         |observed| {
-            observed.table.spec.resource_policy = Some("{}".to_owned());
+            observed.table.spec.sse_specification =
+                serde_json::from_str(r#"{"kmsMasterKeyRef": {}}"#).unwrap();
             observed.service = ServiceState::Missing;
         },
         TableStep::Report,

@@ -49,6 +49,14 @@ pub(super) struct Description {
     latest_stream_label: Option<String>,
     replicas: Vec<serde::de::IgnoredAny>,
     restore_summary: Option<RestoreSummary>,
+    #[serde(rename = "SSEDescription")]
+    sse_description: Option<Sse>,
+}
+
+#[derive(Deserialize)]
+struct Sse {
+    #[serde(rename = "KMSMasterKeyArn")]
+    key_arn: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -289,6 +297,9 @@ impl From<Description> for ServiceTable {
             latest_stream_label: table.latest_stream_label,
             has_replicas: !table.replicas.is_empty(),
             restore: table.restore_summary.map(RestoreSummary::into),
+            key_arn: table.sse_description.and_then(|sse| sse.key_arn),
+            policy: None,
+            stream_policy: None,
             time_to_live: None,
             tags: None,
             contributor_insights: None,

@@ -6,8 +6,8 @@ use crate::{
     crd::{
         TableSpec,
         table::{
-            AttributeDefinition, GlobalSecondaryIndex, KeySchemaElement, OnDemandThroughput,
-            Projection, ProvisionedThroughput, Tag, WarmThroughput,
+            AttributeDefinition, GlobalSecondaryIndex, KeySchemaElement, MANAGED_KEY,
+            OnDemandThroughput, Projection, ProvisionedThroughput, Tag, WarmThroughput,
         },
     },
     plan::table_changes::{TableChange, tags},
@@ -54,6 +54,9 @@ pub(super) fn create_request(spec: &TableSpec) -> Value {
             |stream| json!({"StreamEnabled": true, "StreamViewType": stream.stream_view_type}),
         ),
     );
+    set("SSESpecification", spec.key_name().map(|name| sse(Some(name))));
+    let policy = spec.resource_policy.as_ref().filter(|policy| !policy.trim().is_empty());
+    set("ResourcePolicy", policy.map(|policy| json!(policy)));
     set("Tags", spec.tags.as_deref().and_then(tag_list));
     Value::Object(request)
 }
@@ -71,6 +74,12 @@ pub(super) fn change_request(table: &str, change: &TableChange) -> (&'static str
             "TagResource",
             json!({"ResourceArn": arn, "Tags": tags.iter().map(tag).collect::<Vec<_>>()}),
         ),
+        TableChange::Policy { arn, policy } if policy.is_empty() => {
+            ("DeleteResourcePolicy", json!({"ResourceArn": arn}))
+        }
+        TableChange::Policy { arn, policy } => {
+            ("PutResourcePolicy", json!({"ResourceArn": arn, "Policy": policy}))
+        }
         TableChange::Untag { arn, keys } => {
             ("UntagResource", json!({"ResourceArn": arn, "TagKeys": keys}))
         }
@@ -143,11 +152,21 @@ fn update_request(change: &TableChange) -> Value {
             json!({"StreamSpecification": {"StreamEnabled": true, "StreamViewType": view}})
         }
         TableChange::DisableStream => json!({"StreamSpecification": {"StreamEnabled": false}}),
+        TableChange::Key(name) => json!({"SSESpecification": sse(name.as_deref())}),
         TableChange::TimeToLive { .. }
+        | TableChange::Policy { .. }
         | TableChange::Tag { .. }
         | TableChange::Untag { .. }
         | TableChange::Recovery { .. }
         | TableChange::ContributorInsights(_) => json!({}),
+    }
+}
+
+fn sse(key_name: Option<&str>) -> Value {
+    match key_name {
+        None => json!({"Enabled": false}),
+        Some(MANAGED_KEY) => json!({"Enabled": true, "SSEType": "KMS"}),
+        Some(name) => json!({"Enabled": true, "SSEType": "KMS", "KMSMasterKeyId": name}),
     }
 }
 

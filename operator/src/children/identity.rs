@@ -1,0 +1,238 @@
+//! The role that a pod requests by an annotation: a projected token, and the variables with which an AWS SDK uses it (ADR 0043).
+//!
+//! The cluster's values reach the pod through a ConfigMap, so a pod may be created before its cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
+use serde_json::{Value, json};
+
+use super::{
+    CONFIG_MAP, Child, append, extend, labels,
+    sidecar::{MESH_CONTAINERS, annotation, name},
+};
+use crate::{
+    crd::StorageCluster,
+    names::{DAX_PORT, STORAGE_CLUSTER_LABEL, StorageNames},
+    plan::{
+        access::{Entity, Kind},
+        tls,
+    },
+};
+
+/// Names the StorageCluster of the same namespace; `false` requests nothing.
+pub const IDENTITY_ANNOTATION: &str = "stator.dev/identity";
+/// The IAM name of a `Role`. Default: the role with the Tables' grants for the pod's service account.
+pub const ROLE_ANNOTATION: &str = "stator.dev/role";
+/// With `false`, containers get only the `STATOR_AWS_*` variables.
+pub const VARIABLES_ANNOTATION: &str = "stator.dev/aws-variables";
+
+const VOLUME: &str = "stator-identity";
+const FOLDER: &str = "/var/run/secrets/stator.dev";
+/// A container with one of these has credentials of its own, which our STS endpoint and CA would break.
+const CREDENTIALS: [&str; 8] = [
+    "AWS_ACCESS_KEY_ID",
+    "AWS_ROLE_ARN",
+    "AWS_WEB_IDENTITY_TOKEN_FILE",
+    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
+    "AWS_PROFILE",
+    "AWS_SHARED_CREDENTIALS_FILE",
+    "AWS_CONFIG_FILE",
+];
+
+/// What the webhook has looked up for a pod.
+#[derive(Debug, Default)]
+pub struct Lookups {
+    /// The names of the variables from `envFrom`, by container.
+    pub inherited: BTreeMap<String, BTreeSet<String>>,
+    /// Whether the service account has a role at AWS. Amazon's webhook may run after ours.
+    pub has_aws_role: bool,
+    /// The Secret with the CA of a DaxCluster that requires TLS.
+    pub cache_authority: Option<String>,
+}
+
+/// It has no owner: it also records that the volumes may hold the operator's IAM entities.
+pub fn client_settings(cluster: &StorageCluster) -> Child {
+    let (names, spec) = (StorageNames::of(cluster), &cluster.spec);
+    let mut data = json!({"endpoint": tls::endpoint(cluster), "region": spec.region, "accountId": spec.account_id});
+    if tls::is_preferred(cluster) {
+        extend(&mut data, json!({"caFile": format!("{FOLDER}/ca.crt")}));
+    }
+    let labels = labels("client", &[(STORAGE_CLUSTER_LABEL, &names.cluster)]);
+    Child::new(
+        CONFIG_MAP,
+        &names.namespace,
+        names.client_settings(),
+        None,
+        &labels,
+        json!({"data": data}),
+    )
+}
+
+pub(crate) struct Identity {
+    names: StorageNames,
+    role: Entity,
+    sets_aws_variables: bool,
+}
+
+impl Identity {
+    /// `None` if the pod requests none.
+    pub(crate) fn read(pod: &Pod, namespace: &str) -> Result<Option<Self>, String> {
+        let Some(cluster) = annotation(pod, IDENTITY_ANNOTATION).filter(|name| *name != "false")
+        else {
+            return Ok(None);
+        };
+        let is_valid = |role: &str| {
+            (1..=64).contains(&role.len())
+                && role.chars().all(|c| c.is_ascii_alphanumeric() || "_+=,.@-".contains(c))
+        };
+        let role = match annotation(pod, ROLE_ANNOTATION) {
+            Some(role) if is_valid(role) => Entity::new(Kind::Role, role),
+            Some(role) => {
+                return Err(format!("{ROLE_ANNOTATION}: {role:?} is not the name of a Role"));
+            }
+            None => Entity::of_service_account(service_account(pod)),
+        };
+        let sets_aws_variables = annotation(pod, VARIABLES_ANNOTATION).map_or(Ok(true), str::parse);
+        Ok(Some(Self {
+            names: StorageNames::new(
+                name(IDENTITY_ANNOTATION, cluster, "a StorageCluster")?,
+                namespace,
+            ),
+            role,
+            sets_aws_variables: sets_aws_variables
+                .map_err(|_| format!("{VARIABLES_ANNOTATION}: must be true or false"))?,
+        }))
+    }
+
+    /// `None` if the pod has it already.
+    pub(super) fn volume(&self, spec: &PodSpec) -> Option<Value> {
+        let token =
+            json!({"audience": self.names.audience(), "expirationSeconds": 3600, "path": "token"});
+        // The CA alone: the Secret also holds a private key.
+        let items = json!([{"key": "ca.crt", "path": "ca.crt"}]);
+        let authority =
+            json!({"name": self.names.api_tls_secret(), "optional": true, "items": items});
+        let volume = json!({"name": VOLUME, "projected": {"sources": [{"serviceAccountToken": token}, {"secret": authority}]}});
+        spec.volumes.iter().flatten().all(|volume| volume.name != VOLUME).then_some(volume)
+    }
+
+    /// Replaces the sidecar's static key.
+    pub(super) fn equip_sidecar(&self, container: &mut Value) {
+        let [role, token] = self.credentials("");
+        extend(container, json!({"env": [self.account(), role, token]}));
+        append(container, "/volumeMounts", vec![mount()]);
+    }
+
+    /// The operations of JSON Patch for the application's containers.
+    pub(super) fn patch(&self, spec: &PodSpec, has_sidecar: bool, lookups: &Lookups) -> Vec<Value> {
+        let mut operations = Vec::new();
+        let init = spec.init_containers.as_deref().unwrap_or_default();
+        for (list, containers) in [("initContainers", init), ("containers", &spec.containers)] {
+            for (index, container) in containers.iter().enumerate() {
+                if !MESH_CONTAINERS.contains(&container.name.as_str()) {
+                    let path = format!("/spec/{list}/{index}");
+                    let variables = self.variables(container, has_sidecar, lookups);
+                    operations.extend(additions(
+                        &format!("{path}/env"),
+                        container.env.is_some(),
+                        variables,
+                    ));
+                    operations.extend(additions(
+                        &format!("{path}/volumeMounts"),
+                        container.volume_mounts.is_some(),
+                        vec![mount()],
+                    ));
+                }
+            }
+        }
+        operations
+    }
+
+    fn variables(&self, container: &Container, has_sidecar: bool, lookups: &Lookups) -> Vec<Value> {
+        let listed = container.env.iter().flatten().map(|variable| &variable.name);
+        let inherited = lookups.inherited.get(&container.name).into_iter().flatten();
+        let own: BTreeSet<&str> = listed.chain(inherited).map(String::as_str).collect();
+        let endpoint = |name: &str| match has_sidecar {
+            true => json!({"name": name, "value": format!("http://127.0.0.1:{DAX_PORT}")}),
+            false => self.setting(name, "endpoint"),
+        };
+        let mut all = vec![
+            self.account(),
+            endpoint("STATOR_AWS_ENDPOINT_URL"),
+            self.setting("STATOR_AWS_REGION", "region"),
+            self.setting("STATOR_AWS_CA_BUNDLE", "caFile"),
+        ];
+        all.extend(self.credentials("STATOR_"));
+        if self.sets_aws_variables
+            && !lookups.has_aws_role
+            && !CREDENTIALS.iter().any(|name| own.contains(name))
+        {
+            all.extend(self.credentials(""));
+            // Older SDKs would send the token to the global endpoint.
+            all.push(json!({"name": "AWS_STS_REGIONAL_ENDPOINTS", "value": "regional"}));
+            // Each of the following would take precedence over a related variable of the container.
+            let regions = ["AWS_REGION", "AWS_DEFAULT_REGION"];
+            let region =
+                regions.into_iter().find(|name| own.contains(name)).unwrap_or("STATOR_AWS_REGION");
+            all.extend(regions.map(|name| json!({"name": name, "value": format!("$({region})")})));
+            if !own.contains("AWS_ENDPOINT_URL") {
+                all.extend(
+                    ["DYNAMODB", "DYNAMODB_STREAMS", "STS"]
+                        .map(|service| endpoint(&format!("AWS_ENDPOINT_URL_{service}"))),
+                );
+            }
+            if !has_sidecar {
+                all.extend(
+                    ["AWS_CA_BUNDLE", "NODE_EXTRA_CA_CERTS"]
+                        .map(|name| self.setting(name, "caFile")),
+                );
+            }
+        }
+        all.retain(|variable| {
+            !variable.get("name").and_then(Value::as_str).is_some_and(|name| own.contains(name))
+        });
+        all
+    }
+
+    fn account(&self) -> Value {
+        self.setting("STATOR_AWS_ACCOUNT_ID", "accountId")
+    }
+
+    /// They must follow [`Self::account`].
+    fn credentials(&self, prefix: &str) -> [Value; 2] {
+        [
+            json!({"name": format!("{prefix}AWS_ROLE_ARN"), "value": self.role.arn("$(STATOR_AWS_ACCOUNT_ID)")}),
+            json!({"name": format!("{prefix}AWS_WEB_IDENTITY_TOKEN_FILE"), "value": format!("{FOLDER}/token")}),
+        ]
+    }
+
+    fn setting(&self, name: &str, key: &str) -> Value {
+        let source =
+            json!({"name": self.names.client_settings(), "key": key, "optional": key == "caFile"});
+        json!({"name": name, "valueFrom": {"configMapKeyRef": source}})
+    }
+}
+
+pub(crate) fn service_account(pod: &Pod) -> &str {
+    pod.spec.as_ref().and_then(|spec| spec.service_account_name.as_deref()).unwrap_or("default")
+}
+
+fn mount() -> Value {
+    json!({"name": VOLUME, "mountPath": FOLDER, "readOnly": true})
+}
+
+/// The operations of JSON Patch that append to a list.
+pub(super) fn additions(path: &str, exists: bool, items: Vec<Value>) -> Vec<Value> {
+    if !exists {
+        return vec![json!({"op": "add", "path": path, "value": items})];
+    }
+    items
+        .into_iter()
+        .map(|item| json!({"op": "add", "path": format!("{path}/-"), "value": item}))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,295 @@
+//! Reconciles `Role`, `Policy`, `AccessKey` and the grants of `Table`, one namespace at a time.
+
+mod discovery;
+pub(super) mod grants;
+mod keys;
+mod schedule;
+
+use std::{collections::BTreeMap, time::Duration};
+
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::{Resource as _, ResourceExt as _, api::ObjectMeta};
+
+use super::{
+    Context, ReconcileError, database::Database, is_paused, report::report, table::cluster_state,
+};
+use crate::{
+    children::identity::client_settings,
+    crd::{StorageCluster, access::AccessStatus, condition::AckResourceMetadata},
+    names::StorageNames,
+    plan::{
+        EventDraft, Health,
+        access::{
+            Entities, Entity, Kind, Settings,
+            changes::changes,
+            wanted::{Objects, Wanted, policy_entity, role_entity, user_entity},
+        },
+        table::ClusterState,
+    },
+    service::{IamService, ServiceError, iam},
+};
+
+pub(super) use self::schedule::start;
+
+/// Enough to create a policy, create a role, attach the one to the other, and see the result.
+const ROUNDS_MAX: usize = 4;
+/// As long as a session.
+const IDLE_ROLE_LIFETIME: Duration = Duration::from_secs(3600);
+
+/// Returns whether the namespace must be checked again without a change of its objects.
+///
+/// # Errors
+///
+/// Those of the API server. An error of IAM becomes a condition or an Event.
+///
+/// # Cancel safety
+///
+/// May be dropped at any await: the next call reads again.
+pub async fn reconcile_access(namespace: &str, context: &Context) -> Result<bool, ReconcileError> {
+    let clusters: Vec<StorageCluster> = context.kubernetes.list(namespace, None).await?;
+    let mut is_used = Vec::new();
+    for cluster in &clusters {
+        // The ConfigMap is written before the first entity, and stays with the volumes.
+        let maps = context.kubernetes.namespaced::<ConfigMap>(namespace);
+        is_used.push(maps.get_opt(&StorageNames::of(cluster).client_settings()).await?.is_some());
+    }
+    let mut all =
+        discovery::objects(namespace, is_used.contains(&true), context).await?.by_cluster();
+    for (cluster, is_used) in clusters.iter().zip(is_used) {
+        // A restore brings entities back whose objects may be gone.
+        if is_used || cluster.spec.restore.is_some() {
+            all.entry(cluster.name_any()).or_default();
+        }
+    }
+    let (mut reports, mut result) = (grants::Reports::default(), Ok(!all.is_empty()));
+    for (name, objects) in &all {
+        let cluster = clusters.iter().find(|cluster| cluster.name_any() == *name);
+        let outcome = match cluster {
+            Some(cluster) => Box::pin(converge(cluster, objects, context)).await,
+            None => Err(problem(
+                "StorageClusterNotFound",
+                format!("there is no StorageCluster {name} in this namespace"),
+            )),
+        };
+        let reported =
+            Box::pin(report_all(cluster, objects, &outcome, &mut reports, context)).await;
+        result = reported.and(result);
+    }
+    grants::publish(namespace, reports, context);
+    result
+}
+
+#[derive(Default)]
+struct Outcome {
+    wanted: Wanted,
+    live: Entities,
+    unfinished: BTreeMap<Entity, Health>,
+    /// The key in the Secret of each user.
+    published: BTreeMap<Entity, String>,
+}
+
+/// An error is the health of all objects.
+async fn converge(
+    cluster: &StorageCluster,
+    objects: &Objects,
+    context: &Context,
+) -> Result<Outcome, Health> {
+    let waiting = |state: &str| Health::Progressing {
+        available: false,
+        reason: "WaitingForStorageCluster",
+        message: format!("StorageCluster {} is {state}", cluster.name_any()),
+    };
+    match cluster_state(cluster) {
+        _ if is_paused(cluster) => return Err(waiting("paused")),
+        ClusterState::Available => (),
+        ClusterState::Hibernating(health) => return Err(health),
+        _ => return Err(waiting("not available")),
+    }
+    let database = Database::connect(cluster, context).await.map_err(apply_failed)?;
+    let iam = database.ok_or_else(|| waiting("without the operator's key"))?.iam(context);
+    let live = iam::entities(iam.as_ref(), &cluster.spec.account_id).await.map_err(|error| {
+        let mut health = call_failed(&error);
+        if matches!(error, ServiceError::Refused { .. }) {
+            health.append("; access control needs current storage nodes and format level 3");
+        }
+        health
+    })?;
+    if objects.is_empty() && live.is_empty() {
+        return Ok(Outcome::default());
+    }
+    context.kubernetes.converge(&client_settings(cluster)).await.map_err(apply_failed)?;
+    let mut outcome = apply(cluster, objects, live, iam.as_ref(), context)
+        .await
+        .map_err(|error| call_failed(&error))?;
+    for key in &objects.keys {
+        let user = user_entity(key);
+        let Some(live) = outcome.live.get(&user).filter(|live| live.owner == key.uid()) else {
+            continue;
+        };
+        let result = keys::converge(key, &live.keys, iam.as_ref(), context).await;
+        let (id, health) = result.unwrap_or_else(|health| (None, health));
+        outcome.published.extend(id.map(|id| (user.clone(), id)));
+        outcome.unfinished.entry(user).or_insert(health);
+    }
+    for (entity, health) in &outcome.unfinished {
+        if !outcome.wanted.entities.contains_key(entity) {
+            let note = format!(
+                "{} {} has no object: {}",
+                entity.kind.word(),
+                entity.name,
+                health.words().1
+            );
+            context
+                .kubernetes
+                .publish(&cluster.object_ref(&()), &EventDraft::warning("NotDeleted", note))
+                .await;
+        }
+    }
+    Ok(outcome)
+}
+
+/// Plans and calls until nothing is left but what IAM refuses.
+async fn apply(
+    cluster: &StorageCluster,
+    objects: &Objects,
+    live: Entities,
+    iam: &dyn IamService,
+    context: &Context,
+) -> Result<Outcome, ServiceError> {
+    let account = &cluster.spec.account_id;
+    let issuer = discovery::issuer(context).await;
+    let name = issuer.as_ref().map(|issuer| issuer.name.as_str()).map_err(String::as_str);
+    let mut outcome = Outcome { live, ..Outcome::default() };
+    for _ in 0..ROUNDS_MAX {
+        outcome.wanted = Wanted::new(cluster, objects, name, &outcome.live);
+        keep_idle_roles(&mut outcome, cluster, context);
+        outcome.unfinished.clear();
+        let mut has_changed = false;
+        for (entity, call) in changes(&outcome.wanted, &outcome.live, account) {
+            match iam.call(&call).await {
+                Ok(_) => {
+                    tracing::info!(
+                        namespace = cluster.namespace(),
+                        action = call.action,
+                        name = entity.name,
+                        "IAM changed"
+                    );
+                    has_changed = true;
+                    let message = format!("{} is being changed", entity.name);
+                    outcome.unfinished.entry(entity).or_insert(Health::Progressing {
+                        available: true,
+                        reason: "Updating",
+                        message,
+                    });
+                }
+                Err(error @ ServiceError::Refused { .. }) => {
+                    drop(outcome.unfinished.insert(entity, call_failed(&error)))
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        if !has_changed {
+            break;
+        }
+        outcome.live = iam::entities(iam, account).await?;
+    }
+    if let Ok(issuer) = &issuer {
+        let provider = Entity::new(Kind::Provider, &issuer.name);
+        if outcome.live.get(&provider).is_some_and(|live| live.owner.is_some())
+            && let Err(error) = iam
+                .call(&provider.call_by_arn("Put*Keys", account).with("Keys", &issuer.keys))
+                .await
+        {
+            outcome.unfinished.insert(provider, call_failed(&error));
+        }
+    }
+    Ok(outcome)
+}
+
+/// A service account that loses its last grant keeps an empty role for a while. A new role would not honour the sessions of running pods,
+/// so deleting and applying a Table would lock them out until their SDK renews its credentials.
+fn keep_idle_roles(outcome: &mut Outcome, cluster: &StorageCluster, context: &Context) {
+    for (entity, live) in outcome.live.iter().filter(|(entity, _)| entity.is_of_service_account()) {
+        let key = format!("{}/{}", StorageNames::of(cluster).audience(), entity.name);
+        if outcome.wanted.entities.contains_key(entity)
+            || context.missed_for(&key) >= IDLE_ROLE_LIFETIME
+        {
+            context.found(&key);
+        } else {
+            let empty =
+                Settings { session_seconds: live.session_seconds.clone(), ..Settings::default() };
+            outcome.wanted.entities.insert(entity.clone(), empty);
+        }
+    }
+}
+
+async fn report_all(
+    cluster: Option<&StorageCluster>,
+    objects: &Objects,
+    outcome: &Result<Outcome, Health>,
+    reports: &mut grants::Reports,
+    context: &Context,
+) -> Result<(), ReconcileError> {
+    let health = |object: &ObjectMeta| match outcome {
+        Ok(outcome) => outcome.wanted.health(object, &outcome.unfinished),
+        Err(health) => health.clone(),
+    };
+    let status = |before: &Option<AccessStatus>, entity: Entity| {
+        let mut status = before.clone().unwrap_or_default();
+        if let (Ok(outcome), Some(StorageCluster { spec, .. })) = (outcome, cluster) {
+            status.access_key_id = outcome.published.get(&entity).cloned().or(status.access_key_id);
+            status.ack_resource_metadata =
+                outcome.live.contains_key(&entity).then(|| AckResourceMetadata {
+                    arn: Some(entity.arn(&spec.account_id)),
+                    owner_account_id: spec.account_id.clone(),
+                    partition: Some("aws".to_owned()),
+                    region: spec.region.clone(),
+                });
+        }
+        status
+    };
+    reports.add(objects, &health);
+    if let (Some(cluster), Err(Health::Recoverable { message, .. })) = (cluster, outcome)
+        && objects.is_empty()
+        && cluster.spec.restore.is_none()
+    {
+        tracing::warn!(
+            namespace = cluster.namespace(),
+            error = message,
+            "cannot check for access to revoke"
+        );
+    }
+    for key in &objects.keys {
+        report(key, status(&key.status, user_entity(key)), &health(&key.metadata), context).await?;
+    }
+    for role in &objects.roles {
+        report(role, status(&role.status, role_entity(role)), &health(&role.metadata), context)
+            .await?;
+    }
+    for policy in &objects.policies {
+        report(
+            policy,
+            status(&policy.status, policy_entity(policy)),
+            &health(&policy.metadata),
+            context,
+        )
+        .await?;
+    }
+    Ok(())
+}
+
+fn problem(reason: &'static str, message: String) -> Health {
+    Health::Recoverable { available: false, reason, message }
+}
+
+fn apply_failed(error: impl Into<ReconcileError>) -> Health {
+    let error = error.into();
+    error.health(false).unwrap_or_else(|| problem("ApplyFailed", error.to_string()))
+}
+
+fn call_failed(error: &ServiceError) -> Health {
+    match error {
+        ServiceError::Refused { .. } => problem("Refused", error.to_string()),
+        ServiceError::Unreachable(_) => problem("StorageUnreachable", error.to_string()),
+    }
+}

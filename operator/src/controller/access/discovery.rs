@@ -1,0 +1,60 @@
+//! Reads what the API server offers: our kinds and their objects, and the issuer of its tokens.
+
+use serde_json::Value;
+
+use crate::{controller::Context, plan::access::wanted::Objects};
+
+pub(super) struct Issuer {
+    /// Its URL without `https://`.
+    pub(super) name: String,
+    /// A JSON Web Key Set.
+    pub(super) keys: String,
+}
+
+pub(super) async fn issuer(context: &Context) -> Result<Issuer, String> {
+    let failed = |error| format!("cannot read the API server's OIDC discovery: {error}");
+    let configuration = get("/.well-known/openid-configuration", context).await.map_err(failed)?;
+    let url = configuration.get("issuer").and_then(Value::as_str).unwrap_or_default();
+    let name = url
+        .strip_prefix("https://")
+        .ok_or_else(|| format!("the API server's issuer {url:?} is no https URL"))?;
+    let keys = get("/openid/v1/jwks", context).await.map_err(failed)?;
+    Ok(Issuer { name: name.to_owned(), keys: keys.to_string() })
+}
+
+/// The plurals of the installed CRDs.
+pub(super) async fn installed(context: &Context) -> kube::Result<Vec<String>> {
+    let group = get("/apis/stator.dev/v1alpha1", context).await?;
+    let resources = group.get("resources").and_then(Value::as_array).into_iter().flatten();
+    Ok(resources.filter_map(|resource| Some(resource.get("name")?.as_str()?.to_owned())).collect())
+}
+
+/// A kind without a CRD has no objects. One that an older ClusterRole hides is an error only if the namespace uses access control.
+pub(super) async fn objects(
+    namespace: &str,
+    is_used: bool,
+    context: &Context,
+) -> kube::Result<Objects> {
+    let kubernetes = &context.kubernetes;
+    let mut objects =
+        Objects { tables: kubernetes.list(namespace, None).await?, ..Objects::default() };
+    let is_used = is_used || objects.tables.iter().any(|table| !table.spec.grants().is_empty());
+    for plural in installed(context).await? {
+        let listed = match plural.as_str() {
+            "roles" => kubernetes.list(namespace, None).await.map(|all| objects.roles = all),
+            "policies" => kubernetes.list(namespace, None).await.map(|all| objects.policies = all),
+            "accesskeys" => kubernetes.list(namespace, None).await.map(|all| objects.keys = all),
+            _ => Ok(()),
+        };
+        match listed {
+            Err(kube::Error::Api(status)) if status.code == 403 && !is_used => (),
+            listed => listed?,
+        }
+    }
+    Ok(objects)
+}
+
+async fn get(path: &str, context: &Context) -> kube::Result<Value> {
+    let request = http::Request::get(path).body(Vec::new()).map_err(kube::Error::HttpError)?;
+    context.kubernetes.client().request(request).await
+}

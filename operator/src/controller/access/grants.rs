@@ -1,0 +1,86 @@
+//! Hands the state of grants to the controller of Tables, which alone writes their status.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kube::{ResourceExt as _, api::ObjectMeta};
+
+use crate::{
+    controller::{Context, report::Reported as _},
+    crd::{
+        Table,
+        access::{AccessKey, Policy, Role},
+        condition::{READY, find},
+    },
+    plan::{
+        Health,
+        access::wanted::Objects,
+        table::{LATER, SOON, TablePlan},
+    },
+};
+
+/// What the last reconcile of a namespace has found.
+#[derive(Default)]
+pub(in crate::controller) struct Reports {
+    /// By uid and generation.
+    tables: BTreeMap<(Option<String>, Option<i64>), Health>,
+    /// Kinds and names of the other objects, to remove deleted ones from the metrics.
+    others: BTreeSet<(&'static str, String)>,
+}
+
+impl Reports {
+    pub(super) fn add(&mut self, objects: &Objects, health: &dyn Fn(&ObjectMeta) -> Health) {
+        for table in &objects.tables {
+            self.tables.insert((table.uid(), table.metadata.generation), health(&table.metadata));
+        }
+        self.others.extend(objects.roles.iter().map(|role| (Role::KIND, role.name_any())));
+        self.others.extend(objects.policies.iter().map(|policy| (Policy::KIND, policy.name_any())));
+        self.others.extend(objects.keys.iter().map(|key| (AccessKey::KIND, key.name_any())));
+    }
+}
+
+pub(super) fn publish(namespace: &str, reports: Reports, context: &Context) {
+    let mut all = context.access.lock();
+    for (kind, name) in all.remove(namespace).unwrap_or_default().others.difference(&reports.others)
+    {
+        context.forget(kind, namespace, name);
+    }
+    if !reports.tables.is_empty() || !reports.others.is_empty() {
+        all.insert(namespace.to_owned(), reports);
+    }
+}
+
+/// A Table is ready only when its grants hold.
+pub(in crate::controller) fn await_grants(table: &Table, plan: &mut TablePlan, context: &Context) {
+    if table.spec.grants().is_empty() || plan.health != Health::Synced {
+        return;
+    }
+    let generation = table.metadata.generation;
+    let all = context.access.lock();
+    let reports = all.get(&table.namespace().unwrap_or_default());
+    let ready = table.status.as_ref().and_then(|status| find(&status.conditions, READY));
+    (plan.health, plan.again) = match reports
+        .and_then(|reports| reports.tables.get(&(table.uid(), generation)))
+    {
+        Some(Health::Synced) => return,
+        // The operator has just started.
+        None if ready
+            .is_some_and(|ready| ready.is_true() && ready.observed_generation == generation) =>
+        {
+            return;
+        }
+        Some(health) => {
+            let (reason, message) =
+                (health.words().0, format!("spec.stator.access: {}", health.words().1));
+            match health {
+                Health::Recoverable { .. } => {
+                    (Health::Recoverable { available: true, reason, message }, Some(LATER))
+                }
+                _ => (Health::Progressing { available: true, reason, message }, Some(SOON)),
+            }
+        }
+        None => {
+            let message = "spec.stator.access is being applied".to_owned();
+            (Health::Progressing { available: true, reason: "Updating", message }, Some(SOON))
+        }
+    };
+}

@@ -1,0 +1,127 @@
+//! Decides when each namespace is reconciled. A kube `Controller` would stall all its watches while one CRD is absent.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
+use kube::{
+    Api,
+    api::{ApiResource, DynamicObject},
+    runtime::watcher::{Event, watcher},
+};
+use parking_lot::Mutex;
+use stator_kit::task::TaskOwner;
+use tokio::time::{Instant, sleep};
+
+use super::{discovery::installed, reconcile_access};
+use crate::{
+    client::watch_config,
+    controller::{CONCURRENCY, Context, ReconcileError},
+    crd::{
+        StorageCluster, Table,
+        access::{AccessKey, Policy, Role},
+    },
+    metrics::ReconcileLabels,
+    plan::table::LATER,
+};
+
+/// Changes within this time share one reconcile.
+const TICK: Duration = Duration::from_millis(500);
+
+/// When each namespace is due.
+type Due = Mutex<BTreeMap<String, Instant>>;
+
+pub(in crate::controller) fn start(context: &Arc<Context>, tasks: &TaskOwner) {
+    let (context, token) = (Arc::clone(context), tasks.token());
+    tasks.spawn("access", async move {
+        let due = Due::default();
+        let kinds = [
+            ApiResource::erase::<StorageCluster>(&()),
+            ApiResource::erase::<Table>(&()),
+            ApiResource::erase::<Role>(&()),
+            ApiResource::erase::<Policy>(&()),
+            ApiResource::erase::<AccessKey>(&()),
+        ];
+        let mut loops = FuturesUnordered::new();
+        for kind in kinds {
+            loops.push(watch(kind, &due, &context).boxed());
+        }
+        loops.push(work(&due, &context).boxed());
+        token.run_until_cancelled(loops.next()).await;
+    });
+}
+
+/// The resync covers a deletion that falls between two watches.
+async fn watch(kind: ApiResource, due: &Due, context: &Context) {
+    loop {
+        if installed(context).await.is_ok_and(|plurals| plurals.contains(&kind.plural)) {
+            let api: Api<DynamicObject> = Api::all_with(context.kubernetes.client(), &kind);
+            let mut events = watcher(api, watch_config()).boxed();
+            while let Some(Ok(event)) = events.next().await {
+                let (Event::Apply(object) | Event::InitApply(object) | Event::Delete(object)) =
+                    event
+                else {
+                    continue;
+                };
+                let namespace = object.metadata.namespace.unwrap_or_default();
+                if kind.kind != "Table"
+                    || object.data.pointer("/spec/stator/access").is_some()
+                    || context.access.lock().contains_key(&namespace)
+                {
+                    due.lock().insert(namespace, Instant::now());
+                }
+            }
+            tracing::debug!(kind = kind.kind, "the watch failed and is restarted");
+        }
+        sleep(LATER).await;
+    }
+}
+
+async fn work(due: &Due, context: &Context) {
+    let (mut running, mut busy) = (FuturesUnordered::new(), BTreeSet::new());
+    loop {
+        let settled = Instant::now();
+        tokio::select! {
+            biased;
+            Some(namespace) = running.next() => drop(busy.remove(&namespace)),
+            () = sleep(TICK) => (),
+        }
+        while running.len() < usize::from(CONCURRENCY) {
+            let mut times = due.lock();
+            let ready = times
+                .iter()
+                .filter(|(namespace, time)| **time <= settled && !busy.contains(*namespace));
+            let Some(namespace) =
+                ready.min_by_key(|(_, time)| **time).map(|(namespace, _)| namespace.clone())
+            else {
+                break;
+            };
+            times.remove(&namespace);
+            busy.insert(namespace.clone());
+            running.push(reconcile(namespace, due, context).boxed());
+        }
+    }
+}
+
+async fn reconcile(namespace: String, due: &Due, context: &Context) -> String {
+    let result = reconcile_access(&namespace, context).await;
+    let labels = ReconcileLabels {
+        kind: "Access",
+        result: result.as_ref().map_or_else(ReconcileError::name, |_| "ok"),
+    };
+    context.metrics.reconciles.get_or_create(&labels).inc();
+    let again = match result {
+        Ok(is_used) => is_used.then_some(context.resync),
+        Err(error) => {
+            tracing::warn!(%error, namespace, "cannot reconcile access");
+            Some(LATER)
+        }
+    };
+    if let Some(again) = again {
+        due.lock().entry(namespace.clone()).or_insert_with(|| Instant::now() + again);
+    }
+    namespace
+}

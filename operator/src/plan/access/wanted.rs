@@ -1,0 +1,323 @@
+//! Translates `Table`, `Role`, `Policy` and `AccessKey` objects into IAM entities.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kube::{ResourceExt as _, api::ObjectMeta};
+use serde_json::json;
+
+use super::{Entities, Entity, Kind, Settings};
+use crate::{
+    apply::FIELD_MANAGER,
+    crd::{
+        StorageCluster, Table,
+        access::{AccessKey, PermissionsSpec, Policy, Role},
+        table::DEFAULT_STORAGE_CLUSTER,
+    },
+    names::StorageNames,
+    plan::{Health, creation_order},
+};
+
+/// A transaction needs the actions of its parts.
+const READ: [&str; 13] = [
+    "GetItem",
+    "BatchGetItem",
+    "Query",
+    "Scan",
+    "ConditionCheckItem",
+    "PartiQLSelect",
+    "DescribeTable",
+    "DescribeTimeToLive",
+    "ListTagsOfResource",
+    "ListStreams",
+    "DescribeStream",
+    "GetShardIterator",
+    "GetRecords",
+];
+const WRITE: [&str; 7] = [
+    "PutItem",
+    "UpdateItem",
+    "DeleteItem",
+    "BatchWriteItem",
+    "PartiQLInsert",
+    "PartiQLUpdate",
+    "PartiQLDelete",
+];
+const SESSION_SECONDS: i32 = 3600;
+
+/// The objects of one storage cluster, the oldest first.
+#[derive(Debug, Default)]
+pub struct Objects {
+    /// Only those with grants.
+    pub tables: Vec<Table>,
+    pub roles: Vec<Role>,
+    pub policies: Vec<Policy>,
+    pub keys: Vec<AccessKey>,
+}
+
+impl Objects {
+    /// Splits the objects of a namespace. Those that are being deleted grant nothing, nor does a second `Table` for one table.
+    pub fn by_cluster(mut self) -> BTreeMap<String, Self> {
+        let stays = |metadata: &ObjectMeta| metadata.deletion_timestamp.is_none();
+        let cluster =
+            |name: &Option<String>| name.as_deref().unwrap_or(DEFAULT_STORAGE_CLUSTER).to_owned();
+        self.tables.sort_by_key(|table| creation_order(&table.metadata));
+        self.roles.sort_by_key(|role| creation_order(&role.metadata));
+        self.policies.sort_by_key(|policy| creation_order(&policy.metadata));
+        let (mut all, mut seen) = (BTreeMap::<String, Self>::new(), BTreeSet::new());
+        for table in self.tables {
+            let name = table.spec.storage_cluster().to_owned();
+            let is_first = seen.insert((name.clone(), table.spec.table_name.clone()));
+            if is_first && stays(&table.metadata) && !table.spec.grants().is_empty() {
+                all.entry(name).or_default().tables.push(table);
+            }
+        }
+        for role in self.roles.into_iter().filter(|role| stays(&role.metadata)) {
+            all.entry(cluster(&role.spec.stator.storage_cluster)).or_default().roles.push(role);
+        }
+        for policy in self.policies.into_iter().filter(|policy| stays(&policy.metadata)) {
+            all.entry(cluster(&policy.spec.stator.storage_cluster))
+                .or_default()
+                .policies
+                .push(policy);
+        }
+        for key in self.keys.into_iter().filter(|key| stays(&key.metadata)) {
+            all.entry(cluster(&key.spec.stator.storage_cluster)).or_default().keys.push(key);
+        }
+        all
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.tables.is_empty()
+            && self.roles.is_empty()
+            && self.policies.is_empty()
+            && self.keys.is_empty()
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct Wanted {
+    pub entities: Entities,
+    /// Entities that may only lose permissions, and why. A missing policy might contain a `Deny`.
+    pub blocked: BTreeMap<Entity, Health>,
+    /// What each object depends on, by its uid.
+    needs: BTreeMap<String, Vec<Entity>>,
+}
+
+impl Wanted {
+    /// `issuer` is the API server's, without `https://`, or why it is unknown.
+    pub fn new(
+        cluster: &StorageCluster,
+        objects: &Objects,
+        issuer: Result<&str, &str>,
+        live: &Entities,
+    ) -> Self {
+        let mut builder =
+            Builder { cluster, issuer, live, policies: BTreeMap::new(), wanted: Self::default() };
+        for policy in &objects.policies {
+            let (entity, document) =
+                (policy_entity(policy), Some(policy.spec.policy_document.clone()));
+            if builder.claim(&policy.metadata, &entity) {
+                builder.policies.insert(policy.name_any(), entity.clone());
+                builder
+                    .wanted
+                    .entities
+                    .insert(entity, Settings { document, ..Settings::default() });
+            }
+        }
+        builder.add_grants(&objects.tables);
+        for role in &objects.roles {
+            builder.add_role(role);
+        }
+        for key in &objects.keys {
+            let entity = user_entity(key);
+            builder.need(&key.metadata, entity.clone());
+            let settings = Settings {
+                owner: key.uid(),
+                ..builder.permissions(&entity, &key.spec.permissions)
+            };
+            builder.wanted.entities.insert(entity, settings);
+        }
+        builder.add_provider();
+        builder.wanted
+    }
+
+    /// `unfinished` are the entities that are not as wanted.
+    pub fn health(&self, object: &ObjectMeta, unfinished: &BTreeMap<Entity, Health>) -> Health {
+        let Some(needs) = object.uid.as_ref().and_then(|uid| self.needs.get(uid)) else {
+            let message =
+                "spec.name: another object of this namespace has this name in IAM".to_owned();
+            return Health::Terminal { available: false, reason: "NameTaken", message };
+        };
+        let problems = needs
+            .iter()
+            .filter_map(|entity| self.blocked.get(entity).or_else(|| unfinished.get(entity)));
+        problems.cloned().fold(Health::Synced, Health::worse)
+    }
+}
+
+pub fn role_entity(role: &Role) -> Entity {
+    Entity { kind: Kind::Role, name: role.spec.name.clone().unwrap_or_else(|| role.name_any()) }
+}
+
+pub fn policy_entity(policy: &Policy) -> Entity {
+    Entity {
+        kind: Kind::Policy,
+        name: policy.spec.name.clone().unwrap_or_else(|| policy.name_any()),
+    }
+}
+
+pub fn user_entity(key: &AccessKey) -> Entity {
+    Entity { kind: Kind::User, name: format!("accesskey_{}", key.name_any()) }
+}
+
+struct Builder<'a> {
+    cluster: &'a StorageCluster,
+    issuer: Result<&'a str, &'a str>,
+    live: &'a Entities,
+    /// By the names of their objects.
+    policies: BTreeMap<String, Entity>,
+    wanted: Wanted,
+}
+
+impl Builder<'_> {
+    /// Returns whether the name was free.
+    fn claim(&mut self, object: &ObjectMeta, entity: &Entity) -> bool {
+        let is_free = !self.wanted.entities.contains_key(entity);
+        if is_free {
+            self.need(object, entity.clone());
+        }
+        is_free
+    }
+
+    fn need(&mut self, object: &ObjectMeta, entity: Entity) {
+        self.wanted.needs.entry(object.uid.clone().unwrap_or_default()).or_default().push(entity);
+    }
+
+    fn block(&mut self, entity: &Entity, reason: &'static str, message: String) {
+        self.wanted
+            .blocked
+            .insert(entity.clone(), Health::Recoverable { available: false, reason, message });
+    }
+
+    fn provider(&self) -> Entity {
+        Entity::new(Kind::Provider, self.issuer.unwrap_or_default())
+    }
+
+    fn add_provider(&mut self) {
+        let (provider, audience) = (self.provider(), StorageNames::of(self.cluster).audience());
+        let live = self.live.get(&provider);
+        if let Err(why) = self.issuer {
+            self.block(&provider, "IssuerNotUsable", why.to_owned());
+        } else if let Some(foreign) = live.filter(|live| live.owner.is_none()) {
+            if !foreign.audiences.contains(&audience) {
+                let message = format!(
+                    "the operator has not created the OIDC provider {}: delete it, or add the client ID {audience}",
+                    provider.name
+                );
+                self.block(&provider, "NameTaken", message);
+            }
+        } else if live.is_some()
+            || self.wanted.entities.keys().any(|entity| entity.kind == Kind::Role)
+        {
+            let owner = Some(FIELD_MANAGER.to_owned());
+            self.wanted.entities.insert(
+                provider,
+                Settings { owner, audiences: [audience].into(), ..Settings::default() },
+            );
+        }
+    }
+
+    fn add_grants(&mut self, tables: &[Table]) {
+        let spec = &self.cluster.spec;
+        // The resources to read, and those to write.
+        let mut accounts = BTreeMap::<&str, [BTreeSet<String>; 2]>::new();
+        for table in tables {
+            let arn = format!(
+                "arn:aws:dynamodb:{}:{}:table/{}",
+                spec.region, spec.account_id, table.spec.table_name
+            );
+            self.need(&table.metadata, self.provider());
+            for grant in table.spec.grants() {
+                self.need(&table.metadata, Entity::of_service_account(&grant.service_account));
+                let [read, write] = accounts.entry(&grant.service_account).or_default();
+                read.extend([arn.clone(), format!("{arn}/*")]);
+                write.extend((grant.level == "write").then(|| arn.clone()));
+            }
+        }
+        for (account, [read, write]) in accounts {
+            let mut settings = Settings {
+                document: self.trust(&[account.to_owned()]),
+                session_seconds: Some(SESSION_SECONDS.to_string()),
+                ..Settings::default()
+            };
+            for (name, actions, resources) in
+                [("read", READ.as_slice(), read), ("write", &WRITE, write)]
+            {
+                if !resources.is_empty() {
+                    let actions: Vec<String> =
+                        actions.iter().map(|action| format!("dynamodb:{action}")).collect();
+                    let statement =
+                        json!({"Effect": "Allow", "Action": actions, "Resource": resources});
+                    settings.inline.insert(name.to_owned(), document(&statement));
+                }
+            }
+            self.wanted.entities.insert(Entity::of_service_account(account), settings);
+        }
+    }
+
+    fn add_role(&mut self, role: &Role) {
+        let (entity, spec) = (role_entity(role), &role.spec);
+        if !self.claim(&role.metadata, &entity) {
+            return;
+        }
+        let document = spec.assume_role_policy_document.clone().or_else(|| {
+            self.need(&role.metadata, self.provider());
+            self.trust(&spec.stator.service_accounts)
+        });
+        let session_seconds =
+            Some(spec.max_session_duration.unwrap_or(SESSION_SECONDS).to_string());
+        let settings =
+            Settings { document, session_seconds, ..self.permissions(&entity, &spec.permissions) };
+        self.wanted.entities.insert(entity, settings);
+    }
+
+    fn permissions(&mut self, entity: &Entity, spec: &PermissionsSpec) -> Settings {
+        let mut attached: BTreeSet<String> = spec.policies.iter().cloned().collect();
+        for name in spec.policy_refs.iter().map(|reference| &reference.from.name) {
+            if let Some(policy) =
+                self.policies.get(name).filter(|policy| self.live.contains_key(policy))
+            {
+                attached.insert(policy.arn(&self.cluster.spec.account_id));
+            } else {
+                let message =
+                    format!("spec.policyRefs: this storage cluster has no valid Policy {name}");
+                self.block(entity, "PolicyNotFound", message);
+            }
+        }
+        Settings {
+            attached,
+            inline: spec.inline_policies.clone(),
+            boundary: spec.permissions_boundary.clone(),
+            ..Settings::default()
+        }
+    }
+
+    /// `None` while the issuer is unknown.
+    fn trust(&self, accounts: &[String]) -> Option<String> {
+        let (issuer, names) = (self.issuer.ok()?, StorageNames::of(self.cluster));
+        let subjects: Vec<String> = accounts
+            .iter()
+            .map(|account| format!("system:serviceaccount:{}:{account}", names.namespace))
+            .collect();
+        Some(document(&json!({
+            "Effect": "Allow",
+            "Principal": {"Federated": self.provider().arn(&self.cluster.spec.account_id)},
+            "Action": "sts:AssumeRoleWithWebIdentity",
+            "Condition": {"StringEquals": {format!("{issuer}:sub"): subjects, format!("{issuer}:aud"): names.audience()}},
+        })))
+    }
+}
+
+pub(super) fn document(statement: &serde_json::Value) -> String {
+    json!({"Version": "2012-10-17", "Statement": [statement]}).to_string()
+}

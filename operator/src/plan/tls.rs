@@ -1,0 +1,138 @@
+//! Switches TLS on and off, and replaces its certificate, in an order that cuts no client off.
+
+use std::time::Duration;
+
+use stator_kit::tls::CertificateFacts;
+
+use super::storage_cluster::has_formed;
+use crate::{
+    crd::{
+        StorageCluster,
+        security::{TlsStage, TlsStatus},
+    },
+    names::StorageNames,
+};
+
+/// A kubelet updates a mounted Secret within about two minutes.
+pub const PROPAGATION: Duration = Duration::from_secs(300);
+
+/// What the spec asks for. `None` is plain text only.
+pub fn target(cluster: &StorageCluster) -> Option<TlsStage> {
+    let tls = cluster.spec.tls.as_ref()?;
+    Some(if tls.is_required() { TlsStage::Required } else { TlsStage::Preferred })
+}
+
+/// What pods and clients follow now. A new cluster has no clients to wait for.
+pub fn stage(cluster: &StorageCluster) -> Option<TlsStage> {
+    if has_formed(cluster) {
+        Some(cluster.status.as_ref()?.tls.as_ref()?.stage)
+    } else {
+        target(cluster)
+    }
+}
+
+/// Whether clients use TLS.
+pub fn is_preferred(cluster: &StorageCluster) -> bool {
+    stage(cluster) >= Some(TlsStage::Preferred)
+}
+
+/// URL of the DynamoDB API.
+pub fn endpoint(cluster: &StorageCluster) -> String {
+    StorageNames::of(cluster).endpoint(is_preferred(cluster))
+}
+
+pub fn status(stage: TlsStage, names: &StorageNames) -> TlsStatus {
+    TlsStatus { stage, secret_name: names.api_tls_secret(), server_name: names.host() }
+}
+
+/// What must have followed the present stage before the next one begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Gate {
+    Nothing,
+    /// All storage pods run the present template.
+    Nodes,
+    /// They also answer under TLS.
+    Handshakes,
+    /// All cache pods use the present endpoint.
+    Caches,
+}
+
+/// One step towards `target`.
+pub fn step(stage: Option<TlsStage>, target: Option<TlsStage>) -> (Gate, Option<TlsStage>) {
+    use TlsStage::{Offered, Preferred, Required};
+    match (stage, stage < target) {
+        _ if stage == target => (Gate::Nothing, stage),
+        (None, _) => (Gate::Nothing, Some(Offered)),
+        (Some(Offered), true) => (Gate::Handshakes, Some(Preferred)),
+        (Some(Preferred), true) => (Gate::Caches, Some(Required)),
+        (Some(Required), _) => (Gate::Nothing, Some(Preferred)),
+        (Some(Preferred), false) => (Gate::Nodes, Some(Offered)),
+        (Some(Offered), false) => (Gate::Caches, None),
+    }
+}
+
+/// The members of a TLS Secret, in PEM.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Bundle {
+    pub authorities: String,
+    pub certificate: String,
+    pub key: String,
+}
+
+impl Bundle {
+    /// The next content of the Secret that pods mount. Clients get a new CA one step before its certificate, and lose the old CA one
+    /// step after. `has_propagated` is about the last step.
+    #[must_use]
+    pub fn towards(&self, source: &Self, has_propagated: bool) -> Self {
+        if self.authorities == source.authorities {
+            source.clone()
+        } else if !self.authorities.contains(source.authorities.trim()) {
+            Self {
+                authorities: format!("{}\n{}", self.authorities.trim_end(), source.authorities),
+                ..self.clone()
+            }
+        } else if !has_propagated {
+            self.clone()
+        } else if self.certificate == source.certificate {
+            source.clone()
+        } else {
+            Self { authorities: self.authorities.clone(), ..source.clone() }
+        }
+    }
+
+    /// # Errors
+    ///
+    /// Why operator and caches would refuse the certificate.
+    pub fn check(&self, names: &StorageNames) -> Result<(), String> {
+        CertificateFacts::read(&self.authorities).map_err(|error| format!("ca.crt: {error}"))?;
+        let facts = CertificateFacts::read(&self.certificate)
+            .map_err(|error| format!("tls.crt: {error}"))?;
+        match [names.host(), names.pod_host("*")]
+            .iter()
+            .find(|host| !facts.host_names.contains(host))
+        {
+            Some(host) => Err(format!("tls.crt lacks the DNS name {host}")),
+            None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_trust_a_new_authority_before_they_see_its_certificate() {
+        let bundle = |authorities: &str, leaf: &str| Bundle {
+            authorities: authorities.to_owned(),
+            certificate: leaf.to_owned(),
+            key: leaf.to_owned(),
+        };
+        let steps = [bundle("A", "a"), bundle("A\nB", "a"), bundle("A\nB", "b"), bundle("B", "b")];
+        for pair in steps.windows(2) {
+            assert!(pair[0].towards(&steps[3], true) == pair[1]);
+            assert!(pair[1].towards(&steps[3], false) == pair[1]);
+        }
+        assert!(steps[0].towards(&bundle("A", "renewed"), false) == bundle("A", "renewed"));
+    }
+}

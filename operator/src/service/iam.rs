@@ -1,0 +1,180 @@
+//! IAM's query protocol, and reading the operator's entities with it.
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use http::Method;
+use percent_encoding::percent_decode_str;
+
+use super::{IamService, ServiceError, signed::SignedClient};
+use crate::{
+    children::secrets::KeyPair,
+    plan::access::{Call, Entities, Entity, Kind, LiveKey, OWNER_TAG, PATH, Settings},
+};
+
+/// At 100 entries a page, this is more than IAM's quotas allow.
+const PAGES_MAX: usize = 200;
+
+impl IamService for SignedClient {
+    fn call<'a>(&'a self, call: &'a Call) -> BoxFuture<'a, Result<String, ServiceError>> {
+        let form = form_urlencoded::Serializer::new(String::new())
+            .append_pair("Action", &call.action)
+            .append_pair("Version", "2010-05-08")
+            .extend_pairs(&call.parameters)
+            .finish();
+        Box::pin(async move {
+            let headers = [("content-type", "application/x-www-form-urlencoded")];
+            let body = self.send(Method::POST, "/", &headers, Bytes::from(form)).await?;
+            Ok(String::from_utf8_lossy(&body).into_owned())
+        })
+    }
+}
+
+/// The entities under the operator's path, and all OIDC providers.
+///
+/// # Errors
+///
+/// [`ServiceError`], if any part cannot be read.
+pub async fn entities(iam: &dyn IamService, account: &str) -> Result<Entities, ServiceError> {
+    let mut all = Entities::new();
+    for (kind, action) in
+        [(Kind::Policy, "ListPolicies"), (Kind::Role, "ListRoles"), (Kind::User, "ListUsers")]
+    {
+        let listed = pages(iam, Call::new(action).with("PathPrefix", PATH)).await?;
+        for arn in texts(&listed, "Arn") {
+            let entity = Entity::new(kind, arn.rsplit('/').next().unwrap_or_default());
+            if entity.arn(account) == arn {
+                let settings = match kind {
+                    Kind::Policy => policy(iam, &entity, account).await?,
+                    _ => principal(iam, &entity).await?,
+                };
+                all.insert(entity, settings);
+            }
+        }
+    }
+    for arn in texts(&iam.call(&Call::new("ListOpenIDConnectProviders")).await?, "Arn") {
+        let entity = Entity::new(Kind::Provider, arn.split_once('/').unwrap_or_default().1);
+        let answer = iam.call(&entity.call_by_arn("Get*", account)).await?;
+        let audiences = elements(&answer, "ClientIDList")
+            .into_iter()
+            .flat_map(|list| texts(list, "member"))
+            .collect();
+        all.insert(entity, Settings { audiences, owner: owner(&answer), ..Settings::default() });
+    }
+    Ok(all)
+}
+
+/// # Errors
+///
+/// [`ServiceError`]. The key may exist nonetheless.
+pub async fn create_key(iam: &dyn IamService, user: &Entity) -> Result<KeyPair, ServiceError> {
+    let answer = iam.call(&user.call("CreateAccessKey")).await?;
+    Ok(KeyPair {
+        id: required(&answer, "AccessKeyId")?,
+        secret: required(&answer, "SecretAccessKey")?,
+    })
+}
+
+async fn policy(
+    iam: &dyn IamService,
+    entity: &Entity,
+    account: &str,
+) -> Result<Settings, ServiceError> {
+    let mut settings = Settings::default();
+    let versions = pages(iam, entity.call_by_arn("List*Versions", account)).await?;
+    for version in elements(&versions, "member") {
+        let id = required(version, "VersionId")?;
+        if required(version, "IsDefaultVersion")? == "true" {
+            let answer = iam
+                .call(&entity.call_by_arn("Get*Version", account).with("VersionId", &id))
+                .await?;
+            settings.document = document(&answer, "Document");
+        } else {
+            settings.old_versions.push(id);
+        }
+    }
+    Ok(settings)
+}
+
+async fn principal(iam: &dyn IamService, entity: &Entity) -> Result<Settings, ServiceError> {
+    let answer = iam.call(&entity.call("Get*")).await?;
+    let attached = pages(iam, entity.call("ListAttached*Policies")).await?;
+    let mut settings = Settings {
+        document: document(&answer, "AssumeRolePolicyDocument"),
+        attached: texts(&attached, "PolicyArn").into_iter().collect(),
+        boundary: text(&answer, "PermissionsBoundaryArn"),
+        session_seconds: text(&answer, "MaxSessionDuration"),
+        owner: owner(&answer),
+        ..Settings::default()
+    };
+    for name in texts(&pages(iam, entity.call("List*Policies")).await?, "member") {
+        let answer = iam.call(&entity.call("Get*Policy").with("PolicyName", &name)).await?;
+        settings.inline.insert(name, document(&answer, "PolicyDocument").unwrap_or_default());
+    }
+    if entity.kind == Kind::User {
+        for key in elements(&pages(iam, entity.call("ListAccessKeys")).await?, "member") {
+            settings.keys.push(LiveKey {
+                id: required(key, "AccessKeyId")?,
+                created: required(key, "CreateDate")?
+                    .parse()
+                    .map_err(|_| unreadable("CreateDate"))?,
+                is_active: required(key, "Status")? == "Active",
+            });
+        }
+    }
+    Ok(settings)
+}
+
+/// All pages, concatenated.
+async fn pages(iam: &dyn IamService, mut call: Call) -> Result<String, ServiceError> {
+    let mut all = String::new();
+    for _ in 0..PAGES_MAX {
+        let page = iam.call(&call).await?;
+        all.push_str(&page);
+        if text(&page, "IsTruncated").as_deref() != Some("true") {
+            return Ok(all);
+        }
+        call = call.with("Marker", &required(&page, "Marker")?);
+    }
+    Err(unreadable("last page"))
+}
+
+fn owner(xml: &str) -> Option<String> {
+    let mut tags = elements(xml, "member").into_iter();
+    text(tags.find(|tag| text(tag, "Key").as_deref() == Some(OWNER_TAG))?, "Value")
+}
+
+fn document(xml: &str, name: &str) -> Option<String> {
+    Some(percent_decode_str(&text(xml, name)?).decode_utf8_lossy().into_owned())
+}
+
+fn required(xml: &str, name: &str) -> Result<String, ServiceError> {
+    text(xml, name).ok_or_else(|| unreadable(name))
+}
+
+fn unreadable(what: &str) -> ServiceError {
+    ServiceError::Unreachable(format!("IAM's answer has no valid {what}"))
+}
+
+pub(super) fn text(xml: &str, name: &str) -> Option<String> {
+    texts(xml, name).into_iter().next()
+}
+
+fn texts(xml: &str, name: &str) -> Vec<String> {
+    let escapes = [
+        ("&lt;", "<"),
+        ("&gt;", ">"),
+        ("&quot;", "\""),
+        ("&apos;", "'"),
+        ("&#39;", "'"),
+        ("&amp;", "&"),
+    ];
+    let unescape =
+        |raw: &str| escapes.iter().fold(raw.to_owned(), |text, (from, to)| text.replace(from, to));
+    elements(xml, name).into_iter().map(unescape).collect()
+}
+
+/// The contents of the elements `name`, which must have no attributes and must not nest.
+fn elements<'a>(xml: &'a str, name: &str) -> Vec<&'a str> {
+    let (open, close) = (format!("<{name}>"), format!("</{name}>"));
+    xml.split(&open).skip(1).filter_map(|rest| Some(rest.split_once(&close)?.0)).collect()
+}
