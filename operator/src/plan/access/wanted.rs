@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// A transaction needs the actions of its parts.
-const READ: [&str; 13] = [
+const READ: [&str; 12] = [
     "GetItem",
     "BatchGetItem",
     "Query",
@@ -28,7 +28,6 @@ const READ: [&str; 13] = [
     "DescribeTable",
     "DescribeTimeToLive",
     "ListTagsOfResource",
-    "ListStreams",
     "DescribeStream",
     "GetShardIterator",
     "GetRecords",

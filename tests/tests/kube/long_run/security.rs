@@ -1,7 +1,7 @@
 //! Roles in sidecars, key rotation, TLS, and the restore of an encrypted cluster.
 
 use serde_json::{Value, json};
-use stator_tests::client::{Client, Key};
+use stator_tests::client::{Answer, Client, Key};
 
 use super::wait;
 use crate::access::{await_answers, grant};
@@ -82,7 +82,7 @@ fn order() -> Value {
 
 async fn await_refusal(client: &Client) {
     let until = tokio::time::Instant::now() + LIMIT;
-    while client.call("GetItem", &order()).await.is_ok() {
+    while !matches!(client.call("GetItem", &order()).await, Answer::Refused { .. }) {
         assert!(tokio::time::Instant::now() < until, "the key is still valid");
         tokio::time::sleep(std::time::Duration::from_millis(500)).await;
     }
@@ -148,7 +148,7 @@ async fn operator_cache_and_pods_work_without_plain_text() {
     ]);
     namespace.settled("storagecluster/default");
     namespace.root("dax", 8111).call_until_ok("UpdateItem", &order(), LIMIT).await.unwrap();
-    assert!(plain().call("GetItem", &order()).await.is_err());
+    assert!(matches!(plain().call("GetItem", &order()).await, Answer::Refused { .. }));
     grant(namespace.0, Some("write"));
     namespace.apply(&pod("web", &json!({"stator.dev/identity": "default"})).to_string());
     await_answers(
