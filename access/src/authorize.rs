@@ -41,8 +41,11 @@ impl Authorizer<'_> {
         let key = table.and_then(|table| {
             permission.index.map_or(Some(&table.key), |name| table.indexes.get(name))
         });
-        let values =
-            Values { index: permission.index, ..Values::new(permission.facts, rules, key) };
+        let values = Values {
+            index: permission.index,
+            table_key: table.map(|table| &table.key),
+            ..Values::new(permission.facts, rules, key)
+        };
         self.decide(permission.action, &self.arn(permission, table), values)
     }
 
@@ -117,7 +120,9 @@ struct Values<'a> {
     facts: Facts<'a>,
     rules: Option<&'a ResourceRules>,
     index: Option<&'a str>,
+    /// That of the index, if the request names one.
     key: Option<&'a KeyAttributes>,
+    table_key: Option<&'a KeyAttributes>,
     partition_keys: [OnceCell<Vec<String>>; 4],
     attributes: OnceCell<Vec<String>>,
     /// Why a value that a policy asked for is missing. The request then fails, whatever the policy says.
@@ -134,6 +139,7 @@ impl<'a> Values<'a> {
             facts,
             rules,
             index: None,
+            table_key: None,
             key,
             partition_keys: Default::default(),
             attributes: OnceCell::new(),
@@ -147,7 +153,9 @@ impl<'a> Values<'a> {
     }
 
     fn attribute(&self, index: usize) -> Option<&str> {
-        let compute = || self.of_items(&|key| self.facts.items.attributes(key));
+        let compute = || {
+            self.of_items(&|key| self.facts.items.attributes([key, self.table_key.unwrap_or(key)]))
+        };
         self.attributes.get_or_init(compute).get(index).map(String::as_str)
     }
 

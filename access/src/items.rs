@@ -65,10 +65,10 @@ impl Items<'_> {
         })
     }
 
-    /// Top-level names. The key attributes of what is read always count, because `LastEvaluatedKey` shows them.
-    pub(crate) fn attributes(self, key: &KeyAttributes) -> Result<Vec<String>, ApiError> {
-        let mut names =
-            Names(key.partition.iter().chain(&key.sort).map(|key| key.name.clone()).collect());
+    /// Top-level names. The key attributes of the table and index always count, because `LastEvaluatedKey` shows them.
+    pub(crate) fn attributes(self, keys: [&KeyAttributes; 2]) -> Result<Vec<String>, ApiError> {
+        let keys = keys.into_iter().flat_map(|key| key.partition.iter().chain(&key.sort));
+        let mut names = Names(keys.map(|key| key.name.clone()).collect());
         match self {
             Self::None | Self::All | Self::Key(_) => {}
             Self::Get(_, projection) => names.projection(projection.parse()?.as_ref()),

@@ -21,6 +21,7 @@ fn query(policy: &str, index: &str, number: &str) -> Result<(), ErrorCode> {
     };
     let table = TableRules {
         arn: "arn:aws:dynamodb:us-east-1:000000000000:table/orders".to_owned(),
+        key: KeyAttributes { partition: vec![attribute("email", ScalarType::S)], sort: vec![] },
         indexes: [("pair".to_owned(), pair)].into(),
         own: ResourceRules { policy: Some(policy.to_owned().into()), ..ResourceRules::default() },
         ..TableRules::default()
@@ -62,6 +63,15 @@ fn no_spelling_of_a_key_evades_a_deny() {
 fn an_index_that_this_process_does_not_know_yet_evades_no_deny() {
     let policy = deny(&json!({"dynamodb:LeadingKeys": "10"}));
     assert_eq!(query(&policy, "newer", "10"), Err(ErrorCode::ValidationException));
+}
+
+#[test]
+fn a_read_of_an_index_counts_the_key_of_the_table() {
+    let denying = |name| query(&deny(&json!({"dynamodb:Attributes": name})), "pair", "1");
+    assert_eq!(
+        (denying("email"), denying("other")),
+        (Err(ErrorCode::AccessDeniedException), Ok(()))
+    );
 }
 
 #[test]

@@ -137,6 +137,16 @@ def test_a_resource_policy_grants_and_denies_and_locks_no_administrator_out(admi
     assert get(admin, table) is None
 
 
+def test_a_stream_keeps_its_policy_after_its_table_is_deleted(admin: Caller) -> None:
+    table, denied, granted = filled_table(admin), admin.new_user(allow("dynamodb:*")), admin.new_user()
+    deny = allow("dynamodb:GetRecords", Effect="Deny", Principal={"AWS": denied.arn})
+    rules = policy(deny, allow("dynamodb:GetRecords", Principal={"AWS": granted.arn}))
+    admin.must("PutResourcePolicy", ResourceArn=table["LatestStreamArn"], Policy=rules)
+    admin.must("DeleteTable", TableName=table["TableName"])
+    eventually(lambda: code(admin.call("CreateTable", definition(table["TableName"]))) is None)
+    assert [code(user.call("GetRecords", table["Iterator"])) for user in (denied, granted)] == [DENIED, None]
+
+
 def test_a_policy_that_cannot_take_effect_is_not_stored(admin: Caller, table: Json) -> None:
     nobody = allow("dynamodb:GetItem", Principal={"AWS": f"arn:aws:iam::{ACCOUNT}:role/nobody"})
     vpc = allow("dynamodb:*", Effect="Deny", Principal="*", Condition={"StringEquals": {"aws:SourceVpc": "vpc-1"}})

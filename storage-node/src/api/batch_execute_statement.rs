@@ -76,6 +76,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
         };
         prepared.push(Prepared { asked, statement, target });
     }
+    gate.retry_if_refused()?;
     check_kinds(&statements)?;
     check_distinct(&prepared)?;
     let reads = statements.iter().flatten().filter(|statement| statement.is_read()).count();

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use stator_access::{Authorizer, Facts, NeedsPermission, Permission, Requester, TableRules};
 use stator_kit::memory::Reservation;
-use stator_model::error::ApiError;
+use stator_model::error::{ApiError, ErrorCode};
 use stator_model::operations::Authorized;
 use tokio::time::Instant;
 
@@ -21,6 +21,8 @@ pub(super) struct Gate<'a> {
     call: Call<'a>,
     authorizer: Authorizer<'a>,
     checks: Mutex<Checks>,
+    /// After a refusal, the request runs once more on the newest catalog.
+    is_first_try: bool,
 }
 
 /// What the permission checks of a request have seen.
@@ -28,7 +30,7 @@ pub(super) struct Gate<'a> {
 pub(super) struct Checks {
     /// ARNs, collected only for an audit log.
     pub(super) resources: Vec<String>,
-    /// The first one. BatchExecuteStatement succeeds despite it.
+    /// A denial, if there was one. BatchExecuteStatement succeeds despite it.
     pub(super) refusal: Option<ApiError>,
 }
 
@@ -56,6 +58,7 @@ impl<'a> Gate<'a> {
         body: &'a Bytes,
         host: Option<&'a str>,
         memory: &'a Reservation,
+        is_first_try: bool,
     ) -> Self {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         let (region, account_id) = (database.cluster.region(), database.cluster.account_id());
@@ -63,6 +66,7 @@ impl<'a> Gate<'a> {
             call: Call { database, guard, requester, body, deadline, host, memory },
             authorizer: Authorizer { requester, region, account_id, now: guard.now() },
             checks: Mutex::default(),
+            is_first_try,
         }
     }
 
@@ -113,17 +117,15 @@ impl<'a> Gate<'a> {
         resource: &str,
         facts: Facts<'_>,
     ) -> Result<Call<'a>, ApiError> {
-        let table = TableRules::table_in(resource)
-            .and_then(|name| self.call.database.cluster.catalog().table(name));
+        let state = self.call.database.cluster.catalog().current();
+        let table = state.rules_for(resource);
+        if table.is_none() && TableRules::table_in(resource).is_some() {
+            self.note_unknown_table()?;
+        }
         if self.call.guard.audit.is_on() && resource != "*" {
             self.checks.lock().resources.push(resource.to_owned());
         }
-        self.pass(self.authorizer.on_resource(
-            action,
-            resource,
-            facts,
-            table.as_deref().map(Table::rules),
-        ))
+        self.pass(self.authorizer.on_resource(action, resource, facts, table.as_deref()))
     }
 
     /// # Errors
@@ -174,15 +176,34 @@ impl<'a> Gate<'a> {
         stator_kit::trace::record_table(permission.table);
         let table = self.call.database.cluster.catalog().table(permission.table);
         let rules = table.as_deref().map(Table::rules);
+        if rules.is_none() {
+            self.note_unknown_table()?;
+        }
         if self.call.guard.audit.is_on() {
             self.checks.lock().resources.push(self.authorizer.arn(&permission, rules).into_owned());
         }
         self.pass(self.authorizer.on_table(&permission, rules))
     }
 
+    /// The handler might find the table in a newer catalog, with a policy that this check has not seen.
+    fn note_unknown_table(&self) -> Result<(), ApiError> {
+        if self.is_first_try && !self.call.requester.identity.is_administrator() {
+            self.pass(Err(ApiError::not_found()))?;
+        }
+        Ok(())
+    }
+
+    /// For a request that continues after a refusal. Call it before any effect.
+    pub(super) fn retry_if_refused(&self) -> Result<(), ApiError> {
+        self.checks.lock().refusal.clone().filter(|_| self.is_first_try).map_or(Ok(()), Err)
+    }
+
     fn pass(&self, decision: Result<(), ApiError>) -> Result<Call<'a>, ApiError> {
         if let Err(refusal) = &decision {
-            self.checks.lock().refusal.get_or_insert_with(|| refusal.clone());
+            let held = &mut self.checks.lock().refusal;
+            if held.is_none() || refusal.code == ErrorCode::AccessDeniedException {
+                *held = Some(refusal.clone());
+            }
         }
         decision.map(|()| self.call.clone())
     }

@@ -25,7 +25,8 @@ use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use parking_lot::Mutex;
-use stator_access::{SNAPSHOT_PATH, Service, not_verified};
+use stator_access::{SNAPSHOT_PATH, Service, audit_failure, not_verified};
+use stator_audit::{Event, Source};
 use stator_front::{
     ApiCall, Front, OtherCall, OtherProtocol, Received, decompressed, operation, read_request,
     throttled,
@@ -174,6 +175,14 @@ impl Api {
         );
         if let Some(operation) = operation(&parts.headers) {
             self.audit(operation, parts, Trail::default(), Err(error.clone()), &mut None);
+        } else {
+            let (name, error) = ("PlainTextRequest".to_owned(), Some(audit_failure(&error, false)));
+            self.guard.audit.record(Event {
+                source: Source::Admin,
+                name,
+                error,
+                ..self.guard.event(None, parts)
+            });
         }
         match OtherProtocol::of(&parts.headers) {
             Some(protocol) => self.front.refuse_other(protocol, &error),
@@ -287,9 +296,10 @@ impl Api {
         let body = decompressed(&parts.headers, body, memory).await?;
         trail.body = guard.audit.is_on().then(|| body.clone());
         let database = self.database_of(caller.claimed_region.as_deref()).await?;
-        let mut is_catalog_newest = false;
+        let mut is_first_try = true;
         let answer = loop {
-            let gate = Gate::new(&database, guard, requester, &body, host(parts), memory);
+            let gate =
+                Gate::new(&database, guard, requester, &body, host(parts), memory, is_first_try);
             let pending = self.pending_write(operation, parts, requester, &body);
             let result = dispatch(operation, &gate, &self.port).await;
             if let Some(pending) = pending {
@@ -298,10 +308,11 @@ impl Api {
             trail.checks = gate.into_checks();
             // A refused request had no effect. It gets a second try, because this node may lack a recent grant.
             let is_refused = result.is_err() && trail.checks.refusal.is_some();
-            if !is_refused || is_catalog_newest || !guard.catch_up().await {
+            if !is_refused || !is_first_try {
                 break result?;
             }
-            is_catalog_newest = true;
+            is_first_try = false;
+            guard.catch_up().await;
             requester.refresh(guard, guard.now()).map_err(|error| not_verified(&error))?;
         };
         // The body must not stay in memory while the answer waits for room.

@@ -145,6 +145,14 @@ impl Identities {
         Err(busy())
     }
 
+    /// From now on, the catalog has rows of identities, even if it has no identity.
+    pub(in crate::cluster) async fn mark_in_use(&self) -> Result<(), ApiError> {
+        if !self.cluster.catalog.current().identities.is_empty() {
+            return Ok(());
+        }
+        self.commit(&IdentityRows::new(), Vec::new(), Instant::now() + REQUEST_TIMEOUT).await
+    }
+
     /// Adds the rows of a lost cluster. Returns the names of those that this cluster has with other contents, and keeps.
     ///
     /// A second restore from `source` adds nothing, because it would bring back what was deleted since the first.

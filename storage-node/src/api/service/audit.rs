@@ -52,7 +52,7 @@ impl Api {
     ) {
         let Trail { requester, body, checks } = trail;
         let (category, read_only) = audit_class(operation);
-        let error = result.as_ref().err().or(checks.refusal.as_ref());
+        let error = checks.refusal.as_ref().or_else(|| result.as_ref().err());
         let error = error.map(|error| audit_failure(error, requester.is_some()));
         if !self.guard.audit.wants(
             category,

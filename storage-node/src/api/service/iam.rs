@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{Response, StatusCode};
 use http_body_util::Full;
-use stator_access::{KeyDirectory, Requester, Service, TableRules};
+use stator_access::{KeyDirectory, Requester, Service};
 use stator_audit::{Body, Event, Failure, Source};
 use stator_front::query_refusal;
 use stator_iam::{Answer, Call, Environment, Invocation, Resource, WebIdentity};
@@ -142,8 +142,9 @@ impl Environment for Guard {
 
     fn resource(&self, arn: &str) -> Resource {
         let find = || {
-            let table = self.database.get()?.cluster.catalog().table(TableRules::table_in(arn)?)?;
-            let rules = table.rules().of(arn)?;
+            let state = self.database.get()?.cluster.catalog().current();
+            let table = state.rules_for(arn)?;
+            let rules = table.of(arn)?;
             Some(Resource { policy: rules.policy().cloned(), tags: rules.tags.clone() })
         };
         find().unwrap_or_default()

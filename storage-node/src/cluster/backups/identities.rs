@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 use stator_iam::{Change, is_secret_row, is_token_key_row};
 use stator_model::error::ApiError;
 use tokio::time::timeout;
@@ -24,21 +25,53 @@ use crate::types::Hlc;
 /// Gathers a burst of changes into one file.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// With a TableId, the key of a row that has the table's resource policy.
+/// With a TableId, the key of a row that has a [`TablePolicy`] as JSON.
 const TABLE_POLICY: &str = "table-policy/";
 
 /// Who may do what, in one version of the catalog.
 #[derive(PartialEq)]
 pub(super) struct Rights {
     identities: Arc<IdentityRows>,
-    table_policies: BTreeMap<TableId, Bytes>,
+    table_policies: BTreeMap<TableId, TablePolicy>,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct TablePolicy {
+    pub(super) text: Option<String>,
+    pub(super) is_enforced: bool,
 }
 
 #[derive(Default)]
 pub(super) struct RestoredRights {
-    /// By TableId. They replace the policies in the backups, which may grant what was revoked since. `None` if they are unknown.
-    pub(super) table_policies: Option<BTreeMap<String, String>>,
+    /// By TableId. `None` if the lost cluster never enforced a policy.
+    table_policies: Option<BTreeMap<String, TablePolicy>>,
     pub(super) warnings: Vec<String>,
+}
+
+impl RestoredRights {
+    /// Prefers the newest policy, because the one in the table's backup may grant what was revoked since.
+    pub(super) fn policy_of(
+        &mut self,
+        table_id: &str,
+        name: &str,
+        in_backup: Option<String>,
+    ) -> TablePolicy {
+        if let Some(newest) = self.table_policies.as_ref().and_then(|all| all.get(table_id)) {
+            return newest.clone();
+        }
+        let is_enforced = self.table_policies.is_some();
+        if in_backup.is_some() {
+            let advice = if is_enforced {
+                "may be outdated"
+            } else {
+                "takes effect only when you put it again"
+            };
+            self.warnings
+                .push(format!("The resource policy of {name} comes from its backup, and {advice}"));
+        }
+        TablePolicy { text: in_backup, is_enforced }
+    }
 }
 
 impl Rights {
@@ -48,8 +81,13 @@ impl Rights {
     }
 
     fn of(state: &CatalogState) -> Self {
-        let policies = state.tables.values().filter_map(|table| {
-            Some((table.row.table_id, table.row.settings.enforced_policy("")?.to_owned().into()))
+        let policies = state.tables.values().map(|table| {
+            let settings = &table.row.settings;
+            let text = settings.resource_policies.get("").map(|(text, _)| text.clone());
+            (
+                table.row.table_id,
+                TablePolicy { text, is_enforced: settings.enforced_policy("").is_some() },
+            )
         });
         Self { identities: Arc::clone(&state.identities), table_policies: policies.collect() }
     }
@@ -62,10 +100,12 @@ impl Backups {
         let identities = keys.directory.rows().filter(|(key, _)| !is_token_key_row(key));
         let identities =
             identities.map(|(key, value)| (key.to_owned(), Bytes::copy_from_slice(value)));
-        let policies = rights
-            .table_policies
-            .iter()
-            .map(|(id, text)| (format!("{TABLE_POLICY}{}", table_uuid(*id)), text.clone()));
+        let policies = rights.table_policies.iter().map(|(id, policy)| {
+            (
+                format!("{TABLE_POLICY}{}", table_uuid(*id)),
+                serde_json::json!(policy).to_string().into(),
+            )
+        });
         Ok(identities
             .chain(policies)
             .map(|(key, value)| IdentityRow { is_secret: is_secret_row(&key), key, value })
@@ -74,6 +114,8 @@ impl Backups {
 
     /// Writes the identities into the first store, or into the second one with this mark. Then waits until that is due again.
     pub(super) async fn save_identities(&self, second: Option<u64>) -> Result<Done, RetryLater> {
+        // Otherwise this work would end with the last table policy, before it has saved the deletion.
+        self.identities.mark_in_use().await.map_err(|error| RetryLater(error.to_string()))?;
         let mut versions = self.cluster.catalog.paced_versions();
         // The version is read first, so any later change of the rows has a greater one.
         let state = self.cluster.catalog.current();
@@ -109,7 +151,10 @@ impl Backups {
             Ok(Some(found)) => found,
             Ok(None) => return Ok(RestoredRights::default()),
             Err(JobError::Permanent(reason)) => {
-                return Ok(RestoredRights { table_policies: None, warnings: vec![skipped(reason)] });
+                return Ok(RestoredRights {
+                    table_policies: Some(BTreeMap::new()),
+                    warnings: vec![skipped(reason)],
+                });
             }
             Err(problem) => return Err(into_api_error(problem)),
         };
@@ -118,7 +163,8 @@ impl Backups {
             (BTreeMap::new(), Vec::new(), Vec::new());
         for IdentityRow { key, value, .. } in found.rows {
             if let Some(id) = key.strip_prefix(TABLE_POLICY) {
-                table_policies.insert(id.to_owned(), String::from_utf8_lossy(&value).into_owned());
+                table_policies
+                    .extend(serde_json::from_slice(&value).map(|policy| (id.to_owned(), policy)));
             } else {
                 rows.push(Change { key, value: Some(value.into()) });
             }

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use super::Backups;
 use super::describe::{no_backup, table_uuid};
+use super::restore::plan::STORED_POLICY;
 use super::restore::plan::{RestoreOrder, check_target};
 use super::retry::JobError;
 use super::source::Source;
@@ -161,18 +162,25 @@ impl Backups {
         // DynamoDB checks the target table's name before it validates the overrides.
         check_target(&self.cluster.catalog.current(), &restore)?;
         let settings = overrides.restore(source, &restore.table_name)?;
-        self.order(CreateTableRequest::from(settings), restore, false, deadline).await
+        self.order(CreateTableRequest::from(settings), None, restore, false, deadline).await
     }
 
     /// Asks the leader of the meta group to create and load the new table.
     pub(super) async fn order(
         &self,
         request: CreateTableRequest,
+        stored_policy: Option<String>,
         restore: RestoreRow,
         is_one_of_all: bool,
         deadline: Instant,
     ) -> Result<Bytes, ApiError> {
-        let create_table = String::from_utf8_lossy(&request.to_json()).into_owned();
+        let mut create_table = String::from_utf8_lossy(&request.to_json()).into_owned();
+        if let Some(policy) = stored_policy {
+            create_table.insert_str(
+                1,
+                &format!("\"{STORED_POLICY}\":{},", serde_json::Value::from(policy)),
+            );
+        }
         let order = RestoreOrder { create_table, restore, is_one_of_all };
         self.cluster.control(ControlOperation::RestoreTable, encode(&order), deadline).await
     }

@@ -264,16 +264,17 @@ impl Backups {
             find_tables(&store, limit).await.map_err(into_api_error)?;
         warnings.extend(unreadable);
         let mut rights = self.restore_identities_from(&store).await?;
-        warnings.append(&mut rights.warnings);
+
         let common = wanted.unwrap_or_else(|| common_moment(found.values()));
         let mut tables = Vec::new();
         for (table_id, found) in &found {
             let choice = found.choose(common, limit);
             let restored =
-                self.restore_one_of_all(&store, table_id, &found.name, choice, common, &rights);
+                self.restore_one_of_all(&store, table_id, &found.name, choice, common, &mut rights);
             tables.push(restored.await);
             warnings.extend(found.warnings());
         }
+        warnings.append(&mut rights.warnings);
         for warning in &warnings {
             tracing::warn!(%store, warning, "a cluster is restored");
         }
@@ -308,7 +309,7 @@ impl Backups {
         name: &str,
         choice: Option<Choice<'_>>,
         common: Hlc,
-        rights: &RestoredRights,
+        rights: &mut RestoredRights,
     ) -> RestoredTable {
         let mut table_report =
             RestoredTable { table_name: name.to_owned(), ..RestoredTable::default() };
@@ -341,9 +342,10 @@ impl Backups {
         let ordered = match record.request() {
             Err(reason) => Err(ApiError::validation(reason)),
             Ok(mut request) => {
-                if let Some(policies) = &rights.table_policies {
-                    request.resource_policy = policies.get(table_id).cloned();
-                }
+                let policy = rights.policy_of(table_id, name, request.resource_policy.take());
+                let (enforced, stored) =
+                    if policy.is_enforced { (policy.text, None) } else { (None, policy.text) };
+                request.resource_policy = enforced;
                 let restore = RestoreRow {
                     table_name: name.to_owned(),
                     source,
@@ -356,7 +358,7 @@ impl Backups {
                         recovery_days: record.recovery_days,
                     },
                 };
-                self.order(request, restore, true, Instant::now() + REQUEST_TIMEOUT).await
+                self.order(request, stored, restore, true, Instant::now() + REQUEST_TIMEOUT).await
             }
         };
         if let Err(error) = ordered {

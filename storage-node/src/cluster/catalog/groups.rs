@@ -116,6 +116,7 @@ mod tests {
             partition_key: None,
             sort_key: None,
             streams: Vec::new(),
+            resource_policies: Default::default(),
             only_streams_left: true,
             former: Vec::new(),
         };

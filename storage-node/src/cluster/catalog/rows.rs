@@ -488,6 +488,9 @@ pub struct DroppedRow {
     /// Since format level 2.
     #[serde(skip)]
     pub former: Vec<FormerRow>,
+    /// [`SettingsRow::resource_policies`], which guard the streams. Since format level 3.
+    #[serde(skip)]
+    pub resource_policies: BTreeMap<String, (String, u64)>,
 }
 
 impl DroppedRow {

@@ -21,6 +21,7 @@ use crate::cluster::group::changes::Changes;
 use crate::cluster::group::state::partition_retired;
 use crate::cluster::message::Refusal;
 use crate::engine::Keyspace;
+use crate::formats::FormatLevel;
 use crate::replication::{EngineWrite, GroupId};
 use crate::table::keys::StorageId;
 
@@ -46,7 +47,7 @@ impl Tables {
                 let Some(table) = table else {
                     return Ok(Change::default());
                 };
-                let dropped = dropped_row(&table.row, now, horizon);
+                let dropped = dropped_row(&table.row, state.formats.level, now, horizon);
                 let row =
                     EngineWrite { keyspace: Keyspace::Catalog, key: table_key(&name), value: None };
                 let indexes = table.row.global_indexes.iter();
@@ -212,7 +213,12 @@ impl Tables {
 }
 
 /// Returns the catalog row that remains of a table deleted at `now_millis`.
-fn dropped_row(row: &TableRow, now_millis: u64, horizon_millis: u64) -> DroppedRow {
+fn dropped_row(
+    row: &TableRow,
+    level: FormatLevel,
+    now_millis: u64,
+    horizon_millis: u64,
+) -> DroppedRow {
     let streams = row
         .streams
         .iter()
@@ -232,6 +238,11 @@ fn dropped_row(row: &TableRow, now_millis: u64, horizon_millis: u64) -> DroppedR
         streams,
         only_streams_left: false,
         former: row.extras.layout.former.clone(),
+        resource_policies: if level >= FormatLevel::ACCESS {
+            row.settings.resource_policies.clone()
+        } else {
+            Default::default()
+        },
     }
 }
 
@@ -245,6 +256,7 @@ pub(in crate::cluster) fn dropped_index(table: &str, index: &GlobalIndexRow) -> 
         partition_key: None,
         sort_key: None,
         streams: Vec::new(),
+        resource_policies: Default::default(),
         only_streams_left: false,
         former: Vec::new(),
     };

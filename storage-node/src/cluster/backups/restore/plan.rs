@@ -25,6 +25,9 @@ use crate::formats::message::decode;
 /// Tables that are restored at the same time (docs/internals/dynamodb.md, "Backups and restores").
 const RESTORES_MAX: usize = 50;
 
+/// A further member of [`RestoreOrder::create_table`]: a resource policy that is described, but has no effect.
+pub(in crate::cluster) const STORED_POLICY: &str = "StoredPolicy";
+
 /// A restore request to the leader of the meta group: the body of `ControlOperation::RestoreTable`. Nodes send it since format level 2.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(in crate::cluster) struct RestoreOrder {
@@ -72,6 +75,10 @@ impl Planner<'_> {
         let request = CreateTableRequest::parse(create_table.as_bytes())?;
         let settings = request.settings.clone();
         let mut row = self.new_table(request, state, cluster, counters)?;
+        let members: serde_json::Value = serde_json::from_str(&create_table).unwrap_or_default();
+        if let Some(policy) = members.get(STORED_POLICY).and_then(|text| text.as_str()) {
+            row.settings.set_policy("", policy.to_owned(), self.now_millis, false);
+        }
         let job = JobRow {
             id: LoadId::of_restore(row.table_id),
             began_millis: self.now_millis,

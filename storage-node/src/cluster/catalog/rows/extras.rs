@@ -147,11 +147,18 @@ impl TableRow {
 
 impl DroppedRow {
     pub(super) fn extras_to_bytes(&self) -> Option<Vec<u8>> {
+        if !self.resource_policies.is_empty() {
+            return Some(to_bytes(&(&self.former, &self.resource_policies)));
+        }
         (!self.former.is_empty()).then(|| to_bytes(&self.former))
     }
 
     pub(super) fn take_extras(&mut self, bytes: &[u8]) -> Option<()> {
-        self.former = from_bytes(bytes)?;
+        let rest;
+        (self.former, rest) = postcard::take_from_bytes(bytes).ok()?;
+        if !rest.is_empty() {
+            self.resource_policies = from_bytes(rest)?;
+        }
         Some(())
     }
 }

@@ -90,6 +90,7 @@ pub(super) fn dropped(version: u8, body: &[u8]) -> Option<DroppedRow> {
         partition_key: None,
         sort_key: None,
         streams: Vec::new(),
+        resource_policies: Default::default(),
         only_streams_left: false,
         former: Vec::new(),
     })

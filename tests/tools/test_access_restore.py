@@ -1,0 +1,70 @@
+"""`restore-cluster` brings back who may do what, as it was last."""
+
+import os
+import pathlib
+import shutil
+
+import pytest
+from access_support import DENIED, Caller, allow, code, policy
+from regions import until
+from test_encrypted_backups import back_up, check, decrypt, restored, save_keys
+from test_encryption import started
+
+
+@pytest.mark.parametrize("is_encrypted", [True, False])
+def test_a_restore_keeps_revocations_and_takes_secrets_only_from_encrypted_files(
+    tmp_path: pathlib.Path, is_encrypted: bool
+) -> None:
+    master, scan = os.urandom(32), ("Scan", {"TableName": "orders"})
+    flags = {"master_key_file": save_keys(tmp_path / "keys", master)} if is_encrypted else {}
+    with started(tmp_path / "lost", has_key=False, audit_log="store", **flags) as lost:
+        admin, store = Caller(lost.url("api")), lost.folder / "backups"
+        arn = admin.new_table(TableName="orders")["TableArn"]
+        until(lambda: list(store.glob("*/audit/**/*.gz")))
+        former, present = admin.new_user(), admin.new_user()
+        grants = [policy(allow("dynamodb:Scan", Principal={"AWS": user.arn})) for user in (former, present)]
+        admin.must("PutResourcePolicy", ResourceArn=arn, Policy=grants[0])
+        back_up(lost, "orders")
+        admin.must("PutResourcePolicy", ResourceArn=arn, Policy=grants[1])
+        last = admin.new_user()
+
+        def is_saved() -> bool:
+            try:
+                files = store.glob("*/identities/*.json")
+                return any(
+                    last.name.encode() in (decrypt(file, master) if is_encrypted else file.read_bytes())
+                    for file in files
+                )
+            except FileNotFoundError:
+                return False
+
+        until(is_saved)
+        assert check(lost) == []
+    files = (file for file in lost.folder.rglob("*") if file.is_file())
+    places = {file.relative_to(lost.folder).parts[0] for file in files if present.secret.encode() in file.read_bytes()}
+    assert places == (set() if is_encrypted else {"node-0"})
+
+    with started(tmp_path / "new", has_key=False, **flags) as new:
+        report = new.admin("/v1/restore-cluster", {"location": store.as_uri()})
+        assert restored(new, "orders") == {}
+        admin, former, present = (caller.at(new.url("api")) for caller in (admin, former, present))
+        assert admin.must("GetResourcePolicy", ResourceArn=arn)["Policy"] == grants[1]
+        assert len(admin.client("iam").list_users()["Users"]) == 3
+        answers = [code(user.call(*scan)) for user in (former, present)]
+        assert answers == ([DENIED, None] if is_encrypted else ["UnrecognizedClientException"] * 2)
+        assert ("create new access keys" in str(report)) != is_encrypted
+
+
+def test_a_backup_without_saved_rights_restores_its_policy_without_effect(tmp_path: pathlib.Path) -> None:
+    """That is what `dev` of an earlier release has left."""
+    deny = policy(allow("dynamodb:Scan", Effect="Deny", Principal="*"))
+    with started(tmp_path / "lost", has_key=False) as lost:
+        store = lost.folder / "backups"
+        arn = Caller(lost.url("api")).new_table(TableName="orders", ResourcePolicy=deny)["TableArn"]
+        back_up(lost, "orders")
+        saved = until(lambda: next(store.glob("*/identities"), None))
+    shutil.rmtree(saved)
+    with started(tmp_path / "new", has_key=False) as new:
+        assert "put it again" in str(new.admin("/v1/restore-cluster", {"location": store.as_uri()}))
+        assert restored(new, "orders") == {}
+        assert new.db.get_resource_policy(ResourceArn=arn)["Policy"] == deny
