@@ -1,5 +1,6 @@
-//! `stator access explain`: evaluates policy files. It calls no cluster.
+//! `stator access`: explains a decision by policy files or by the cluster, and sets the keys of identity providers.
 
+mod cluster;
 mod file;
 mod report;
 
@@ -7,10 +8,14 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use jiff::Timestamp;
+use serde_json::{Value, json};
+use stator_iam::report::Report;
 use stator_kit::clock::{SystemWallClock, WallClock as _};
-use stator_policy::{ContextValues, Key, KeyKind, Kind, Policies, Request};
+use stator_policy::{
+    ContextValues, Key, KeyKind, Kind, Layer, Policies, Principal, Request, StatementId,
+};
 
-use self::report::Report;
+use crate::client::Client;
 use crate::config::{AccessCommand, Connection, ExplainOptions, Output};
 use crate::output::{print, print_json, say};
 use crate::run::{NO, WRONG_FLAGS};
@@ -24,12 +29,24 @@ pub(crate) fn warn_of_context(connection: &Connection) {
     }
 }
 
-pub(crate) async fn run(command: &AccessCommand) -> Result<ExitCode> {
-    let AccessCommand::Explain(options) = command;
-    let ExplainOptions { principal, action, resource, context_key, files, output } = options;
+pub(crate) async fn run(client: &Client, command: &AccessCommand) -> Result<ExitCode> {
+    match command {
+        AccessCommand::Explain(options) => {
+            show(cluster::explain(client, options).await?, options).await
+        }
+        AccessCommand::SetKeys(options) => {
+            cluster::set_keys(client, options).await.map(|()| ExitCode::SUCCESS)
+        }
+    }
+}
+
+pub(crate) async fn explain_files(options: &ExplainOptions) -> Result<ExitCode> {
+    let ExplainOptions { principal, action, resource, context_key, files, .. } = options;
+    let arn = principal.as_deref().unwrap_or_default();
+    let principal: Principal = arn.parse()?;
     let mut context = ContextValues::default();
     let request = fill(&mut context, context_key)
-        .and_then(|()| Ok(Request::new(principal, action, resource, &context)?));
+        .and_then(|()| Ok(Request::new(&principal, action, resource, &context)?));
     let request = match request {
         Ok(request) => request,
         Err(error) => {
@@ -56,13 +73,44 @@ pub(crate) async fn run(command: &AccessCommand) -> Result<ExitCode> {
         session: (!session.is_empty()).then_some(&session),
         resource: resource.first(),
     };
-    let explanation = policies.explain(&request);
-    let report = Report::new(&explanation, options);
-    match output {
-        Output::Table => print(&report.text()).await?,
-        Output::Json => print_json(&report).await?,
+    let name = |id: StatementId| {
+        let file = match id.layer {
+            Layer::Identity => files.identity_policy.get(id.policy),
+            Layer::Resource => files.resource_policy.iter().chain(&files.trust_policy).next(),
+            Layer::Boundary => files.boundary_policy.as_ref(),
+            Layer::Session => files.session_policy.get(id.policy),
+        };
+        file.map(|file| file.display().to_string()).unwrap_or_default()
+    };
+    let report = Report::new(arn, action, &options.resource, &policies.explain(&request), &name);
+    show(report, options).await
+}
+
+async fn show(report: Report, options: &ExplainOptions) -> Result<ExitCode> {
+    let report = Report { summary: report::summary(&report), ..report };
+    match (options.output, options.files.is_empty()) {
+        (Output::Table, true) => print(&report::text(&report, "POLICY")).await?,
+        (Output::Table, false) => print(&report::text(&report, "FILE")).await?,
+        (Output::Json, true) => print_json(&report).await?,
+        (Output::Json, false) => {
+            let mut json = json!(report);
+            add_files(&mut json);
+            print_json(&json).await?;
+        }
     }
-    Ok(if explanation.decision.is_allowed() { ExitCode::SUCCESS } else { ExitCode::from(NO) })
+    Ok(if report::is_allowed(&report) { ExitCode::SUCCESS } else { ExitCode::from(NO) })
+}
+
+/// Offline, each statement also names its policy as `file`.
+fn add_files(json: &mut Value) {
+    match json {
+        Value::Array(elements) => elements.iter_mut().for_each(add_files),
+        Value::Object(members) => match members.get("policy").cloned() {
+            Some(policy) => members.extend([("file".to_owned(), policy)]),
+            None => members.values_mut().for_each(add_files),
+        },
+        _ => {}
+    }
 }
 
 /// Adds the given keys, and the present time unless they name another.

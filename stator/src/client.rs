@@ -2,25 +2,28 @@
 
 mod advice;
 mod outage;
+pub(crate) mod query;
 
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use http::request::Builder;
-use http::{Method, Request, StatusCode};
+use http::{Method, Request, Response, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use stator_kit::clock::SharedClock;
-use stator_kit::http::{AMZ_JSON, HttpClient};
+use stator_kit::http::{AMZ_JSON, ClientError, HttpClient};
 use stator_kit::rng::{OsRandom, RandomSource as _};
-use stator_kit::sigv4::Signer;
+use stator_kit::sigv4::{AccessKey, sign};
 use stator_model::error::{ApiError, ErrorCode};
 use tokio::time::{Instant, sleep};
 
 pub use self::advice::advice;
+pub(crate) use self::advice::denial_advice;
 pub use self::outage::Outage;
+use crate::credentials::Credentials;
 
 /// How long one attempt may take. A node answers within five seconds, even if a leader has just died.
 pub(crate) const ATTEMPT_MAX: Duration = Duration::from_secs(30);
@@ -36,7 +39,8 @@ pub struct Client {
     /// As messages call the endpoint.
     pub name: String,
     pub region: String,
-    pub signer: Signer,
+    pub(crate) service: &'static str,
+    pub(crate) credentials: Credentials,
     pub clock: SharedClock,
     pub patience: Patience,
 }
@@ -56,7 +60,7 @@ pub enum CallError {
     /// The service refuses the request.
     #[error("{}", told(.0))]
     Refused(ApiError),
-    /// The admin API refuses the request, with words of its own.
+    /// A failure without one of DynamoDB's codes: of the admin API, IAM or STS.
     #[error("{0}")]
     Declined(String),
     #[error("{endpoint} does not answer: {reason}")]
@@ -67,6 +71,14 @@ pub enum CallError {
 }
 
 impl CallError {
+    pub(crate) fn unreachable(endpoint: &str, error: &ClientError) -> Self {
+        Self::Unreachable {
+            endpoint: endpoint.to_owned(),
+            reason: with_causes(error),
+            outage: Outage::of(error),
+        }
+    }
+
     #[must_use]
     pub fn has_code(&self, code: ErrorCode) -> bool {
         matches!(self, Self::Refused(error) if error.code == code)
@@ -204,13 +216,9 @@ impl Client {
             message: String,
         }
 
-        let signed = self.signed(request.uri(format!("{}{path}", self.endpoint)), body);
-        let request =
-            signed.map_err(|error| self.unreachable(format!("{error:#}"), Outage::NoConnection))?;
-        let answer = Box::pin(self.http.send(request, Instant::now() + limit)).await;
-        let answer =
-            answer.map_err(|error| self.unreachable(with_causes(&error), Outage::of(&error)))?;
-        let (parts, body) = answer.into_parts();
+        let request = request.uri(format!("{}{path}", self.endpoint));
+        let (parts, body) =
+            Box::pin(self.exchange(request, self.service, body, limit)).await?.into_parts();
         if parts.status.is_success() {
             return Ok(body);
         }
@@ -221,15 +229,42 @@ impl Client {
         })
     }
 
-    fn signed(&self, request: Builder, body: Bytes) -> Result<Request<Bytes>> {
-        let (mut parts, body) = request.body(body)?.into_parts();
-        let signed = self.signer.sign(&mut parts, &body, self.clock.now());
-        signed.context("the request cannot be signed")?;
-        Ok(Request::from_parts(parts, body))
+    async fn exchange(
+        &self,
+        request: Builder,
+        service: &str,
+        body: Bytes,
+        limit: Duration,
+    ) -> Result<Response<Bytes>, CallError> {
+        let key = self.key().await?;
+        let request =
+            self.signed(request, body, &key, service).map_err(|error| CallError::Unreachable {
+                endpoint: self.name.clone(),
+                reason: format!("{error:#}"),
+                outage: Outage::NoConnection,
+            })?;
+        let answer = Box::pin(self.http.send(request, Instant::now() + limit)).await;
+        answer.map_err(|error| CallError::unreachable(&self.name, &error))
     }
 
-    fn unreachable(&self, reason: String, outage: Outage) -> CallError {
-        CallError::Unreachable { endpoint: self.name.clone(), reason, outage }
+    pub(crate) async fn key(&self) -> Result<AccessKey, CallError> {
+        match &self.credentials {
+            Credentials::Key(key) => Ok(key.clone()),
+            Credentials::Role(role) => role.key(&self.http, self.clock.now()).await,
+        }
+    }
+
+    fn signed(
+        &self,
+        request: Builder,
+        body: Bytes,
+        key: &AccessKey,
+        service: &str,
+    ) -> Result<Request<Bytes>> {
+        let (mut parts, body) = request.body(body)?.into_parts();
+        let signed = sign(&mut parts, &body, key, &self.region, service, self.clock.now());
+        signed.context("the request cannot be signed")?;
+        Ok(Request::from_parts(parts, body))
     }
 
     fn not_served(&self, path: &str) -> CallError {

@@ -16,7 +16,7 @@ use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, V
 use jiff::Timestamp;
 use stator_exchange::ColumnType;
 
-pub use self::access::{AccessCommand, ExplainOptions, PolicyFiles};
+pub use self::access::{AccessCommand, ExplainOptions, PolicyFiles, SetKeysOptions};
 pub use self::backups::{BackupOptions, BackupsOptions, DeleteBackupOptions, RestoreOptions};
 pub use self::cluster::{
     ChooseStateOptions, ConsoleOptions, DrainOptions, LogsOptions, ReportOptions, StatusOptions,
@@ -110,7 +110,7 @@ pub enum Command {
     /// Show or change the Regions of global tables.
     #[command(subcommand)]
     Replica(ReplicaCommand),
-    /// Test IAM policy files. Clusters do not enforce policies.
+    /// Explain access decisions, and set the keys of identity providers.
     #[command(subcommand)]
     Access(AccessCommand),
 }

@@ -11,7 +11,7 @@ use std::process::{ExitCode, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use http::{Request, Response, Uri};
 use stator_console::Settings;
@@ -21,7 +21,7 @@ use tokio::process::Command;
 use tokio::time::{Instant, timeout};
 
 use self::relay::Relay;
-use crate::client::{ATTEMPT_MAX, CallError, Outage, with_causes};
+use crate::client::{ATTEMPT_MAX, CallError};
 use crate::config::ConsoleOptions;
 use crate::output::{print, say};
 use crate::target::{Address, Route, Target};
@@ -72,6 +72,10 @@ async fn settings(route: &Route) -> Result<Settings> {
     let node = Request::get(format!("{}/v1/node", route.admin.url)).body(Bytes::new())?;
     let (list, node) =
         futures::try_join!(ask(route, &route.api, list), ask(route, &route.admin, node))?;
+    for (address, answer) in [(&route.api, &list), (&route.admin, &node)] {
+        let needs_tls = String::from_utf8_lossy(answer.body()).contains("requires TLS");
+        ensure!(!needs_tls, "{} requires TLS: use https:// with the same port", address.name);
+    }
     let uri: Uri = route.api.url.parse()?;
     let is_amazon = [".amazonaws.com", ".amazonaws.com.cn", ".api.aws"]
         .iter()
@@ -87,11 +91,7 @@ async fn settings(route: &Route) -> Result<Settings> {
 
 async fn ask(route: &Route, address: &Address, request: Request<Bytes>) -> Result<Response<Bytes>> {
     let answer = Box::pin(route.http.send(request, Instant::now() + ATTEMPT_MAX)).await;
-    Ok(answer.map_err(|error| CallError::Unreachable {
-        outage: Outage::of(&error),
-        endpoint: address.name.clone(),
-        reason: with_causes(&error),
-    })?)
+    Ok(answer.map_err(|error| CallError::unreachable(&address.name, &error))?)
 }
 
 fn how_to_get_a_key(target: &Target) -> String {

@@ -1,20 +1,30 @@
 //! Who calls: access keys, Regions and endpoints from the places where AWS tools keep them.
 
+mod role;
+
 use std::collections::BTreeMap;
 use std::env;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
 use http::Uri;
 use stator_kit::sigv4::{AccessKey, Secret};
 use stator_kit::text::read;
 
+pub(crate) use self::role::Role;
 use crate::config::DEFAULT_ENDPOINT;
 
 const DEFAULT_PROFILE: &str = "default";
 const DEFAULT_REGION: &str = "us-east-1";
 /// Far beyond any real one.
 const FILE_BYTES_MAX: u64 = 1 << 20;
+
+#[derive(Clone)]
+pub(crate) enum Credentials {
+    Key(AccessKey),
+    Role(Arc<Role>),
+}
 
 /// The profiles of the files `credentials` and `config`: settings by their names.
 #[derive(Debug, Default)]
@@ -100,6 +110,9 @@ pub fn access_key(
     }
     match endpoint.host() {
         Some("localhost" | "127.0.0.1" | "[::1]") => Ok(AccessKey::new("local", "local")),
+        _ if variable("AWS_WEB_IDENTITY_TOKEN_FILE").is_some() => {
+            bail!("no access key: a web identity also needs AWS_ROLE_ARN and AWS_ENDPOINT_URL_STS")
+        }
         _ => bail!(
             "no access key: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or name a --profile"
         ),

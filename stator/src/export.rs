@@ -46,19 +46,21 @@ pub async fn run(
     tasks: &TaskOwner,
 ) -> Result<ExitCode> {
     let ExportOptions { name, table, out, force, format, segments, consistent } = options;
-    let table = Table::describe(&client, name.or(table).context("no table is named")?).await?;
+    let table = name.or(table).context("no table is named")?;
+    let described = Table::describe_if_allowed(&client, &table).await?;
     let name = out.as_ref().map(|path| path.display().to_string());
     let format = format.or_else(|| FileFormat::of_name(&name?)).unwrap_or(FileFormat::DynamodbJson);
     let destination = Destination::open(out, force)?;
-    let file = ItemFile::new(destination, format, &table.keys.key_schema)?;
-    let bar = progress::items(table.item_count);
+    let keys = described.as_ref().map(|table| &table.keys.key_schema);
+    let file = ItemFile::new(destination, format, keys)?;
+    let bar = progress::items(described.map_or(0, |table| table.item_count));
     let (sender, pages) = mpsc::channel(WAITING_MAX);
     let shown = bar.clone();
     let written = tasks.spawn_blocking("write file", move || file.write(pages, &shown));
     let scans = (0..segments).map(|segment| {
         let scan = Scan {
             client: Arc::clone(&client),
-            table: table.name.clone(),
+            table: table.clone(),
             segment,
             segments,
             consistent,

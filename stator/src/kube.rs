@@ -85,6 +85,13 @@ impl Installation {
         Ok(AccessKey::new(part("AWS_ACCESS_KEY_ID")?, part("AWS_SECRET_ACCESS_KEY")?))
     }
 
+    /// The CA certificates in a Secret, as PEM.
+    pub(crate) async fn authorities(&self, secret: &str) -> Result<Vec<u8>> {
+        let secret = self.kubectl.get(&["secret", secret]).await?;
+        let encoded = secret.text("/data/ca.crt").filter(|text| !text.is_empty());
+        Ok(BASE64.decode(encoded.context("it has no ca.crt")?)?)
+    }
+
     /// The objects of a kind that the operator has made for the storage nodes.
     pub(crate) async fn storage_objects(&self, kind: &str) -> Result<Vec<Object>> {
         let selector = format!("--selector=stator.dev/storage-cluster={}", self.name());

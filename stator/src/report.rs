@@ -96,7 +96,7 @@ async fn collect(target: &Target) -> Result<(Contents, Option<AccessKey>)> {
         contents.missing.push("logs: outside Kubernetes, add the nodes' logs yourself".to_owned());
     }
     let key = match link {
-        Ok(link) => Some(link.key),
+        Ok(link) => link.api.key().await.ok(),
         Err(_) => target.key().await.ok(),
     };
     Ok((contents, key))

@@ -11,8 +11,8 @@ use stator_kit::task::TaskOwner;
 use stator_kit::tls;
 use tokio::runtime::Runtime;
 
-use crate::client::{CallError, Patience, advice};
-use crate::config::{Cli, Command, Invocation};
+use crate::client::{CallError, Patience, advice, denial_advice};
+use crate::config::{AccessCommand, Cli, Command, Invocation};
 use crate::output::say;
 use crate::target::Target;
 use crate::{
@@ -62,9 +62,11 @@ async fn command(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
     if let Command::Plan(options) = &command {
         return plan::run(options).await;
     }
-    if let Command::Access(command) = &command {
+    if let Command::Access(AccessCommand::Explain(options)) = &command
+        && !options.files.is_empty()
+    {
         access::warn_of_context(&connection);
-        return access::run(command).await;
+        return access::explain_files(options).await;
     }
     let tasks = TaskOwner::new("stator");
     let target = Target::find(connection, invocation, tasks.clone()).await?;
@@ -106,7 +108,7 @@ async fn command(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
         Command::ChooseState(options) => choose_state::run(&target, options).await,
         Command::Report(options) => report::run(&target, options).await,
         Command::Plan(options) => plan::run(&options).await,
-        Command::Access(command) => access::run(&command).await,
+        Command::Access(command) => access::run(&link(Patience::Short).await?.api, &command).await,
         Command::Import(options) => {
             let mut link = link(Patience::Long).await?;
             let work = import::run(Arc::clone(&link.api), options, &tasks);
@@ -136,6 +138,9 @@ fn failure(error: &anyhow::Error, is_on_kubernetes: bool) -> ExitCode {
     say(&format!("error: {error:#}"));
     let call = error.chain().find_map(|cause| cause.downcast_ref::<CallError>());
     if let Some(advice) = call.and_then(|call| advice(call, is_on_kubernetes)) {
+        say(&format!("hint: {advice}"));
+    }
+    if let Some(advice) = call.and_then(|call| denial_advice(call, is_on_kubernetes)) {
         say(&format!("hint: {advice}"));
     }
     ExitCode::FAILURE

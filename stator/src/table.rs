@@ -61,6 +61,7 @@ impl Table {
     /// There is no such table, or it is being created or deleted.
     pub async fn describe(client: &Client, name: String) -> Result<Self> {
         let description = Description::read(&describe_or_explain(client, &name).await?)?;
+        description.check_accessible()?;
         if !matches!(description.table_status.as_str(), "ACTIVE" | "UPDATING") {
             bail!("the table {name} is {}", description.table_status);
         }
@@ -68,6 +69,15 @@ impl Table {
             TableKeys::described(&description.key_schema, &description.attribute_definitions);
         let keys = keys.context("DescribeTable returned no key schema")?;
         Ok(Self { name, keys, item_count: description.item_count, description })
+    }
+
+    /// `None` if the caller may not describe the table.
+    pub(crate) async fn describe_if_allowed(client: &Client, name: &str) -> Result<Option<Self>> {
+        let is_denial = |error: &CallError| error.has_code(ErrorCode::AccessDeniedException);
+        match Self::describe(client, name.to_owned()).await {
+            Err(error) if error.downcast_ref().is_some_and(is_denial) => Ok(None),
+            described => described.map(Some),
+        }
     }
 
     /// The key of the table, or of one of its indexes.
@@ -86,6 +96,16 @@ impl Table {
 impl Description {
     pub(crate) fn read(described: &Value) -> Result<Self> {
         Self::deserialize(described).context("the answer to DescribeTable cannot be read")
+    }
+
+    pub(crate) fn check_accessible(&self) -> Result<()> {
+        if self.table_status == "INACCESSIBLE_ENCRYPTION_CREDENTIALS" {
+            bail!(
+                "the table {} is closed, because its encryption key is inaccessible",
+                self.table_name
+            );
+        }
+        Ok(())
     }
 
     pub(crate) fn indexes(&self) -> impl Iterator<Item = &Index> {

@@ -114,6 +114,8 @@ fn details(described: &Value, expiry: Option<&Value>, backups: Option<&Value>) -
         ("Created", created.map(time).unwrap_or_default()),
         ("ARN", text("/TableArn").unwrap_or_default().to_owned()),
     ];
+    let key = text("/SSEDescription/KMSMasterKeyArn").map(|arn| ("Encryption key", arn.to_owned()));
+    let facts = facts.into_iter().chain(key);
     let facts = grid(&[], facts.map(|(name, value)| [format!("{name}:"), value]));
     let index_row = |index: &Index, kind: &str| {
         let projection = index.projection.get("ProjectionType").and_then(Value::as_str);

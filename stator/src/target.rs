@@ -1,22 +1,23 @@
 //! Where the database is, the way to it, and who calls it.
 
-use std::path::PathBuf;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
 use http::Uri;
 use stator_kit::clock::SystemWallClock;
 use stator_kit::http::{ClientOptions, HttpClient};
-use stator_kit::sigv4::{AccessKey, Signer};
+use stator_kit::sigv4::AccessKey;
 use stator_kit::task::TaskOwner;
 use stator_kit::tls::{ALPN_HTTP1, MutualTls, ReloadingClientConfig, TlsFiles};
 use stator_model::admin::{ADMIN_SERVICE_NAME, Commands};
 
 use crate::client::{Client, Patience};
 use crate::config::{Connection, Invocation, KubernetesOptions};
-use crate::credentials::{Profiles, access_key, configured_endpoint, region};
+use crate::credentials::{Credentials, Profiles, Role, access_key, configured_endpoint, region};
 use crate::kube::{Installation, PortForward};
-use crate::output::shell_word;
+use crate::output::{say, shell_word};
 
 /// The database that the flags name.
 pub(crate) struct Target {
@@ -48,7 +49,6 @@ pub(crate) struct Address {
 pub(crate) struct Link {
     pub(crate) api: Arc<Client>,
     pub(crate) admin: Client,
-    pub(crate) key: AccessKey,
     pub(crate) route: Route,
 }
 
@@ -78,13 +78,18 @@ impl Target {
         let Connection { endpoint, admin, region: asked_region, profile, ca_file, .. } =
             &self.connection;
         if let Some(installation) = &self.installation {
+            let tls = Box::pin(pod_tls(installation, ca_file)).await?;
+            let scheme = if tls.is_some() { "https" } else { "http" };
             let forward = Box::pin(installation.forward(&self.tasks)).await?;
             let address = |port| Address {
-                url: format!("http://127.0.0.1:{port}"),
+                url: format!("{scheme}://127.0.0.1:{port}"),
                 name: format!("the pod {}", forward.pod),
             };
             return Ok(Route {
-                http: HttpClient::new(ClientOptions::default(), &self.tasks),
+                http: HttpClient::new(
+                    ClientOptions { tls, ..ClientOptions::default() },
+                    &self.tasks,
+                ),
                 api: address(forward.api_port),
                 admin: address(forward.admin_port),
                 region: asked_region.clone().unwrap_or_else(|| installation.region().to_owned()),
@@ -92,15 +97,9 @@ impl Target {
             });
         }
         let (api, admin) = (address(endpoint)?, address(admin.as_ref().unwrap_or(endpoint))?);
-        let is_https = |address: &Address| address.url.to_ascii_lowercase().starts_with("https:");
-        let tls = (is_https(&api) || is_https(&admin)).then(|| {
-            let files = TlsFiles {
-                authorities: ca_file.clone(),
-                certificate: PathBuf::new(),
-                key: PathBuf::new(),
-            };
-            ReloadingClientConfig::load(files, MutualTls::Off, &[ALPN_HTTP1])
-        });
+        let sts = self.role().map(|role| role.endpoint).unwrap_or_default();
+        let is_https = |url: &String| url.to_ascii_lowercase().starts_with("https:");
+        let tls = [&api.url, &admin.url, &sts].into_iter().any(is_https).then(|| trusting(ca_file));
         let tls = tls.transpose().context("the CA certificates of --ca-file")?;
         let http = HttpClient::new(ClientOptions { tls, ..ClientOptions::default() }, &self.tasks);
         let region = region(asked_region.clone(), &Profiles::of_home()?, profile.as_deref());
@@ -108,19 +107,34 @@ impl Target {
     }
 
     pub(crate) async fn link(&self, patience: Patience) -> Result<Link> {
-        let (route, key) = futures::try_join!(self.route(), self.key())?;
-        let client = |address: &Address, service: &str| Client {
+        let credentials = async {
+            match self.role() {
+                Some(role) => Ok(Credentials::Role(Arc::new(role))),
+                None => self.key().await.map(Credentials::Key),
+            }
+        };
+        let (route, credentials) = futures::try_join!(self.route(), credentials)?;
+        let client = |address: &Address, service| Client {
             http: route.http.clone(),
             endpoint: address.url.clone(),
             name: address.name.clone(),
             region: route.region.clone(),
-            signer: Signer::new(key.clone(), route.region.clone(), service),
+            service,
+            credentials: credentials.clone(),
             clock: Arc::new(SystemWallClock),
             patience,
         };
         let api = Arc::new(client(&route.api, "dynamodb"));
         let admin = client(&route.admin, ADMIN_SERVICE_NAME);
-        Ok(Link { api, admin, key, route })
+        Ok(Link { api, admin, route })
+    }
+
+    /// A key or a named profile takes precedence over the role.
+    fn role(&self) -> Option<Role> {
+        let Connection { profile, key, .. } = &self.connection;
+        let has_key =
+            self.installation.is_some() || profile.is_some() || key.clone().access_key().is_some();
+        Role::of_environment().filter(|_| !has_key)
     }
 
     pub(crate) async fn key(&self) -> Result<AccessKey> {
@@ -174,6 +188,43 @@ impl Route {
             error = forward.ended() => Err(error),
         }
     }
+}
+
+/// TLS through a port-forward, whose local address is in no certificate.
+async fn pod_tls(
+    installation: &Installation,
+    ca_file: &Path,
+) -> Result<Option<ReloadingClientConfig>> {
+    let status = |member| installation.cluster.text(&format!("/status/tls/{member}"));
+    let (Some(stage @ ("Preferred" | "Required")), Some(secret), Some(server_name)) =
+        (status("stage"), status("secretName"), status("serverName"))
+    else {
+        return Ok(None);
+    };
+    let tls = match installation.authorities(secret).await {
+        Ok(pem) => {
+            let mut file =
+                tempfile::NamedTempFile::new().context("cannot create a temporary file")?;
+            file.write_all(&pem)?;
+            trusting(file.path()).with_context(|| format!("ca.crt of the Secret {secret}"))?
+        }
+        // The pods still take plain text, and Kubernetes encrypts the port-forward.
+        Err(_) if stage == "Preferred" => return Ok(None),
+        Err(error) => {
+            say(&format!("note: trusting --ca-file instead of the Secret {secret}: {error:#}"));
+            trusting(ca_file).context("the CA certificates of --ca-file")?
+        }
+    };
+    Ok(Some(tls.with_server_name(server_name)))
+}
+
+fn trusting(ca_file: &Path) -> Result<ReloadingClientConfig> {
+    let files = TlsFiles {
+        authorities: ca_file.to_owned(),
+        certificate: PathBuf::new(),
+        key: PathBuf::new(),
+    };
+    Ok(ReloadingClientConfig::load(files, MutualTls::Off, &[ALPN_HTTP1])?)
 }
 
 fn address(url: &str) -> Result<Address> {

@@ -46,6 +46,7 @@ def test_the_deciding_statement_is_named(explain: Explain, tmp_path: pathlib.Pat
     report = json.loads(explain("--identity-policy=first.json", "-ojson", identity=policy(Effect="Deny"), code=3).out)
     assert (report["decision"], report["summary"]) == ("explicitDeny", "Denied by statement 1 of identity.json")
     assert report["decidedBy"] == report["statements"][1]
+    assert report["decidedBy"]["file"] == "identity.json"
 
 
 def test_an_implicit_deny_names_layers_conditions_and_missing_keys(explain: Explain) -> None:
@@ -117,7 +118,7 @@ def test_a_bad_file_is_named_with_the_cause(explain: Explain) -> None:
 
 
 def test_mistakes_in_flags_are_named(explain: Explain) -> None:
-    assert "--identity-policy" in explain(code=2).err
+    assert "--principal" in Stator("access", "explain")("--action=a:b", "--resource=*", "--trust-policy=a", code=2).err
     assert "such as dynamodb:GetItem" in explain(identity=OWN, action="GetItem", code=2).err
     assert "nor an ARN" in explain(identity=OWN, on="orders", code=2).err
     assert "not an IP address" in explain("--context-key=aws:SourceIp=home", identity=OWN, code=2).err
@@ -130,8 +131,7 @@ def test_a_policy_cannot_command_the_terminal(explain: Explain) -> None:
     assert r"1 (\u001b[2J\n) of" in explain(resource=policy(Sid="\x1b[2J\n", Principal="*")).out
 
 
-def test_the_manuals_example_runs_and_help_says_that_clusters_enforce_nothing(tmp_path: pathlib.Path) -> None:
+def test_the_manuals_example_runs(tmp_path: pathlib.Path) -> None:
     page = (ROOT / "docs/reference/command-line.md").read_text().replace("\\\n", "")
     (tmp_path / "app.json").write_text(policy())
     Stator()(*shlex.split(re.findall(r"^stator (access explain .*)", page, re.MULTILINE)[0]), cwd=tmp_path)
-    assert "clusters do not enforce policies" in Stator()("access", "explain", "--help").out

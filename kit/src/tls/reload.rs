@@ -138,6 +138,12 @@ impl ReloadingClientConfig {
         self.inner.current()
     }
 
+    /// Expects `name` in the certificate of every server, whatever its address.
+    #[must_use]
+    pub fn with_server_name(self, name: &str) -> Self {
+        Self { server_name: Some(name.to_owned()), ..self }
+    }
+
     /// A connector with the present configuration.
     #[must_use]
     pub fn connector(&self) -> TlsConnector {

@@ -10,7 +10,7 @@ use stator_kit::text::{self, Syntax};
 use stator_policy::{Kind, ParseError, Policy};
 
 /// Enough for the longest document in UTF-16, inside a wrapper.
-const FILE_SIZE_BYTES_MAX: u64 = 1 << 20;
+pub(super) const FILE_SIZE_BYTES_MAX: u64 = 1 << 20;
 /// `PolicyVersion`, `Document`, and a string.
 const WRAPPERS_MAX: usize = 3;
 

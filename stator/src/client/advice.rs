@@ -3,6 +3,7 @@
 use stator_model::error::ErrorCode;
 
 use super::{CallError, Outage};
+use crate::output::shell_word;
 
 /// The next step for a person, if the error does not name it.
 #[must_use]
@@ -61,11 +62,36 @@ pub fn advice(error: &CallError, is_on_kubernetes: bool) -> Option<&'static str>
                  or name a --profile"
             }
         }
+        ErrorCode::AccessDeniedException if says("perform: dynamodb:DescribeTable ") => {
+            "`scan` and `sql` work without dynamodb:DescribeTable"
+        }
+        ErrorCode::AccessDeniedException if says("sts:AssumeRoleWithWebIdentity") => {
+            "the role in AWS_ROLE_ARN must exist, and trust the issuer, subject and audience of the token"
+        }
         ErrorCode::InternalServerError | ErrorCode::ServiceUnavailable => {
             "the command `status` shows what is wrong with the cluster"
         }
         _ => return None,
     })
+}
+
+/// The command that explains a denial by policies.
+pub(crate) fn denial_advice(error: &CallError, is_on_kubernetes: bool) -> Option<String> {
+    let text = error.has_code(ErrorCode::AccessDeniedException).then(|| error.to_string())?;
+    let after = |label| text.split_once(label)?.1.split(' ').next();
+    let (principal, action) = (after("User: ")?, after(" to perform: ")?);
+    if matches!(action, "iam:SimulatePrincipalPolicy" | "iam:GetRole") {
+        return Some(
+            "ask an administrator to run this command, with your ARN as --principal".to_owned(),
+        );
+    }
+    let [principal, action, resource] =
+        [principal, action, after(" on resource: ")?].map(shell_word);
+    let program = if is_on_kubernetes { "kubectl stator" } else { "stator" };
+    Some(format!(
+        "on a Stator cluster, an administrator can see why:\n  \
+         {program} access explain --principal {principal} --action {action} --resource {resource}"
+    ))
 }
 
 #[cfg(test)]

@@ -9,15 +9,25 @@ use super::Output;
 
 #[derive(Debug, Subcommand)]
 pub enum AccessCommand {
-    /// Show whether policy files allow a request, and why. This works offline: clusters do not enforce policies.
+    /// Show whether a request is allowed, and why. It asks the cluster, or works offline if you name policy files.
     Explain(ExplainOptions),
+    /// Replace the public keys with which the cluster verifies the tokens of an OpenID Connect provider.
+    SetKeys(SetKeysOptions),
+}
+
+#[derive(Debug, Args)]
+pub struct SetKeysOptions {
+    /// The ARN of the provider.
+    pub provider: String,
+    /// Its JSON Web Key Set.
+    pub file: PathBuf,
 }
 
 #[derive(Debug, Args)]
 pub struct ExplainOptions {
-    /// The caller: a user, role, role session, account root or identity provider.
-    #[arg(long, value_name = "ARN")]
-    pub principal: Principal,
+    /// The caller: a user, role or role session; offline also an account root or identity provider. Default for a cluster: you.
+    #[arg(long, value_name = "ARN", value_parser = principal)]
+    pub principal: Option<String>,
     /// The action, such as dynamodb:GetItem.
     #[arg(long)]
     pub action: String,
@@ -34,9 +44,8 @@ pub struct ExplainOptions {
     pub output: Output,
 }
 
-// A call without files is a usage error, which keeps that form free for asking a cluster.
-#[derive(Debug, Args)]
-#[group(required = true, multiple = true)]
+#[derive(Debug, Default, Args, PartialEq, Eq)]
+#[group(multiple = true, requires = "principal")]
 pub struct PolicyFiles {
     /// A policy of the user, its groups or the role. Repeat it for more.
     #[arg(long, value_name = "FILE")]
@@ -53,6 +62,16 @@ pub struct PolicyFiles {
     /// The trust policy of the role to assume.
     #[arg(long, value_name = "FILE", conflicts_with = "resource_policy")]
     pub trust_policy: Option<PathBuf>,
+}
+
+impl PolicyFiles {
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+fn principal(text: &str) -> Result<String, String> {
+    text.parse::<Principal>().map(|_| text.to_owned()).map_err(|error| error.to_string())
 }
 
 fn context_key(text: &str) -> Result<(Key, String), String> {

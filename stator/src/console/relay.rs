@@ -40,10 +40,22 @@ impl Relay {
             (_, path) if path.starts_with("/v1/") && self.settings.has_admin_api => {
                 self.pass_on(&self.admin, &parts, body).await
             }
-            _ => stator_console::answer(&parts, &self.settings)
+            _ => self
+                .page(&parts)
                 .unwrap_or_else(|| refusal(StatusCode::NOT_FOUND, "the console is at /console/")),
         };
         response.map(Full::new)
+    }
+
+    /// The settings also get the URL of the endpoint, whose scheme the page cannot see.
+    fn page(&self, parts: &Parts) -> Option<Response<Bytes>> {
+        let mut answer = stator_console::answer(parts, &self.settings)?;
+        if parts.uri.path() == "/console/settings.json" && answer.status().is_success() {
+            let mut settings = json!(self.settings);
+            settings.as_object_mut()?.insert("endpoint".to_owned(), json!(self.api.url));
+            *answer.body_mut() = settings.to_string().into();
+        }
+        Some(answer)
     }
 
     async fn pass_on(&self, address: &Address, parts: &Parts, body: Incoming) -> Response<Bytes> {

@@ -46,11 +46,13 @@ impl ItemFile {
     pub(super) fn new(
         destination: Destination,
         format: FileFormat,
-        keys: &KeySchema,
+        keys: Option<&KeySchema>,
     ) -> Result<Self> {
         let csv = |style| -> Result<LineFormat> {
             let waiting = tempfile().context("cannot create a temporary file")?;
-            let columns = Columns::new(keys);
+            let columns = Columns::new(
+                keys.context("CSV needs dynamodb:DescribeTable; the other formats do not")?,
+            );
             Ok(LineFormat::Csv { style, columns, waiting: BufWriter::new(waiting) })
         };
         let format = match format {

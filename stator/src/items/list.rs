@@ -40,16 +40,16 @@ pub(crate) async fn query(client: &Client, options: QueryOptions) -> Result<Exit
     };
     let mut placeholders = Placeholders::default();
     let condition = key_condition(given, &sort_key, &key, &mut placeholders)?;
-    let mut request = request(&table, &list, placeholders)?;
+    let mut request = request(&table.name, &list, placeholders)?;
     request.insert("KeyConditionExpression".to_owned(), json!(condition));
     request.insert("ScanIndexForward".to_owned(), json!(!descending));
-    print_pages(client, "Query", request, &table, list).await
+    print_pages(client, "Query", request, Some(&table), list).await
 }
 
 pub(crate) async fn scan(client: &Client, options: ScanOptions) -> Result<ExitCode> {
-    let table = Table::describe(client, options.table).await?;
-    let request = request(&table, &options.list, Placeholders::default())?;
-    print_pages(client, "Scan", request, &table, options.list).await
+    let table = Table::describe_if_allowed(client, &options.table).await?;
+    let request = request(&options.table, &options.list, Placeholders::default())?;
+    print_pages(client, "Scan", request, table.as_ref(), options.list).await
 }
 
 /// The range is for the first key attribute without a value.
@@ -87,16 +87,12 @@ fn key_condition(
 }
 
 /// The members that Query and Scan share.
-fn request(
-    table: &Table,
-    options: &ListOptions,
-    mut placeholders: Placeholders,
-) -> Result<Request> {
+fn request(table: &str, options: &ListOptions, mut placeholders: Placeholders) -> Result<Request> {
     let ListOptions { index, filter, attributes, count, consistent, .. } = options;
     let filter = filter.as_ref().map(|text| placeholders.condition(text)).transpose()?;
     let names: Vec<String> = attributes.iter().map(|name| placeholders.name(name.trim())).collect();
     let members = [
-        ("TableName", json!(table.name)),
+        ("TableName", json!(table)),
         ("IndexName", json!(index)),
         ("ConsistentRead", json!(consistent)),
         ("FilterExpression", json!(filter)),
@@ -113,12 +109,16 @@ async fn print_pages(
     client: &Client,
     operation: &str,
     mut request: Request,
-    table: &Table,
+    table: Option<&Table>,
     options: ListOptions,
 ) -> Result<ExitCode> {
     let ListOptions { index, filter, count, limit, output, .. } = options;
-    let mut keys = table.key(index.as_deref())?.attributes;
-    keys.extend(table.key(None)?.attributes);
+    let keys = match table {
+        Some(table) => {
+            [table.key(index.as_deref())?.attributes, table.key(None)?.attributes].concat()
+        }
+        None => Vec::new(),
+    };
     let (mut listing, mut total) = (Listing::new(output, limit), 0);
     while listing.wanted() > 0 {
         // `Limit` counts items before the filter, so a small one would take many requests.

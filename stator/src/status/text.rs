@@ -1,8 +1,8 @@
 //! The status for people.
 
 use stator_model::admin::{
-    BackupStoreStatus, ClusterStatus, Finding, GroupStatus, NodeState, NodeStatus, Severity,
-    VoterStatus,
+    BackupStoreStatus, ClusterStatus, EncryptionState, EncryptionStatus, Finding, GroupStatus,
+    NodeState, NodeStatus, Severity, VoterStatus,
 };
 
 use super::{Cache, Objects, Seen, groups_led_by, is_healthy};
@@ -54,6 +54,18 @@ fn backups(store: &BackupStoreStatus) -> String {
     }
 }
 
+fn encryption(status: &EncryptionStatus) -> String {
+    let state = match status.state {
+        EncryptionState::Off => "off",
+        EncryptionState::Waiting => "waiting",
+        EncryptionState::Encrypting => "in progress",
+        EncryptionState::On => "on",
+    };
+    let remnants =
+        if status.may_hold_plain_remnants { "; older files may contain plain text" } else { "" };
+    format!("{state}; {}{remnants}", status.message)
+}
+
 fn summary(seen: &Seen) -> String {
     let mut facts = Vec::new();
     if let Some(Objects { cluster, .. }) = &seen.kubernetes {
@@ -83,6 +95,7 @@ fn summary(seen: &Seen) -> String {
         ]);
         let location = cluster.backup_store.as_ref().and_then(|store| store.location.clone());
         facts.extend(location.map(|location| ("Backup location", location)));
+        facts.extend(cluster.encryption.as_ref().map(|status| ("Encryption", encryption(status))));
     }
     grid(&[], facts.into_iter().map(|(name, value)| [format!("{name}:"), value]))
 }

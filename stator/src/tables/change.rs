@@ -58,6 +58,7 @@ pub(crate) async fn delete(
 pub(crate) async fn wait_until_active(client: &Client, table: &str) -> Result<()> {
     let is_active = async || {
         let table = Description::read(&describe_or_explain(client, table).await?)?;
+        table.check_accessible()?;
         let indexes = table.indexes().filter_map(|index| index.index_status.as_ref());
         Ok(indexes.chain([&table.table_status]).all(|status| status == "ACTIVE"))
     };

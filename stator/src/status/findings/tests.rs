@@ -272,3 +272,14 @@ fn a_wrong_certificate_costs_no_volume_and_commands_name_the_region() {
     let empty = seen(&[("/nodes/2/state", json!("NotVoting"))]);
     check(&empty, &[(Warning, "c does not vote", "replace-node c --admin URL --region berlin-1")]);
 }
+
+#[test]
+fn the_text_shows_encryption_and_closed_tables() {
+    let mut seen = seen(&[]);
+    assert!(!seen.text(&Commands::default(), false).contains("Encryption:"));
+    let status = json!({"state": "On", "message": "by key 1", "inaccessibleTables": ["orders"]});
+    seen.cluster.as_mut().unwrap().encryption = serde_json::from_value(status).unwrap();
+    let text = seen.text(&Commands::default(), false);
+    assert!(text.contains(" on; by key 1\n"), "{text}");
+    assert!(text.contains("warning: table orders refuses requests"), "{text}");
+}

@@ -1,0 +1,66 @@
+//! The query protocol of IAM and STS: a form in, XML out.
+
+use bytes::Bytes;
+use http::{Request, Response};
+use stator_model::{ApiError, ErrorCode};
+
+use super::{ATTEMPT_MAX, CallError, Client};
+
+pub(crate) const FORM: &str = "application/x-www-form-urlencoded";
+
+/// A successful answer. It has no `Debug`, because it may contain a secret.
+pub(crate) struct Xml(String);
+
+impl Client {
+    /// Calls an action of IAM once.
+    pub(crate) async fn iam(
+        &self,
+        action: &str,
+        members: &[(&str, &str)],
+    ) -> Result<Xml, CallError> {
+        let request = Request::post(format!("{}/", self.endpoint)).header("content-type", FORM);
+        let body = form(action, "2010-05-08", members);
+        Xml::of(&self.exchange(request, "iam", body, ATTEMPT_MAX).await?, action, &self.name)
+    }
+}
+
+pub(crate) fn form(action: &str, version: &str, members: &[(&str, &str)]) -> Bytes {
+    let mut form = form_urlencoded::Serializer::new(String::new());
+    form.append_pair("Action", action).append_pair("Version", version);
+    form.extend_pairs(members).finish().into()
+}
+
+impl Xml {
+    pub(crate) fn of(
+        answer: &Response<Bytes>,
+        action: &str,
+        endpoint: &str,
+    ) -> Result<Self, CallError> {
+        let (status, xml) = (answer.status(), Self(String::from_utf8_lossy(answer.body()).into()));
+        if status.is_success() && xml.0.contains(&format!("<{action}Response")) {
+            return Ok(xml);
+        }
+        let Some((code, message)) = xml.text("Code").zip(xml.text("Message")) else {
+            return Err(CallError::Declined(format!(
+                "{endpoint} does not serve {action}: it answered {status}"
+            )));
+        };
+        // Retries and advice go by DynamoDB's codes.
+        let code = match code.as_str() {
+            "AccessDenied" => ErrorCode::AccessDeniedException,
+            "InvalidClientTokenId" => ErrorCode::UnrecognizedClientException,
+            "SignatureDoesNotMatch" => ErrorCode::InvalidSignatureException,
+            _ if status.is_server_error() => ErrorCode::ServiceUnavailable,
+            _ => return Err(CallError::Declined(format!("{code}: {message}"))),
+        };
+        Err(CallError::Refused(ApiError::new(code, message)))
+    }
+
+    /// The text of the first element with this name.
+    pub(crate) fn text(&self, name: &str) -> Option<String> {
+        let (text, _) = self.0.split_once(&format!("<{name}>"))?.1.split_once('<')?;
+        let entities =
+            [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&apos;", "'"), ("&amp;", "&")];
+        Some(entities.iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to)))
+    }
+}
