@@ -4,6 +4,7 @@ import { Client } from "./api/client.js";
 import { ClusterHealth } from "./api/cluster-health.js";
 import { MetricHistory } from "./api/metric-history.js";
 import { link, parseRoute } from "./core/routes.js";
+import { accessPage, explainDenial } from "./pages/access.js";
 import { backupsPage } from "./pages/backups.js";
 import { clusterPage } from "./pages/cluster.js";
 import { createTablePage } from "./pages/create-table.js";
@@ -41,6 +42,7 @@ const PAGES = new Map([
   ["cluster", clusterPage],
   ["backups", backupsPage],
   ["transfers", transfersPage],
+  ["access", accessPage],
 ]);
 
 const root = document.getElementById("app");
@@ -107,6 +109,8 @@ function enter(client, { onRegion, onSignOut }) {
       main,
     ),
   );
+  const explain = (event) => explainDenial({ client, signal: session.signal }, event.detail);
+  addEventListener("explain", explain, { signal: session.signal });
   addEventListener("hashchange", show, { signal: session.signal });
   show();
 }

@@ -1,6 +1,7 @@
 // What stands beside every page: the pages, the tables, and whose key is in use.
 
 import { listTables } from "./api/tables.js";
+import { isDenied, isRefused } from "./core/access.js";
 import { link, tableLink } from "./core/routes.js";
 import { checkedRegion } from "./core/table.js";
 import { keep, recall } from "./ui/browser.js";
@@ -19,6 +20,7 @@ const PAGES = [
   ["cluster", "Cluster", "nodes"],
   ["backups", "Backups", "archive"],
   ["transfers", "Exports and imports", "transfer"],
+  ["access", "Access", "lock"],
 ];
 const LISTED_TABLES_MAX = 300;
 const POLL_SECONDS = 10;
@@ -28,6 +30,8 @@ export class TableList extends EventTarget {
   names = [];
   /** Why there are no names. */
   whyEmpty = "Loading…";
+  /** @type {import("./core/access.js").Failure | undefined} Of the last reading. */
+  error;
 
   constructor(client) {
     super();
@@ -43,10 +47,19 @@ export class TableList extends EventTarget {
     };
     try {
       set(await listTables(this.client), "No tables");
+      this.error = undefined;
     } catch (error) {
-      set(this.names, "Cannot list tables");
+      this.error = error;
+      set(this.names, isDenied(error) ? "Enter a table's name" : "Cannot list tables");
       throw error;
     }
+  }
+
+  /** A key that may not list tables sees those that it has opened. */
+  remember(name) {
+    if (this.names.includes(name)) return;
+    this.names = [...this.names, name].sort();
+    this.dispatchEvent(new Event("change"));
   }
 
   /** Keeps the old names after an error. The page of all tables shows such errors. */
@@ -103,7 +116,8 @@ export function sidebar({ client, tableList, health, signal, onRegion, onSignOut
     );
   };
   const onkeydown = ({ key }) => {
-    const name = tableList.names.includes(view.find) ? view.find : (matching()[0] ?? view.find);
+    const isExact = isDenied(tableList.error) || tableList.names.includes(view.find);
+    const name = isExact ? view.find : (matching()[0] ?? view.find);
     // A key that may not list tables still gets to a table by its name.
     if (key === "Enter" && name) location.hash = tableLink(name);
   };
@@ -126,12 +140,22 @@ export function sidebar({ client, tableList, health, signal, onRegion, onSignOut
   document.addEventListener("keydown", onShortcut, { signal });
   tableList.addEventListener("change", draw);
   health.addEventListener("change", draw);
-  poll(signal, POLL_SECONDS, () => tableList.refresh());
+  poll(signal, POLL_SECONDS, async () => {
+    if (!isRefused(tableList.error)) await tableList.refresh();
+  });
   // A failure shows as the mark "Unknown".
   if (client.settings.hasAdminApi)
     poll(signal, POLL_SECONDS, async () => {
-      await health.read(signal);
+      if (!isRefused(health.error)) await health.read(signal).catch(() => {});
     });
+
+  const caller = h("small.muted", client.keyId);
+  const showCaller = (arn) => {
+    if (!arn) return;
+    caller.textContent = arn.replace(/^.*:(user\/(.*\/)?|assumed-role\/)?/, "");
+    caller.title = `Signed in as ${arn} with the key ${client.keyId}`;
+  };
+  if (onSignOut) client.callerArn().then(showCaller);
 
   const region = onRegion
     ? button(client.region, () => chooseRegion(client.region, onRegion), "quiet", { title: "Switch Region" })
@@ -144,7 +168,7 @@ export function sidebar({ client, tableList, health, signal, onRegion, onSignOut
     tables,
     h(
       "footer",
-      h("div.who", region, onSignOut && h("small.muted", client.keyId)),
+      h("div.who", region, onSignOut && caller),
       iconButton("theme", "Switch between light and dark", toggleTheme),
       onSignOut && iconButton("leave", "Sign out", onSignOut),
     ),

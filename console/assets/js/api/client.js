@@ -6,6 +6,7 @@ import { signedHeaders } from "../core/sigv4.js";
 const DEADLINE_MS = 30_000;
 const ATTEMPTS_MAX = 5;
 const STREAM_OPERATIONS = ["DescribeStream", "GetShardIterator", "GetRecords"];
+const QUERY_VERSIONS = { iam: "2010-05-08", sts: "2011-06-15" };
 const PATIENCE_MS = 2 * 60_000;
 
 /** `code` is the name of DynamoDB's error, or `NoAnswer`. `body` is the whole answer. */
@@ -36,6 +37,7 @@ export const backOff = (attempt, signal) => sleep(Math.min(100 * 2 ** attempt, 3
 
 export class Client {
   #key;
+  #callerArn;
 
   /** `settings` is settings.json, with `clockOffsetMs`: how far the server's clock is ahead of the browser's. */
   constructor(settings, key, region) {
@@ -47,9 +49,7 @@ export class Client {
 
   /** Where commands that people copy should go. */
   get target() {
-    const { signedHost } = this.settings;
-    const scheme = /:(?!443$)\d+$/.test(signedHost) ? "http" : "https";
-    return { endpoint: signedHost ? `${scheme}://${signedHost}` : location.origin, region: this.region };
+    return { endpoint: this.settings.endpoint ?? location.origin, region: this.region };
   }
 
   /** Retries what was throttled, which had no effect. Nothing else: a write without an answer may have happened. */
@@ -86,7 +86,30 @@ export class Client {
     return this.#send({ method: "GET", path, headers: {}, body: "" }, "stator-admin", signal);
   }
 
-  async #send(request, service, signal) {
+  /**
+   * @param {"iam" | "sts"} service
+   * @param {string} Action
+   * @param {Record<string, string>} input
+   * @param {string} element
+   * @param {AbortSignal} [signal]
+   * @returns {Promise<string>} The text of that element of the answer.
+   */
+  query(service, Action, input, element, signal) {
+    const headers = { "content-type": "application/x-www-form-urlencoded" };
+    const body = new URLSearchParams({ Action, Version: QUERY_VERSIONS[service], ...input }).toString();
+    return this.#send({ method: "POST", path: "/", headers, body }, service, signal, ({ ok, status }, text) => {
+      if (ok && xmlText(text, element)) return xmlText(text, element);
+      const message = xmlText(text, "Message") ?? `The endpoint did not answer ${Action}.`;
+      throw new ApiError(xmlText(text, "Code") ?? `HTTP ${status}`, message, { status });
+    });
+  }
+
+  /** @returns {Promise<string | undefined>} Undefined if the endpoint does not tell, as Amazon's DynamoDB does not. */
+  async callerArn() {
+    return (this.#callerArn ??= await this.query("sts", "GetCallerIdentity", {}, "Arn").catch(() => undefined));
+  }
+
+  async #send(request, service, signal, read = readAnswer) {
     const host = this.settings.signedHost ?? location.host;
     const time = new Date(Date.now() + this.settings.clockOffsetMs);
     const headers = signedHeaders({ ...request, host }, { key: this.#key, region: this.region, service, time });
@@ -110,12 +133,18 @@ export class Client {
           : `${location.host} cannot be reached.`,
       );
     }
-    return readAnswer(response, text);
+    return read(response, text);
   }
 }
 
 const mayWrite = (operation, { Statement = "" }) =>
   !/^(Get|List|Describe|Query|Scan)/.test(operation) && !/^select/i.test(Statement);
+
+const ENTITIES = { lt: "<", gt: ">", amp: "&", quot: '"', apos: "'" };
+
+// DOMParser reports malformed input with inline styles, which the content security policy forbids.
+const xmlText = (xml, name) =>
+  new RegExp(`<${name}>([^<]*)<`).exec(xml)?.[1].replace(/&(lt|gt|amp|quot|apos);/g, (_, entity) => ENTITIES[entity]);
 
 function readAnswer({ ok, status }, text) {
   let body;

@@ -1,5 +1,6 @@
 // Calls about tables that take more than one request.
 
+import { isRefused } from "../core/access.js";
 import { tableFromDescription } from "../core/table.js";
 import { sleep } from "./client.js";
 
@@ -49,7 +50,9 @@ export function tableCache({ client, signal }) {
     if (!(known.get(name)?.until > Date.now())) {
       const table = describeTable(client, name, signal).then(
         (found) => found.table,
-        () => undefined,
+        (error) => {
+          if (isRefused(error)) known.get(name).until = Infinity;
+        },
       );
       known.set(name, { table, until: Date.now() + DESCRIPTION_AGE_MAX_MS });
     }

@@ -50,16 +50,17 @@ export function healthNotices(status) {
   );
 }
 
-export function healthFigures({ nodes = [], groups = [] }) {
+export function healthFigures({ nodes = [], groups = [], encryption = undefined }) {
   const replicated = groups.filter(({ leader, underReplicated }) => leader && !underReplicated);
   return [
     ["Nodes ready", `${nodes.filter(({ state }) => state === "Ready").length} of ${nodes.length}`],
     ["Groups fully replicated", `${replicated.length} of ${groups.length}`],
+    ["Encryption at rest", encryption?.state ?? "Unknown"],
   ];
 }
 
 function clusterView(status) {
-  const { nodes = [], groups = [] } = status;
+  const { nodes = [], groups = [], encryption } = status;
   const racks = [...new Set(nodes.map(({ rack }) => rack))].sort();
   const rackView = (rack) =>
     h(
@@ -75,6 +76,11 @@ function clusterView(status) {
       ["Region", status.region || "–"],
       ["Format level", status.formatLevel || "–"],
     ]),
+    encryption &&
+      muted(
+        `Encryption at rest: ${encryption.message}.`,
+        encryption.mayHoldPlainRemnants && " Older files may contain plain text.",
+      ),
     h("div.racks", racks.map(rackView)),
     groups.length > 0 && card("Replica groups", muted(`Cluster ${status.clusterId}`), groupTable(nodes, groups)),
   ];

@@ -1,4 +1,6 @@
+import { isDenied } from "../core/access.js";
 import { size } from "../core/format.js";
+import { h } from "../ui/dom.js";
 import { figures, muted, pageHeader } from "../ui/parts.js";
 import { followCluster, healthFigures, healthNotices } from "./cluster.js";
 import { trafficCharts } from "./live.js";
@@ -12,9 +14,12 @@ export function overviewPage(page) {
   const { settings, target } = page.client;
   const header = pageHeader("Overview", muted(`${target.endpoint} · ${target.region}`), createTableButton());
   const tables = tablesCard(page, TABLE_ROWS);
-  if (!settings.hasAdminApi) return [header, tables];
+  if (!settings.hasAdminApi || isDenied(page.health.error)) return [header, tables];
   const { problems, graphs } = liveCharts(page, trafficCharts());
-  return [header, followCluster(page, summary).elements, problems, graphs, tables];
+  const cluster = h("div.stack", followCluster(page, summary).elements, problems, graphs);
+  const onChange = () => isDenied(page.health.error) && cluster.remove();
+  page.health.addEventListener("change", onChange, { signal: page.signal });
+  return [header, cluster, tables];
 }
 
 function summary(status) {

@@ -57,6 +57,8 @@ async function acceptedClient(settings, key) {
     }
     if (error.code === "UnrecognizedClientException")
       throw new Error("The server does not know this access key ID, or its session token.", { cause: error });
+    if (error.code === "ExpiredTokenException") throw new Error("The session token has expired.", { cause: error });
+    if (/requires TLS/.test(error.message)) throw error;
     // The key is good if it only lacks this permission. And a cluster without a majority is when people need the console most.
     if (error.code !== "AccessDeniedException" && !(error.status >= 500)) throw error;
   }

@@ -1,6 +1,7 @@
 // One table, with a tab for each of its sides.
 
 import { describeFully, describeTable, isChanging } from "../api/tables.js";
+import { isDenied } from "../core/access.js";
 import { link, tableLink } from "../core/routes.js";
 import { backupsTab } from "../tables/backups-tab.js";
 import { globalTab } from "../tables/global-tab.js";
@@ -10,8 +11,8 @@ import { metricsTab } from "../tables/metrics-tab.js";
 import { settingsTab } from "../tables/settings-tab.js";
 import { streamTab } from "../tables/stream-tab.js";
 import { fill, h } from "../ui/dom.js";
-import { keyLabel, pageHeader, statusBadge } from "../ui/parts.js";
-import { emptyState, loaded, poll } from "../ui/states.js";
+import { CLOSED, keyLabel, pageHeader, statusBadge } from "../ui/parts.js";
+import { emptyState, errorNotice, loaded, notice, poll } from "../ui/states.js";
 
 const TABS = new Map([
   ["items", ["Items", itemsTab]],
@@ -45,6 +46,10 @@ export function tablePage(page, name, wantedTab) {
     try {
       found = await describeFully(client, name, signal);
     } catch (error) {
+      if (isDenied(error)) {
+        const partiql = h("a", { href: link(["partiql"]) }, "PartiQL");
+        return [errorNotice(error, reload), notice("info", partiql, " works without dynamodb:DescribeTable.")];
+      }
       if (error.code !== "ResourceNotFoundException") throw error;
       page.tableList.refresh();
       fill(details);
@@ -59,6 +64,7 @@ export function tablePage(page, name, wantedTab) {
       );
     }
     const { description, table } = found;
+    page.tableList.remember(name);
     const showStatus = ({ TableStatus }) =>
       fill(details, statusBadge(TableStatus), keyLabel(table.partitionKey), table.sortKey && keyLabel(table.sortKey));
     showStatus(description);
@@ -75,6 +81,8 @@ export function tablePage(page, name, wantedTab) {
     };
     const [, render] = TABS.get(tab);
     return [
+      description.TableStatus === CLOSED &&
+        notice("bad", "This table is closed, because its encryption key is inaccessible. It reopens with the key."),
       isChanging(description) && poll(AbortSignal.any([signal, watching.signal]), 1, watch),
       render({ ...page, ...found, signal, reload, setActions }),
     ];

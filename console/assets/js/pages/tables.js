@@ -1,12 +1,13 @@
 import { describeTable, isChanging } from "../api/tables.js";
 import { inParallel } from "../api/writing.js";
+import { isDenied, isRefused } from "../core/access.js";
 import { count, plural, size } from "../core/format.js";
 import { link, tableLink } from "../core/routes.js";
 import { capacityText } from "../tables/settings-tab.js";
-import { button, textInput } from "../ui/controls.js";
+import { button, form, submitButton, textInput } from "../ui/controls.js";
 import { h, refill } from "../ui/dom.js";
 import { badge, dataTable, keyLabel, muted, pageHeader, statusBadge } from "../ui/parts.js";
-import { emptyState, loaded, poll } from "../ui/states.js";
+import { emptyState, loaded, poll, whyButton } from "../ui/states.js";
 
 const HEADINGS = ["Name", "Status", "Partition key", "Sort key", "Indexes#", "Capacity", "Items#", "Size#", "Features"];
 
@@ -28,9 +29,22 @@ export function tablesCard(page, rowCount) {
     shown?.abort();
     shown = new AbortController();
     const signal = AbortSignal.any([page.signal, shown.signal]);
-    await page.tableList.read();
+    try {
+      await page.tableList.read();
+    } catch (error) {
+      if (isDenied(error)) return openByName(error);
+      throw error;
+    }
     return tableOverview({ ...page, signal }, rowCount);
   });
+}
+
+function openByName(denial) {
+  const model = { name: "" };
+  const open = () => (location.hash = tableLink(model.name.trim()));
+  const name = textInput(model, "name", { placeholder: "Table name", "aria-label": "Table name" });
+  const actions = [form("form.row", open, name, submitButton("Open")), whyButton(denial)];
+  return h("div.card", emptyState("You may not list tables", "Open a table by its name.", ...actions));
 }
 
 function tableOverview({ client, tableList, signal }, rowCount) {
@@ -75,8 +89,9 @@ function tableOverview({ client, tableList, signal }, rowCount) {
     describe(unknown);
   };
   const followChanges = async () => {
-    const isDue = ({ description, time } = {}) =>
-      (description && isChanging(description)) || performance.now() - time > DESCRIPTION_AGE_MAX_MS;
+    const isDue = ({ description, error, time } = {}) =>
+      (description && isChanging(description)) ||
+      (!isRefused(error) && performance.now() - time > DESCRIPTION_AGE_MAX_MS);
     const due = matching()
       .slice(0, view.rowCount)
       .filter((name) => isDue(known.get(name)));
@@ -103,7 +118,7 @@ function row(name, { description, table, error }) {
   if (!table)
     return [
       title,
-      error ? h("span.muted", { title: error.message }, error.code) : muted("…"),
+      error ? h("span.muted", { title: error.message }, isDenied(error) ? "No access" : error.code) : muted("…"),
       ...HEADINGS.slice(2).map(() => ""),
     ];
   return [

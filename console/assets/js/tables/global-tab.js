@@ -1,6 +1,7 @@
 // A table's replicas in other Regions.
 
 import { describeTable } from "../api/tables.js";
+import { isRefused } from "../core/access.js";
 import { elapsed } from "../core/format.js";
 import { checkedRegion } from "../core/table.js";
 import { button, field, textInput } from "../ui/controls.js";
@@ -22,12 +23,15 @@ const STATES = {
 /** @param {import("../app.js").Page & {table: {name: string}, reload: Function, setActions: Function}} page */
 export function globalTab(page) {
   const { client, table } = page;
+  let refusal;
   let freePeers = [];
   const list = polled(page.signal, POLL_SECONDS, async (signal) => {
-    const [{ description }, { report, problem }] = await Promise.all([
+    const [{ description }, replication] = await Promise.all([
       describeTable(client, table.name, signal),
-      readReplication(client, signal),
+      refusal ?? readReplication(client, signal),
     ]);
+    const { report, problem } = replication;
+    if (replication.isRefused) refusal = replication;
     const { Replicas = [] } = description;
     freePeers = (report?.peers ?? [])
       .map(({ region }) => region)
@@ -50,7 +54,7 @@ export function globalTab(page) {
   return card("Replicas", muted(`As seen from ${client.region}`), list);
 }
 
-/** @returns {Promise<{report?: object, problem?: string}>} Neither for an endpoint without the admin API. */
+/** @returns {Promise<{report?: object, problem?: string, isRefused?: boolean}>} Empty without the admin API. */
 async function readReplication(client, signal) {
   if (!client.settings.hasAdminApi) return {};
   try {
@@ -59,7 +63,7 @@ async function readReplication(client, signal) {
     return report.region === client.region ? { report } : { problem: `the admin API reports only ${report.region}.` };
   } catch (error) {
     signal.throwIfAborted();
-    return { problem: error.message };
+    return { problem: error.message, isRefused: isRefused(error) };
   }
 }
 

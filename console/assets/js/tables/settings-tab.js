@@ -1,3 +1,4 @@
+import { isDenied } from "../core/access.js";
 import { count, dateTime, plural, size, words } from "../core/format.js";
 import { objectName, tableManifest } from "../core/manifest.js";
 import { link } from "../core/routes.js";
@@ -9,7 +10,7 @@ import { button } from "../ui/controls.js";
 import { openDialog } from "../ui/dialog.js";
 import { h } from "../ui/dom.js";
 import { badge, card, facts, keyLabel, muted } from "../ui/parts.js";
-import { notice } from "../ui/states.js";
+import { notice, whyButton } from "../ui/states.js";
 import { callDialog, changeTable, manifestNote, nameConfirmation } from "./change.js";
 import { capacityFields, classField, protectionField, streamField, tagFields, ttlField } from "./fields.js";
 
@@ -24,6 +25,7 @@ export function settingsTab(page) {
     const change = button("Change", () => changeTable(page, { title: name, edit }), "quiet", {
       "aria-label": `Change ${name}`,
     });
+    if (isDenied(error)) return [name, h("div.setting", muted("No access"), whyButton(error))];
     return [name, error ? muted(`Unknown: ${error.message}`) : h("div.setting", h("div", value), change)];
   };
   const off = () => muted("Off");
@@ -47,6 +49,7 @@ export function settingsTab(page) {
     ["Size", size(description.TableSizeBytes)],
     ["Created", dateTime(description.CreationDateTime)],
     ["ARN", h("code", description.TableArn)],
+    description.SSEDescription && ["Encryption key", h("code", description.SSEDescription.KMSMasterKeyArn)],
     table.streamView && ["Stream ARN", h("code", description.LatestStreamArn)],
   ]);
   const settings = facts([

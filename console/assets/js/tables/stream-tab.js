@@ -50,7 +50,7 @@ export function streamTab(page) {
     };
     const step = async () => {
       if (view.isPaused) return undefined;
-      const isBehind = await tail.read(add, own);
+      const isBehind = await tail.read(add, own).finally(() => list.querySelector(".loading")?.remove());
       own.throwIfAborted();
       const kept = seen > RECORDS_MAX ? `, the newest ${count(RECORDS_MAX)} shown` : "";
       status.textContent = `${isBehind ? "Catching up with" : "Following"} ${plural(tail.shardCount, "shard")} · ${plural(seen, "record")}${kept}`;

@@ -28,7 +28,10 @@ export const figures = (rows) =>
 /** `level` is `good`, `warn`, `bad`, `info` or empty. */
 export const badge = (text, level = "") => h("span.badge", { class: level }, text);
 
+export const CLOSED = "INACCESSIBLE_ENCRYPTION_CREDENTIALS";
+
 export function statusBadge(status) {
+  if (status === CLOSED) return badge("Key inaccessible", "bad");
   if (["ACTIVE", "AVAILABLE", "COMPLETED"].includes(status)) return badge(words(status), "good");
   return badge(words(status), status.endsWith("ING") || status === "IN_PROGRESS" ? "warn" : "bad");
 }

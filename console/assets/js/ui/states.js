@@ -1,6 +1,7 @@
 // What a part of the page shows while it has nothing to show.
 
 import { sleep } from "../api/client.js";
+import { deniedRequest, isRefused, needsSignIn } from "../core/access.js";
 import { button } from "./controls.js";
 import { fill, h, refill } from "./dom.js";
 
@@ -22,9 +23,22 @@ export const emptyState = (title, text, ...actions) =>
 
 export const notice = (level, ...content) => h("div.notice", { class: level }, h("div", content));
 
+/** For a denial by policies. app.js handles the event, because it has the client. */
+export function whyButton(error) {
+  const detail = deniedRequest(error);
+  return detail && button("Why?", () => dispatchEvent(new CustomEvent("explain", { detail })));
+}
+
 export function errorNotice(error, onRetry) {
   const code = typeof error.code === "string" && error.code !== "NoAnswer" && h("strong", `${error.code}: `);
-  return h("div.notice.bad", { role: "alert" }, h("div", code, error.message), onRetry && button("Retry", onRetry));
+  return h(
+    "div.notice.bad",
+    { role: "alert" },
+    h("div.grow", code, error.message),
+    whyButton(error),
+    needsSignIn(error) && button("Sign in again", () => location.reload()),
+    onRetry && button("Retry", onRetry),
+  );
 }
 
 export function toast(text) {
@@ -51,7 +65,8 @@ export function loaded(signal, produce) {
 
 /**
  * Calls `step` again and again while the page is visible, until the signal aborts. `step` may return another number of
- * seconds to wait. Returns an element that shows the error of the last step, if it had one.
+ * seconds to wait. Returns an element that shows the error of the last step, if it had one. After a refusal it waits
+ * for the user to retry.
  */
 export function poll(signal, seconds, step) {
   const problem = h("div.slot");
@@ -63,6 +78,12 @@ export function poll(signal, seconds, step) {
         pause = (await step()) ?? seconds;
         fill(problem);
       } catch (error) {
+        if (isRefused(error)) {
+          await new Promise((retry) => {
+            fill(problem, errorNotice(error, retry));
+          });
+          continue;
+        }
         const shown = errorNotice({ code: error.code, message: `${error.message} The page keeps retrying.` });
         if (!signal.aborted && shown.textContent !== problem.textContent) fill(problem, shown);
       }
