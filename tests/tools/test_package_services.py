@@ -10,6 +10,7 @@ import os
 import pathlib
 import re
 import shutil
+import socket
 import stat
 import subprocess
 import tempfile
@@ -93,6 +94,9 @@ def serving(root):
             running.callback(service.stop)
             service.wait_until_ready()
             assert service.listens_on() == {"0100007F"}, "not only on 127.0.0.1"
+        for port in ("7000", "8112"):
+            with pytest.raises(ConnectionRefusedError):
+                socket.create_connection(("127.0.0.1", int(ports[port])), timeout=30).close()
         for port in ("8000", "8111"):
             with pytest.raises(ClientError, match="UnrecognizedClientException"):
                 conformance.make_client(f"http://127.0.0.1:{ports[port]}").list_tables()
