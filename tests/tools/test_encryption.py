@@ -87,7 +87,10 @@ def use_every_path(db: BaseClient, region: Region) -> None:
         KeySchema=schema("pk", "sk"),
         AttributeDefinitions=attributes,
         BillingMode="PAY_PER_REQUEST",
-        LocalSecondaryIndexes=[index("local", "pk", "x") | {"Projection": {"ProjectionType": "KEYS_ONLY"}}],
+        LocalSecondaryIndexes=[
+            index("whole", "pk", "x"),
+            index("local", "pk", "x") | {"Projection": {"ProjectionType": "KEYS_ONLY"}},
+        ],
         GlobalSecondaryIndexes=[index("global", "x")],
         StreamSpecification={"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"},
     )
@@ -123,7 +126,7 @@ def use_every_path(db: BaseClient, region: Region) -> None:
         **backup, TargetTableName="restored", GlobalSecondaryIndexOverride=[], LocalSecondaryIndexOverride=[]
     )
     until(lambda: described(db, "restored")["TableStatus"] == "ACTIVE")
-    sources: list[Json] = [table | {"IndexName": name} for name in ("local", "global", "later")]
+    sources: list[Json] = [table | {"IndexName": name} for name in ("whole", "local", "global", "later")]
     for source in [*sources, {"TableName": "restored", "ConsistentRead": True}]:
         found = db.scan(**source, Select="ALL_ATTRIBUTES")["Items"]
         assert sorted(found, key=lambda one: int(one["pk"]["S"])) == [item(number) for number in range(1, 12)]

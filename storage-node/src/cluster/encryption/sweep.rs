@@ -26,8 +26,8 @@ use crate::engine::{Direction, Keyspace};
 use crate::table::changes::backfill;
 use crate::table::keys::{borrowed, in_epoch, position_of_key};
 
-/// Writes that share a latch with one of these items wait for the step.
-const STEP_ITEMS_MAX: usize = 128;
+/// Writes that share a latch with one of these items wait for the step. Tests need many steps in a small table.
+const STEP_ITEMS_MAX: usize = if cfg!(test) { 1 } else { 128 };
 const STEP_SIZE_BYTES_MAX: usize = 256 << 10;
 /// After this time the position is saved, and the next table has its turn.
 const TURN: Duration = Duration::from_secs(5);

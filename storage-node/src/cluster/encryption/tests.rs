@@ -10,13 +10,17 @@ use super::customer::{may_hold, next_access};
 use crate::cluster::Upkeep;
 use crate::cluster::catalog::keyring::{KeyUnavailable, Unwrapped};
 use crate::cluster::catalog::rows::keys::{DataKeyRow, KeyAccess};
+use crate::cluster::core::change::Change;
 use crate::cluster::items::write_message::to_message;
+use crate::cluster::message::transactions::{
+    ActionMessage, Attempt, FinishMessage, Outcome, PrepareMessage, Prepared,
+};
 use crate::cluster::message::{ControlOperation, WriteMessage};
 use crate::cluster::testing::{TestNodes, simulate, write};
 use crate::engine::Keyspace;
 use crate::formats::FormatLevel;
-use crate::keys::{DataKey, KeyError};
-use crate::replication::{EngineWrite, NodeId, RequestId};
+use crate::keys::{DataKey, KeyError, Wrapper};
+use crate::replication::{EngineWrite, GroupId, NodeId, RequestId};
 use crate::table::codec::{CodecError, decode_attributes};
 use crate::table::keys::{StorageId, in_epoch};
 use crate::table::{ReturnValues, StoredItem, TableKey};
@@ -136,6 +140,84 @@ fn a_repeated_write_gets_its_old_item_and_the_key_goes_with_its_table() {
         let body = Bytes::from_static(br#"{"TableName":"orders"}"#);
         node.cluster.control(ControlOperation::DeleteTable, body, soon()).await.unwrap();
         nodes.eventually("removed", || node.cluster.catalog.current().keys.len() == 1).await;
+        nodes.stop().await;
+    });
+}
+
+#[test]
+fn a_router_whose_catalog_lacks_the_key_catches_up() {
+    simulate(async {
+        let nodes = with_master_key(FormatLevel::ENCRYPTION).await;
+        settled(&nodes).await;
+        nodes.cut_off(2, true);
+        let (ahead, behind) = (&nodes.nodes[0].cluster, &nodes.nodes[2].cluster);
+        let reading = async {
+            nodes.eventually("created", || ahead.catalog.table("orders").is_some()).await;
+            let id = ahead.catalog.table("orders").unwrap().storage_id();
+            let sealed = ahead.catalog.table_key(id).unwrap().seal("plain".into());
+            assert_eq!(
+                behind.catalog.table_key(id).unwrap().open(sealed.clone()),
+                Err(CodecError::Encrypted)
+            );
+            nodes.cut_off(2, false);
+            assert_eq!(
+                behind.decrypt(id, soon(), |key| key.open(sealed.clone())).await.unwrap(),
+                "plain"
+            );
+        };
+        tokio::join!(nodes.create_table("orders"), reading);
+        nodes.stop().await;
+    });
+}
+
+#[test]
+fn a_commit_waits_for_a_missing_key_only_in_that_table() {
+    simulate(async {
+        let nodes = with_master_key(FormatLevel::ENCRYPTION).await;
+        let (node, group) = (&nodes.nodes[0], GroupId(1));
+        let (mut puts, mut actions) = (Vec::new(), Vec::new());
+        for name in ["keyless", "other"] {
+            let table = nodes.create_table(name).await;
+            let mut all = (0..100).map(|key| write(&table, &key.to_string(), Some(&[])));
+            let put =
+                all.find(|put| table.partition_for(&put.key).unwrap().group_id == group).unwrap();
+            let write = to_message(&put, &table, table.partition_for(&put.key).unwrap());
+            actions.push(ActionMessage { write, check_only: false });
+            puts.push(put);
+        }
+        let set_key = async |row: &DataKeyRow| {
+            let meta = &nodes.leader_of(GroupId::META).unwrap().cluster;
+            let change = Change::of_rows(vec![row.put()], Vec::new());
+            meta.change_catalog(meta.request_id(), soon(), |_, _| Ok(change)).await.unwrap();
+            nodes.table("other").await;
+            nodes.nodes.iter().for_each(|node| node.cluster.catalog.keyring.retain(|_| false));
+        };
+        let exists = async |at: usize| {
+            node.items.get(&puts[at].table, &puts[at].key, true, soon()).await.unwrap().is_some()
+        };
+        let attempt = Attempt { record: 1, term: 1, number: 1 };
+        let prepare =
+            PrepareMessage { group, attempt, coordinator: group, actions, deadline_millis: 0 };
+        let Ok(Prepared::Locked { hlc, .. }) = node.cluster.route(&prepare, soon()).await else {
+            panic!("not locked")
+        };
+        let row = Arc::clone(&node.cluster.catalog.current().keys[&puts[0].table.storage_id()]);
+        let mut away = DataKeyRow::clone(&row);
+        away.wrapped.wrapper = Wrapper::Customer("away".to_owned());
+        set_key(&away).await;
+        let finish = FinishMessage {
+            group,
+            attempt,
+            outcome: Outcome::Committed { hlc },
+            deadline_millis: 0,
+        };
+        assert!(
+            node.cluster.route(&finish, Instant::now() + Duration::from_millis(200)).await.is_err()
+        );
+        assert!(exists(1).await);
+        set_key(&row).await;
+        node.cluster.route(&finish, soon()).await.unwrap();
+        assert!(exists(0).await);
         nodes.stop().await;
     });
 }

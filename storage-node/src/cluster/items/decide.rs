@@ -45,6 +45,9 @@ pub(in crate::cluster) enum Asker<'a> {
 /// What the leader of the item's partition knows. The decision asks in the order of these methods and stops at the first
 /// refusal: an item is not read for a write that has no capacity.
 pub(in crate::cluster) trait Knowledge {
+    /// Whether the table is closed because of its encryption key.
+    fn key_access(&self) -> Result<(), ApiError>;
+
     /// The transaction that has locked the item.
     fn lock_holder(&self) -> Result<Option<Attempt>, Refusal>;
     fn partition(&self) -> Result<LedPartition, Refusal>;
@@ -109,7 +112,7 @@ pub(in crate::cluster) enum Why {
     Throttled,
     /// The condition is false, or the item does not allow the update.
     Item,
-    /// The update sets a value that no item may have. It refuses a transaction as a whole.
+    /// The update sets a value that no item may have, or the table's key is inaccessible. It refuses a transaction as a whole.
     Invalid,
     /// A disk is short of room. It refuses a transaction as a whole.
     NoRoom,
@@ -125,6 +128,9 @@ pub(in crate::cluster) fn decide<'a>(
     key: &Bytes,
     leader: &impl Knowledge,
 ) -> Result<Verdict<'a>, Refusal> {
+    if let Err(error) = leader.key_access() {
+        return refuse(Why::Invalid, error);
+    }
     if leader.lock_holder()?.is_some_and(|holder| !asker.may_take(holder)) {
         return refuse(Why::Locked, ApiError::transaction_conflict());
     }

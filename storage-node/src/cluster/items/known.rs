@@ -39,12 +39,15 @@ impl Items {
         key: &'a Bytes,
     ) -> Result<Known<'a>, Refusal> {
         let checked = leader.admit(partition)?;
-        self.cluster.serving_key(table)?;
         Ok(Known { items: self, leader, table, checked, key })
     }
 }
 
 impl Knowledge for Known<'_> {
+    fn key_access(&self) -> Result<(), ApiError> {
+        self.items.cluster.catalog.accessible_key(self.table.storage_id()).map(drop)
+    }
+
     fn lock_holder(&self) -> Result<Option<Attempt>, Refusal> {
         Ok(self.leader.holder(self.key)?.map(|holder| holder.attempt))
     }

@@ -22,6 +22,7 @@ use crate::cluster::message::Refusal;
 use crate::cluster::message::transactions::{Attempt, FinishMessage, Outcome, OutcomeMessage};
 use crate::engine::Keyspace;
 use crate::replication::GroupId;
+use crate::table::keys::storage_id_of;
 
 /// How often a leader looks for old locks. That costs nothing while there are none.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -99,7 +100,12 @@ impl Transactions {
     async fn finish_old(&self, leader: &Leader) -> Result<(), Refusal> {
         let now = Instant::now();
         let locks = leader.locks(|holder| is_old(holder, now))?;
-        let old = old_attempts(locks.into_iter().map(|(_, holder)| holder));
+        // Locks that wait for a data key can stay for long, so they must not take the turns of the others.
+        let (keyless, others): (Vec<_>, Vec<_>) = locks.into_iter().partition(|(key, _)| {
+            storage_id_of(key).is_some_and(|id| self.cluster.catalog.table_key(id.owner()).is_err())
+        });
+        let mut old = old_attempts(others.into_iter().map(|(_, holder)| holder));
+        old.extend(old_attempts(keyless.into_iter().map(|(_, holder)| holder)));
         let group = leader.local.replica.id().0;
         let finished = old
             .into_iter()
@@ -126,9 +132,10 @@ impl Transactions {
         if outcome == Outcome::Pending {
             return Ok(());
         }
-        tracing::info!(group = group.0, ?outcome, "finishing a transaction that was left open");
         let message = FinishMessage { group, attempt, outcome, deadline_millis: 0 };
-        Box::pin(self.finish_as_leader(message, deadline)).await
+        Box::pin(self.finish_as_leader(message, deadline)).await?;
+        tracing::info!(group = group.0, ?outcome, "finished a transaction that was left open");
+        Ok(())
     }
 
     /// Removes the next records of a led group whose time is over, those after `swept`. Returns the last of them if there

@@ -51,6 +51,10 @@ impl Leader {
 }
 
 impl Knowledge for Leader {
+    fn key_access(&self) -> Result<(), ApiError> {
+        Ok(())
+    }
+
     fn lock_holder(&self) -> Result<Option<Attempt>, Refusal> {
         self.ask("lock").unwrap();
         Ok(self.locked_by)

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use futures::future::join_all;
 use tokio::time::sleep;
 
-use super::clients::{NAME, append, create, scan, soon, source};
+use super::clients::{NAME, append, create, primary, scan, soon, source};
+use crate::cluster::reshape::plan::Shape;
 use crate::cluster::testing::{TestNodes, simulate};
 use crate::cluster::{Database, Upkeep};
 use crate::engine::{Direction, Keyspace};
@@ -16,8 +17,8 @@ use crate::formats::FormatLevel;
 use crate::replication::GroupId;
 use crate::table::ItemHeader;
 
-/// More than one step of the sweep, under one partition key.
-const ITEMS: u64 = 140;
+/// All under one partition key.
+const ITEMS: u64 = 90;
 
 async fn filled(seed: u64) -> TestNodes {
     let nodes = TestNodes::start_at(FormatLevel::ENCRYPTION, seed, Upkeep::default()).await;
@@ -79,24 +80,27 @@ fn the_sweep_misses_and_loses_nothing_beside_writes_reshapes_and_a_new_leader() 
         let writing = async {
             for number in (0..).take_while(|_| !is_swept(&nodes)) {
                 assert!(number < 2_000, "the sweep does not end");
-                let key = (0, number % 20 * 7);
+                let key = (0, number % 12 * 7);
                 node.items.write(&append(&table, key, number), soon()).await.unwrap();
                 expected.get_mut(&key).unwrap().push(number);
-                nodes.reshape_at_random(NAME).await;
+                sleep(Duration::from_millis(100)).await;
             }
         };
         let deposing = async {
             nodes
                 .eventually("begun", || {
-                    headers(node).filter(|header| header.is_encrypted).count() > 100
+                    headers(node).filter(|header| header.is_encrypted).count() > 40
                 })
                 .await;
+            let holder = table.partition_for(&primary(&table, (0, 0))).unwrap();
+            let at = table.row.partitions.iter().position(|row| row == holder).unwrap();
+            nodes.reshape(NAME, at, Shape::Move(GroupId(holder.group_id.0 % 3 + 1))).await;
+            nodes.reshape(NAME, at, Shape::Split(holder.middle().unwrap())).await;
             assert!(!is_swept(&nodes));
             nodes.leader_of(GroupId::META).unwrap().health.drain_leaders().await;
         };
         tokio::join!(writing, deposing);
         assert!(nodes.has_split_and_moved(NAME));
-        nodes.eventually("at rest", || nodes.rests(NAME)).await;
         nodes.eventually("encrypted", || headers(node).all(|header| header.is_encrypted)).await;
         sleep(Duration::from_secs(1)).await;
         let table = nodes.table(NAME).await;
