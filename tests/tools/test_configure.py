@@ -109,3 +109,13 @@ def test_a_node_with_data_takes_only_its_own_renewed_certificate() -> None:
     assert contents(etc) == before
     install("cluster/nodes/a", "certificates")
     assert {name for name, _ in before.items() - contents(etc).items()} == {"tls/tls.crt", "tls/tls.key"}
+
+
+def test_every_node_gets_the_master_key_and_none_gets_a_password() -> None:
+    pathlib.Path("key").write_text("password")
+    assert "openssl rand" in configure(f"new cluster {NODES} -- --master-key-file key", code=None)
+    pathlib.Path("key").write_text(key := os.urandom(32).hex())
+    configure(f"new cluster {NODES} -- --master-key-file key")
+    configure("add-node cluster d=127.0.0.14")
+    assert settings("d")["MASTER_KEY_FILE"] == "/etc/stator/master-key-file"
+    assert contents("cluster/nodes/d")["master-key-file"] == key

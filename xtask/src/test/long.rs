@@ -55,6 +55,7 @@ const STORE_TESTS: [&str; 6] = [
 ];
 const MINIO: &str = "minio-server=2025.01.20.14.49.07";
 const SEAWEEDFS: &str = "seaweedfs=4.18";
+const VAULT: &str = "vault=2.0.1";
 const TERRAFORM: &str = "terraform=1.15.5";
 const TERRAFORM_PROVIDER: &str = "terraform-provider-aws=6.46.0";
 
@@ -138,7 +139,18 @@ pub(super) fn stores() -> Result<()> {
         }
         run(tests.args(["--object-store", store]).args(STORE_TESTS))?;
     }
+    key_services()?;
     terraform()
+}
+
+fn key_services() -> Result<()> {
+    let mut tests = pytest("tools", "key-services")?;
+    if on_path("micromamba") {
+        tests.env("STATOR_VAULT", conda::install(VAULT)?.join("vault"));
+    } else {
+        println!("Vault is not tested: it needs micromamba, for conda-forge");
+    }
+    run(tests.arg("test_key_services.py").env("STATOR_TEST_KEY_SERVICES", "1"))
 }
 
 fn terraform() -> Result<()> {

@@ -43,7 +43,7 @@ pub(super) enum Phase {
     Soaks,
     /// Long: the conformance suite while leaders change all the time.
     Unrest,
-    /// Long: backups, exports and imports on servers for S3 and Azure Blob Storage; Terraform.
+    /// Long: backups, exports and imports on servers for S3 and Azure Blob Storage; Vault and KMS; Terraform.
     Stores,
     /// Long: incremental exports, which have to wait for 15 minutes.
     IncrementalExports,

@@ -10,6 +10,7 @@ use crate::cluster::archive::store_state::{BackupsUnavailable, NO_STORE};
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{BackupStateRow, HistoryCauseRow, StoreFaultRow, SubjectRow};
 use crate::cluster::catalog::store::Files;
+use crate::keys::KeyError;
 
 /// How long the status keeps a warning about a resolved problem. It outlasts a weekend.
 const SHOWN_FOR_MILLIS: u64 = 3 * 24 * 60 * 60 * 1_000;
@@ -73,8 +74,15 @@ impl Backups {
         })?;
         let fault = state.store_fault().map(|fault| BackupsUnavailable::of_fault(fault).reason);
         let store = self.archive.store().ok();
+        let ids = self.cluster.catalog.key_source().master_key_ids();
+        let missing = state.master_key_id().filter(|id| !ids.contains(id));
+        let keyless =
+            missing.map(|id| format!("Backups wait, because {}", KeyError::MasterKeyMissing(id)));
         Some(BackupStoreStatus {
-            problem: fault.or(seen.problem).or_else(|| work.outcomes.borrow().clone().err()),
+            problem: fault
+                .or(seen.problem)
+                .or(keyless)
+                .or_else(|| work.outcomes.borrow().clone().err()),
             is_unknown: false,
             location: store.map(|store| store.with_suffix(state.history_suffix()).to_string()),
             checked_at_millis: work.checked.lock().complete,

@@ -1,0 +1,199 @@
+"""What the backup stores show of an encrypted cluster, and what a new cluster needs to restore from them."""
+
+import base64
+import gzip
+import hmac
+import json
+import os
+import pathlib
+import time
+
+import pytest
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from cryptography.hazmat.primitives.ciphers.algorithms import AES
+from cryptography.hazmat.primitives.cmac import CMAC
+from regions import Region, until
+from test_encryption import MARKER, Json, described, marked, restart, started, status
+
+OLD, NEW, WRONG = (os.urandom(32) for _ in range(3))
+TAGS = [{"Key": MARKER, "Value": MARKER}]
+
+
+def key_id(master: bytes) -> str:
+    return hmac.digest(master, b"stator key id", "sha256")[:8].hex()
+
+
+def save_keys(file: pathlib.Path, *keys: bytes) -> str:
+    file.write_bytes(b"\r\n".join(map(base64.b64encode, keys)))
+    return str(file)
+
+
+def unseal(key: bytes, sealed: bytes, context: bytes) -> bytes:
+    subkey = b""
+    for label in (b"\0\1X\0", b"\0\2X\0"):
+        mac = CMAC(AES(key))
+        mac.update(label + sealed[:12])
+        subkey += mac.finalize()
+    return AESGCM(subkey).decrypt(sealed[12:24], sealed[24:], context)
+
+
+def decrypt(file: pathlib.Path, master: bytes) -> bytes:
+    """Follows docs/internals/formats-backups.md."""
+    header, sealed = file.read_bytes().split(b"\n", 1)
+    wrapped = base64.b64decode(json.loads(header)["dataKey"])
+    return unseal(unseal(hmac.digest(master, b"stator master key", "sha256"), wrapped, b""), sealed, header)
+
+
+def wrapped_by(file: pathlib.Path) -> str | None:
+    line = file.read_bytes().split(b"\n")[0]
+    return json.loads(line)["wrappedBy"] if line.startswith(b'{"format":"stator-encrypted"') else None
+
+
+def backup_status(region: Region, arn: str) -> str:
+    return region.db.describe_backup(BackupArn=arn)["BackupDescription"]["BackupDetails"]["BackupStatus"]
+
+
+def back_up(region: Region, table: str) -> str:
+    arn = region.db.create_backup(TableName=table, BackupName=MARKER)["BackupDetails"]["BackupArn"]
+    until(lambda: backup_status(region, arn) == "AVAILABLE")
+    return arn
+
+
+def folder_of(region: Region, arn: str) -> pathlib.Path:
+    return next(region.folder.glob(f"backups/*/backups/{arn.rsplit('/', 1)[1]}"))
+
+
+def archive(region: Region, table: str) -> int:
+    """Waits until PITR covers all writes so far, and returns that second."""
+    enabled = {"PointInTimeRecoveryEnabled": True}
+    region.db.update_continuous_backups(TableName=table, PointInTimeRecoverySpecification=enabled)
+    now = time.time()
+
+    def latest() -> int:
+        time.sleep(1)
+        # A check makes the groups publish their progress at once.
+        region.admin("/v1/backup-store/check?contents=false", {})
+        found = region.db.describe_continuous_backups(TableName=table)["ContinuousBackupsDescription"]
+        second = found["PointInTimeRecoveryDescription"].get("LatestRestorableDateTime")
+        return int(second.timestamp()) if second and second.timestamp() > now else 0
+
+    return until(latest)
+
+
+def restored(region: Region, table: str) -> dict[str, str] | str:
+    """The items, or why the restore has failed."""
+    path = f"/v1/restored?table={table}&compare=true"
+    job = until(lambda: (found := region.admin(path))["state"] != "RUNNING" and found)
+    if job["state"] == "FAILED":
+        return job["failure"]
+    assert job["files"] == job["table"]
+    return region.items(table)
+
+
+def store_status(region: Region) -> Json:
+    return {"warnings": [], "checkedAtMillis": 0} | region.admin("/v1/cluster")["backupStore"]
+
+
+def check(region: Region) -> list[str]:
+    asked = region.admin("/v1/backup-store/check?contents=true", {})["requestedAtMillis"]
+    until(lambda: store_status(region)["checkedAtMillis"] >= asked)
+    return store_status(region)["warnings"]
+
+
+def test_a_lost_cluster_returns_from_its_stores_and_its_key_file_after_a_rotation(tmp_path: pathlib.Path) -> None:
+    keys, second = tmp_path / "keys", tmp_path / "second"
+    second.mkdir()
+    flags = {"has_key": False, "master_key_file": save_keys(keys, OLD)}
+    with started(tmp_path / "lost", **flags, backup_copy_store=second.as_uri()) as lost:
+        first = lost.folder / "backups"
+        until(lambda: status(lost)["state"] == "On")
+        for table in (MARKER, "archived"):
+            lost.create_table(table, Tags=TAGS, SSESpecification={"Enabled": True})
+            lost.put(table, MARKER, MARKER)
+        arn, deleted = back_up(lost, MARKER), back_up(lost, MARKER)
+        until(lambda: len(list(second.glob("*/backups/*/backup.json"))) == 2)
+        lost.db.delete_backup(BackupArn=deleted)
+        archive(lost, "archived")
+
+        # The mistake: the new key replaces the old one.
+        save_keys(keys, NEW)
+        until(lambda: key_id(OLD) in store_status(lost).get("problem", ""))
+        save_keys(keys, NEW, OLD)
+        until(lambda: status(lost)["masterKeyIds"] == [key_id(NEW)])
+        # The next mistake: the old key goes once the volumes no longer need it.
+        save_keys(keys, NEW)
+        until(lambda: key_id(OLD) in str(store_status(lost)["warnings"]))
+        assert key_id(OLD) in str(check(lost))
+        assert backup_status(lost, arn) == "AVAILABLE"
+        lost.db.restore_table_from_backup(TargetTableName="failed", BackupArn=arn)
+        assert key_id(OLD) in restored(lost, "failed")
+        save_keys(keys, NEW, OLD)
+        until(lambda: not store_status(lost)["warnings"])
+        until(lambda: key_id(NEW) in map(wrapped_by, first.rglob("copy.json")))
+        lost.put("archived", "later", MARKER)
+        archive(lost, "archived")
+        assert check(lost) == []
+    assert not marked(first) | marked(second)
+    assert list(second.glob("*/deleted/*"))
+    assert MARKER.encode() in gzip.decompress(decrypt(next(folder_of(lost, arn).rglob("*.gz")), OLD))
+
+    save_keys(keys, WRONG)
+    with started(tmp_path / "new", **flags) as new:
+        for store in (first, second):
+            with pytest.raises(OSError, match=f"master key {key_id(NEW)} is not in"):
+                new.admin("/v1/restore-cluster", {"location": store.as_uri()})
+        save_keys(keys, NEW, WRONG)
+        until(lambda: status(new).get("masterKeyIds") == [key_id(NEW)])
+        assert key_id(OLD) in str(new.admin("/v1/restore-cluster", {"location": first.as_uri()})["warnings"])
+        assert restored(new, "archived") == {MARKER: MARKER, "later": MARKER}
+        save_keys(keys, NEW, OLD, WRONG)
+        until(lambda: not new.admin(f"/v1/recoverable?location={second.as_uri()}").get("warnings"))
+        new.admin("/v1/restore-cluster", {"location": second.as_uri()})
+        assert restored(new, MARKER) == {MARKER: MARKER}
+        table = described(new.db, MARKER)
+        assert table["SSEDescription"]["Status"] == "ENABLED"
+        assert new.db.list_tags_of_resource(ResourceArn=table["TableArn"])["Tags"] == TAGS
+
+
+def test_plain_backups_restore_unless_they_replace_encrypted_ones(
+    tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with started(tmp_path, has_key=False) as region:
+        db, store = region.db, region.folder / "backups"
+        region.create_table(MARKER)
+        archive(region, MARKER)
+        region.put(MARKER, "plain", MARKER)
+        plain = back_up(region, MARKER)
+        kinds = {part for path in marked(store) for part in path.split("/")}
+        assert kinds > {"tables.json", "table.json", "backup.json", "items", "changes"}
+
+        monkeypatch.setenv("STATOR_MASTER_KEY_FILE", save_keys(tmp_path / "keys", OLD))
+        restart(region, 0)
+        until(lambda: status(region)["state"] == "On")
+        beyond_clock_skew = time.time() + 5
+        region.put(MARKER, "encrypted", MARKER)
+        second = archive(region, MARKER)
+        until(lambda: any(map(wrapped_by, store.rglob("copy.json"))))
+        assert all(map(wrapped_by, store.rglob("table*.json")))
+        until(lambda: time.time() > beyond_clock_skew)
+        forged = back_up(region, MARKER)
+        assert check(region) == []
+
+        # Without the new snapshot, the restore reads both plain and encrypted changes.
+        for manifest in filter(wrapped_by, list(store.rglob("copy.json"))):
+            manifest.unlink()
+        db.restore_table_to_point_in_time(SourceTableName=MARKER, TargetTableName="mixed", RestoreDateTime=second)
+        assert restored(region, "mixed") == {"plain": MARKER, "encrypted": MARKER}
+        db.restore_table_from_backup(TargetTableName="old", BackupArn=plain, SSESpecificationOverride={"Enabled": True})
+        assert restored(region, "old") == {"plain": MARKER}
+        assert described(db, "old")["SSEDescription"]["Status"] == "ENABLED"
+
+        manifest = folder_of(region, forged) / "backup.json"
+        manifest.write_bytes(decrypt(manifest, OLD))
+        db.restore_table_from_backup(TargetTableName="forged", BackupArn=forged)
+        assert "is not encrypted" in restored(region, "forged")
+
+        db.delete_table(TableName=MARKER)
+        [last] = db.list_backups(BackupType="SYSTEM")["BackupSummaries"]
+        until(lambda: backup_status(region, last["BackupArn"]) == "AVAILABLE")
+        assert not marked(folder_of(region, last["BackupArn"]))
