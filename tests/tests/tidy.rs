@@ -99,10 +99,11 @@ fn services_share_libraries_and_never_depend_on_each_other() {
         &[
             "stator-access",
             "stator-audit",
-            "stator-iam",
             "stator-front",
+            "stator-iam",
             "stator-kit",
             "stator-model",
+            "stator-policy",
         ],
     );
     check("operator", &["stator-kit", "stator-model"]);

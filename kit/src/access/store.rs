@@ -14,7 +14,7 @@ use tokio::time::MissedTickBehavior;
 use tracing::{info, warn};
 
 use super::Principal;
-use crate::sigv4::{AccessKey, FoundKey, Keys, Secret, SigV4Error, SigningSecret};
+use crate::sigv4::{FoundKey, Keys, Secret, SigV4Error, SigningSecret};
 use crate::task::TaskOwner;
 use crate::text::{self, Syntax, TextError};
 
@@ -114,22 +114,6 @@ impl CredentialsStore {
     /// [`CredentialsError`].
     pub fn from_json(content: &[u8]) -> Result<Self, CredentialsError> {
         Ok(Self { by_id: Arc::new(RwLock::new(parse(&text::decode(content)?)?)) })
-    }
-
-    /// Accepts only `key`, with its id as the principal. For a process that serves callers with its own key.
-    ///
-    /// # Errors
-    /// [`CredentialsError::Invalid`].
-    pub fn of_key(key: &AccessKey) -> Result<Self, CredentialsError> {
-        let entry = Entry {
-            access_key_id: key.id.clone(),
-            secret_access_key: key.secret.clone(),
-            session_token: key.session_token.clone(),
-            expiration: None,
-            principal: key.id.clone(),
-        };
-        let by_id = checked(vec![entry])?;
-        Ok(Self { by_id: Arc::new(RwLock::new(by_id)) })
     }
 
     /// Starts a task that reads the file every `interval` and applies its changes. It compares the content

@@ -1,7 +1,6 @@
 //! Signatures without a request, as the native DAX protocol uses them to authorise a connection. The client sends the signed
 //! text along. That text describes a fixed request: `POST /` with an empty body, to a well-known host.
 
-use std::sync::Arc;
 use std::time::SystemTime;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
@@ -10,9 +9,8 @@ use aws_lc_rs::hmac;
 
 use super::key::{Scope, derive};
 use super::timestamp::{Timestamp, date_of};
-use super::verifier::{FoundKey, Keys, Verifier, VerifierOptions};
+use super::verifier::{FoundKey, Keys, VerifierOptions};
 use super::{ALGORITHM, AccessKey, SigV4Error, TERMINATOR};
-use crate::access::Principal;
 
 /// SHA-256 of nothing.
 const EMPTY_HASH: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
@@ -68,26 +66,12 @@ fn request_hash(host: &str, time: &str) -> String {
     hex::encode(digest(&SHA256, request.as_bytes()))
 }
 
-impl Verifier {
+impl VerifierOptions {
     /// Verifies a signature and returns who has signed.
     ///
     /// # Errors
     /// [`SigV4Error`]. Outside the time window it is [`SigV4Error::ExpiredToken`], so that the caller can tell an old signature, which
     /// the client should renew, from a wrong one.
-    pub fn verify_detached(
-        &self,
-        detached: &Detached<'_>,
-        now: SystemTime,
-    ) -> Result<Arc<Principal>, SigV4Error> {
-        Ok(self.options.verify_detached(&self.credentials, detached, now)?.owner)
-    }
-}
-
-impl VerifierOptions {
-    /// As [`Verifier::verify_detached`], for any set of keys.
-    ///
-    /// # Errors
-    /// [`SigV4Error`].
     pub fn verify_detached<O>(
         &self,
         keys: &dyn Keys<Owner = O>,
@@ -143,11 +127,10 @@ mod tests {
     /// 2026-11-21T02:10:57Z.
     const SIGNED_AT: u64 = 1_795_227_057;
 
-    fn verifier() -> Verifier {
+    fn credentials() -> CredentialsStore {
         let file = r#"{"credentials":[{"accessKeyId":"AKIDEXAMPLE",
             "secretAccessKey":"wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY","principal":"app"}]}"#;
-        let credentials = CredentialsStore::from_json(file.as_bytes()).unwrap();
-        Verifier::new(VerifierOptions::new("us-east-1", "dax"), credentials)
+        CredentialsStore::from_json(file.as_bytes()).unwrap()
     }
 
     fn text(hash: &str) -> String {
@@ -174,9 +157,9 @@ mod tests {
         };
         change(&mut detached);
         let now = UNIX_EPOCH + Duration::from_secs(SIGNED_AT + late);
-        verifier()
-            .verify_detached(&detached, now)
-            .map(|principal| assert_eq!(principal.name(), "app"))
+        VerifierOptions::new("us-east-1", "dax")
+            .verify_detached(&credentials(), &detached, now)
+            .map(|key| assert_eq!(key.owner.name(), "app"))
     }
 
     #[test]

@@ -68,8 +68,8 @@ impl VerifierOptions {
 /// Verifies requests against the credentials of a store.
 #[derive(Debug)]
 pub struct Verifier {
-    pub(super) options: VerifierOptions,
-    pub(super) credentials: CredentialsStore,
+    options: VerifierOptions,
+    credentials: CredentialsStore,
 }
 
 impl Verifier {
