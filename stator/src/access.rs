@@ -87,7 +87,6 @@ pub(crate) async fn explain_files(options: &ExplainOptions) -> Result<ExitCode> 
 }
 
 async fn show(report: Report, options: &ExplainOptions) -> Result<ExitCode> {
-    let report = Report { summary: report::summary(&report), ..report };
     match (options.output, options.files.is_empty()) {
         (Output::Table, true) => print(&report::text(&report, "POLICY")).await?,
         (Output::Table, false) => print(&report::text(&report, "FILE")).await?,
@@ -98,7 +97,7 @@ async fn show(report: Report, options: &ExplainOptions) -> Result<ExitCode> {
             print_json(&json).await?;
         }
     }
-    Ok(if report::is_allowed(&report) { ExitCode::SUCCESS } else { ExitCode::from(NO) })
+    Ok(if report.decision == "allowed" { ExitCode::SUCCESS } else { ExitCode::from(NO) })
 }
 
 /// Offline, each statement also names its policy as `file`.

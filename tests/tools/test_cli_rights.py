@@ -30,7 +30,8 @@ def test_a_denial_names_the_command_that_explains_it(tls_node: TlsNode) -> None:
     _, *explain = shlex.split(reader("get", table, "alice", code=1).err.splitlines()[-1])
     assert "may change the decision" in root(*explain).out
     own, other = (f"--context-key=dynamodb:LeadingKeys={key}" for key in (value, "alice"))
-    assert root(*explain, own).out.startswith(f"Allowed by statement 2 (Own) of role_{session.name}_rights")
+    deciding = root.json(*explain, own)["decidedBy"]
+    assert (deciding["policy"], deciding["sid"]) == (f"role_{session.name}_rights", "Own")
     assert f'["{value}"]: the request has ["{value}", "alice"]' in root(*explain, own, other, code=3).out
     assert "ask an administrator" in reader(*explain, code=1).err
 
@@ -80,9 +81,9 @@ def test_a_pod_works_with_its_token_once_the_provider_has_keys(tls_node: TlsNode
     tls_node.stator()("access", "set-keys", provider, tmp_path / "keys")
     assert pod.json("get", table, "alice") == {"pk": "alice"}
     assert "must exist" in in_pod(tls_node, role["Arn"] + "x", token, tls_node.root.url)("tables", code=1).err
-    # Without an endpoint for STS, the token is meant for Amazon. The default key for localhost is the test's root.
-    whoami = ["access", "explain", "--action=dynamodb:ListTables", "--resource=*"]
-    assert in_pod(tls_node, role["Arn"], token, "").json(*whoami)["principal"] == tls_node.root.arn
+    # Without an endpoint for STS, the token is meant for Amazon.
+    done = in_pod(tls_node, role["Arn"], tmp_path / "absent", "")("scan", table, code=None)
+    assert "AWS_WEB_IDENTITY_TOKEN_FILE" not in done.err
 
 
 def test_a_session_is_renewed_before_it_ends(tls_node: TlsNode, tmp_path: Path, request: pytest.FixtureRequest) -> None:

@@ -9,7 +9,7 @@ pub(super) fn text(report: &Report, source: &str) -> String {
     let mut text = format!("{}\n", harmless(&report.summary));
     if !report.statements.is_empty() {
         let rows = report.statements.iter().map(|row| {
-            [row.layer.as_str(), &row.policy, &name(row), &row.effect, outcome(row)]
+            [row.layer.as_str(), &row.policy, &row.name(), &row.effect, outcome(row)]
                 .map(str::to_owned)
         });
         text += &format!("\n{}", grid(&["LAYER", source, "STATEMENT", "EFFECT", "OUTCOME"], rows));
@@ -34,36 +34,8 @@ pub(super) fn text(report: &Report, source: &str) -> String {
     text
 }
 
-/// Unlike the cluster's summary, it begins with the decision and names every layer that lacks an Allow.
-pub(super) fn summary(report: &Report) -> String {
-    match (&report.decided_by, is_allowed(report)) {
-        (Some(by), true) => format!("Allowed by {}", citation(by)),
-        (Some(by), false) => format!("Denied by {}", citation(by)),
-        (None, true) => "Allowed: this principal needs no policy for this action".to_owned(),
-        (None, false) => {
-            let layers = report.layers_without_allow.iter().map(|layer| match layer.as_str() {
-                "identity" | "resource" => format!("{layer}-based policy"),
-                "boundary" => "permissions boundary".to_owned(),
-                _ => format!("{layer} policy"),
-            });
-            format!(
-                "Denied: no {} allows this request",
-                layers.collect::<Vec<_>>().join(" and no ")
-            )
-        }
-    }
-}
-
-pub(super) fn is_allowed(report: &Report) -> bool {
-    report.decision == "allowed"
-}
-
 fn citation(statement: &Statement) -> String {
-    format!("statement {} of {}", name(statement), statement.policy)
-}
-
-fn name(Statement { number, sid, .. }: &Statement) -> String {
-    sid.as_ref().map_or_else(|| number.to_string(), |sid| format!("{number} ({sid})"))
+    format!("statement {} of {}", statement.name(), statement.policy)
 }
 
 fn outcome(statement: &Statement) -> &str {

@@ -95,7 +95,7 @@ function explanation({ client, signal }, question) {
 /** `report` is the `Report` of iam/src/report.rs. */
 function reportView(report) {
   const { decision, summary, decidedBy, layersWithoutAllow, missingContextKeys, statements, isRedacted } = report;
-  const [level, verdict] = decision === "allowed" ? ["good", "Allowed. "] : ["bad", "Denied. "];
+  const level = decision === "allowed" ? "good" : "bad";
   const condition = ({ key, operator, policyValues, requestValues }) => {
     const given = requestValues.length > 0 ? JSON.stringify(requestValues) : "no value";
     return h("div", h("code", `${key} ${operator} ${JSON.stringify(policyValues)}`), `: the request has ${given}`);
@@ -111,8 +111,7 @@ function reportView(report) {
   return [
     notice(
       level,
-      h("strong", verdict),
-      summary,
+      h("strong", summary),
       layersWithoutAllow.map((layer) => h("div", `Missing: an Allow in the ${LAYERS[layer] ?? layer}.`)),
       h("div.muted", `${report.principal} · ${report.action} · ${report.resource}`),
     ),
