@@ -168,14 +168,34 @@ def test_each_region_has_its_own_keys(tmp_path: pathlib.Path) -> None:
     with started(tmp_path) as east, started(tmp_path, name="eu-west-1") as west:
         east.admin("/v1/peers", west.identity())
         west.admin("/v1/peers", east.identity())
-        east.create_table("orders")
+        east.create_table("orders", SSESpecification={"Enabled": True})
         east.put("orders", "copied", MARKER)
         east.replicate("orders", west)
         for name in ("copied", "logged", "logged"):
             west.put("orders", name, MARKER)
         until(lambda: east.items("orders") == west.items("orders") == {"copied": MARKER, "logged": MARKER})
         assert status(east)["masterKeyIds"] != status(west)["masterKeyIds"]
+        assert ":eu-west-1:" in described(west.db, "orders")["SSEDescription"]["KMSMasterKeyArn"]
     assert not marked(tmp_path)
+
+
+def test_an_unencrypted_region_refuses_the_replica_of_a_table_with_a_key(tmp_path: pathlib.Path) -> None:
+    with started(tmp_path, name="eu-west-1", has_key=False) as west, started(tmp_path) as east:
+        east.admin("/v1/peers", west.identity())
+        west.admin("/v1/peers", east.identity())
+        east.create_table("orders", SSESpecification={"Enabled": True})
+        east.db.update_table(TableName="orders", ReplicaUpdates=[{"Create": {"RegionName": west.name}}])
+        until(lambda: "needs a master key" in str(east.link("orders")), explain=lambda: east.link("orders"))
+        assert not west.db.list_tables()["TableNames"]
+
+
+def test_a_replaced_master_key_is_a_problem_and_no_rotation(tmp_path: pathlib.Path) -> None:
+    with started(tmp_path) as region:
+        region.create_table("orders")
+        before = status(region)
+        (tmp_path / "us-east-1.key").write_text(os.urandom(32).hex())
+        until(lambda: "put that key back" in status(region).get("problem", ""))
+        assert status(region)["message"] == before["message"]
 
 
 @pytest.mark.parametrize("release", ["008d308", "level-2"])

@@ -67,7 +67,7 @@ impl Status {
             .is_short
             .then(text)
             .or_else(|| self.scrubber.state()?.remark(name))
-            .or_else(|| self.cluster.catalog.key_source().file_problem())
+            .or_else(|| self.cluster.master_key_warning())
     }
 
     pub fn node_status(&self) -> NodeStatus {

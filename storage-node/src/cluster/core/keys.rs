@@ -46,6 +46,19 @@ impl Cluster {
         if key.open(context, sealed, &mut plain) { Ok(plain) } else { Err(KeyUnavailable::Foreign) }
     }
 
+    /// A running node still serves from the data keys in its memory.
+    pub(in crate::cluster) fn master_key_warning(&self) -> Option<String> {
+        let source = self.catalog.key_source();
+        let lacking = self
+            .catalog
+            .current()
+            .master_key_id()
+            .filter(|id| !source.master_key_ids().contains(id));
+        lacking
+            .map(|id| lacks_master_key(&self.identity.name, id))
+            .or_else(|| source.file_problem())
+    }
+
     /// For a replica that begins a request. Its router retries if only this node lacks the key.
     pub(in crate::cluster) fn serving_key(&self, table: &Table) -> Result<TableKey, Refusal> {
         Ok(self
@@ -87,13 +100,24 @@ impl Cluster {
     }
 }
 
+fn lacks_master_key(node: &str, id: MasterKeyId) -> String {
+    format!(
+        "{node} lacks the master key {id}, and cannot back up: put that key back before you restart any node"
+    )
+}
+
 /// `nodes` has the master keys of each node that has answered, the current one first.
 pub(super) fn encryption_status(
     catalog: &CatalogState,
     nodes: &[(&str, Vec<MasterKeyId>)],
 ) -> EncryptionStatus {
     let (in_use, plain_tables) = (catalog.master_key_id(), catalog.plain_tables());
-    let next = nodes.iter().filter_map(|(_, ids)| ids.first()).find(|id| Some(**id) != in_use);
+    let may_rotate = |ids: &[MasterKeyId]| in_use.is_none_or(|used| ids.contains(&used));
+    let next = nodes
+        .iter()
+        .filter(|(_, ids)| may_rotate(ids))
+        .filter_map(|(_, ids)| ids.first())
+        .find(|id| Some(**id) != in_use);
     let (state, mut message) = match (in_use, next) {
         (None, None) => (
             EncryptionState::Off,
@@ -107,7 +131,7 @@ pub(super) fn encryption_status(
         (Some(id), _) => (
             EncryptionState::On,
             format!(
-                "all tables are encrypted under the master key {id}; only older backups need earlier keys"
+                "all tables are encrypted under the master key {id}; keep earlier keys for backups, recovery windows and volume snapshots"
             ),
         ),
     };
@@ -123,7 +147,7 @@ pub(super) fn encryption_status(
     }
     for (node, ids) in nodes {
         let lacking = in_use.filter(|needed| !ids.contains(needed));
-        problems.extend(lacking.map(|id| format!("{node} lacks the master key {id}")));
+        problems.extend(lacking.map(|id| lacks_master_key(node, id)));
     }
     let unreachable = catalog.tables_by_access(KeyAccess::is_unreachable);
     if !unreachable.is_empty() {

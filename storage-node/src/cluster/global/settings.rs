@@ -5,8 +5,8 @@
 use stator_model::error::ApiError;
 use stator_model::operations::CreateTableRequest;
 use stator_model::table::{
-    AttributeDefinition, BillingMode, OnDemandThroughput, ProvisionedThroughput, TableClass,
-    TableSettings,
+    AttributeDefinition, BillingMode, OnDemandThroughput, ProvisionedThroughput, SseSpecification,
+    TableClass, TableSettings,
 };
 
 use super::protocol::ReplicaState;
@@ -21,7 +21,13 @@ use crate::cluster::tables::plan::Planner;
 pub(super) fn definition(table: &Table) -> String {
     to_request(TableSettings {
         deletion_protection_enabled: false,
-        sse_specification: None,
+        // Keys stay in their Region. The replica asks for its managed key, which an unencrypted cluster refuses.
+        sse_specification: table
+            .row
+            .settings
+            .sse
+            .as_ref()
+            .map(|_| SseSpecification { enabled: true, kms_master_key_id: None }),
         warm_throughput: None,
         ..table.settings()
     })
