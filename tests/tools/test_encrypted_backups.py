@@ -7,6 +7,7 @@ import json
 import os
 import pathlib
 import time
+import urllib.parse
 
 import pytest
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
@@ -147,7 +148,8 @@ def test_a_lost_cluster_returns_from_its_stores_and_its_key_file_after_a_rotatio
         assert key_id(OLD) in str(new.admin("/v1/restore-cluster", {"location": first.as_uri()})["warnings"])
         assert restored(new, "archived") == {MARKER: MARKER, "later": MARKER}
         save_keys(keys, NEW, OLD, WRONG)
-        until(lambda: not new.admin(f"/v1/recoverable?location={second.as_uri()}").get("warnings"))
+        query = urllib.parse.urlencode({"location": second.as_uri()})
+        until(lambda: not new.admin(f"/v1/recoverable?{query}").get("warnings"))
         new.admin("/v1/restore-cluster", {"location": second.as_uri()})
         assert restored(new, MARKER) == {MARKER: MARKER}
         table = described(new.db, MARKER)
@@ -197,3 +199,25 @@ def test_plain_backups_restore_unless_they_replace_encrypted_ones(
         [last] = db.list_backups(BackupType="SYSTEM")["BackupSummaries"]
         until(lambda: backup_status(region, last["BackupArn"]) == "AVAILABLE")
         assert not marked(folder_of(region, last["BackupArn"]))
+
+
+def test_a_missing_key_does_not_make_a_recovery_choose_an_older_backup(tmp_path: pathlib.Path) -> None:
+    keys = tmp_path / "keys"
+    flags = {"has_key": False, "master_key_file": save_keys(keys, OLD)}
+    with started(tmp_path / "lost", **flags) as lost:
+        store = lost.folder / "backups"
+        lost.create_table("orders")
+        back_up(lost, "orders")
+        save_keys(keys, NEW, OLD)
+        until(lambda: status(lost)["masterKeyIds"] == [key_id(NEW)])
+        lost.put("orders", "a", "newer")
+        back_up(lost, "orders")
+        save_keys(keys, OLD, NEW)
+        until(lambda: wrapped_by(next(store.glob("*/tables.json"))) == key_id(OLD))
+    save_keys(keys, OLD)
+    with started(tmp_path / "new", **flags) as new:
+        request = {"location": store.as_uri()}
+        assert key_id(NEW) in new.admin("/v1/restore-cluster", request)["tables"][0]["reason"]
+        save_keys(keys, OLD, NEW)
+        until(lambda: "reason" not in new.admin("/v1/restore-cluster", request)["tables"][0])
+        assert restored(new, "orders") == {"a": "newer"}

@@ -32,6 +32,8 @@ use crate::types::Hlc;
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// How long a copy retries while the store is unavailable. Jobs retry for as long.
 const AWAY_MAX: Duration = Duration::from_secs(3_600);
+/// How long a copy waits for its data key. It holds up the copies of other tables meanwhile.
+const KEYLESS_MAX: Duration = Duration::from_secs(30);
 /// How long polls report a failed copy. After that, the next poll restarts it.
 const FAILED_FOR: Duration = Duration::from_secs(5);
 /// How often the leader checks whether the held items use too much disk space.
@@ -335,7 +337,7 @@ impl<'a> Copier<'a> {
                 .current()
                 .check_accessible(id)
                 .map_err(|error| Stop::Failed(error.to_string()))?;
-            if started.elapsed() >= AWAY_MAX {
+            if started.elapsed() >= KEYLESS_MAX {
                 return Err(Stop::Failed(problem.to_string()));
             }
             sleep(RETRY_AFTER).await;

@@ -45,6 +45,10 @@ impl Archive {
         let state = self.cluster.catalog.current();
         let mut since = self.keyless_since.lock();
         since.retain(|table, _| state.keys.contains_key(table));
+        // All waits begin together, so that they do not add up.
+        for id in state.keys.keys().filter(|id| self.cluster.catalog.table_key(**id).is_err()) {
+            since.entry(*id).or_insert_with(Instant::now);
+        }
         let waited = since.entry(table).or_insert_with(Instant::now).elapsed();
         let row = state.keys.get(&table).filter(|row| row.wrapped.customer_arn().is_some());
         row.is_some_and(|row| row.access.is_closed() || waited >= KEYLESS_MAX)

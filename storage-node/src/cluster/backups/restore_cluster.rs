@@ -16,7 +16,7 @@ use stator_model::admin::{
     RestoreClusterResponse, RestoreSource, RestoredTable,
 };
 use stator_model::error::ApiError;
-use stator_model::operations::stream_label;
+use stator_model::operations::{JobId, stream_label};
 use tokio::time::Instant;
 
 use self::verify::restorable_parts;
@@ -41,7 +41,7 @@ use crate::backup_files::writers::{exists, successors};
 use crate::backup_files::{BackupStore, StoreError, names};
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{
-    LaterSettingsRow, LoadId, RestoreRow, SourceRow, TableStatusRow,
+    BackupIdRow, LaterSettingsRow, LoadId, RestoreRow, SourceRow, TableStatusRow,
 };
 use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::tables::describe::seconds;
@@ -109,6 +109,8 @@ struct Found {
     is_backup_deleted: bool,
     /// Why a backup or a part of the archive was left out.
     defects: Vec<String>,
+    /// The time in milliseconds of the newest source that may be this table's but lacks its key, and the error.
+    undecrypted: Option<(u64, String)>,
 }
 
 /// The source from which a table is restored.
@@ -145,6 +147,19 @@ impl Found {
             Some((cut, table)) if !is_newer(cut) => Some(Choice::Archive { cut, table }),
             _ => backup.map(|(folder, manifest)| Choice::Backup { folder, manifest }),
         }
+    }
+
+    /// Refuses a choice that a missing key may have made outdated. A repeated restore would not replace the table.
+    fn refusal(&self, choice: Option<&Choice<'_>>) -> Option<String> {
+        let cut = match choice? {
+            Choice::Archive { cut, .. } => *cut,
+            Choice::Backup { manifest, .. } => manifest.cut,
+        };
+        let (_, problem) =
+            self.undecrypted.as_ref().filter(|(millis, _)| *millis > cut.millis())?;
+        Some(format!(
+            "it may have a newer state: {problem}. Add that key, or specify a restore time"
+        ))
     }
 
     /// The first and the last second of each recovery window, in milliseconds, oldest first.
@@ -269,6 +284,16 @@ impl Backups {
         let mut tables = Vec::new();
         for (table_id, found) in &found {
             let choice = found.choose(common, limit);
+            if wanted.is_none()
+                && let reason @ Some(_) = found.refusal(choice.as_ref())
+            {
+                tables.push(RestoredTable {
+                    table_name: found.name.clone(),
+                    reason,
+                    ..RestoredTable::default()
+                });
+                continue;
+            }
             let restored =
                 self.restore_one_of_all(&store, table_id, &found.name, choice, common, &mut rights);
             tables.push(restored.await);
@@ -477,7 +502,7 @@ async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<Inventory, JobEr
             // A backup without a manifest is incomplete.
             Err(FileError::Store(StoreError::Missing { .. })) => Ok(None),
             Err(damaged @ (FileError::Damaged { .. } | FileError::Key { .. })) => {
-                Ok(Some(Err(damaged)))
+                Ok(Some(Err((id, damaged))))
             }
             Err(problem) => Err(JobError::from(problem)),
         }
@@ -486,10 +511,14 @@ async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<Inventory, JobEr
     let mut backups = futures::stream::iter(backups).buffered(READ_AT_ONCE);
     found.extend(archives.into_iter().filter(|(_, table)| !table.name.is_empty()));
     let deleted = deleted_folders(store).await?;
+    let mut undecrypted = None;
     while let Some(backup) = backups.try_next().await? {
         let (folder, backup, defect) = match backup {
             Some(Ok(backup)) => backup,
-            Some(Err(damaged)) => {
+            Some(Err((id, damaged))) => {
+                if let (FileError::Key { .. }, Some(id)) = (&damaged, JobId::parse(&id)) {
+                    undecrypted = Some((BackupIdRow::from(id).millis, damaged.to_string()));
+                }
                 unreadable.push(format!("A backup cannot be restored: {damaged}"));
                 continue;
             }
@@ -512,6 +541,9 @@ async fn find_tables(store: &BackupStore, limit: Hlc) -> Result<Inventory, JobEr
         }
     }
     found.retain(|_, table| !table.name.is_empty());
+    for table in found.values_mut() {
+        table.undecrypted = table.undecrypted.take().max(undecrypted.clone());
+    }
     unreadable.extend(drop_replaced(&mut found));
     Ok(Inventory { tables: found, unreadable })
 }
@@ -538,13 +570,17 @@ async fn find_archives(
     warnings.extend(damaged);
     // The files of the groups are read after the spans, so that they reach at least as far as every span.
     let groups = &GroupFiles::default();
-    let archives = archives.into_iter().map(|(id, (spans, _))| async move {
+    let archives = archives.into_iter().map(|(id, (spans, unread))| async move {
         let mut table = Found::default();
         for span in spans {
             table.identify(&span.manifest.table);
             let (parts, defect) = restorable_parts(store, span, groups).await?;
             table.spans.extend(parts);
             table.defects.extend(defect.map(|defect| format!("its archive has a gap: {defect}")));
+        }
+        if table.spans.iter().all(|span| span.manifest.ended_millis.is_some()) {
+            let problem = unread.iter().rfind(|problem| matches!(problem, FileError::Key { .. }));
+            table.undecrypted = problem.map(|problem| (u64::MAX, problem.to_string()));
         }
         Ok::<_, JobError>((id, table))
     });

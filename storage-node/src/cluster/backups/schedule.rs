@@ -84,7 +84,8 @@ impl Backups {
         let of = |table: &Table| by_table.get(&table.row.table_id).map_or(&[][..], Vec::as_slice);
         let mut plan = Plan::default();
         for table in state.tables.values().filter(|table| table.is_active()) {
-            if state.check_accessible(table.storage_id()).is_err() {
+            let id = table.storage_id();
+            if state.check_accessible(id).is_err() || self.cluster.catalog.table_key(id).is_err() {
                 let name = &table.row.name;
                 plan.warnings
                     .push(format!("The schedule skips table {name}: its key is inaccessible"));
