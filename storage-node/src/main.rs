@@ -237,6 +237,7 @@ fn serve(args: ServeArgs) -> anyhow::Result<NodeOptions> {
         upkeep,
     } = args;
     let groups = groups.unwrap_or_else(|| default_groups(sorted.len()));
+    let first_store = backups.store().map_or(BackupPlace::None, BackupPlace::Store);
     let is_alone = sorted.iter().all(|peer| peer.name == node_name);
     let has_rpc = !(no_rpc && is_alone && tls_dir.is_none());
     let security = match tls_dir {
@@ -280,10 +281,7 @@ fn serve(args: ServeArgs) -> anyhow::Result<NodeOptions> {
         index_wait: Duration::ZERO,
         keys: Arc::new(keys.open()?),
         upkeep: upkeep.upkeep(),
-        backups: backups
-            .store()
-            .map_or(BackupPlace::None, BackupPlace::Store)
-            .mirrored_to(backups.mirror.mirror()),
+        backups: first_store.mirrored_to(backups.mirror.mirror()),
         recovery_days: backups.recovery_days,
         backup_schedule: backups.schedule(),
         newest_level: FormatLevel::NEWEST,

@@ -76,8 +76,9 @@ def test_no_admin_route_serves_a_key_without_its_action(cluster: Any, admin: Cal
     tenant, reader = (admin.new_user(allow(action)).at(port) for action in ("dynamodb:*", "stator-admin:Read"))
     for route, method in routes:
         for user in (tenant, reader):
-            _, answer = user.send("stator-admin", method.upper(), re.sub("{.*?}", "3", route), b"", {})
-            assert (code(json.loads(answer)) == DENIED) == (user is tenant or method == "post"), (route, answer)
+            status, answer = user.send("stator-admin", method.upper(), re.sub("{.*?}", "3", route), b"", {})
+            is_denied = status != 200 and DENIED.encode() in answer
+            assert is_denied == (user is tenant or method == "post"), (route, answer)
 
 
 def test_a_limited_key_learns_no_other_item_or_attribute(admin: Caller, table: Json, url: str) -> None:

@@ -65,6 +65,7 @@ impl Member {
             groups: 6,
             regions: Regions::Own,
             shared_db: false,
+            access: Default::default(),
             credentials_file: None,
             security: Security::Insecure,
             api_listen: Some(loopback(0)),
