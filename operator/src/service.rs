@@ -97,6 +97,7 @@ pub trait BackupService: Send + Sync {
         &'a self,
         arn: &'a str,
         table: &'a str,
+        key_name: Option<&'a str>,
     ) -> BoxFuture<'a, Result<ServiceTable, ServiceError>>;
     /// RestoreTableToPointInTime into a new table; without a time to the latest one.
     fn restore_to_time<'a>(
@@ -104,6 +105,7 @@ pub trait BackupService: Send + Sync {
         source: &'a str,
         time: Option<Timestamp>,
         table: &'a str,
+        key_name: Option<&'a str>,
     ) -> BoxFuture<'a, Result<ServiceTable, ServiceError>>;
 }
 

@@ -21,7 +21,7 @@ use crate::{
         EventDraft, Health,
         access::{
             Entities, Entity, Kind, Settings,
-            changes::changes,
+            changes::{changes, lock},
             wanted::{Objects, Wanted, policy_entity, role_entity, user_entity},
         },
         table::ClusterState,
@@ -31,8 +31,8 @@ use crate::{
 
 pub(super) use self::schedule::start;
 
-/// Enough to create a policy, create a role, attach the one to the other, and see the result.
-const ROUNDS_MAX: usize = 4;
+/// Enough to create a policy, create a role, attach the one to the other, unlock the role, and see the result.
+const ROUNDS_MAX: usize = 5;
 /// As long as a session.
 const IDLE_ROLE_LIFETIME: Duration = Duration::from_secs(3600);
 
@@ -164,31 +164,7 @@ async fn apply(
         outcome.wanted = Wanted::new(cluster, objects, name, &outcome.live);
         keep_idle_roles(&mut outcome, cluster, context);
         outcome.unfinished.clear();
-        let mut has_changed = false;
-        for (entity, call) in changes(&outcome.wanted, &outcome.live, account) {
-            match iam.call(&call).await {
-                Ok(_) => {
-                    tracing::info!(
-                        namespace = cluster.namespace(),
-                        action = call.action,
-                        name = entity.name,
-                        "IAM changed"
-                    );
-                    has_changed = true;
-                    let message = format!("{} is being changed", entity.name);
-                    outcome.unfinished.entry(entity).or_insert(Health::Progressing {
-                        available: true,
-                        reason: "Updating",
-                        message,
-                    });
-                }
-                Err(error @ ServiceError::Refused { .. }) => {
-                    drop(outcome.unfinished.insert(entity, call_failed(&error)))
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        if !has_changed {
+        if !round(&mut outcome, cluster, iam).await? {
             break;
         }
         outcome.live = iam::entities(iam, account).await?;
@@ -204,6 +180,63 @@ async fn apply(
         }
     }
     Ok(outcome)
+}
+
+/// Makes the calls of one plan. Returns whether IAM has changed.
+async fn round(
+    outcome: &mut Outcome,
+    cluster: &StorageCluster,
+    iam: &dyn IamService,
+) -> Result<bool, ServiceError> {
+    let (mut has_changed, mut has_new_policy, mut refused) = (false, false, None);
+    for (entity, call) in changes(&outcome.wanted, &outcome.live, &cluster.spec.account_id) {
+        // The new policy may be the missing one, and a needless lock would interrupt applications.
+        if has_new_policy && entity.kind != Kind::Policy {
+            break;
+        }
+        if refused.as_ref() == Some(&entity) {
+            continue;
+        }
+        match iam.call(&call).await {
+            Ok(_) => {
+                tracing::info!(
+                    namespace = cluster.namespace(),
+                    action = call.action,
+                    name = entity.name,
+                    "IAM changed"
+                );
+                has_changed = true;
+                has_new_policy |= call.action == "CreatePolicy";
+                let message = format!("{} is being changed", entity.name);
+                outcome.unfinished.entry(entity).or_insert(Health::Progressing {
+                    available: true,
+                    reason: "Updating",
+                    message,
+                });
+            }
+            Err(error @ ServiceError::Refused { .. }) => {
+                let mut health = call_failed(&error);
+                if outcome.wanted.entities.contains_key(&entity)
+                    && let Some(lock) =
+                        outcome.live.get(&entity).and_then(|live| lock(&entity, live))
+                {
+                    refused = Some(entity.clone());
+                    match iam.call(&lock).await {
+                        Ok(_) => has_changed = true,
+                        Err(error) => {
+                            health.append(&format!(
+                                "; the previous permissions still apply: {error}"
+                            ));
+                            outcome.wanted.blocked.insert(entity.clone(), health.clone());
+                        }
+                    }
+                }
+                outcome.unfinished.insert(entity, health);
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(has_changed)
 }
 
 /// A service account that loses its last grant keeps an empty role for a while. A new role would not honour the sessions of running pods,

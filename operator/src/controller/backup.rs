@@ -113,7 +113,7 @@ async fn ask(
             return Ok(Some(BackupPlan { again: Some(SOON), ..answer }));
         }
         BackupStep::Delete { arn } => backups.delete_backup(arn).await?,
-        BackupStep::Restore { arn, table } => drop(backups.restore_backup(arn, table).await?),
+        BackupStep::Restore { arn, table } => drop(backups.restore_backup(arn, table, None).await?),
         BackupStep::EndRecovery { table } => {
             let change = TableChange::Recovery { enabled: false, period_in_days: None };
             tables.update(table, &change).await?;

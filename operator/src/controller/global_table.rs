@@ -173,7 +173,9 @@ impl<'a> Pass<'a> {
             let found = absence::storage_cluster(&Table::default(), &names, context).await?;
             // If a deleted cluster has left volumes, the Table says how to bring it back.
             if found.is_err_and(|absence| absence.remains.is_none()) {
+                let default = context.defaults.storage_cluster.encryption.as_ref();
                 let spec = StorageClusterSpec {
+                    encryption: default.or_else(|| self.observed.encryption()).cloned(),
                     region: replica.region.clone(),
                     ..context.defaults.storage_cluster.clone()
                 };

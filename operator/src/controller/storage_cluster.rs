@@ -28,6 +28,7 @@ use crate::{
     plan::{
         EventDraft, Health,
         absence::{SERVED_SPEC_ANNOTATION, mismatch},
+        encryption::{has_begun, known},
         placement::zone_shortage,
         storage_cluster::{
             ClusterView, PodView, ReturningCluster, StatefulSetView, StorageObservation,
@@ -91,13 +92,17 @@ async fn converge(written: &StorageCluster, context: &Context) -> Result<Action,
     let store_trouble = backup_store::trouble(cluster, &names, context).await?;
     let before = cluster.status.clone().unwrap_or_default();
     let is_new = before.image.is_none();
-    let key_trouble = encryption::trouble(cluster, served.as_ref(), context).await?;
+    let applied = encryption::applied(&names, context).await?;
+    let key_trouble = Box::pin(encryption::trouble(cluster, applied.as_ref(), context)).await?;
+    // Any template that the operator could write would lack the key.
+    let is_key_unknown =
+        key_trouble.is_some() && applied.is_none() && known(cluster).is_some_and(has_begun);
     let tls_trouble = Box::pin(tls::converge(cluster, context))
         .await?
         .map(|message| ("TlsSecretNotUsable", message));
     let hold = key_trouble.clone().map(|message| ("MasterKeyNotUsable", message)).or(tls_trouble);
     let trouble = hold.clone().or_else(|| Some(("BackupStoreNotUsable", store_trouble.clone()?)));
-    if let Some((reason, message)) = trouble.filter(|_| is_new) {
+    if let Some((reason, message)) = trouble.filter(|_| is_new || is_key_unknown) {
         let health = Health::Recoverable { available: false, reason, message };
         report(cluster, before, &health, context).await?;
         return Ok(context.again(Some(LATER)));
@@ -107,10 +112,8 @@ async fn converge(written: &StorageCluster, context: &Context) -> Result<Action,
         // The pods keep the settings with which they run.
         usable.spec.backup = served.as_ref().and_then(|served| served.backup.clone());
     }
-    if key_trouble.is_some()
-        && let Some(served) = &served
-    {
-        usable.spec.encryption.clone_from(&served.encryption);
+    if key_trouble.is_some() {
+        usable.spec.encryption = applied;
     }
     let standing = standing(&usable, served.as_ref(), &names, context).await?;
     let (keys, sets) = apply(&usable, &standing, &names, context).await?;
@@ -236,6 +239,7 @@ async fn apply(
     let keys = secrets::keys(names, tls::authority(cluster, context).await?, context).await?;
     secrets::certificates(names, context).await?;
     context.kubernetes.converge(&keys.credentials(names)).await?;
+    encryption::record(cluster, context).await?;
     let children = storage::children(cluster, &context.defaults, standing);
     let live = context.kubernetes.converge_all(&children).await?;
     let sets: Vec<StatefulSet> = live.of_kind("StatefulSet")?;

@@ -57,9 +57,11 @@ pub(super) async fn restore(
 ) -> Result<Result<Option<ServiceTable>, ServiceError>, ReconcileError> {
     let name = &spec.table_name;
     let restored = match source {
-        RestoreSource::Backup { arn } => database.backups.restore_backup(arn, name).await.map(Some),
+        RestoreSource::Backup { arn } => {
+            database.backups.restore_backup(arn, name, spec.key_name()).await.map(Some)
+        }
         RestoreSource::Table { name: source, time } => {
-            database.backups.restore_to_time(source, *time, name).await.map(Some)
+            database.backups.restore_to_time(source, *time, name, spec.key_name()).await.map(Some)
         }
         RestoreSource::Location { url, time } => {
             let admin = database.admin(context).await?;

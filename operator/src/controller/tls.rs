@@ -53,10 +53,23 @@ pub(super) async fn converge(
     cluster: &StorageCluster,
     context: &Context,
 ) -> Result<Option<String>, ReconcileError> {
-    let Some(settings) = &cluster.spec.tls else { return Ok(None) };
+    if cluster.spec.tls.is_none() && tls::stage(cluster).is_none() {
+        return Ok(None);
+    }
     let (names, kubernetes) = (StorageNames::of(cluster), &context.kubernetes);
     let secrets = kubernetes.namespaced::<Secret>(&names.namespace);
-    let name = match source(cluster, settings, context).await? {
+    let live = secrets.get_opt(&names.api_tls_secret()).await?;
+    // No client depends on a certificate that all refuse, so it is replaced in one step.
+    let served = live
+        .as_ref()
+        .and_then(bundle)
+        .filter(|served| served.check(&names, context.clock.now()).is_ok());
+    if cluster.spec.tls.is_none() && served.is_some() {
+        return Ok(None);
+    }
+    // The way back to plain text needs TLS too. The operator then issues the certificate.
+    let settings = cluster.spec.tls.clone().unwrap_or_default();
+    let name = match source(cluster, &settings, context).await? {
         Ok(name) => name,
         Err(message) => return Ok(Some(message)),
     };
@@ -65,7 +78,7 @@ pub(super) async fn converge(
             "spec.tls: there is no Secret {name} with ca.crt, tls.crt and tls.key"
         )));
     };
-    if let Err(why) = source.check(&names) {
+    if let Err(why) = source.check(&names, context.clock.now()) {
         return Ok(Some(format!("spec.tls: Secret {name}: {why}")));
     }
     let members = |bundle: Bundle| {
@@ -75,7 +88,7 @@ pub(super) async fn converge(
             (PRIVATE_KEY, bundle.key),
         ]
     };
-    let Some(live) = secrets.get_opt(&names.api_tls_secret()).await? else {
+    let Some(live) = live else {
         kubernetes
             .create_secret_once(secret(&names, names.api_tls_secret(), members(source)))
             .await?;
@@ -83,7 +96,6 @@ pub(super) async fn converge(
     };
     let has_propagated =
         changed(&live).is_none_or(|changed| context.clock.now() >= changed + PROPAGATION);
-    let served = bundle(&live);
     let next = served.as_ref().unwrap_or(&source).towards(&source, has_propagated);
     if served.as_ref() != Some(&next) {
         if !is_ours(&live) {

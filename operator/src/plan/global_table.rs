@@ -17,6 +17,7 @@ use crate::crd::{
     condition::{self, AckResourceMetadata, Condition},
     global_table::{GlobalTableStatorStatus, GlobalTableStatus},
     replication::LocalReplicaStatus,
+    security::Encryption,
     table::DEFAULT_STORAGE_CLUSTER,
 };
 
@@ -50,6 +51,19 @@ impl GlobalObservation {
 
     pub fn table(&self, name: &str) -> Option<&Table> {
         self.tables.iter().find(|table| table.name_any() == name)
+    }
+
+    /// The settings of an encrypted local replica. A new cluster takes them, so that it stores no plain copy.
+    pub fn encryption(&self) -> Option<&Encryption> {
+        let group = &self.object.spec.replication_group;
+        self.clusters
+            .iter()
+            .filter(|cluster| {
+                group
+                    .iter()
+                    .any(|replica| replica.region_name.as_ref() == Some(&cluster.spec.region))
+            })
+            .find_map(|cluster| cluster.spec.encryption.as_ref())
     }
 
     /// # Errors

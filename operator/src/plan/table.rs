@@ -17,7 +17,8 @@ use super::{
     restore::RestoreSource,
     shared_settings,
     table_changes::{
-        ServiceTable, TableChange, busy, managed_fields, mismatch, next_change, renamed_key,
+        ServiceTable, TableChange, busy, managed_fields, mismatch, next_change, next_policy,
+        renamed_key,
     },
     table_rules::{lacks_throughput, unsupported, violations},
 };
@@ -354,6 +355,11 @@ fn converge(observed: &TableObservation) -> TablePlan {
                 Health::Recoverable { available: false, reason: "KeyInaccessible", message };
             TablePlan::new(TableStep::Report, health).service(table).again(LATER)
         }
+        ServiceState::Present(table)
+            if table.status == "UPDATING" && next_policy(spec, table).is_some() =>
+        {
+            change(observed, table, read_only)
+        }
         ServiceState::Present(table) if table.status != "ACTIVE" => {
             if let Some(plan) = restore::progress(observed, table) {
                 return plan;
@@ -381,11 +387,13 @@ fn change(observed: &TableObservation, table: &ServiceTable, read_only: bool) ->
         .map(|global| shared_settings::preserve(&mut wanted, applied, table, global))
         .unwrap_or_default();
     let waits_for = busy(table);
-    let next = match waits_for {
+    let next = next_policy(spec, table).or_else(|| match waits_for {
         Some(_) => None,
-        None => next_change(&wanted, table)
-            .or_else(|| renamed_key(spec, table, status?.key_name.as_deref())),
-    };
+        None => next_change(&wanted, table).or_else(|| {
+            let applied = status?.key_name.as_deref();
+            renamed_key(spec, table, applied).filter(|_| applied.is_some() || !read_only)
+        }),
+    });
     let records_settings = match applied {
         Some(_) => next.is_none() && waits_for.is_none(),
         None => observed.global.is_some(),

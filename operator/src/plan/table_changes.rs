@@ -12,7 +12,7 @@ use crate::crd::table::{
 };
 
 pub use indexes::ServiceIndex;
-pub use security::renamed_key;
+pub use security::{next_policy, renamed_key};
 pub use settings::{ServiceRecovery, ServiceRestore, ServiceTimeToLive, tags, window};
 
 /// The parts of a table's description that are compared or reported.
@@ -190,7 +190,7 @@ fn key_text(key: &[KeySchemaElement]) -> String {
     parts.join(", ")
 }
 
-/// What the table is still busy with. No change is possible before that is done.
+/// What the table is still busy with. Only policies can change before that is done.
 pub fn busy(table: &ServiceTable) -> Option<String> {
     indexes::busy(table)
 }

@@ -1,7 +1,18 @@
 //! Switches TLS on and off, and replaces its certificate, in an order that cuts no client off.
 
-use std::time::Duration;
+use std::{
+    error::Error,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
+use rustls::{
+    RootCertStore,
+    client::{WebPkiServerVerifier, danger::ServerCertVerifier as _},
+    crypto::aws_lc_rs::default_provider,
+    pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject as _},
+    sign::CertifiedKey,
+};
 use stator_kit::tls::CertificateFacts;
 
 use super::storage_cluster::has_formed;
@@ -103,7 +114,7 @@ impl Bundle {
     /// # Errors
     ///
     /// Why operator and caches would refuse the certificate.
-    pub fn check(&self, names: &StorageNames) -> Result<(), String> {
+    pub fn check(&self, names: &StorageNames, now: SystemTime) -> Result<(), String> {
         CertificateFacts::read(&self.authorities).map_err(|error| format!("ca.crt: {error}"))?;
         let facts = CertificateFacts::read(&self.certificate)
             .map_err(|error| format!("tls.crt: {error}"))?;
@@ -112,8 +123,31 @@ impl Bundle {
             .find(|host| !facts.host_names.contains(host))
         {
             Some(host) => Err(format!("tls.crt lacks the DNS name {host}")),
-            None => Ok(()),
+            None => self
+                .verify(&names.host(), now)
+                .map_err(|error| format!("a handshake would fail: {error}")),
         }
+    }
+
+    fn verify(&self, host: &str, now: SystemTime) -> Result<(), Box<dyn Error>> {
+        let provider = Arc::new(default_provider());
+        let mut roots = RootCertStore::empty();
+        for authority in CertificateDer::pem_slice_iter(self.authorities.as_bytes()) {
+            roots.add(authority?)?;
+        }
+        let chain = CertificateDer::pem_slice_iter(self.certificate.as_bytes())
+            .collect::<Result<Vec<_>, _>>()?;
+        let (leaf, intermediates) = chain.split_first().ok_or("tls.crt is empty")?;
+        let now = UnixTime::since_unix_epoch(now.duration_since(SystemTime::UNIX_EPOCH)?);
+        WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
+            .build()?
+            .verify_server_cert(leaf, intermediates, &ServerName::try_from(host)?, &[], now)?;
+        // The parser's error may quote the key.
+        let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes())
+            .ok()
+            .ok_or("tls.key has no private key")?;
+        CertifiedKey::from_der(chain, key, &provider)?;
+        Ok(())
     }
 }
 

@@ -218,3 +218,56 @@ async fn the_webhook_sees_variables_from_secrets_and_roles_at_aws() {
     let found = look().await.unwrap();
     assert!(found.has_aws_role && found.inherited["app"].contains("AWS_REGION"));
 }
+
+#[tokio::test]
+async fn a_user_is_denied_everything_while_a_policy_is_missing_or_refused() {
+    let world = world().await;
+    let refs = |name: &str| json!([{"from": {"name": name}}]);
+    let key =
+        world.declare("accesskeys/ci", "AccessKey", json!({"inlinePolicies": {"own": "{}"}})).await;
+    world.api.change(&key, json!({"spec": {"policyRefs": refs("deny")}}));
+    world.declare("policies/deny", "Policy", json!({"policyDocument": "{}"})).await;
+    assert!(!format!("{:?}", world.database.iam.0.lock().calls).contains("deny-all"));
+
+    let narrow = r#"{"Id":"narrow"}"#;
+    for (policy, own, reason) in [
+        ("typo", narrow, "PolicyNotFound"),
+        ("deny", narrow, "Synced"),
+        ("deny", "broken", "Refused"),
+        ("deny", "{}", "Synced"),
+    ] {
+        world.api.change(
+            &key,
+            json!({"spec": {"policyRefs": refs(policy), "inlinePolicies": {"own": own}}}),
+        );
+        world.access_pass().await;
+        assert_eq!(world.ready(&key).0, reason);
+        let user = world.entity(USER).unwrap();
+        if reason == "Synced" {
+            assert_eq!(
+                (user.attached.len(), user.inline.len(), user.inline["own"].as_str()),
+                (1, 1, own)
+            );
+        } else {
+            assert!(user.inline["stator-operator-deny-all"].contains("Deny"));
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_trust_policy_admits_no_other_namespace() {
+    let world = world().await;
+    let allow = json!({"Effect": "Allow"});
+    for statement in [json!([allow]), allow.clone()] {
+        let spec = json!({"assumeRolePolicyDocument": json!({"Statement": statement}).to_string()});
+        world.declare("roles/r", "Role", spec).await;
+        let trust = world.entity("role/stator-operator/r").unwrap().document.unwrap();
+        let statements = &serde_json::from_str::<Value>(&trust).unwrap()["Statement"];
+        assert_eq!((&statements[0], &statements[1]["Effect"]), (&allow, &json!("Deny")));
+        assert_eq!(
+            statements[1]["Condition"],
+            json!({"StringNotLike": {"issuer:sub": "system:serviceaccount:shop:*"}})
+        );
+        world.api.change(DISCOVERY, json!({"issuer": null}));
+    }
+}

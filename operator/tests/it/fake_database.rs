@@ -259,9 +259,17 @@ impl TableService for FakeDatabase {
         change: &'a TableChange,
     ) -> BoxFuture<'a, Result<(), ServiceError>> {
         Box::pin(async move {
-            if let TableChange::DeletionProtection(enabled) = change {
-                self.state.lock().tables.get_mut(table).unwrap().deletion_protection_enabled =
-                    *enabled;
+            match (change, self.state.lock().tables.get_mut(table)) {
+                (TableChange::DeletionProtection(enabled), Some(table)) => {
+                    table.deletion_protection_enabled = *enabled
+                }
+                (TableChange::Policy { policy, .. }, Some(table)) => {
+                    table.policy = Some(policy.clone())
+                }
+                (TableChange::Key(name), Some(table)) => {
+                    table.key_arn = name.as_ref().map(|name| format!("key of {name}"))
+                }
+                _ => (),
             }
             Ok(())
         })
@@ -297,11 +305,12 @@ impl State {
         Ok(())
     }
 
-    fn restore(&mut self, source: &str, table: &str) -> ServiceTable {
+    fn restore(&mut self, source: &str, table: &str, key_name: Option<&str>) -> ServiceTable {
         self.restores.push(source.to_owned());
         let orders = include_str!("../../../examples/orders.yaml");
         let orders: stator_operator::crd::Table = serde_yaml_ng::from_str(orders).unwrap();
         let restored = ServiceTable {
+            key_arn: key_name.map(|name| format!("key of {name}")),
             table_id: format!("restored-{}", self.restores.len()),
             arn: format!("arn:aws:dynamodb:us-east-1:000000000000:table/{table}"),
             status: "ACTIVE".to_owned(),
@@ -373,8 +382,9 @@ impl BackupService for FakeDatabase {
         &'a self,
         arn: &'a str,
         table: &'a str,
+        key_name: Option<&'a str>,
     ) -> BoxFuture<'a, Result<ServiceTable, ServiceError>> {
-        Box::pin(async move { self.carry_out(|state| state.restore(arn, table)) })
+        Box::pin(async move { self.carry_out(|state| state.restore(arn, table, key_name)) })
     }
 
     fn restore_to_time<'a>(
@@ -382,8 +392,9 @@ impl BackupService for FakeDatabase {
         source: &'a str,
         _: Option<Timestamp>,
         table: &'a str,
+        key_name: Option<&'a str>,
     ) -> BoxFuture<'a, Result<ServiceTable, ServiceError>> {
-        Box::pin(async move { self.carry_out(|state| state.restore(source, table)) })
+        Box::pin(async move { self.carry_out(|state| state.restore(source, table, key_name)) })
     }
 }
 
@@ -451,7 +462,7 @@ impl AdminService for FakeDatabase {
         _: Option<Timestamp>,
         table: &'a str,
     ) -> BoxFuture<'a, Result<(), ServiceError>> {
-        Box::pin(async move { self.carry_out(|state| drop(state.restore(location, table))) })
+        Box::pin(async move { self.carry_out(|state| drop(state.restore(location, table, None))) })
     }
 
     fn restore_cluster<'a>(
@@ -461,7 +472,7 @@ impl AdminService for FakeDatabase {
     ) -> BoxFuture<'a, Result<ReturningCluster, ServiceError>> {
         Box::pin(async move {
             self.carry_out(|state| {
-                drop(state.restore(location, "orders"));
+                drop(state.restore(location, "orders", None));
                 let table = ReturningTable {
                     table_name: "orders".to_owned(),
                     time: Some(Timestamp::UNIX_EPOCH),

@@ -13,7 +13,7 @@ use stator_operator::{
 
 use crate::{
     fake_database::Weather,
-    world::{TABLE, World},
+    world::{STORAGE, TABLE, World},
 };
 
 const GLOBAL: &str = "/apis/stator.dev/v1alpha1/namespaces/shop/globaltables/orders";
@@ -167,4 +167,25 @@ async fn table_replicas_join_and_an_empty_list_detaches() {
     settle(&world).await;
     assert_eq!(replica(&world, HOME).state, LocalReplicaState::Detached);
     assert_eq!(world.ready(TABLE).0, "Synced");
+}
+
+#[tokio::test]
+async fn a_new_region_is_encrypted_like_its_peer_and_keeps_its_grants_when_it_leaves() {
+    let world = World::new();
+    world.bring_up().await;
+    let encryption = json!({"secretName": "master"});
+    world.api.change(STORAGE, json!({"spec": {"encryption": encryption}}));
+    let mut table = world.api.get(TABLE).unwrap()["spec"].clone();
+    table["stator"] = json!({"access": [{"serviceAccount": "web", "level": "read"}]});
+    world.api.remove(TABLE);
+    world.apply(GLOBAL, "GlobalTable", json!({"globalTableName": "orders", "stator": {"table": table, "localRegions": ["paris-1"]}}));
+    world.a_moment_passes();
+    set_group(&world, &[HOME, "paris-1"]).await;
+    let cluster = world.api.get(&STORAGE.replace("default", "paris-1")).unwrap();
+    assert_eq!(cluster["spec"]["encryption"], encryption);
+
+    world.api.change(GLOBAL, json!({"spec": {"stator": {"localRegions": null}}}));
+    set_group(&world, &[HOME]).await;
+    let left = world.api.get(&format!("{TABLE}-paris-1")).unwrap();
+    assert_eq!(left["spec"]["stator"]["access"], table["stator"]["access"]);
 }

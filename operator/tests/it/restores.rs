@@ -33,8 +33,11 @@ async fn a_lost_table_comes_back_from_a_backup_object() {
     assert!(world.database.restores().is_empty());
 
     world.database.lose_tables();
+    let sse = json!({"enabled": true, "sseType": "KMS", "kmsMasterKeyID": "alias/b"});
+    world.api.change(TABLE, json!({"spec": {"sseSpecification": sse}}));
     world.pass().await;
-    world.pass().await;
+    assert_eq!(world.database.table("orders").unwrap().key_arn.unwrap(), "key of alias/b");
+    world.passes(2).await;
     assert_eq!(ready(&world, TABLE), "Synced", "{:?}", world.api.get(TABLE));
     let arn = world.database.backups()[0].arn.clone();
     assert_eq!(world.database.restores(), [arn]);

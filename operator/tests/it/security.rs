@@ -1,9 +1,16 @@
 //! TLS and master keys of a running cluster.
 
-use serde_json::json;
-use stator_operator::plan::encryption::EncryptionView;
+use std::time::Duration;
 
-use crate::world::{DAX, SECRETS, SETS, STORAGE, World};
+use serde_json::{from_value, json};
+use stator_kit::clock::WallClock as _;
+use stator_operator::{
+    children::secrets::member,
+    names::StorageNames,
+    plan::{encryption::EncryptionView, table_changes::ServiceIndex, tls::Bundle},
+};
+
+use crate::world::{DAX, PODS, SECRETS, SETS, STORAGE, TABLE, World};
 
 impl World {
     fn template_has(&self, set: &str, text: &str) -> bool {
@@ -25,6 +32,13 @@ impl World {
             view.encryption =
                 Some(EncryptionView { state: state.to_owned(), ..EncryptionView::default() })
         });
+    }
+
+    fn bundle(&self, name: &str) -> Bundle {
+        let secret = from_value(self.api.get(&format!("{SECRETS}{name}")).unwrap()).unwrap();
+        let [authorities, certificate, key] =
+            ["ca.crt", "tls.crt", "tls.key"].map(|key| member(&secret, key).unwrap());
+        Bundle { authorities, certificate, key }
     }
 
     fn add_master_key(&self) {
@@ -129,4 +143,77 @@ async fn a_restore_waits_until_the_cluster_has_its_key() {
     world.report_encryption("On");
     world.passes(2).await;
     assert_eq!(world.database.restores().len(), 1);
+}
+
+#[tokio::test]
+async fn the_key_of_an_unfinished_rollout_stays_unless_a_pod_serves_without_it() {
+    let world = World::new();
+    world.bring_up().await;
+    world.add_master_key();
+    world.report_encryption("Waiting");
+    world.api.change(STORAGE, json!({"spec": {"encryption": {"secretName": "master"}}}));
+    world.pass().await;
+    assert_ne!(world.ready(STORAGE).0, "Synced");
+    world.api.remove(&format!("{SECRETS}master"));
+    for change in [json!({}), json!({"encryption": null})] {
+        world.api.change(STORAGE, json!({"spec": change}));
+        world.pass().await;
+        assert!(world.template_has("storage-a", "--master-key-file"));
+    }
+    let containers = json!([{"name": "storage-node", "args": ["serve"]}]);
+    world
+        .api
+        .change(&format!("{PODS}default-storage-a-0"), json!({"spec": {"containers": containers}}));
+    world.pass().await;
+    assert!(!world.template_has("storage-a", "--master-key-file"));
+}
+
+#[tokio::test]
+async fn a_bad_certificate_is_refused_and_does_not_bar_the_way_to_plain_text() {
+    let world = World::new();
+    world.bring_up().await;
+    world.api.change(STORAGE, json!({"spec": {"tls": {"required": true}}}));
+    world.passes(9).await;
+    assert_eq!(world.tls(), [true; 3]);
+    let (names, now) = (StorageNames::new("default", "shop"), world.clock.now());
+    let (good, other) = (world.bundle("default-api-tls"), world.bundle("default-node-tls"));
+    for (bundle, time, why) in [
+        (Bundle { key: other.key, ..good.clone() }, now, "KeyMismatch"),
+        (Bundle { authorities: other.authorities, ..good.clone() }, now, "UnknownIssuer"),
+        (good, now + Duration::from_secs(4_000_000_000), "expired"),
+    ] {
+        let error = bundle.check(&names, time).unwrap_err();
+        assert!(error.contains(why), "{error}");
+    }
+    world.api.change(&format!("{SECRETS}default-api-tls"), json!({"data": {"tls.key": "a2V5"}}));
+    world.api.change(STORAGE, json!({"spec": {"tls": null}}));
+    world.pass().await;
+    assert_eq!(world.bundle("default-api-tls").check(&names, now), Ok(()));
+}
+
+#[tokio::test]
+async fn an_alias_is_applied_to_a_table_that_came_with_another_key() {
+    let world = World::new();
+    world.bring_up().await;
+    world.database.change_table("orders", |table| table.key_arn = Some("other".to_owned()));
+    world.api.change(TABLE, json!({"spec": {"sseSpecification": {"enabled": true, "sseType": "KMS", "kmsMasterKeyID": "alias/b"}}}));
+    world.passes(2).await;
+    assert_eq!(world.database.table("orders").unwrap().key_arn.unwrap(), "key of alias/b");
+    assert_eq!(world.ready(TABLE).0, "Synced");
+}
+
+#[tokio::test]
+async fn a_resource_policy_does_not_wait_for_a_backfill() {
+    let world = World::new();
+    world.bring_up().await;
+    world.api.change(TABLE, json!({"spec": {"resourcePolicy": "{}"}}));
+    for status in ["ACTIVE", "UPDATING"] {
+        world.database.change_table("orders", |table| {
+            (table.status, table.policy) = (status.to_owned(), Some(String::new()));
+            table.global_secondary_indexes =
+                vec![ServiceIndex { status: "CREATING".to_owned(), ..ServiceIndex::default() }];
+        });
+        world.pass().await;
+        assert_eq!(world.database.table("orders").unwrap().policy.unwrap(), "{}");
+    }
 }

@@ -8,7 +8,10 @@ use super::{
 };
 use crate::diff::is_same_json;
 
-/// The next calls, in order. Each is safe if those before it are refused.
+/// The inline policy that denies everything while a role or user lacks a part of its policies.
+const LOCK: &str = "stator-operator-deny-all";
+
+/// The next calls, in order. After a refused call, those of the same entity are safe only under its [`lock`].
 ///
 /// A new entity gets its permissions only from the next plan: the name may turn out to be somebody else's.
 pub fn changes(wanted: &Wanted, live: &Entities, account: &str) -> Vec<(Entity, Call)> {
@@ -22,12 +25,18 @@ pub fn changes(wanted: &Wanted, live: &Entities, account: &str) -> Vec<(Entity, 
             Some(live) if entity.kind == Kind::User && live.owner != settings.owner => {
                 delete(entity, live, account)
             }
+            Some(live) if is_blocked => match lock(entity, live) {
+                Some(call) => vec![call],
+                None => [update(entity, settings, live, account), removals(entity, settings, live)]
+                    .concat(),
+            },
             Some(live) => {
                 let mut calls = update(entity, settings, live, account);
-                if !is_blocked {
-                    calls.extend(additions(entity, settings, live));
-                }
+                calls.extend(additions(entity, settings, live));
                 calls.extend(removals(entity, settings, live));
+                if calls.is_empty() && !settings.inline.contains_key(LOCK) {
+                    calls.extend(unlock(entity, live));
+                }
                 calls
             }
         };
@@ -45,6 +54,19 @@ pub fn changes(wanted: &Wanted, live: &Entities, account: &str) -> Vec<(Entity, 
         }
     }
     all
+}
+
+/// `None` if the entity is locked already, or needs no lock: the grants of Tables contain no `Deny`.
+pub fn lock(entity: &Entity, live: &Settings) -> Option<Call> {
+    let deny = document(&json!({"Effect": "Deny", "Action": "*", "Resource": "*"}));
+    let can_deny =
+        matches!(entity.kind, Kind::Role | Kind::User) && !entity.is_of_service_account();
+    (can_deny && differs(&deny, live.inline.get(LOCK)))
+        .then(|| entity.call("Put*Policy").with("PolicyName", LOCK).with("PolicyDocument", &deny))
+}
+
+fn unlock(entity: &Entity, live: &Settings) -> Option<Call> {
+    live.inline.contains_key(LOCK).then(|| entity.call("Delete*Policy").with("PolicyName", LOCK))
 }
 
 fn create(entity: &Entity, wanted: &Settings) -> Option<Call> {
@@ -121,7 +143,8 @@ fn removals(entity: &Entity, wanted: &Settings, live: &Settings) -> Vec<Call> {
         .attached
         .difference(&wanted.attached)
         .map(|arn| entity.call("Detach*Policy").with("PolicyArn", arn));
-    let gone = live.inline.keys().filter(|name| !wanted.inline.contains_key(*name));
+    let gone =
+        live.inline.keys().filter(|name| *name != LOCK && !wanted.inline.contains_key(*name));
     detach.chain(gone.map(|name| entity.call("Delete*Policy").with("PolicyName", name))).collect()
 }
 
@@ -141,6 +164,7 @@ fn delete(entity: &Entity, live: &Settings, account: &str) -> Vec<Call> {
                 .iter()
                 .map(|key| entity.call("DeleteAccessKey").with("AccessKeyId", &key.id));
             keys.chain(removals(entity, &Settings::default(), live))
+                .chain(unlock(entity, live))
                 .chain([entity.call("Delete*")])
                 .collect()
         }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kube::{ResourceExt as _, api::ObjectMeta};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{Entities, Entity, Kind, Settings};
 use crate::{
@@ -96,7 +96,7 @@ impl Objects {
 #[derive(Debug, Default)]
 pub struct Wanted {
     pub entities: Entities,
-    /// Entities that may only lose permissions, and why. A missing policy might contain a `Deny`.
+    /// Entities that cannot be as wanted, and why. Such a role or user is denied everything: a missing policy might contain a `Deny`.
     pub blocked: BTreeMap<Entity, Health>,
     /// What each object depends on, by its uid.
     needs: BTreeMap<String, Vec<Entity>>,
@@ -269,10 +269,12 @@ impl Builder<'_> {
         if !self.claim(&role.metadata, &entity) {
             return;
         }
-        let document = spec.assume_role_policy_document.clone().or_else(|| {
-            self.need(&role.metadata, self.provider());
-            self.trust(&spec.stator.service_accounts)
-        });
+        let given = spec.assume_role_policy_document.as_ref();
+        let document =
+            given.map(|text| self.confined(text).unwrap_or_else(|| text.clone())).or_else(|| {
+                self.need(&role.metadata, self.provider());
+                self.trust(&spec.stator.service_accounts)
+            });
         let session_seconds =
             Some(spec.max_session_duration.unwrap_or(SESSION_SECONDS).to_string());
         let settings =
@@ -288,8 +290,9 @@ impl Builder<'_> {
             {
                 attached.insert(policy.arn(&self.cluster.spec.account_id));
             } else {
-                let message =
-                    format!("spec.policyRefs: this storage cluster has no valid Policy {name}");
+                let message = format!(
+                    "spec.policyRefs: this storage cluster has no valid Policy {name}, so all requests are denied"
+                );
                 self.block(entity, "PolicyNotFound", message);
             }
         }
@@ -299,6 +302,25 @@ impl Builder<'_> {
             boundary: spec.permissions_boundary.clone(),
             ..Settings::default()
         }
+    }
+
+    /// Adds a `Deny` for the service accounts of other namespaces. `None` without a provider, or for a text that IAM will refuse.
+    fn confined(&self, trust: &str) -> Option<String> {
+        let names = StorageNames::of(self.cluster);
+        let live = self.live.iter().find(|(_, live)| live.audiences.contains(&names.audience()));
+        let issuer = self.issuer.ok().or_else(|| Some(live?.0.name.as_str()))?;
+        let deny = json!({
+            "Effect": "Deny",
+            "Principal": {"Federated": Entity::new(Kind::Provider, issuer).arn(&self.cluster.spec.account_id)},
+            "Action": "sts:AssumeRoleWithWebIdentity",
+            "Condition": {"StringNotLike": {format!("{issuer}:sub"): format!("system:serviceaccount:{}:*", names.namespace)}},
+        });
+        let mut trust: Value = serde_json::from_str(trust).ok()?;
+        match trust.get_mut("Statement")? {
+            Value::Array(statements) => statements.push(deny),
+            single => *single = Value::Array(vec![single.take(), deny]),
+        }
+        Some(trust.to_string())
     }
 
     /// `None` while the issuer is unknown.
@@ -317,6 +339,6 @@ impl Builder<'_> {
     }
 }
 
-pub(super) fn document(statement: &serde_json::Value) -> String {
+pub(super) fn document(statement: &Value) -> String {
     json!({"Version": "2012-10-17", "Statement": [statement]}).to_string()
 }

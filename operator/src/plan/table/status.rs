@@ -38,7 +38,7 @@ pub fn status(object: &Table, plan: &TablePlan) -> TableStatus {
         TableStep::Create(_) | TableStep::Update { change: TableChange::Key(_), .. }
     );
     // A step that failed has another health.
-    if plan.health == Health::Synced
+    if (plan.health == Health::Synced && stator.key_name.is_some())
         || (sets_key && matches!(plan.health, Health::Progressing { .. }))
     {
         stator.key_name = object.spec.key_name().map(str::to_owned).or(stator.key_name);

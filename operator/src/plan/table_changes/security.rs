@@ -4,6 +4,11 @@ use super::{ServiceTable, TableChange};
 use crate::{crd::TableSpec, diff::is_same_json};
 
 pub(super) fn next_change(spec: &TableSpec, table: &ServiceTable) -> Option<TableChange> {
+    next_policy(spec, table).or_else(|| key_change(spec, table))
+}
+
+/// Possible while the table is busy: a revocation must not wait for a backfill.
+pub fn next_policy(spec: &TableSpec, table: &ServiceTable) -> Option<TableChange> {
     policy_change(spec.resource_policy.as_deref(), Some(&table.arn), table.policy.as_deref())
         .or_else(|| {
             policy_change(
@@ -12,7 +17,6 @@ pub(super) fn next_change(spec: &TableSpec, table: &ServiceTable) -> Option<Tabl
                 table.stream_policy.as_deref(),
             )
         })
-        .or_else(|| key_change(spec, table))
 }
 
 fn policy_change(
@@ -35,13 +39,14 @@ fn key_change(spec: &TableSpec, table: &ServiceTable) -> Option<TableChange> {
 }
 
 /// The change for a manifest that names another key than the one that the operator has `applied`.
+/// A restored or adopted table has none, and may be under any key.
 pub fn renamed_key(
     spec: &TableSpec,
     table: &ServiceTable,
     applied: Option<&str>,
 ) -> Option<TableChange> {
     let (name, arn) = (spec.key_name()?, table.key_arn.as_deref()?);
-    let is_same = name == applied? || name == arn || arn.ends_with(&format!(":key/{name}"));
+    let is_same = Some(name) == applied || name == arn || arn.ends_with(&format!(":key/{name}"));
     (!is_same).then(|| TableChange::Key(Some(name.to_owned())))
 }
 

@@ -9,7 +9,7 @@ use stator_model::operations::job_errors::BACKUP_FAILURE_SEPARATOR;
 use super::{
     DynamoDbClient,
     description::{Changed, rfc3339},
-    requests::object,
+    requests::{object, sse},
 };
 use crate::{
     plan::{backup::ServiceBackup, table_changes::ServiceTable},
@@ -139,9 +139,10 @@ impl BackupService for DynamoDbClient {
         &'a self,
         arn: &'a str,
         table: &'a str,
+        key_name: Option<&'a str>,
     ) -> BoxFuture<'a, Result<ServiceTable, ServiceError>> {
         Box::pin(async move {
-            let request = json!({"BackupArn": arn, "TargetTableName": table});
+            let request = with_key(json!({"BackupArn": arn, "TargetTableName": table}), key_name);
             let answer: Changed = self.call("RestoreTableFromBackup", request).await?;
             Ok(answer.table_description.into())
         })
@@ -152,9 +153,10 @@ impl BackupService for DynamoDbClient {
         source: &'a str,
         time: Option<Timestamp>,
         table: &'a str,
+        key_name: Option<&'a str>,
     ) -> BoxFuture<'a, Result<ServiceTable, ServiceError>> {
         Box::pin(async move {
-            let request = time_request(source, time, table);
+            let request = with_key(time_request(source, time, table), key_name);
             let answer: Changed = self.call("RestoreTableToPointInTime", request).await?;
             Ok(answer.table_description.into())
         })
@@ -170,6 +172,14 @@ fn failed(arn: &str, message: &str) -> Option<ServiceBackup> {
         failure: Some(why.to_owned()),
         ..ServiceBackup::default()
     })
+}
+
+/// Without a name, the restored table keeps the key of its source.
+fn with_key(mut request: Value, key_name: Option<&str>) -> Value {
+    if let (Some(members), Some(_)) = (request.as_object_mut(), key_name) {
+        members.insert("SSESpecificationOverride".to_owned(), sse(key_name));
+    }
+    request
 }
 
 fn list_request(table: &str, since: Timestamp, after: Option<String>) -> Value {

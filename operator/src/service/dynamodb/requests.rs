@@ -162,7 +162,7 @@ fn update_request(change: &TableChange) -> Value {
     }
 }
 
-fn sse(key_name: Option<&str>) -> Value {
+pub(super) fn sse(key_name: Option<&str>) -> Value {
     match key_name {
         None => json!({"Enabled": false}),
         Some(MANAGED_KEY) => json!({"Enabled": true, "SSEType": "KMS"}),

@@ -162,7 +162,8 @@ async fn operator_cache_and_pods_work_without_plain_text() {
 #[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
 async fn an_encrypted_cluster_returns_after_the_loss_of_its_namespace() {
     let _turn = turn();
-    let master = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "master"}, "stringData": {"master.key": "0123456789abcdef".repeat(4)}});
+    let key: String = (0..32).map(|byte| format!("{byte:02x}")).collect();
+    let master = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "master"}, "stringData": {"master.key": key}});
     let secrets = [backup_key(), master];
     let endpoint = std::env::var("STATOR_S3_ENDPOINT").unwrap();
     let backup = json!({"destination": "s3://backups/encrypted", "endpoint": endpoint, "secretName": secrets[0]["metadata"]["name"]});
