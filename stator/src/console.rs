@@ -73,7 +73,7 @@ async fn settings(route: &Route) -> Result<Settings> {
     let (list, node) =
         futures::try_join!(ask(route, &route.api, list), ask(route, &route.admin, node))?;
     for (address, answer) in [(&route.api, &list), (&route.admin, &node)] {
-        let needs_tls = String::from_utf8_lossy(answer.body()).contains("requires TLS");
+        let needs_tls = answer.status() == http::StatusCode::UPGRADE_REQUIRED;
         ensure!(!needs_tls, "{} requires TLS: use https:// with the same port", address.name);
     }
     let uri: Uri = route.api.url.parse()?;

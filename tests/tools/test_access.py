@@ -243,6 +243,7 @@ def test_a_restarted_node_without_a_quorum_trusts_no_issued_key(cluster: Any, ad
     try:
         eventually(serves_administrators)
         assert get(user, table) == "ServiceUnavailable"
+        assert admin.send("dynamodb", "POST", "/v1/access", json.dumps({"nonce": [7] * 16}).encode(), {})[0] == 503
     finally:
         cluster.nodes[1:] = [cluster.start(1), cluster.start(2)]
     eventually(lambda: get(user, table) is None)

@@ -40,41 +40,53 @@ pub(crate) fn may_have_snapshot(endpoint: &Uri, key: &AccessKey) -> bool {
     !is_amazon && !is_issued_key_id(&key.id)
 }
 
+/// Whether a refused poll shows an upstream without snapshots. `has_policies` is `None` before the first snapshot.
+///
+/// A store can go back to a release without the route only while it has no policies. After that, a 404 comes from a proxy.
+fn means_absent(status: StatusCode, has_policies: Option<bool>) -> bool {
+    match has_policies {
+        Some(has_policies) => status == StatusCode::NOT_FOUND && !has_policies,
+        None => !matches!(status.as_u16(), 426 | 429 | 502..=504),
+    }
+}
+
 impl SnapshotFollower {
     pub(crate) async fn run(self) {
-        let (mut store_has_secret, mut is_failing) = (false, false);
+        let mut store_has_secret = false;
         loop {
             let sent = Instant::now();
             let interval = match self.poll(sent, &mut store_has_secret).await {
                 Ok(view) => {
-                    is_failing = false;
+                    self.policies.set_failing(false);
                     self.enforce(view, sent);
                     POLL_INTERVAL_MIN
                 }
-                Err(FeedError::Refused(status)) if self.means_absent(status) => {
+                Err(FeedError::Refused(status))
+                    if means_absent(
+                        status,
+                        self.policies.view().map(|view| view.has_policies()),
+                    ) =>
+                {
                     if !self.policies.are_absent() {
                         info!(%status, "the upstream shares no policies: callers have the rights of the cache's key");
                     }
                     self.policies.set(State::Absent);
+                    self.policies.set_failing(false);
                     self.upstream.key.set_names_callers(false);
                     ABSENT_INTERVAL
                 }
                 Err(error) => {
-                    if !std::mem::replace(&mut is_failing, true) {
-                        warn!(?error, "cannot get identities and policies from the store");
+                    if !self.policies.set_failing(true) {
+                        let needs_tls =
+                            matches!(error, FeedError::Refused(StatusCode::UPGRADE_REQUIRED));
+                        let advice = needs_tls
+                            .then_some("the store requires TLS: give --upstream an https:// URL");
+                        warn!(?error, advice, "cannot get identities and policies from the store");
                     }
                     RETRY_INTERVAL
                 }
             };
             sleep_until(sent + interval).await;
-        }
-    }
-
-    /// A store that has sent a snapshot loses its policies only by a rollback to a release without the route.
-    fn means_absent(&self, status: StatusCode) -> bool {
-        match self.policies.view() {
-            Some(_) => status == StatusCode::NOT_FOUND,
-            None => !matches!(status.as_u16(), 502..=504),
         }
     }
 
@@ -110,10 +122,13 @@ impl SnapshotFollower {
         let before = self.policies.view();
         self.upstream.key.set_names_callers(true);
         self.policies.set(State::Enforced { view: Arc::clone(&view), confirmed });
-        let Some(before) = before else {
-            return info!("the cache enforces the store's policies");
+        if before.is_none() {
+            info!("the cache enforces the store's policies");
+        }
+        let was_open = |name: &&String| {
+            before.as_ref().is_none_or(|before| !before.closed_tables.contains(*name))
         };
-        for name in view.closed_tables.difference(&before.closed_tables) {
+        for name in view.closed_tables.iter().filter(was_open) {
             self.tables.forget(name);
             self.tables.forget(&format!("{}{name}", view.arn_prefix));
         }
@@ -123,6 +138,16 @@ impl SnapshotFollower {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_refused_poll_discards_policies() {
+        let is_absent = |status, has_policies| {
+            means_absent(StatusCode::from_u16(status).unwrap(), has_policies)
+        };
+        assert!(is_absent(404, None) && is_absent(404, Some(false)));
+        assert!(!is_absent(426, None) && !is_absent(503, None));
+        assert!((200..600).all(|status| !is_absent(status, Some(true))));
+    }
 
     #[test]
     fn dynamodb_is_never_polled() {

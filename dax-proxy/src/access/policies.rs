@@ -1,6 +1,7 @@
 //! What a cache node currently knows of the store's identities and policies.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use stator_access::{IssuedKey, IssuedKeys, Requester, STALENESS_MAX};
@@ -31,6 +32,8 @@ pub(crate) enum State {
 pub(crate) struct Policies {
     state: watch::Sender<State>,
     waiting: Semaphore,
+    /// Whether the last poll has failed.
+    is_failing: AtomicBool,
     clock: SharedClock,
 }
 
@@ -39,12 +42,18 @@ impl Policies {
         Arc::new(Self {
             state: watch::Sender::new(state),
             waiting: Semaphore::new(WAITING_MAX),
+            is_failing: AtomicBool::new(false),
             clock,
         })
     }
 
     pub(super) fn set(&self, state: State) {
         self.state.send_replace(state);
+    }
+
+    /// Returns the previous value.
+    pub(super) fn set_failing(&self, is_failing: bool) -> bool {
+        self.is_failing.swap(is_failing, Ordering::Relaxed)
     }
 
     pub(crate) fn now(&self) -> SystemTime {
@@ -81,6 +90,9 @@ impl Policies {
 
     /// Waits briefly until the upstream has answered, and any snapshot satisfies `is_enough`.
     pub(crate) async fn catch_up(&self, is_enough: impl Fn(&View) -> bool) {
+        if self.is_failing.load(Ordering::Relaxed) {
+            return;
+        }
         let Ok(_place) = self.waiting.try_acquire() else { return };
         let mut states = self.state.subscribe();
         let caught_up = states.wait_for(|state| match state {

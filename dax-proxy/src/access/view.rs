@@ -93,6 +93,10 @@ impl View {
         })
     }
 
+    pub(super) fn has_policies(&self) -> bool {
+        self.limits_administrators || self.keys.directory.rows().next().is_some()
+    }
+
     /// `given` is a name or an ARN, here and below.
     pub(crate) fn table(&self, given: &str) -> Option<&TableRules> {
         self.tables.get(self.name(given))

@@ -115,6 +115,11 @@ impl Caches {
         let is_polled = !options.sidecar
             && matches!(&options.upstream_key, UpstreamKey::Static(key) if may_have_snapshot(&options.upstream, key));
         if !is_polled {
+            if !options.sidecar && self.store.key.is_issued() {
+                tracing::warn!(
+                    "the cache's key is not an administrator's, so the cache refuses the store's users and roles"
+                );
+            }
             return Policies::new(State::Absent, Arc::clone(&base.clock));
         }
         self.store.key.set_names_callers(true);

@@ -187,8 +187,12 @@ impl Api {
         match OtherProtocol::of(&parts.headers) {
             Some(protocol) => self.front.refuse_other(protocol, &error),
             None => {
+                let answer = stator_front::ApiAnswer {
+                    status: StatusCode::UPGRADE_REQUIRED,
+                    ..Err(error).into()
+                };
                 self.front
-                    .respond(&parts.headers, AMZ_JSON, Err(error).into(), self.memory.reservation())
+                    .respond(&parts.headers, AMZ_JSON, answer, self.memory.reservation())
                     .await
             }
         }

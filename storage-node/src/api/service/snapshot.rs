@@ -51,8 +51,11 @@ impl Api {
         let poll: Poll = serde_json::from_slice(&body).map_err(|_| malformed())?;
         let (own, regional) =
             (self.guard.database()?, self.database_of(caller.claimed_region.as_deref()).await?);
-        // A node that is cut off must not vouch for its catalog.
-        own.identities.confirm(Instant::now() + STEP_TIMEOUT).await?;
+        // A node that is cut off must not vouch for its catalog. A cache would take a 500 for an endpoint without this route.
+        own.identities
+            .confirm(Instant::now() + STEP_TIMEOUT)
+            .await
+            .map_err(|error| ApiError::unavailable(error.to_string()))?;
         let mut versions = own.cluster.catalog().versions();
         let mut snapshot = self.encoded(own, &regional)?;
         if poll.known.as_ref() == Some(&snapshot.digest) {
