@@ -52,6 +52,7 @@ def test_a_restore_keeps_revocations_and_takes_secrets_only_from_encrypted_files
         assert len(admin.client("iam").list_users()["Users"]) == 3
         answers = [code(user.call(*scan)) for user in (former, present)]
         assert answers == ([DENIED, None] if is_encrypted else ["UnrecognizedClientException"] * 2)
+        assert "Repeat any revocation" in str(report)
         assert ("create new access keys" in str(report)) != is_encrypted
 
 

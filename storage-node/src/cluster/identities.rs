@@ -91,7 +91,7 @@ impl Identities {
     pub fn trusted(&self) -> Result<Arc<KeyDirectory>, ApiError> {
         if self.confirmed.lock().is_none_or(|confirmed| confirmed.elapsed() > STALENESS_MAX) {
             return Err(ApiError::unavailable(
-                "This node cannot reach a majority of its cluster, so its IAM identities may be outdated.",
+                "This node cannot confirm its IAM identities with a majority of its cluster.",
             ));
         }
         self.current()

@@ -173,6 +173,8 @@ impl Backups {
         let url = store.to_string();
         match self.identities.restore(url.rsplit('/').next().unwrap_or_default(), &rows).await {
             Ok(kept) => {
+                let as_saved = "The identities are as the lost cluster last saved them. Repeat any revocation from a time when its backups were failing";
+                warnings.extend((!rows.is_empty()).then(|| as_saved.to_owned()));
                 warnings
                     .extend((!found.is_encrypted && !rows.is_empty()).then(|| plain.to_owned()));
                 warnings.extend((!kept.is_empty()).then(|| {

@@ -140,6 +140,14 @@ pub(super) fn encryption_status(
         message = format!(
             "{message}; the master key {next} takes effect once all nodes run with it as their first key"
         );
+        let new_keys = nodes
+            .iter()
+            .filter_map(|(node, ids)| Some((node, ids.first().filter(|id| Some(**id) != in_use)?)));
+        if new_keys.clone().any(|(_, id)| id != next) {
+            let listed: Vec<_> = new_keys.map(|(node, id)| format!("{node} has {id}")).collect();
+            problems
+                .push(format!("the nodes have different new master keys: {}", listed.join(", ")));
+        }
         if catalog.formats.level < FormatLevel::ENCRYPTION {
             problems
                 .push("encryption needs format level 3: run storage-node raise-formats".to_owned());

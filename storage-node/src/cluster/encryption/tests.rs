@@ -58,6 +58,8 @@ fn a_master_key_takes_effect_only_when_all_nodes_have_it() {
         }
         nodes.nodes[2].health.drain_leaders().await;
         assert_eq!(settled(&nodes).await.state, EncryptionState::Waiting);
+        nodes.restart_with_keys(2, &[NEW]).await;
+        assert!(settled(&nodes).await.problem.unwrap().contains("different new master keys"));
         nodes.restart_with_keys(2, &[OLD]).await;
         let first = settled(&nodes).await;
         assert_eq!((first.state, first.may_hold_plain_remnants), (EncryptionState::On, true));
