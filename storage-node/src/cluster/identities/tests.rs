@@ -48,12 +48,15 @@ fn secrets_from_before_the_master_key_get_encrypted() {
         for at in 0..3 {
             nodes.restart_with_keys(at, &[[1; 32]]).await;
         }
-        let stored = || nodes.nodes[0].cluster.catalog.current().identities[ROW].value.clone();
-        nodes
-            .eventually("the secret is encrypted", || {
-                !String::from_utf8_lossy(&stored()).contains("classified")
-            })
-            .await;
+        // A restarted node lacks the row until it has replayed its log.
+        let is_encrypted = || {
+            let state = nodes.nodes[0].cluster.catalog.current();
+            state
+                .identities
+                .get(ROW)
+                .is_some_and(|row| !String::from_utf8_lossy(&row.value).contains("classified"))
+        };
+        nodes.eventually("the secret is encrypted", is_encrypted).await;
         assert_eq!(held(&nodes), secret("classified").value);
         nodes.stop().await;
     });
