@@ -122,7 +122,7 @@ mod tests {
         let (keys, secret) = (DayKeys::default(), Secret::new("secret"));
         let first = keys.get(&secret, SCOPE);
         assert!(Arc::ptr_eq(&first, &keys.get(&secret, SCOPE)));
-        for date in ["1", "2", "3", "4", "5"] {
+        for date in ["1", "2", "3", "4", "5", "6", "7", "8", "9"] {
             let other = keys.get(&secret, Scope { date, ..SCOPE });
             assert!(!Arc::ptr_eq(&first, &other));
         }
