@@ -188,7 +188,7 @@ impl Identities {
         deadline: Instant,
     ) -> Result<(), ApiError> {
         // A leader of an older release could not read the order.
-        plan::check_level(self.cluster.format_level())?;
+        plan::check_level(&self.cluster.catalog.current())?;
         let mut order = Order { basis: plan::digest(basis), ..Order::default() };
         for Change { key: name, value } in changes.into_iter().chain([marker(IN_USE)]) {
             match value {

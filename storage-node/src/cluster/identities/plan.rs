@@ -30,7 +30,11 @@ pub(super) fn digest(rows: &IdentityRows) -> u128 {
     hash.digest128()
 }
 
-pub(super) fn check_level(level: FormatLevel) -> Result<(), ApiError> {
+pub(super) fn check_level(state: &CatalogState) -> Result<(), ApiError> {
+    if state.cluster.is_none() {
+        return Err(ApiError::unavailable("The cluster is being initialized"));
+    }
+    let level = state.formats.level;
     match level >= FormatLevel::ACCESS {
         true => Ok(()),
         false => Err(needs_level("IAM", FormatLevel::ACCESS, level)),
@@ -38,7 +42,7 @@ pub(super) fn check_level(level: FormatLevel) -> Result<(), ApiError> {
 }
 
 pub(in crate::cluster) fn plan(body: &[u8], state: &CatalogState) -> Result<Change, ApiError> {
-    check_level(state.formats.level)?;
+    check_level(state)?;
     let order: Order = postcard::from_bytes(body)
         .map_err(|_| ApiError::internal("a change of identities cannot be read"))?;
     if order.basis != digest(&state.identities) {

@@ -87,3 +87,11 @@ fn nothing_is_stored_below_level_3() {
         nodes.stop().await;
     });
 }
+
+#[test]
+fn a_cluster_without_a_catalog_asks_for_a_retry() {
+    assert_eq!(
+        plan::check_level(&Default::default()).unwrap_err().code,
+        ErrorCode::ServiceUnavailable
+    );
+}

@@ -132,6 +132,8 @@ impl Servers {
         let plain = servers.cluster(label, nodes).await?;
         let mut guarded =
             servers.cluster_with(&format!("{label}{GUARDED}"), nodes, &[&flag]).await?;
+        // A cluster answers ListTables before it takes changes.
+        guarded.client().call_until_ok("CreateTable", &table("first"), START_LIMIT).await?;
         guarded.key = Some(user_with_ten_policies(&guarded.client()).await?);
         servers.endpoints.extend([plain, guarded]);
         Ok(servers)
