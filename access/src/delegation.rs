@@ -17,7 +17,7 @@ use stator_kit::sigv4::{SigV4Error, signs_header};
 
 use crate::{Identity, IssuedKeys, Requester, Route};
 
-/// Signers cover every `x-amz-` header.
+/// The name begins with `x-amz-`, so that the signature covers the header.
 pub const CALLER_HEADER: HeaderName = HeaderName::from_static("x-amz-stator-caller");
 
 /// The value for [`Route::Component`].

@@ -17,7 +17,7 @@ use crate::{Caller, Directory, Session, time};
 #[derive(Clone)]
 pub struct Credential {
     pub secret: Zeroizing<String>,
-    /// Whoever verifies a request must compare this with the time.
+    /// The directory also resolves expired sessions, so the verifier must check this.
     pub expires: Option<SystemTime>,
     pub caller: Arc<Caller>,
 }

@@ -39,7 +39,7 @@ impl<'a> Shapes<'a> {
         self.usage.get(self.directory.arn(policy).as_str()).copied().unwrap_or_default()
     }
 
-    /// A member of a list. As in IAM, it has neither tags nor a boundary.
+    /// The entity as List calls return it: without tags and permissions boundary, as in IAM.
     pub(super) fn summary(&self, entity: &Entity) -> Value {
         let common = merged(
             name_and_id(entity),

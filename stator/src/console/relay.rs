@@ -47,7 +47,7 @@ impl Relay {
         response.map(Full::new)
     }
 
-    /// The settings also get the URL of the endpoint, whose scheme the page cannot see.
+    /// Adds the endpoint's URL to `settings.json`. The page cannot tell otherwise whether the endpoint uses TLS.
     fn page(&self, parts: &Parts) -> Option<Response<Bytes>> {
         let mut answer = stator_console::answer(parts, &self.settings)?;
         if parts.uri.path() == "/console/settings.json" && answer.status().is_success() {

@@ -18,7 +18,7 @@ use crate::error::{ConfigError, KeyError};
 const BYTES_MAX: usize = 4 << 20;
 
 pub(super) struct Client {
-    /// Without a final slash.
+    /// The base URL, without a trailing slash.
     pub(super) address: String,
     http: HttpClient,
 }
