@@ -6,9 +6,12 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use serde_json::Value;
 
+use crate::redact;
+
 const TEXT_BYTES_MAX: usize = 1024;
 /// A transaction names at most 100 tables.
 const RESOURCES_MAX: usize = 100;
+/// Larger bodies are redacted before they are queued. The writer redacts the others.
 const MANAGEMENT_BODY_BYTES_MAX: usize = 512 << 10;
 const DATA_BODY_BYTES_MAX: usize = 32 << 10;
 
@@ -98,7 +101,8 @@ pub enum Body {
     /// Uncompressed. It may be malformed.
     Json(Bytes),
     Value(Value),
-    TooLarge,
+    /// The JSON that remains of a large body. Only the log creates this variant.
+    Redacted(Box<str>),
 }
 
 #[derive(Clone)]
@@ -146,8 +150,10 @@ impl Event {
             .chain(self.error.iter_mut().flat_map(|error| [&mut error.code, &mut error.message]))
             .chain(self.identity.texts());
         let text_bytes: usize = texts.map(truncate).sum();
-        let limit = if is_data { DATA_BODY_BYTES_MAX } else { MANAGEMENT_BODY_BYTES_MAX };
-        size_of::<Self>() + text_bytes + self.request.detach(limit) + self.response.detach(limit)
+        size_of::<Self>()
+            + text_bytes
+            + self.request.detach(self.category)
+            + self.response.detach(self.category)
     }
 }
 
@@ -173,14 +179,20 @@ impl Identity {
 
 impl Body {
     /// Copies the body and returns its size. A slice would keep the connection's whole buffer alive.
-    fn detach(&mut self, bytes_max: usize) -> usize {
+    fn detach(&mut self, category: Category) -> usize {
+        let bytes_max = match category {
+            Category::Management => MANAGEMENT_BODY_BYTES_MAX,
+            Category::Data => DATA_BODY_BYTES_MAX,
+        };
         if let Self::Value(value) = self {
             *self = Self::Json(value.to_string().into());
         }
         let Self::Json(bytes) = self else { return 0 };
         if bytes.len() > bytes_max {
-            *self = Self::TooLarge;
-            return 0;
+            let json = redact::body(self, category).value.to_string();
+            let size = json.len();
+            *self = Self::Redacted(json.into());
+            return size;
         }
         *bytes = Bytes::copy_from_slice(bytes);
         bytes.len()

@@ -58,9 +58,9 @@ fn a_management_event_has_the_form_of_cloudtrail() {
     assert_eq!(record["eventTime"], "1970-01-01T00:00:00.000Z");
     assert_eq!((record.get("errorCode"), record.get("errorMessage")), (None, None));
 
-    let event = call(Category::Management, json!({"Tags.member.1.Key": "team"}));
+    let event = call(Category::Management, json!({"Tags": [{"Key": "team"}, {"Key": "a"}]}));
     let record = render(Event { error: failure("no such role", false), ..event });
-    assert_eq!(record["requestParameters"], json!({"tags.member.1.Key": "team"}));
+    assert_eq!(record["requestParameters"], json!({"tags": [{"key": "team"}, {"key": "a"}]}));
     assert_eq!(record["errorMessage"], "no such role");
 }
 
@@ -74,6 +74,7 @@ fn no_item_or_secret_is_logged() {
         json!({"Credentials": {"SecretAccessKey": "MARK", "SessionToken": "MARK"}}),
         json!({"location": "s3://id:MARK@bucket", "tables": [{"location": "az://c?sig=MARK"}]}),
         json!(["MARK"]),
+        json!({"Item": "MARK".repeat(140_000)}),
     ] {
         for category in [Category::Management, Category::Data] {
             for error in [None, failure("invalid: MARK", false)] {
@@ -94,9 +95,38 @@ fn an_event_is_bounded() {
     for text in ["€".repeat(50_000), "€".repeat(200_000)] {
         let event = call(Category::Management, json!({"Policy": text}));
         let record = render(Event { user_agent: Some(text), ..event });
-        assert_eq!(record["requestParameters"], json!({"omitted": "too large"}));
+        assert_eq!(record["requestParameters"], json!({"policy": {"omitted": "too large"}}));
         assert!(record.to_string().len() < 4096);
     }
+}
+
+#[test]
+fn padding_hides_no_parameter() {
+    let spaces = " ".repeat(270_000);
+    for padding in [
+        format!(r#"{spaces}"tableName": "decoy""#),
+        format!(r#""Unknown": "{spaces}""#),
+        format!(r#""Select": "{0}", "Description": "{0}""#, "x".repeat(140_000)),
+        format!(r#""Tags": [{}0]"#, "0,".repeat(60_000)),
+        format!(r#""Tags": [{}0]"#, format!("{:?},", "x".repeat(99)).repeat(900)),
+        format!(r#""Tags": {}{}"#, "[".repeat(200), "]".repeat(200)),
+        r#""Limit": 1e999, "Segment": "x", "Name": "\ud800""#.to_owned(),
+    ] {
+        let body = format!(
+            r#"{{"TableName": "t", {padding}, "StreamSpecification": {{{padding}, "StreamEnabled": false}}}}"#
+        );
+        let [management, data] = [Category::Management, Category::Data].map(|category| {
+            let request = Body::Json(body.clone().into());
+            let mut event = Event { request, ..call(category, Value::Null) };
+            assert!(event.trim() < 512 << 10);
+            record::event(&event, UNIX_EPOCH, &process())["requestParameters"].take()
+        });
+        assert_eq!([&management["tableName"], &data["tableName"]], ["t", "t"], "{padding:.30}");
+        assert_eq!(management["streamSpecification"]["streamEnabled"], false, "{padding:.30}");
+        assert!(management.to_string().len() <= 100 << 10);
+    }
+    let event = call(Category::Management, json!({"policyDocument": format!("{{{spaces}}}")}));
+    assert_eq!(render(event)["requestParameters"], json!({"policyDocument": "{ }"}));
 }
 
 #[tokio::test]

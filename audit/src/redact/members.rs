@@ -1,4 +1,4 @@
-//! The members of management calls that may be logged, at any depth.
+//! The members that may be logged.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -42,7 +42,7 @@ const IAM_AND_STS: &str = "\
     accessKey accessKeyId account action actionNames arn assumeRolePolicyDocument assumedRoleId \
     assumedRoleUser audience clientID clientIDList createDate credentials defaultVersionId \
     description durationSeconds expiration group groupId groupName isDefaultVersion maxItems \
-    maxSessionDuration member newGroupName newPath newUserName openIDConnectProviderArn path \
+    maxSessionDuration newGroupName newPath newUserName openIDConnectProviderArn path \
     pathPrefix permissionsBoundary permissionsBoundaryArn policyArn policyArns policyDocument \
     policyId policyName policySourceArn policyVersion provider resourceArns role roleArn roleId \
     roleName roleSessionName scope setAsDefault sourceIdentity subjectFromWebIdentityToken \
@@ -54,7 +54,22 @@ const ADMIN: &str = "\
     keepItems kept level location merge method movedLeaders name node nodeId nodes overrides \
     region regions source state table tables";
 
-pub(super) static ALLOWED: LazyLock<BTreeSet<&str>> = LazyLock::new(|| {
+/// Scalars at the top level of a data call.
+pub(super) const DATA: [&str; 10] = [
+    "ConsistentRead",
+    "IndexName",
+    "Limit",
+    "ReturnValues",
+    "ReturnValuesOnConditionCheckFailure",
+    "ScanIndexForward",
+    "Segment",
+    "Select",
+    "TableName",
+    "TotalSegments",
+];
+
+/// Members at any depth of a management call.
+pub(super) static MANAGEMENT: LazyLock<BTreeSet<&str>> = LazyLock::new(|| {
     [DYNAMODB_REQUESTS, DYNAMODB_RESPONSES, IAM_AND_STS, ADMIN]
         .into_iter()
         .flat_map(str::split_whitespace)
