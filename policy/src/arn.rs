@@ -76,11 +76,37 @@ impl ArnPattern {
         }
     }
 
+    /// Whether all of the request's S3 objects match or, without `needs_all`, at least one may.
+    pub(crate) fn matches_s3_prefix(
+        &self,
+        prefix: &str,
+        needs_all: bool,
+        request: &Request<'_>,
+    ) -> bool {
+        if self.keys().any(|key| request.is_unknown(key)) {
+            return !needs_all;
+        }
+        let matches = if needs_all { Pattern::covers_prefix } else { Pattern::overlaps_prefix };
+        match self {
+            Self::Whole(pattern) => {
+                request.resource.strip_suffix('*').is_some_and(|arn| matches(pattern, arn, request))
+            }
+            Self::Segments(patterns) => patterns.split_last().is_some_and(|(path, others)| {
+                let mut others = others.iter().zip(request.segments.iter().flatten());
+                others.all(|(pattern, text)| pattern.matches(text, request))
+                    && matches(path, prefix, request)
+            }),
+        }
+    }
+
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
-        let patterns = match self {
+        self.patterns().iter().flat_map(Pattern::keys)
+    }
+
+    pub(crate) fn patterns(&self) -> &[Pattern] {
+        match self {
             Self::Whole(pattern) => std::slice::from_ref(pattern),
             Self::Segments(patterns) => patterns,
-        };
-        patterns.iter().flat_map(Pattern::keys)
+        }
     }
 }

@@ -101,18 +101,13 @@ impl Condition {
     }
 
     /// The condition's key, and those of its variables.
-    pub(crate) fn keys(&self) -> Vec<&Key> {
-        let mut keys = vec![&self.key];
-        for test in &self.tests {
-            match test {
-                Test::Text(pattern) | Test::TextIgnoringCase(pattern) => {
-                    keys.extend(pattern.keys())
-                }
-                Test::Arn(pattern) => keys.extend(pattern.keys()),
-                Test::Number(..) | Test::Date(..) | Test::Address(_) | Test::Null(_) => {}
-            }
-        }
-        keys
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
+        let patterns = self.tests.iter().flat_map(|test| match test {
+            Test::Text(pattern) | Test::TextIgnoringCase(pattern) => std::slice::from_ref(pattern),
+            Test::Arn(arn) => arn.patterns(),
+            Test::Number(..) | Test::Date(..) | Test::Address(_) | Test::Null(_) => &[],
+        });
+        std::iter::once(&self.key).chain(patterns.flat_map(Pattern::keys))
     }
 }
 

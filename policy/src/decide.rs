@@ -125,7 +125,7 @@ impl<'a> Policies<'a> {
                 continue;
             }
             let Some(naming) = self.naming(layer, statement, request) else { continue };
-            if !statement.conditions.iter().all(|condition| condition.holds(request)) {
+            if !statement.conditions.iter().all(|condition| statement.holds(condition, request)) {
                 continue;
             }
             if statement.effect == Effect::Deny {

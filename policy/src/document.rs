@@ -110,9 +110,21 @@ impl Statement {
 
     pub(crate) fn matches_resource(&self, request: &Request<'_>) -> bool {
         self.resources.as_ref().is_none_or(|resources| {
+            if let Some(prefix) = request.s3_prefix {
+                let needs_all = (self.effect == Effect::Allow) != resources.is_negated;
+                return resources.matches(|arn| arn.matches_s3_prefix(prefix, needs_all, request));
+            }
             resources
                 .matches(|arn| arn.matches(request.resource, request.segments.as_ref(), request))
         })
+    }
+
+    /// A condition that only S3 could evaluate holds in a Deny, and fails in an Allow.
+    pub(crate) fn holds(&self, condition: &Condition, request: &Request<'_>) -> bool {
+        if request.s3_prefix.is_some() && condition.keys().any(|key| request.is_unknown(key)) {
+            return self.effect == Effect::Deny;
+        }
+        condition.holds(request)
     }
 
     pub(crate) fn naming(&self, request: &Request<'_>, has_boundary: bool) -> Option<Naming> {

@@ -89,7 +89,8 @@ impl<'a> Policies<'a> {
         if !statement.matches_resource(request) {
             return Outcome::OtherResource;
         }
-        let failed = statement.conditions.iter().filter(|condition| !condition.holds(request));
+        let failed =
+            statement.conditions.iter().filter(|condition| !statement.holds(condition, request));
         let failed: Vec<_> = failed
             .map(|condition| FailedCondition {
                 operator: &condition.operator,

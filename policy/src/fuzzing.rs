@@ -15,7 +15,7 @@ impl Context for SameForAllKeys<'_> {
 /// `data` is a document and values for its keys, separated by zero bytes. Returns whether the document is a policy.
 ///
 /// # Panics
-/// If the decision contradicts its explanation.
+/// If the decision contradicts its explanation, or allows an S3 prefix but not an object under it.
 pub fn documents(data: &[u8]) -> bool {
     let text = String::from_utf8_lossy(data);
     let mut parts = text.split('\0');
@@ -38,6 +38,15 @@ pub fn documents(data: &[u8]) -> bool {
         let denies = reports
             .any(|report| report.effect == Effect::Deny && report.outcome == Outcome::Applies);
         assert_eq!(denies, matches!(explanation.decision, Decision::ExplicitDeny(_)));
+    }
+    let allows = |objects| {
+        let request = Request::new(&principal, "s3:GetObject", objects, &context);
+        policies.decide(&request.expect("a valid request")).is_allowed()
+    };
+    if allows("arn:aws:s3:::b/a*") {
+        assert!(
+            ["arn:aws:s3:::b/a", "arn:aws:s3:::b/ab", "arn:aws:s3:::b/a/c"].into_iter().all(allows)
+        );
     }
     identity.is_some() || resource.is_some()
 }

@@ -10,6 +10,9 @@ use crate::{Invalid, Kind, Policy, invalid};
 
 /// IAM's API takes no longer document, however much of it is white space.
 const CHARACTERS_MAX: usize = 131_072;
+/// U+FEFF, and its bytes in UTF-8 and UTF-16 as a client decodes them with a Windows code page.
+const BYTE_ORDER_MARKS: [&str; 4] =
+    ["\u{feff}", "\u{ef}\u{bb}\u{bf}", "\u{ff}\u{fe}", "\u{fe}\u{ff}"];
 
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -29,6 +32,12 @@ impl Policy {
     /// # Errors
     /// If the document is not a valid policy of this kind, or says something that this crate cannot evaluate.
     pub fn parse(text: &str, kind: Kind) -> Result<Self, ParseError> {
+        if BYTE_ORDER_MARKS.iter().any(|mark| text.starts_with(mark)) {
+            return Err(invalid!(
+                "the policy begins with a byte-order mark; save it as UTF-8 without one"
+            )
+            .into());
+        }
         let size = checked_size(text, kind)?;
         let document = json::object(serde_json::from_str(text).map_err(ParseError::Json)?)?;
         if let Some(c) = text.chars().find(|c| kind != Kind::Resource && *c > '\u{ff}') {

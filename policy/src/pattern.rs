@@ -91,6 +91,31 @@ impl Pattern {
         self.matches_by(text, request, |text, prefix| text.strip_prefix(prefix))
     }
 
+    /// Whether every text that begins with `prefix` matches. Only a final `*` proves that.
+    pub(crate) fn covers_prefix(&self, prefix: &str, request: &Request<'_>) -> bool {
+        matches!(self.0.last(), Some(Token::AnyText)) && self.matches(prefix, request)
+    }
+
+    /// Whether some text that begins with `prefix` matches.
+    pub(crate) fn overlaps_prefix(&self, mut prefix: &str, request: &Request<'_>) -> bool {
+        for token in &self.0 {
+            let strip = |text: &str| {
+                prefix.strip_prefix(text).or_else(|| text.starts_with(prefix).then_some(""))
+            };
+            let rest = match token {
+                Token::AnyText => Some(""),
+                Token::AnyCharacter => without_first(prefix).or(Some("")),
+                Token::Literal(literal) => strip(literal),
+                Token::Variable { key, default } => {
+                    request.value(key).or(default.as_deref()).and_then(strip)
+                }
+            };
+            let Some(rest) = rest else { return false };
+            prefix = rest;
+        }
+        prefix.is_empty()
+    }
+
     #[inline]
     pub(crate) fn matches_ignoring_ascii_case(&self, text: &str, request: &Request<'_>) -> bool {
         // Most actions are plain names, and differ in length.

@@ -20,6 +20,9 @@ pub trait Context {
 pub struct ContextValues(Vec<(Key, Vec<String>)>);
 
 /// One action on one resource.
+///
+/// An S3 ARN that ends in `*` stands for all objects with that prefix. An Allow must cover all of them, and a Deny applies if it
+/// may cover one.
 #[derive(Clone, Copy)]
 pub struct Request<'a> {
     pub(crate) principal: &'a Principal,
@@ -29,6 +32,8 @@ pub struct Request<'a> {
     pub(crate) resource: &'a str,
     /// `None` for the resource `*`.
     pub(crate) segments: Option<Segments<'a>>,
+    /// `BUCKET/PREFIX`, if the resource stands for many S3 objects.
+    pub(crate) s3_prefix: Option<&'a str>,
     context: &'a dyn Context,
 }
 
@@ -88,7 +93,15 @@ impl<'a> Request<'a> {
         if segments.is_none() && resource != "*" {
             return Err(arn::malformed(resource));
         }
-        Ok(Self { principal, service, action, resource, segments, context })
+        let s3_prefix =
+            resource.strip_prefix("arn:aws:s3:::").and_then(|path| path.strip_suffix('*'));
+        Ok(Self { principal, service, action, resource, segments, s3_prefix, context })
+    }
+
+    /// Whether the key has no value here, but may have one in S3.
+    pub(crate) fn is_unknown(&self, key: &Key) -> bool {
+        matches!(key.kind(), KeyKind::Foreign | KeyKind::ResourceAccount | KeyKind::ResourceTag)
+            && self.value(key).is_none()
     }
 
     pub(crate) fn value(&self, key: &Key) -> Option<&'a str> {

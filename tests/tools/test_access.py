@@ -175,9 +175,10 @@ def test_conditions_see_tags_and_the_connection(admin: Caller, table: Json, url:
 
 
 def test_transfers_need_the_right_to_their_folder(admin: Caller, table: Json) -> None:
-    user = admin.new_user(allow("dynamodb:*"), allow("s3:*", "arn:aws:s3:::exports/ours/*"))
+    deeper = allow("s3:*", "arn:aws:s3:::exports/ours/b/*.gz", Effect="Deny")
+    user = admin.new_user(allow("dynamodb:*"), allow("s3:*", "arn:aws:s3:::exports/ours/*"), deeper)
     requests = every_operation(table)
-    for prefix, is_denied in (("ours/a", False), ("theirs/a", True), ("our", True)):
+    for prefix, is_denied in (("ours/a", False), ("ours/b", True), ("theirs/a", True), ("our", True)):
         source = {"S3BucketSource": {"S3Bucket": "exports", "S3KeyPrefix": prefix}}
         for operation, place in (("ImportTable", source), ("ExportTableToPointInTime", {"S3Prefix": prefix})):
             assert (code(user.call(operation, requests[operation] | place)) == DENIED) == is_denied, place

@@ -30,6 +30,12 @@ fn malformed_documents_are_refused() {
 }
 
 #[test]
+fn a_byte_order_mark_is_named() {
+    let table = "\u{feff} => byte-order mark\nï»¿ => byte-order mark\nÿþ => byte-order mark";
+    check(Kind::Identity, r#"@{"Statement": {ALL}}"#, table);
+}
+
+#[test]
 fn malformed_statements_are_refused() {
     let template = r#"{"Version": "2012-10-17", "Statement": {@}}"#;
     let identity = r#"ALL, "\u0045ffect": "Deny" => statement 1: the key "Effect" appears twice

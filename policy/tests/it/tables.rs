@@ -13,7 +13,8 @@ use stator_policy::Kind;
 use crate::case::Case;
 use crate::properties::allow_if;
 
-const ABBREVIATIONS: [(&str, &str); 5] = [
+const ABBREVIATIONS: [(&str, &str); 6] = [
+    ("S3:", "arn:aws:s3:::"),
     ("IAM:", "arn:aws:iam::111111111111:"),
     ("OTHER:", "arn:aws:iam::222222222222:"),
     ("SESSION:", "arn:aws:sts::111111111111:assumed-role/"),
