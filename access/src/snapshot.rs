@@ -29,6 +29,9 @@ pub struct Snapshot {
     pub tables: BTreeMap<String, TableRules>,
     /// The tables whose encryption key is revoked.
     pub closed_tables: BTreeSet<String>,
+    /// Whether the store encrypts at rest. Caches then encrypt their files too.
+    #[serde(default)]
+    pub is_encrypted: bool,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -102,6 +102,7 @@ impl Api {
         );
         if held.source != source {
             let mut snapshot = Snapshot::new(&own.identities.current()?.directory);
+            snapshot.is_encrypted = state.is_encrypted();
             for (name, table) in state.tables.iter().filter(|(_, table)| !table.row.is_hidden()) {
                 snapshot.tables.insert(name.to_string(), table.rules().clone());
                 if state.check_accessible(table.storage_id()).is_err() {
