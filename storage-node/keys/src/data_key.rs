@@ -1,19 +1,26 @@
 //! XAES-256-GCM: AES-256-GCM under a subkey that is derived from the first half of a 192-bit nonce.
 //!
-//! Nonces are random, so they depend on no stored counter that a rollback or a clone could repeat. After 2^80 messages, the chance
-//! of a collision is 2^-32. A sealed message is the nonce, the ciphertext and the tag.
+//! A nonce is a 128-bit counter and 64 random bits. The counter starts at a random value whenever the key is loaded, so it depends
+//! on nothing stored that a rollback or a clone could repeat. The random bits are a second defence, against a cloned memory image.
+//! The first half changes only every 2^32 messages, so subkeys can be cached.
+//!
+//! A sealed message is the nonce, the ciphertext and the tag.
 
 use std::fmt;
 use std::sync::Arc;
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::cipher::{AES_256, EncryptingKey, UnboundCipherKey};
+use parking_lot::{Mutex, RwLock};
 use stator_kit::rng::SharedRandom;
 use zeroize::Zeroizing;
 
 pub const KEY_LEN: usize = 32;
 const NONCE_LEN: usize = 24;
+const SALT_LEN: usize = NONCE_LEN / 2;
 const TAG_LEN: usize = 16;
+/// A table gets a subkey for each process that has written it. One takes about 600 bytes.
+const SUBKEYS_MAX: usize = 64;
 /// How much longer a sealed message is than its plaintext.
 pub const OVERHEAD_LEN: usize = NONCE_LEN + TAG_LEN;
 
@@ -24,6 +31,10 @@ pub struct DataKey {
     block_cipher: EncryptingKey,
     /// K1 of CMAC (NIST SP 800-38B).
     mask: Zeroizing<u128>,
+    /// `None` before the first message.
+    counter: Mutex<Option<u128>>,
+    /// By salt. Only the salt of an authentic message gets here.
+    subkeys: RwLock<Vec<([u8; SALT_LEN], LessSafeKey)>>,
     pub(crate) random: SharedRandom,
 }
 
@@ -53,7 +64,14 @@ impl DataKey {
         block_cipher.encrypt(&mut *block).expect(VALID);
         let block = u128::from_be_bytes(*block);
         let mask = Zeroizing::new((block << 1) ^ ((block >> 127) * 0x87));
-        Self { bytes, block_cipher, mask, random: Arc::clone(random) }
+        Self {
+            bytes,
+            block_cipher,
+            mask,
+            counter: Mutex::default(),
+            subkeys: RwLock::default(),
+            random: Arc::clone(random),
+        }
     }
 
     pub fn expose(&self) -> &[u8; KEY_LEN] {
@@ -62,15 +80,15 @@ impl DataKey {
 
     /// Appends the sealed message to `out`. `context` is authenticated, but not stored.
     pub fn seal(&self, context: &[u8], plain: &[u8], out: &mut Vec<u8>) {
-        let mut nonce = [0; NONCE_LEN];
-        self.random.fill_bytes(&mut nonce);
+        let nonce = self.next_nonce();
         out.reserve(plain.len() + OVERHEAD_LEN);
         out.extend_from_slice(&nonce);
         let start = out.len();
         out.extend_from_slice(plain);
-        let (key, nonce) = self.derive(&nonce);
         let (_, message) = out.split_at_mut(start);
-        let tag = key.seal_in_place_separate_tag(nonce, Aad::from(context), message);
+        let tag = self.with_subkey(&nonce, |key, nonce| {
+            key.seal_in_place_separate_tag(nonce, Aad::from(context), message).ok()
+        });
         out.extend_from_slice(tag.expect("a message is shorter than 64 GiB").as_ref());
     }
 
@@ -80,15 +98,48 @@ impl DataKey {
         let Some((nonce, message)) = sealed.split_first_chunk() else { return false };
         let start = out.len();
         out.extend_from_slice(message);
-        let (key, nonce) = self.derive(nonce);
         let (_, message) = out.split_at_mut(start);
-        let len = key.open_in_place(nonce, Aad::from(context), message).map(|plain| plain.len());
+        let len = self.with_subkey(nonce, |key, nonce| {
+            Some(key.open_in_place(nonce, Aad::from(context), message).ok()?.len())
+        });
         out.truncate(start + len.unwrap_or(0));
-        len.is_ok()
+        len.is_some()
     }
 
-    fn derive(&self, nonce: &[u8; NONCE_LEN]) -> (LessSafeKey, Nonce) {
-        let (salt, nonce) = nonce.split_at(NONCE_LEN / 2);
+    fn next_nonce(&self) -> [u8; NONCE_LEN] {
+        let mut nonce = [0; NONCE_LEN];
+        self.random.fill_bytes(&mut nonce);
+        let start = nonce.first_chunk_mut().expect(VALID);
+        let mut counter = self.counter.lock();
+        let next = counter.map_or(u128::from_be_bytes(*start), |last| last.wrapping_add(1));
+        *counter = Some(next);
+        *start = next.to_be_bytes();
+        nonce
+    }
+
+    fn with_subkey<T>(
+        &self,
+        nonce: &[u8; NONCE_LEN],
+        operation: impl FnOnce(&LessSafeKey, Nonce) -> Option<T>,
+    ) -> Option<T> {
+        let (salt, nonce) = nonce.split_first_chunk().expect(VALID);
+        let nonce = Nonce::try_assume_unique_for_key(nonce).expect(VALID);
+        if let Some((_, key)) = self.subkeys.read().iter().find(|(known, _)| known == salt) {
+            return operation(key, nonce);
+        }
+        let key = self.derive(salt);
+        let outcome = operation(&key, nonce)?;
+        // A reader may hold the lock for a whole backup file, and caching is optional.
+        if let Some(mut subkeys) = self.subkeys.try_write() {
+            if subkeys.len() == SUBKEYS_MAX {
+                subkeys.remove(0);
+            }
+            subkeys.push((*salt, key));
+        }
+        Some(outcome)
+    }
+
+    fn derive(&self, salt: &[u8; SALT_LEN]) -> LessSafeKey {
         let mut blocks = Zeroizing::new([1, 2].map(|counter| {
             let mut block = [0; 16];
             block[..4].copy_from_slice(&[0, counter, b'X', 0]);
@@ -97,8 +148,7 @@ impl DataKey {
         }));
         let subkey = blocks.as_flattened_mut();
         self.block_cipher.encrypt(subkey).expect(VALID);
-        let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, subkey).expect(VALID));
-        (key, Nonce::try_assume_unique_for_key(nonce).expect(VALID))
+        LessSafeKey::new(UnboundKey::new(&AES_256_GCM, subkey).expect(VALID))
     }
 }
 
@@ -145,6 +195,29 @@ mod tests {
         assert!(!key.open(b"other", &sealed, &mut out));
         assert!(key.open(b"context", &sealed, &mut out));
         assert_eq!(out, b"kept plain");
+    }
+
+    #[test]
+    fn the_counter_carries_into_the_salt() {
+        let (key, _) = sealed(Arc::new(OsRandom));
+        *key.counter.lock() = Some(u128::from(u32::MAX) - 2);
+        let [first, second, third] = [(); 3].map(|()| key.next_nonce());
+        assert_eq!(first[..SALT_LEN], second[..SALT_LEN]);
+        assert_ne!(first[..16], second[..16]);
+        assert_ne!(first[16..], second[16..]);
+        assert_ne!(second[..SALT_LEN], third[..SALT_LEN]);
+    }
+
+    #[test]
+    fn messages_of_more_writers_than_the_cache_holds_open() {
+        let random: SharedRandom = Arc::new(SeededRandom::new(1));
+        let (reader, _) = sealed(Arc::clone(&random));
+        let messages: Vec<_> =
+            (0..2 * SUBKEYS_MAX).map(|_| sealed(Arc::clone(&random)).1).collect();
+        for message in messages.iter().chain(messages.iter().rev()) {
+            assert!(reader.open(b"context", message, &mut Vec::new()));
+        }
+        assert_eq!(reader.subkeys.read().len(), SUBKEYS_MAX);
     }
 
     #[test]
