@@ -7,8 +7,8 @@ use base64::engine::general_purpose::STANDARD;
 use stator_model::expression::{ConditionExpression, ProjectionExpression, UpdateExpression};
 use stator_model::operations::{
     Authorized, DeleteItemRequest, ItemAction, ItemProjection, PutItemRequest, QueryRequest,
-    ScanRequest, TransactGet, TransactWriteItem, UpdateItemRequest, ValidatedPage, ValidatedWrite,
-    WriteRequest,
+    ScanRequest, TransactGet, TransactWriteItem, UpdateItemRequest, ValidatedPage, ValidatedQuery,
+    ValidatedWrite, WriteRequest,
 };
 use stator_model::partiql::Statement;
 use stator_model::{ApiError, AttributeValue, Item, KeyAttribute, PrimaryKey};
@@ -30,6 +30,7 @@ pub enum Items<'a> {
     Update(&'a UpdateItemRequest),
     Delete(&'a DeleteItemRequest),
     Query(&'a QueryRequest),
+    ValidatedQuery(&'a ValidatedQuery),
     Scan(&'a ScanRequest),
     BatchWrite(&'a [WriteRequest]),
     TransactGet(&'a TransactGet),
@@ -58,6 +59,7 @@ impl Items<'_> {
             Self::Query(request) => {
                 vec![key_text(copy_of(request)?.validate()?.key_condition.equal_to(name))]
             }
+            Self::ValidatedQuery(query) => vec![key_text(query.key_condition.equal_to(name))],
             Self::BatchWrite(writes) => writes.iter().map(key_or_item).map(of).collect(),
             Self::TransactGet(get) => vec![of(&get.key)],
             Self::TransactWrite(write) => vec![of(write.action.key_or_item())],
@@ -76,6 +78,7 @@ impl Items<'_> {
             Self::Update(request) => names.write(&copy_of(request)?.validate()?),
             Self::Delete(request) => names.write(&copy_of(request)?.validate()?),
             Self::Query(request) => names.page(&copy_of(request)?.validate()?.page),
+            Self::ValidatedQuery(query) => names.page(&query.page),
             Self::Scan(request) => names.page(&copy_of(request)?.validate()?.page),
             Self::BatchWrite(writes) => {
                 writes.iter().for_each(|write| names.item(key_or_item(write)))

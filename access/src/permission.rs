@@ -7,7 +7,8 @@ use stator_model::operations::{
     BatchGetTable, BatchWriteItemRequest, DeleteItemRequest, FilterAndProjection, GetItemRequest,
     ItemProjection, PageOptions, PutItemRequest, QueryRequest, ReturnConsumedCapacity,
     ReturnValues, ReturnValuesOnConditionCheckFailure, ScanRequest, Select,
-    TransactGetItemsRequest, TransactWriteItemsRequest, UpdateItemRequest, WriteOptions,
+    TransactGetItemsRequest, TransactWriteItemsRequest, UpdateItemRequest, ValidatedPage,
+    ValidatedQuery, WriteOptions,
 };
 use stator_model::partiql::Statement;
 use stator_model::table::Tag;
@@ -78,9 +79,7 @@ impl<'a> Facts<'a> {
         }
     }
 
-    fn page(items: Items<'a>, selection: &FilterAndProjection, options: &PageOptions) -> Self {
-        let is_projected =
-            selection.projection_expression.is_some() || selection.attributes_to_get.is_some();
+    fn page(items: Items<'a>, is_projected: bool, options: &PageOptions) -> Self {
         let implied = implied_select(is_projected, options.index_name.as_deref());
         // SPECIFIC_ATTRIBUTES without a projection limits nothing.
         let select = options.select.filter(|select| *select != Select::SpecificAttributes);
@@ -91,6 +90,10 @@ impl<'a> Facts<'a> {
             ..Self::default()
         }
     }
+}
+
+fn is_projected(selection: &FilterAndProjection) -> bool {
+    selection.projection_expression.is_some() || selection.attributes_to_get.is_some()
 }
 
 fn implied_select(is_projected: bool, index: Option<&str>) -> Select {
@@ -145,15 +148,24 @@ impl NeedsPermission for DeleteItemRequest {
 
 impl NeedsPermission for QueryRequest {
     fn permissions(&self) -> impl Iterator<Item = Permission<'_>> {
-        let facts = Facts::page(Items::Query(self), &self.selection, &self.options);
+        let facts = Facts::page(Items::Query(self), is_projected(&self.selection), &self.options);
         let index = self.options.index_name.as_deref();
         once(Permission { index, ..on_table(Operation::Query, &self.table_name, facts) })
     }
 }
 
+impl NeedsPermission for ValidatedQuery {
+    fn permissions(&self) -> impl Iterator<Item = Permission<'_>> {
+        let ValidatedPage { table_name, options, projection, .. } = &self.page;
+        let facts = Facts::page(Items::ValidatedQuery(self), projection.is_some(), options);
+        let index = options.index_name.as_deref();
+        once(Permission { index, ..on_table(Operation::Query, table_name, facts) })
+    }
+}
+
 impl NeedsPermission for ScanRequest {
     fn permissions(&self) -> impl Iterator<Item = Permission<'_>> {
-        let facts = Facts::page(Items::Scan(self), &self.selection, &self.options);
+        let facts = Facts::page(Items::Scan(self), is_projected(&self.selection), &self.options);
         let index = self.options.index_name.as_deref();
         once(Permission { index, ..on_table(Operation::Scan, &self.table_name, facts) })
     }

@@ -5,10 +5,10 @@ use std::ops::Bound;
 use bytes::Bytes;
 use stator_model::error::ApiError;
 use stator_model::expression::KeyConditionExpression;
-use stator_model::operations::{QueryRequest, ValidatedPage, ValidatedQuery};
+use stator_model::operations::{Authorized, QueryRequest, ValidatedPage, ValidatedQuery};
 use stator_model::value::Item;
 
-use super::call::Gate;
+use super::call::{Call, Gate};
 use super::page::{page_query, response};
 use super::read_source::{self, Reading};
 use crate::cluster::Table;
@@ -19,8 +19,7 @@ const OUTSIDE: &str = "The provided starting key is outside query boundaries bas
                        conditions";
 
 pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
-    let (call, request) = gate.authorize_items(QueryRequest::parse(gate.body())?)?;
-    let query = request.validate()?;
+    let (call, query) = authorize(gate)?;
     let ValidatedQuery { key_condition, scan_index_forward: is_forward, page, .. } = query;
     let ValidatedPage { table_name, options, filter, projection, texts, .. } = page;
     let index_name = options.index_name.as_deref();
@@ -57,6 +56,15 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let answer = response(&page, index, &options, &table_name);
     call.database.throughput.count_returned(&table.row.name, "Query", page.count, &answer);
     Ok(answer)
+}
+
+/// Policies read the key condition, so validating first saves parsing it twice. A denial still precedes a validation error.
+fn authorize<'a>(gate: &Gate<'a>) -> Result<(Call<'a>, ValidatedQuery), ApiError> {
+    let parse = || QueryRequest::parse(gate.body());
+    match Authorized::new(parse()?, |_| Ok(()))?.validate() {
+        Ok(query) => gate.authorize_items(query).map(|(call, query)| (call, query.into_request())),
+        Err(invalid) => gate.authorize_items(parse()?).and(Err(invalid)),
+    }
 }
 
 /// The hash and the engine key of an `ExclusiveStartKey`. A table without a sort key has at most one item for each

@@ -81,6 +81,11 @@ impl Identities {
     /// # Errors
     /// A 5xx if a row cannot be decrypted or decoded.
     pub fn current(&self) -> Result<Arc<KeyDirectory>, ApiError> {
+        let decoded = self.decoded.read();
+        if Arc::ptr_eq(&decoded.rows, &self.cluster.catalog.current().identities) {
+            return Ok(Arc::clone(&decoded.keys));
+        }
+        drop(decoded);
         Ok(self.decode()?.keys)
     }
 
@@ -205,10 +210,6 @@ impl Identities {
     }
 
     fn decode(&self) -> Result<Decoded, ApiError> {
-        let held = self.decoded.read().clone();
-        if Arc::ptr_eq(&held.rows, &self.cluster.catalog.current().identities) {
-            return Ok(held);
-        }
         let mut held = self.decoded.write();
         let rows = Arc::clone(&self.cluster.catalog.current().identities);
         if !Arc::ptr_eq(&held.rows, &rows) {
