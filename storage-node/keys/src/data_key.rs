@@ -130,7 +130,9 @@ impl DataKey {
         let key = self.derive(salt);
         let outcome = operation(&key, nonce)?;
         // A reader may hold the lock for a whole backup file, and caching is optional.
-        if let Some(mut subkeys) = self.subkeys.try_write() {
+        if let Some(mut subkeys) = self.subkeys.try_write()
+            && subkeys.iter().all(|(known, _)| known != salt)
+        {
             if subkeys.len() == SUBKEYS_MAX {
                 subkeys.remove(0);
             }
