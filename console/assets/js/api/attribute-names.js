@@ -1,3 +1,4 @@
+// @ts-check
 // Attribute names for completion. They come from items that the user has read, so completion costs no capacity.
 
 import { indexKeysOf, keysOf } from "../core/table.js";

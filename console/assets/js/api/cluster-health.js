@@ -1,3 +1,4 @@
+// @ts-check
 import { isDenied } from "../core/access.js";
 import { healthMark } from "../core/health.js";
 

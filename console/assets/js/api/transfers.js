@@ -1,3 +1,4 @@
+// @ts-check
 // Exports to buckets and imports from them.
 
 import { listAll } from "./tables.js";

@@ -1,3 +1,4 @@
+// @ts-check
 // Reads refusals, and prepares calls of `ExplainAccess`.
 
 /**
@@ -12,10 +13,10 @@
 const BAD_KEY_CODES = ["ExpiredTokenException", "ExpiredToken", "UnrecognizedClientException", "InvalidClientTokenId"];
 
 /** @param {Failure} [error] */
-export const isDenied = (error) => ["AccessDeniedException", "AccessDenied"].includes(error?.code);
+export const isDenied = (error) => ["AccessDeniedException", "AccessDenied"].includes(error?.code ?? "");
 
 /** @param {Failure} [error] */
-export const needsSignIn = (error) => BAD_KEY_CODES.includes(error?.code);
+export const needsSignIn = (error) => BAD_KEY_CODES.includes(error?.code ?? "");
 
 /**
  * Such a call is repeated only at the user's request, because each refusal is an event in the audit log.
@@ -29,7 +30,7 @@ export const isRefused = (error) => isDenied(error) || needsSignIn(error);
  */
 export function deniedRequest(error) {
   const pattern = /User: (\S+) is not authorized to perform: (\S+) on resource: (\*|arn:\S+)/;
-  const [, principal, action, resource] = (isDenied(error) && pattern.exec(error.message)) || [];
+  const [, principal, action, resource] = (isDenied(error) && pattern.exec(error.message ?? "")) || [];
   return action ? { principal, action, resource } : undefined;
 }
 
@@ -40,6 +41,7 @@ export function deniedRequest(error) {
 export function explainInput({ action, resource, context = "" }) {
   if (!action.trim()) throw new Error("Enter an action, such as dynamodb:GetItem.");
   if (!resource.trim()) throw new Error("Enter the ARN of the resource, or *.");
+  /** @type {Record<string, string>} */
   const input = { ActionName: action.trim(), ResourceArn: resource.trim() };
   const lines = context.split(/\r?\n/).filter((line) => line.trim());
   for (const [position, line] of lines.entries()) {

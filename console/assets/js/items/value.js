@@ -1,3 +1,4 @@
+// @ts-check
 // Displays one attribute value.
 
 import { count, dateTime, plural, shorten } from "../core/format.js";

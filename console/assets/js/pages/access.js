@@ -1,3 +1,4 @@
+// @ts-check
 // Asks the cluster which statement decides a request.
 
 import { explainInput, isDenied } from "../core/access.js";

@@ -1,3 +1,4 @@
+// @ts-check
 import { isDenied } from "../core/access.js";
 import { size } from "../core/format.js";
 import { h } from "../ui/dom.js";

@@ -1,3 +1,4 @@
+// @ts-check
 import { transferReader } from "../api/transfers.js";
 import { count, dateTime, elapsed, size } from "../core/format.js";
 import { writeJson } from "../core/json.js";

@@ -11,7 +11,12 @@ import { openDialog } from "../ui/dialog.js";
 import { h } from "../ui/dom.js";
 import { toast } from "../ui/states.js";
 
-/** `calls` and `manifest` are functions that throw while the form is not complete. `check` throws only at the end. */
+/**
+ * `calls` and `manifest` are functions that throw while the form is not complete. `check` throws only at the end.
+ * @param {object} client
+ * @param {{title: string, fields: unknown[], calls: Function, manifest?: object, check?: Function, action: string,
+ *   isDangerous?: boolean, done: string, onDone: Function}} options
+ */
 export function callDialog(client, { title, fields, calls, manifest, check, action, isDangerous, done, onDone }) {
   const code = codeView({ ...cliKind(client, calls), ...manifest });
   const body = [h("div.stack", { oninput: code.refresh }, fields), code];

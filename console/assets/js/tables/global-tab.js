@@ -1,3 +1,4 @@
+// @ts-check
 // A table's replicas in other Regions.
 
 import { describeTable } from "../api/tables.js";

@@ -1,3 +1,4 @@
+// @ts-check
 // Starts an export to a bucket, or an import from one.
 
 import { describeFully } from "../api/tables.js";

@@ -1,3 +1,4 @@
+// @ts-check
 // Highlighting and completion for a text area. Its own text is transparent, above a highlighted copy.
 
 import { fill, h, newId } from "./dom.js";
@@ -113,7 +114,7 @@ function suggestionList(area, copy, complete) {
 function characterBox(element, position) {
   const texts = document.createTreeWalker(element, NodeFilter.SHOW_TEXT);
   let offset = position;
-  while (offset >= texts.nextNode().length) offset -= texts.currentNode.length;
+  while (offset >= texts.nextNode().nodeValue.length) offset -= texts.currentNode.nodeValue.length;
   const range = new Range();
   range.setStart(texts.currentNode, offset);
   range.setEnd(texts.currentNode, offset + 1);

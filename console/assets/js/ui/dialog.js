@@ -8,6 +8,8 @@ import { errorNotice } from "./states.js";
  *
  * `onSubmit` gets the signal. The dialog shows what it throws, and closes unless it returns false. Without it there is
  * only a button to close. While `hasChanges` says so, Escape asks before it discards them. `kind` is `wide` or `side`.
+ * @param {{title: string, body: unknown, kind?: string, action?: string, isDangerous?: boolean, onSubmit?: Function,
+ *   onClose?: Function, hasChanges?: Function, extras?: unknown}} options
  */
 export function openDialog({ title, body, kind, action, isDangerous, onSubmit, onClose, hasChanges, extras }) {
   const lifetime = new AbortController();

@@ -1,3 +1,4 @@
+// @ts-check
 import { FieldError } from "../core/field-error.js";
 import { h, newId } from "./dom.js";
 
