@@ -8,7 +8,7 @@ import pytest
 from access_support import DENIED, Caller, allow, code, policy
 from regions import until
 from test_encrypted_backups import back_up, check, decrypt, restored, save_keys
-from test_encryption import started
+from test_encryption import Json, started
 
 
 @pytest.mark.parametrize("is_encrypted", [True, False])
@@ -16,7 +16,7 @@ def test_a_restore_keeps_revocations_and_takes_secrets_only_from_encrypted_files
     tmp_path: pathlib.Path, is_encrypted: bool
 ) -> None:
     master, scan = os.urandom(32), ("Scan", {"TableName": "orders"})
-    flags = {"master_key_file": save_keys(tmp_path / "keys", master)} if is_encrypted else {}
+    flags: Json = {"master_key_file": save_keys(tmp_path / "keys", master)} if is_encrypted else {}
     with started(tmp_path / "lost", has_key=False, audit_log="store", **flags) as lost:
         admin, store = Caller(lost.url("api")), lost.folder / "backups"
         arn = admin.new_table(TableName="orders")["TableArn"]
@@ -45,7 +45,19 @@ def test_a_restore_keeps_revocations_and_takes_secrets_only_from_encrypted_files
     assert places == (set() if is_encrypted else {"node-0"})
 
     with started(tmp_path / "new", has_key=False, **flags) as new:
-        report = new.admin("/v1/restore-cluster", {"location": store.as_uri()})
+        request = {"location": store.as_uri()}
+        if is_encrypted:
+            newest = max(store.glob("*/identities/*.json"))
+            plain = newest.with_name(f"{10**9:020}.json")
+            plain.write_bytes(decrypt(newest, master))
+            with pytest.raises(OSError, match="identities is not encrypted"):
+                new.admin("/v1/restore-cluster", request)
+            assert not admin.at(new.url("api")).client("iam").list_users()["Users"]
+            assert not new.db.list_tables()["TableNames"]
+            plain.unlink()
+        report = new.admin("/v1/restore-cluster", request)
+        [repeated] = new.admin("/v1/restore-cluster", request)["warnings"]
+        assert "leaves them unchanged" in repeated
         assert restored(new, "orders") == {}
         admin, former, present = (caller.at(new.url("api")) for caller in (admin, former, present))
         assert admin.must("GetResourcePolicy", ResourceArn=arn)["Policy"] == grants[1]
@@ -63,7 +75,7 @@ def test_a_backup_without_saved_rights_restores_its_policy_without_effect(tmp_pa
         store = lost.folder / "backups"
         arn = Caller(lost.url("api")).new_table(TableName="orders", ResourcePolicy=deny)["TableArn"]
         back_up(lost, "orders")
-        saved = until(lambda: next(store.glob("*/identities"), None))
+        [saved] = until(lambda: list(store.glob("*/identities")))
     shutil.rmtree(saved)
     with started(tmp_path / "new", has_key=False) as new:
         assert "put it again" in str(new.admin("/v1/restore-cluster", {"location": store.as_uri()}))

@@ -6,15 +6,17 @@ import hmac
 import json
 import os
 import pathlib
+import shutil
 import time
 import urllib.parse
 
 import pytest
+from botocore.exceptions import ClientError
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.ciphers.algorithms import AES
 from cryptography.hazmat.primitives.cmac import CMAC
 from regions import Region, until
-from test_encryption import MARKER, Json, described, marked, restart, started, status
+from test_encryption import MARKER, Json, described, marked, restart, started, status, under, with_vault
 
 OLD, NEW, WRONG = (os.urandom(32) for _ in range(3))
 TAGS = [{"Key": MARKER, "Value": MARKER}]
@@ -104,7 +106,7 @@ def check(region: Region) -> list[str]:
 def test_a_lost_cluster_returns_from_its_stores_and_its_key_file_after_a_rotation(tmp_path: pathlib.Path) -> None:
     keys, second = tmp_path / "keys", tmp_path / "second"
     second.mkdir()
-    flags = {"has_key": False, "master_key_file": save_keys(keys, OLD)}
+    flags: Json = {"has_key": False, "master_key_file": save_keys(keys, OLD)}
     with started(tmp_path / "lost", **flags, backup_copy_store=second.as_uri()) as lost:
         first = lost.folder / "backups"
         until(lambda: status(lost)["state"] == "On")
@@ -152,9 +154,9 @@ def test_a_lost_cluster_returns_from_its_stores_and_its_key_file_after_a_rotatio
         until(lambda: not new.admin(f"/v1/recoverable?{query}").get("warnings"))
         new.admin("/v1/restore-cluster", {"location": second.as_uri()})
         assert restored(new, MARKER) == {MARKER: MARKER}
-        table = described(new.db, MARKER)
-        assert table["SSEDescription"]["Status"] == "ENABLED"
-        assert new.db.list_tags_of_resource(ResourceArn=table["TableArn"])["Tags"] == TAGS
+        found = described(new.db, MARKER)
+        assert found["SSEDescription"]["Status"] == "ENABLED"
+        assert new.db.list_tags_of_resource(ResourceArn=found["TableArn"])["Tags"] == TAGS
 
 
 def test_plain_backups_restore_unless_they_replace_encrypted_ones(
@@ -194,6 +196,16 @@ def test_plain_backups_restore_unless_they_replace_encrypted_ones(
         manifest.write_bytes(decrypt(manifest, OLD))
         db.restore_table_from_backup(TargetTableName="forged", BackupArn=forged)
         assert "is not encrypted" in restored(region, "forged")
+        with pytest.raises(OSError, match="is not encrypted"):
+            region.admin("/v1/restore-table", {"location": manifest.parent.as_uri(), "tableName": "forged"})
+        region.admin("/v1/restore-table", {"location": folder_of(region, plain).as_uri(), "tableName": "located"})
+        assert restored(region, "located") == {"plain": MARKER}
+        # An id from before encryption does not make a later state acceptable.
+        backdated = shutil.copytree(manifest.parent, manifest.parent.with_name("01700000000000-00000001"))
+        later = json.loads(manifest.read_bytes()) | {"cut": str(int(time.time() + 100) * 1000 << 16)}
+        (backdated / "backup.json").write_text(json.dumps(later))
+        with pytest.raises(OSError, match="is not encrypted"):
+            region.admin("/v1/restore-table", {"location": backdated.as_uri(), "tableName": "forged"})
 
         db.delete_table(TableName=MARKER)
         [last] = db.list_backups(BackupType="SYSTEM")["BackupSummaries"]
@@ -203,7 +215,7 @@ def test_plain_backups_restore_unless_they_replace_encrypted_ones(
 
 def test_a_missing_key_does_not_make_a_recovery_choose_an_older_backup(tmp_path: pathlib.Path) -> None:
     keys = tmp_path / "keys"
-    flags = {"has_key": False, "master_key_file": save_keys(keys, OLD)}
+    flags: Json = {"has_key": False, "master_key_file": save_keys(keys, OLD)}
     with started(tmp_path / "lost", **flags) as lost:
         store = lost.folder / "backups"
         lost.create_table("orders")
@@ -221,3 +233,50 @@ def test_a_missing_key_does_not_make_a_recovery_choose_an_older_backup(tmp_path:
         save_keys(keys, OLD, NEW)
         until(lambda: "reason" not in new.admin("/v1/restore-cluster", request)["tables"][0])
         assert restored(new, "orders") == {"a": "newer"}
+
+
+def test_a_recovery_ignores_plain_files_in_an_encrypted_history(tmp_path: pathlib.Path) -> None:
+    with started(tmp_path, has_key=False, master_key_file=save_keys(tmp_path / "keys", OLD)) as region:
+        region.create_table("orders")
+        folder = folder_of(region, back_up(region, "orders"))
+        until((folder.parents[1] / "tables.json").exists)
+        history = shutil.copytree(folder.parents[1], tmp_path / "copy")
+        manifest, tables = history / "backups" / folder.name / "backup.json", history / "tables.json"
+        path = "/v1/recoverable?" + urllib.parse.urlencode({"location": history.as_uri()})
+        assert not region.admin(path).get("warnings")
+        manifest.write_bytes(decrypt(manifest, OLD))
+        found = region.admin(path)
+        assert "is not encrypted" in str(found["warnings"]) and "newestBackup" not in found["tables"][0]
+        tables.write_bytes(decrypt(tables, OLD))
+        assert "may be forged" in str(region.admin(path)["warnings"])
+
+
+def test_a_table_gets_a_customer_key_only_without_plain_backups_and_replicas(tmp_path: pathlib.Path) -> None:
+    def refusal(region: Region) -> str:
+        try:
+            region.db.update_table(TableName="orders", **under("mine"))
+        except ClientError as error:
+            return str(error)
+        return ""
+
+    with started(tmp_path, name="eu-west-1", has_key=False) as west, with_vault(tmp_path, 1) as (east, _):
+        east.admin("/v1/peers", west.identity())
+        west.admin("/v1/peers", east.identity())
+        east.create_table("orders")
+        east.replicate("orders", west)
+        assert "eu-west-1 or its backups are unencrypted" in refusal(east)
+        archive(west, "orders")
+        plain = back_up(west, "orders")
+        # The node inherits the flags of the other Region, and so gets a master key.
+        restart(west, 0)
+        until(lambda: status(west)["state"] == "On")
+        until(lambda: "unencrypted" in refusal(east))
+        until(lambda: f"1 backup from before encryption; the newest is {MARKER}" in refusal(west))
+        west.db.delete_backup(BackupArn=plain)
+        assert "recovery window begins before encryption" in refusal(west)
+        off = {"PointInTimeRecoveryEnabled": False}
+        west.db.update_continuous_backups(TableName="orders", PointInTimeRecoverySpecification=off)
+        until(lambda: not refusal(west))
+        assert not refusal(east)
+        east.put("orders", "a", "1")
+        until(lambda: west.items("orders"))

@@ -232,6 +232,8 @@ class Transit(http.server.ThreadingHTTPServer):
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), TransitCall)
         self.status = 200
+        self.version = 1
+        self.decrypted = ""
         self.plaintexts: dict[str, str] = {}
 
 
@@ -240,9 +242,11 @@ class TransitCall(http.server.BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         asked = json.loads(self.rfile.read(int(self.headers.get("Content-Length", 0))) or "{}")
-        ciphertext = asked.get("ciphertext", f"vault:v1:{uuid.uuid4().hex}")
+        ciphertext = asked.get("ciphertext", f"vault:v{self.server.version}:{uuid.uuid4().hex}")
         plaintext = self.server.plaintexts.setdefault(ciphertext, asked.get("plaintext", ""))
         data = {"ciphertext": ciphertext, "plaintext": plaintext, "supports_decryption": True}
+        data["latest_version"] = self.server.version
+        self.server.decrypted = asked.get("ciphertext", self.server.decrypted)
         code = 200 if "/auth/" in self.path else self.server.status if self.path.endswith("/mine") else 404
         body = json.dumps({"data": data} if code == 200 else {"errors": ["permission denied"] * (code == 403)}).encode()
         self.send_response(code)
@@ -325,6 +329,11 @@ def test_a_table_moves_between_the_kinds_of_key_and_closes_after_the_grace_perio
         region.put("orders", "a", "1")
         region.create_table("managed", **under(described(db, "orders")["SSEDescription"]["KMSMasterKeyArn"]))
         db.update_table(TableName="orders", **under("mine"))
+        vault.version = 2
+        until(lambda: vault.decrypted.startswith("vault:v2:"))
+        # The first decryption only verifies the new wrapping. The next one shows what the catalog has.
+        rewrapped, vault.decrypted = vault.decrypted, ""
+        until(lambda: vault.decrypted == rewrapped)
         with pytest.raises(ClientError, match="NotFoundException"):
             db.update_table(TableName="orders", **under("unknown"))
         vault.status = 503

@@ -13,6 +13,7 @@ import ssl
 import subprocess
 import sys
 import threading
+import time
 import urllib.request
 from collections.abc import Callable, Iterator
 
@@ -22,7 +23,7 @@ from botocore.exceptions import ClientError
 from conftest import conformance
 from regions import Region, until
 from test_encrypted_backups import archive, back_up, check, folder_of, restored, wrapped_by
-from test_encryption import ARN, CLOSED, MARKER, Json, described, marked, started, status, under
+from test_encryption import ARN, CLOSED, MARKER, Json, described, marked, restart, started, status, under, with_vault
 
 pytestmark = pytest.mark.skipif("STATOR_TEST_KEY_SERVICES" not in os.environ, reason="part of the long run")
 
@@ -38,7 +39,7 @@ class Service:
     """Has the key `alias/orders`."""
 
     process: subprocess.Popen[bytes]
-    flags: dict[str, str]
+    flags: Json
     arn: str
     # How to revoke the key and how to bring it back, by the expected error.
     revocations: dict[str, tuple[Action, Action]]
@@ -75,10 +76,11 @@ def vault(tmp_path: pathlib.Path) -> Iterator[Service]:
     program = os.environ.get("STATOR_VAULT") or pytest.skip("STATOR_VAULT names no program")
     address, ca = f"127.0.0.1:{conformance.free_ports(2)[0]}", tmp_path / "vault-ca.pem"
 
-    def write(path: str, **body: object) -> None:
+    def write(path: str, **body: object) -> object:
         url, headers = f"https://{address}/v1/{path}", {"X-Vault-Token": "root"}
         request = urllib.request.Request(url, json.dumps(body).encode(), headers)
-        urllib.request.urlopen(request, timeout=30, context=ssl.create_default_context(cafile=ca)).close()
+        with urllib.request.urlopen(request, timeout=30, context=ssl.create_default_context(cafile=ca)) as answer:
+            return answer.read()
 
     def policy(capability: str) -> Action:
         return lambda: write("sys/policies/acl/stator", policy=POLICY % capability)
@@ -178,8 +180,8 @@ def test_a_table_and_its_backups_follow_their_key(
     tmp_path: pathlib.Path, request: pytest.FixtureRequest, kind: str
 ) -> None:
     service: Service = request.getfixturevalue(kind)
-    start = functools.partial(started, key_check_seconds="1", **service.flags)
-    with start(tmp_path) as region:
+    flags: Json = {"key_check_seconds": "1", **service.flags}
+    with started(tmp_path, **flags) as region:
         db, store = region.db, region.folder / "backups"
         until(lambda: status(region)["state"] == "On")
         for name, message in service.unusable_keys.items():
@@ -225,7 +227,28 @@ def test_a_table_and_its_backups_follow_their_key(
         assert not marked(store)
         export_and_import(region)
 
-    with start(tmp_path / "new", has_key=False, master_key_file=str(tmp_path / "us-east-1.key")) as new:
+    with started(tmp_path / "new", has_key=False, master_key_file=str(tmp_path / "us-east-1.key"), **flags) as new:
         new.admin("/v1/restore-cluster", {"location": store.as_uri()})
         assert restored(new, "orders") == {"a": MARKER, "b": "1"}
         assert described(new.db, "orders")["SSEDescription"]["KMSMasterKeyArn"] == service.arn
+
+
+def test_the_archive_of_other_tables_continues_while_a_key_is_missing(tmp_path: pathlib.Path) -> None:
+    with with_vault(tmp_path, 1) as (region, transit):
+        for table, settings in (("keyless", under("mine")), ("other", {})):
+            region.create_table(table, **settings)
+            archive(region, table)
+        for number in range(20):
+            region.put("keyless", str(number), "1")
+        transit.status = 503
+        restart(region, 0)
+        region.put("other", "a", "1")
+        began = time.monotonic()
+        second = archive(region, "other")
+        back_up(region, "other")
+        assert time.monotonic() - began < 60
+        region.db.restore_table_to_point_in_time(SourceTableName="other", TargetTableName="new", RestoreDateTime=second)
+        assert restored(region, "new") == {"a": "1"}
+        transit.status = 200
+        archive(region, "keyless")
+        assert len(region.items("keyless")) == 20

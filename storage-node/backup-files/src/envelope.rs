@@ -25,7 +25,7 @@ const FORMAT: &str = "stator-encrypted";
 const VERSION: u32 = 1;
 const MAGIC: &[u8] = br#"{"format":"stator-encrypted","#;
 
-/// The name of a file that no other file can stand in for, because a manifest has its checksum or it is the only one of its format.
+/// Binds a file to no path. That is safe if a manifest has its checksum, or if it is the only file of its format.
 pub const ANY_NAME: &str = "";
 
 #[derive(Serialize, Deserialize)]
@@ -115,8 +115,8 @@ impl<'a> Opener<'a> {
     /// [`FileError::Key`] says nothing about the file.
     pub async fn open(&mut self, path: &str, body: Bytes) -> Result<Bytes, FileError> {
         if !is_sealed(&body) {
-            if self.store.refuses_plain_files {
-                return Err(damaged(path, "it was written encrypted, but is not encrypted now"));
+            if self.refuses_plain(path) {
+                return Err(not_encrypted(path));
             }
             return Ok(body);
         }
@@ -139,7 +139,7 @@ impl<'a> Opener<'a> {
 
     /// Turns a stored file of items or changes into the plain file, with a matching entry.
     pub async fn open_file(&mut self, file: FinishedFile) -> Result<FinishedFile, FileError> {
-        if !is_sealed(&file.body) && !self.store.refuses_plain_files {
+        if !is_sealed(&file.body) && !self.refuses_plain(&file.entry.path) {
             return Ok(file);
         }
         // The checksum comes first, so that a damaged header is not mistaken for a missing key.
@@ -147,6 +147,12 @@ impl<'a> Opener<'a> {
         let FinishedFile { entry, body } = checked.await.map_err(stopped)??;
         let plain = self.open(&entry.path, body).await?;
         Ok(blocking::spawn(move || with_body(entry, plain)).await.map_err(stopped)?)
+    }
+
+    fn refuses_plain(&self, path: &str) -> bool {
+        self.store.encrypted_since_millis().is_some_and(|since| {
+            since == 0 || began_millis(&format!("{}/{path}", self.store)) > Some(since)
+        })
     }
 
     async fn unwrap(&mut self, wrapped: WrappedKey) -> Result<Arc<DataKey>, KeyError> {
@@ -163,6 +169,20 @@ impl<'a> Opener<'a> {
 
 pub(crate) fn is_sealed(file: &[u8]) -> bool {
     file.starts_with(MAGIC)
+}
+
+pub(crate) fn not_encrypted(path: &str) -> FileError {
+    damaged(path, "it is not encrypted, although its cluster was")
+}
+
+/// When the backup or the span that has the file at `url` began.
+fn began_millis(url: &str) -> Option<u64> {
+    let parts = Vec::from_iter(url.split('/').filter(|part| !part.is_empty()));
+    parts.windows(3).rev().find_map(|parts| match parts {
+        ["backups", id, _] => JobId::parse(id).map(|id| id.millis),
+        ["tables", _, span] => span.parse().ok(),
+        _ => None,
+    })
 }
 
 fn parse(line: &[u8]) -> Option<(String, WrappedKey)> {

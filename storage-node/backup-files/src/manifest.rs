@@ -10,7 +10,7 @@ use stator_table::change_log::ChangePosition;
 use stator_types::Hlc;
 
 use crate::entry::{FileEntry, stamp};
-use crate::envelope::Opener;
+use crate::envelope::{Opener, is_sealed, not_encrypted};
 use crate::names::place;
 use crate::read::{FileError, check_head};
 use crate::store::BackupStore;
@@ -23,6 +23,11 @@ pub trait Manifest: Serialize + DeserializeOwned {
     const VERSION: u32 = 1;
     /// Whether the file only coordinates writers, and so is never encrypted.
     const IS_PLAIN: bool = false;
+
+    /// The earliest time at which the file can have been written, according to its content.
+    fn written_after_millis(&self) -> u64 {
+        0
+    }
 }
 
 /// `cluster.json`: who writes into the folder. See [`crate::claim::claim`].
@@ -189,6 +194,15 @@ pub struct SuccessorManifest {
     pub successor: u64,
 }
 
+impl Manifest for BackupManifest {
+    const FORMAT: &'static str = "stator-backup";
+
+    fn written_after_millis(&self) -> u64 {
+        // Timestamps may be some seconds ahead of the clock.
+        self.cut.millis().saturating_sub(60_000)
+    }
+}
+
 macro_rules! manifests {
     ($($kind:ident $format:literal $(plain: $is_plain:literal)?,)*) => {
         $(impl Manifest for $kind {
@@ -200,7 +214,6 @@ macro_rules! manifests {
 manifests! {
     ClusterManifest "stator-cluster" plain: true,
     CopyManifest "stator-copy",
-    BackupManifest "stator-backup",
     TableManifest "stator-table",
     GroupManifest "stator-group" plain: true,
     SuccessorManifest "stator-successor" plain: true,
@@ -243,7 +256,12 @@ pub async fn load<M: Manifest>(store: &BackupStore, path: &str) -> Result<M, Fil
     if M::IS_PLAIN {
         return read(path, &file);
     }
-    read(path, &Opener::new(store).open(path, file).await?)
+    let plain_until = store.encrypted_since_millis().filter(|_| !is_sealed(&file));
+    let manifest: M = read(path, &Opener::new(store).open(path, file).await?)?;
+    if plain_until.is_some_and(|until| until < manifest.written_after_millis()) {
+        return Err(not_encrypted(path));
+    }
+    Ok(manifest)
 }
 
 #[cfg(test)]

@@ -25,7 +25,7 @@ const FILES_AT_ONCE: usize = 4;
 /// The list of a cluster's tables.
 pub const TABLE_LIST: &str = "tables.json";
 /// Its later versions, in a store that has refused to replace it. They are numbered, and the last one counts.
-const TABLE_LISTS: &str = "table-lists";
+pub const TABLE_LISTS: &str = "table-lists";
 const NOTES: &str = "deleted";
 /// Notes that are read together.
 const NOTES_AT_ONCE: usize = 1_000;

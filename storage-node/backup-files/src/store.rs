@@ -42,7 +42,7 @@ pub struct BackupStore {
     folder: String,
     /// For reading encrypted files. Every store that is derived from this one has them too.
     pub(crate) keys: Arc<KeySource>,
-    pub(crate) refuses_plain_files: bool,
+    encrypted_since_millis: Option<u64>,
 }
 
 /// One bucket, container or directory, and the way into it.
@@ -114,7 +114,18 @@ impl BackupStore {
     /// For files that are known to be encrypted. Anybody who can write to the store could forge plain ones.
     #[must_use]
     pub fn refusing_plain_files(self, refuses_plain_files: bool) -> Self {
-        Self { refuses_plain_files, ..self }
+        self.encrypted_since(refuses_plain_files.then_some(0))
+    }
+
+    /// Refuses plain files in the backups and spans that began after this time. 0 refuses all plain files.
+    #[must_use]
+    pub fn encrypted_since(self, encrypted_since_millis: Option<u64>) -> Self {
+        Self { encrypted_since_millis, ..self }
+    }
+
+    #[must_use]
+    pub fn encrypted_since_millis(&self) -> Option<u64> {
+        self.encrypted_since_millis
     }
 
     /// A folder below this one.
@@ -196,7 +207,7 @@ impl BackupStore {
             bucket: Arc::new(Bucket { settings: settings.clone(), place, connection }),
             folder,
             keys: Arc::default(),
-            refuses_plain_files: false,
+            encrypted_since_millis: None,
         }
     }
 }

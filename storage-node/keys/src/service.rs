@@ -19,7 +19,7 @@ use crate::args::KeyArgs;
 use crate::error::{ConfigError, KeyError};
 use crate::wrapped::{WrappedKey, Wrapper};
 
-/// For all requests of one wrap or unwrap.
+/// Covers all requests of one operation.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 type Call<'a, T> = Pin<Box<dyn Future<Output = Result<T, KeyError>> + Send + 'a>>;
@@ -57,6 +57,15 @@ impl KeyService {
             Ok(WrappedKey { wrapper: Wrapper::Customer(arn), ciphertext })
         }))
         .await
+    }
+
+    pub(crate) async fn has_newer_version(
+        &self,
+        arn: &str,
+        ciphertext: &[u8],
+    ) -> Result<bool, KeyError> {
+        let Self::Vault(vault) = self else { return Ok(false) };
+        with_timeout(Box::pin(vault.has_newer_version(arn, ciphertext))).await
     }
 
     pub(crate) async fn unwrap(

@@ -129,6 +129,11 @@ impl KeySource {
         DataKey::from_bytes(&bytes, random).ok_or(KeyError::Corrupt)
     }
 
+    /// Whether the customer key was rotated since it produced `ciphertext`. Always false for KMS, which keeps all versions.
+    pub async fn has_newer_version(&self, arn: &str, ciphertext: &[u8]) -> Result<bool, KeyError> {
+        self.service(arn)?.has_newer_version(arn, ciphertext).await
+    }
+
     fn wrapping_key(&self, wrapper: &Wrapper, random: &SharedRandom) -> Result<DataKey, KeyError> {
         let (id, purpose) = match wrapper {
             Wrapper::Master(id) => (*id, "stator master key"),

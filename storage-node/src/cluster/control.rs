@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use stator_model::error::ApiError;
+use stator_model::operations::UpdateTableRequest;
+use stator_model::table::table_name_of;
 use tokio::time::Instant;
 
 use crate::cluster::archive::Archive;
@@ -12,6 +14,7 @@ use crate::cluster::catalog::rows::CountersRow;
 use crate::cluster::core::Cluster;
 use crate::cluster::core::change::Change;
 use crate::cluster::encryption::Encryption;
+use crate::cluster::global::GlobalTables;
 use crate::cluster::membership::{join_plan, leave_plan, node_plan, replace_plan};
 use crate::cluster::message::{ControlMessage, ControlOperation, Refusal};
 use crate::cluster::tables::plan::Planner;
@@ -24,6 +27,7 @@ pub struct Control {
     cluster: Arc<Cluster>,
     archive: Arc<Archive>,
     encryption: Arc<Encryption>,
+    global: Arc<GlobalTables>,
     unsupported_settings: UnsupportedSettings,
 }
 
@@ -32,12 +36,14 @@ impl Control {
         cluster: &Arc<Cluster>,
         archive: &Arc<Archive>,
         encryption: &Arc<Encryption>,
+        global: &Arc<GlobalTables>,
         unsupported_settings: UnsupportedSettings,
     ) -> Arc<Self> {
         Arc::new(Self {
             cluster: Arc::clone(cluster),
             archive: Arc::clone(archive),
             encryption: Arc::clone(encryption),
+            global: Arc::clone(global),
             unsupported_settings,
         })
     }
@@ -48,6 +54,11 @@ impl Control {
         message: &ControlMessage,
         deadline: Instant,
     ) -> Result<Bytes, Refusal> {
+        if let Some(table) = self.table_getting_customer_key(message) {
+            let checked =
+                Box::pin(self.global.check_replicas_encrypted(table_name_of(&table))).await;
+            checked.map_err(|error| Refusal::api(&error))?;
+        }
         let sizes = self.cluster.sizes();
         let uses_backups =
             message.operation.uses_backups() && self.cluster.format_level() >= FormatLevel::BACKUPS;
@@ -73,6 +84,17 @@ impl Control {
                 planner.plan(message.operation, &message.body, state, counters)
             })
             .await
+    }
+
+    fn table_getting_customer_key(&self, message: &ControlMessage) -> Option<String> {
+        if !matches!(message.operation, ControlOperation::UpdateTable)
+            || !self.cluster.catalog.current().is_encrypted()
+        {
+            return None;
+        }
+        let request = UpdateTableRequest::parse(&message.body).ok()?;
+        let key = request.sse_specification?.kms_master_key_id?;
+        (!self.encryption.is_managed_key(&key)).then_some(request.table_name)
     }
 }
 

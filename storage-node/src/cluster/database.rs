@@ -136,7 +136,8 @@ impl Database {
         let scrubber = Scrubber::new(core, &health);
         let rollbacks = Rollbacks::new(core, &health, &scrubber);
         let encryption = rooms.add(Encryption::new(core, metrics.encryption));
-        let control = Control::new(core, &archive, &encryption, options.unsupported_settings);
+        let control =
+            Control::new(core, &archive, &encryption, &global, options.unsupported_settings);
         let status = rooms.add(Arc::new(Status {
             cluster: Arc::clone(core),
             archive: Arc::clone(&archive),

@@ -46,6 +46,9 @@ impl Room for Encryption {
         cluster.run("check customer keys", &self, async |room| {
             room.cluster.tasks.token().run_until_cancelled(room.check_customer_keys()).await;
         });
+        cluster.run("confirm customer keys", &self, async |room| {
+            room.cluster.tasks.token().run_until_cancelled(room.confirm_customer_keys()).await;
+        });
         cluster.run_as_meta_leader("manage data keys", &self, async |room| {
             room.follow_master_key().await;
             room.match_keys_to_tables().await;

@@ -48,7 +48,7 @@ const ROOMS: &[(&str, &str)] = &[
     ("scrub", "membership health"),
     ("rollback", "health scrub"),
     ("encryption", "tables"),
-    ("control", "encryption identities archive tables expiry backups membership"),
+    ("control", "encryption identities archive tables expiry backups membership global"),
     ("status", "archive indexes backups membership health scrub rollback"),
 ];
 

@@ -92,6 +92,19 @@ impl Vault {
         self.call("decrypt", arn, Some(&body)).await?.bytes("/data/plaintext")
     }
 
+    pub(super) async fn has_newer_version(
+        &self,
+        arn: &str,
+        ciphertext: &[u8],
+    ) -> Result<bool, KeyError> {
+        let found = self.call("keys", arn, None).await?;
+        let latest = found.body.pointer("/data/latest_version").and_then(Value::as_u64);
+        let text = String::from_utf8_lossy(ciphertext);
+        let used =
+            text.strip_prefix("vault:v").and_then(|rest| rest.split(':').next()?.parse().ok());
+        Ok(used.is_some() && used < latest)
+    }
+
     async fn call(
         &self,
         action: &str,

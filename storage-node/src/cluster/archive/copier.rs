@@ -33,7 +33,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// How long a copy retries while the store is unavailable. Jobs retry for as long.
 const AWAY_MAX: Duration = Duration::from_secs(3_600);
 /// How long a copy waits for its data key. It holds up the copies of other tables meanwhile.
-const KEYLESS_MAX: Duration = Duration::from_secs(30);
+const KEYLESS_MAX: Duration = Duration::from_secs(10);
 /// How long polls report a failed copy. After that, the next poll restarts it.
 const FAILED_FOR: Duration = Duration::from_secs(5);
 /// How often the leader checks whether the held items use too much disk space.

@@ -6,19 +6,22 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use stator_model::admin::text::counted;
+use stator_model::operations::stream_label;
 use tokio::time::Instant;
 
 use super::Archive;
 use crate::backup_files::StoreError;
 use crate::backup_files::envelope::FileKey;
 use crate::cluster::catalog::CatalogState;
-use crate::cluster::catalog::rows::SubjectRow;
 use crate::cluster::catalog::rows::keys::CLUSTER_KEY_ID;
+use crate::cluster::catalog::rows::{BackupStateRow, SubjectRow, TableRow};
 use crate::keys::{WrappedKey, Wrapper};
 use crate::table::keys::StorageId;
 
-/// How long a table without its customer key may delay the archive of the other tables in its group.
-const KEYLESS_MAX: Duration = Duration::from_secs(120);
+/// How long a table without its customer key may delay the archive of the other tables in its group. It covers one slow
+/// call of the key service.
+const KEYLESS_MAX: Duration = Duration::from_secs(10);
 /// Allows for skew between the clocks of two leaders of the meta group.
 const SKEW_MILLIS: u64 = 5_000;
 
@@ -64,6 +67,45 @@ impl CatalogState {
         };
         let row = self.keys.get(&CLUSTER_KEY_ID);
         row.is_some_and(|row| row.created_millis.saturating_add(SKEW_MILLIS) < began_millis)
+    }
+
+    /// Backups and snapshots that began after this time are encrypted. 0 if the cluster never had a plain table.
+    pub(in crate::cluster) fn encrypted_since_millis(&self) -> Option<u64> {
+        let row = self.keys.get(&CLUSTER_KEY_ID)?;
+        Some(if row.follows_plain_data {
+            row.created_millis.saturating_add(SKEW_MILLIS)
+        } else {
+            0
+        })
+    }
+
+    /// Names the table's backups from before encryption, with the remedy. `None` if it has none.
+    pub(in crate::cluster) fn plain_backups_of(&self, table: &TableRow) -> Option<String> {
+        if self.keys.get(&table.storage_id).is_some_and(|key| !key.follows_plain_data) {
+            return None;
+        }
+        let since = self.encrypted_since_millis().unwrap_or(u64::MAX);
+        let backups = Vec::from_iter(self.backups.values().filter(|row| {
+            row.table_id == table.table_id
+                && row.id.millis <= since
+                && !matches!(row.state, BackupStateRow::Removed { .. })
+        }));
+        let mut found = Vec::from_iter(backups.last().map(|newest| {
+            let (count, time) = (counted(backups.len(), "backup"), stream_label(newest.id.millis));
+            format!(
+                "Delete {count} from before encryption; the newest is {}, of {time} UTC",
+                newest.name
+            )
+        }));
+        let mut spans = self.archives.get(&table.table_id).into_iter().flat_map(|row| &row.spans);
+        if spans.any(|span| {
+            let oldest = span.copies.first().map_or(span.began_millis, |copy| copy.began_millis);
+            span.removed_millis.is_none() && oldest <= since
+        }) {
+            let remedy = "Its recovery window begins before encryption: wait until that part expires, or turn off point-in-time recovery until the key is set";
+            found.push(remedy.to_owned());
+        }
+        (!found.is_empty()).then(|| found.join(". "))
     }
 
     /// Whether new files of the table have other keys than those written at `since_millis`.

@@ -180,7 +180,8 @@ impl<'a> Recorder<'a> {
             Progress::Away(problem) => {
                 // The next round surveys the archived partitions again.
                 self.relieve(&mut work).await?;
-                self.failed(&problem)
+                let back_off = self.failed(&problem);
+                if work.has_failed_upload() { back_off } else { BACK_OFF_MIN }
             }
         };
         let through = match self.through.max(self.idle_through) {

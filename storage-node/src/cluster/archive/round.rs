@@ -89,6 +89,8 @@ enum Step {
     More,
     Last,
     Away(StoreError),
+    /// Only this table waits. The others continue to upload.
+    Keyless(StoreError),
 }
 
 impl<'a> Work<'a> {
@@ -155,6 +157,11 @@ impl<'a> Work<'a> {
         Hlc(self.archived.through)
     }
 
+    /// After [`Progress::Away`], false means that only a data key is missing.
+    pub(super) fn has_failed_upload(&self) -> bool {
+        self.is_away.load(Ordering::Relaxed)
+    }
+
     /// Whether there was no record.
     pub(super) fn was_idle(&self) -> bool {
         !self.was_busy.load(Ordering::Relaxed)
@@ -204,6 +211,7 @@ impl<'a> Work<'a> {
                     job.is_done = true;
                     return Ok((job, Progress::Done));
                 }
+                Step::Keyless(problem) => return Ok((job, Progress::Away(problem))),
                 Step::Away(problem) => {
                     self.is_away.store(true, Ordering::Relaxed);
                     return Ok((job, Progress::Away(problem)));
@@ -290,7 +298,7 @@ impl<'a> Work<'a> {
             return Ok(Step::Last);
         }
         if !self.archive.note_missing_key(place.storage_id) {
-            return Ok(Step::Away(problem));
+            return Ok(Step::Keyless(problem));
         }
         place.row = Some(PositionRow {
             span_millis: reader.span_millis,

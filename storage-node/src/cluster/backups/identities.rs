@@ -28,7 +28,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// With a TableId, the key of a row that has a [`TablePolicy`] as JSON.
 const TABLE_POLICY: &str = "table-policy/";
 
-/// Who may do what, in one version of the catalog.
+/// The identities and table policies of one version of the catalog.
 #[derive(PartialEq)]
 pub(super) struct Rights {
     identities: Arc<IdentityRows>,
@@ -148,6 +148,13 @@ impl Backups {
     ) -> Result<RestoredRights, ApiError> {
         let skipped = |reason| format!("The identities were not restored: {reason}");
         let found = match identities::newest(store).await.map_err(JobError::from) {
+            // The rule ignores the other files in the store, because a forger could replace them all.
+            Ok(Some(found)) if !found.is_encrypted && self.has_master_key() => {
+                return Err(ApiError::validation(format!(
+                    "The newest file in {store}/identities is not encrypted. If the lost cluster had a master key, remove that file \
+                     and repeat the restore. Otherwise restore into a cluster without a master key, and add the key afterwards"
+                )));
+            }
             Ok(Some(found)) => found,
             Ok(None) => return Ok(RestoredRights::default()),
             Err(JobError::Permanent(reason)) => {
@@ -171,7 +178,13 @@ impl Backups {
         }
         // The folder is named after the lost cluster, in whichever store it is.
         let url = store.to_string();
+        let before = Arc::clone(&self.cluster.catalog.current().identities);
         match self.identities.restore(url.rsplit('/').next().unwrap_or_default(), &rows).await {
+            // The first restore always adds a row, which marks its source.
+            Ok(_) if before == self.cluster.catalog.current().identities => {
+                let repeated = "An earlier recovery has restored the identities. This one leaves them unchanged";
+                warnings.extend((!rows.is_empty()).then(|| repeated.to_owned()));
+            }
             Ok(kept) => {
                 let as_saved = "The identities are as the lost cluster last saved them. Repeat any revocation from a time when its backups were failing";
                 warnings.extend((!rows.is_empty()).then(|| as_saved.to_owned()));

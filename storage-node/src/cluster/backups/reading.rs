@@ -52,8 +52,7 @@ impl Backups {
         rows: R,
     ) -> Result<R::Output, JobError> {
         let (read, to_merge) = mpsc::channel(FILES_AHEAD);
-        let encrypts = !self.cluster.catalog.key_source().master_key_ids().is_empty();
-        let key = encrypts.then(|| DataKey::generate(&self.cluster.random).into());
+        let key = self.has_master_key().then(|| DataKey::generate(&self.cluster.random).into());
         let scratch = Scratch { directory: self.scratch.clone(), memory_bytes: SORTED_BYTES, key };
         let merge = merge(scratch);
         let merging = self

@@ -273,7 +273,14 @@ impl Backups {
 
     /// Finds the backup or table archive at `url`, which may belong to any cluster.
     async fn source_at(&self, url: &str, cut: Option<Hlc>) -> Result<Source, JobError> {
-        let folder = self.store_at(url)?;
+        let mut folder = self.store_at(url)?;
+        let parent = url.trim_end_matches('/').rsplit_once('/');
+        if let Some(history) = parent.and_then(|(parent, _)| parent.strip_suffix("/backups"))
+            && let Ok(history) = self.store_at(history)
+        {
+            folder =
+                folder.encrypted_since(self.guard_history(history).await?.encrypted_since_millis());
+        }
         match Source::of_backup(folder.clone()).await {
             Err(FileError::Store(StoreError::Missing { .. })) => {}
             Ok(source) if cut.is_some_and(|cut| cut != source.cut) => {
@@ -288,7 +295,7 @@ impl Backups {
         };
         let (cluster, table) = url.split_once("/tables/").ok_or_else(neither)?;
         let table = table.split('/').next().unwrap_or_default();
-        Source::of_archive(&self.store_at(cluster)?, table, cut).await
+        Source::of_archive(&self.guard_history(self.store_at(cluster)?).await?, table, cut).await
     }
 }
 

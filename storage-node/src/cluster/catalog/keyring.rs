@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
+use stator_access::STALENESS_MAX;
 use stator_kit::rng::RandomSource;
 use stator_model::error::ApiError;
+use tokio::time::Instant;
 
 use super::rows::keys::{CLUSTER_KEY_ID, DataKeyRow, KeyAccess};
 use super::{Catalog, CatalogState};
@@ -23,6 +25,10 @@ pub enum KeyUnavailable {
     NotFetched,
     #[error("the value was not encrypted with this cluster's data key")]
     Foreign,
+    #[error(
+        "this node cannot confirm with a majority of its cluster that the table's key is still enabled"
+    )]
+    Unconfirmed,
 }
 
 impl From<KeyUnavailable> for ApiError {
@@ -35,6 +41,8 @@ pub(in crate::cluster) struct Keyring {
     source: Arc<KeySource>,
     random: Arc<dyn RandomSource>,
     unwrapped: RwLock<BTreeMap<StorageId, Arc<Unwrapped>>>,
+    /// The catalog has every revocation from before this moment.
+    confirmed: RwLock<Instant>,
 }
 
 pub(in crate::cluster) struct Unwrapped(pub(in crate::cluster) Arc<DataKey>);
@@ -51,7 +59,26 @@ impl Cipher for Unwrapped {
 
 impl Keyring {
     pub(in crate::cluster) fn new(source: Arc<KeySource>, random: Arc<dyn RandomSource>) -> Self {
-        Self { source, random, unwrapped: RwLock::default() }
+        Self {
+            source,
+            random,
+            unwrapped: RwLock::default(),
+            confirmed: RwLock::new(Instant::now()),
+        }
+    }
+
+    pub(in crate::cluster) fn confirm(&self, as_of: Instant) {
+        *self.confirmed.write() = as_of;
+    }
+
+    /// Refuses a customer managed key whose revocation this node may have missed.
+    pub(in crate::cluster) fn check_confirmed(
+        &self,
+        key: &WrappedKey,
+    ) -> Result<(), KeyUnavailable> {
+        let is_stale =
+            key.customer_arn().is_some() && self.confirmed.read().elapsed() > STALENESS_MAX;
+        if is_stale { Err(KeyUnavailable::Unconfirmed) } else { Ok(()) }
     }
 
     pub(in crate::cluster) fn get(&self, row: &DataKeyRow) -> Result<Arc<DataKey>, KeyUnavailable> {
@@ -94,13 +121,16 @@ impl Catalog {
         self.table_key_in(&self.current.read(), table)
     }
 
-    /// [`Self::table_key`] for a new request. The outer error closes the table on all nodes; the inner one concerns this node.
+    /// [`Self::table_key`] for a new request. The outer error goes to the client. After the inner one, the router may retry.
     pub(in crate::cluster) fn accessible_key(
         &self,
         table: StorageId,
     ) -> Result<Result<TableKey, KeyUnavailable>, ApiError> {
         let state = self.current.read();
         state.check_accessible(table)?;
+        if let Some(row) = state.keys.get(&table) {
+            self.keyring.check_confirmed(&row.wrapped)?;
+        }
         Ok(self.table_key_in(&state, table))
     }
 

@@ -160,7 +160,8 @@ pub(super) fn encryption_status(
     let unreachable = catalog.tables_by_access(KeyAccess::is_unreachable);
     if !unreachable.is_empty() {
         problems.push(format!(
-            "a key service is unreachable, and these tables close after the grace period: {}",
+            "a key service is unreachable or rejects the nodes' credentials (see their log); these tables fail after the grace period, \
+             or once all nodes have restarted together: {}",
             unreachable.join(", ")
         ));
     }

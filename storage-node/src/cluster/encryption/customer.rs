@@ -16,6 +16,7 @@ use crate::table::keys::StorageId;
 /// How long nodes keep the key of a closed table, so that committed transactions and the archive can finish.
 const DRAIN_MILLIS: u64 = 300_000;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+const CONFIRM_EVERY: Duration = Duration::from_secs(5);
 const PEER_TIMEOUT: Duration = Duration::from_millis(500);
 const CALLS_AT_ONCE: usize = 16;
 
@@ -73,9 +74,24 @@ impl Encryption {
     }
 
     pub(in crate::cluster) fn key_for_peer(&self, id: StorageId) -> Result<WrappedKey, Refusal> {
-        let (key, _) = self.cluster.catalog.data_key(id)?.ok_or(Refusal::NotExecuted)?;
+        let (key, wrapped) = self.cluster.catalog.data_key(id)?.ok_or(Refusal::NotExecuted)?;
+        self.cluster.catalog.keyring.check_confirmed(&wrapped)?;
         let master = self.cluster.catalog.current().master_key_id().ok_or(Refusal::NotExecuted)?;
         Ok(self.wrap(master, false, &key)?)
+    }
+
+    /// Revocations arrive by replication. This loop only detects that the node is cut off. Never returns.
+    pub(super) async fn confirm_customer_keys(&self) {
+        let catalog = &self.cluster.catalog;
+        loop {
+            let began = Instant::now();
+            let has_none =
+                catalog.current().keys.values().all(|row| row.wrapped.customer_arn().is_none());
+            if has_none || self.cluster.barrier(began + CONFIRM_EVERY).await.is_ok() {
+                catalog.keyring.confirm(began);
+            }
+            sleep(CONFIRM_EVERY).await;
+        }
     }
 
     /// Never returns.
@@ -102,6 +118,11 @@ impl Encryption {
             self.source.grace(),
         );
         if access == row.access {
+            if problem.is_none()
+                && let Err(problem) = Box::pin(self.follow_rotation(&row)).await
+            {
+                tracing::warn!(%problem, "cannot rewrap a data key with the newest version of its key");
+            }
             return;
         }
         let key = row.wrapped.customer_arn();
@@ -121,6 +142,25 @@ impl Encryption {
             })))
         })
         .await;
+    }
+
+    /// Rewraps the data key after a rotation in Vault, so that the owner can retire the old version.
+    async fn follow_rotation(&self, row: &DataKeyRow) -> Result<(), KeyError> {
+        let Some(arn) = row.wrapped.customer_arn() else { return Ok(()) };
+        if !self.source.has_newer_version(arn, &row.wrapped.ciphertext).await? {
+            return Ok(());
+        }
+        let key = self.source.unwrap(&row.wrapped, &self.cluster.random).await?;
+        let (region, account) = (self.cluster.region(), self.cluster.account_id());
+        let wrapped = self.source.wrap_customer(arn, region, account, &key).await?;
+        self.write_rows(&|state, _| {
+            let held = state.keys.get(&row.storage_id).filter(|held| ***held == *row);
+            Ok(Vec::from_iter(
+                held.map(|held| held.rewrapped(wrapped.clone(), self.cluster.now_millis()).put()),
+            ))
+        })
+        .await;
+        Ok(())
     }
 }
 

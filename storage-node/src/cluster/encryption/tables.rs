@@ -72,7 +72,7 @@ impl Encryption {
         })
     }
 
-    fn is_managed_key(&self, name: &str) -> bool {
+    pub(in crate::cluster) fn is_managed_key(&self, name: &str) -> bool {
         name.ends_with("alias/aws/dynamodb")
             || name == managed_key_arn(self.cluster.region(), self.cluster.account_id())
     }
@@ -151,6 +151,11 @@ impl Encryption {
         let wrapped = match named.filter(|name| !self.is_managed_key(name)) {
             None => self.wrap(master, table.settings.sse.is_some(), &key)?,
             Some(customer_key) => {
+                if let Some(remedy) = state.plain_backups_of(table) {
+                    return Err(ApiError::validation(format!(
+                        "A table with unencrypted backups cannot get a customer managed key. {remedy}"
+                    )));
+                }
                 let table = held.map(|held| held.storage_id);
                 let done = wrapping
                     .take()

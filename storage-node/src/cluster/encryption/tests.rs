@@ -225,6 +225,36 @@ fn a_commit_waits_for_a_missing_key_only_in_that_table() {
 }
 
 #[test]
+fn a_node_that_is_cut_off_closes_only_tables_under_customer_keys() {
+    simulate(async {
+        let nodes = with_master_key(FormatLevel::ENCRYPTION).await;
+        let (table, other) =
+            (nodes.create_table("orders").await, nodes.create_table("other").await);
+        settled(&nodes).await;
+        let meta = &nodes.leader_of(GroupId::META).unwrap().cluster;
+        let mut row = DataKeyRow::clone(&meta.catalog.current().keys[&table.storage_id()]);
+        row.wrapped.wrapper = Wrapper::Customer("mine".to_owned());
+        let change = Change::of_rows(vec![row.put()], Vec::new());
+        meta.change_catalog(meta.request_id(), soon(), |_, _| Ok(change)).await.unwrap();
+        settled(&nodes).await;
+        let key = write(&table, "a", None).key;
+        let read = async |at: usize| nodes.nodes[at].items.get(&table, &key, false, soon()).await;
+        nodes.cut_off(2, true);
+        sleep(Duration::from_secs(290)).await;
+        assert!(nodes.nodes[2].cluster.serving_key(&table).is_ok());
+        sleep(Duration::from_secs(11)).await;
+        assert!(nodes.nodes[2].cluster.serving_key(&table).is_err());
+        assert!(nodes.nodes[2].cluster.serving_key(&other).is_ok());
+        assert!(read(2).await.unwrap_err().code.is_retryable());
+        read(0).await.unwrap();
+        nodes.cut_off(2, false);
+        sleep(Duration::from_secs(15)).await;
+        read(2).await.unwrap();
+        nodes.stop().await;
+    });
+}
+
+#[test]
 fn an_item_is_bound_to_its_key_and_header_and_has_the_bytes_of_level_3() {
     let random: Arc<dyn RandomSource> = Arc::new(SeededRandom::new(1));
     let key =

@@ -24,6 +24,11 @@ pub(super) fn judge(own: &ReplicaState, other: &ReplicaState) -> Verdict {
         return Verdict::Refused(must_rejoin(&other.region));
     }
     let sides = [(own, other), (other, own)];
+    if let Some((_, plain)) =
+        sides.iter().find(|(one, other)| one.has_customer_key && !other.is_encrypted)
+    {
+        return Verdict::Refused(Problem::stopped(must_encrypt(&plain.region)));
+    }
     if sides.iter().any(|(one, other)| one.member(&other.region).incarnation == other.incarnation())
     {
         return Verdict::Admitted;
@@ -56,6 +61,13 @@ pub(super) fn must_rejoin(region: &str) -> Problem {
     Problem::stopped(format!(
         "the table in {region} was restored, rolled back or detached; run `stator replica rejoin` there"
     ))
+}
+
+pub(super) fn must_encrypt(region: &str) -> String {
+    format!(
+        "a customer managed key needs encrypted replicas, but the table in {region} or its backups are unencrypted; give that \
+         Region a master key, and delete the table's earlier backups and recovery window there"
+    )
 }
 
 impl GlobalRow {
@@ -175,6 +187,16 @@ mod tests {
             has_items: true,
             ..ReplicaState::default()
         }
+    }
+
+    #[test]
+    fn a_table_under_a_customer_key_joins_only_encrypted_replicas() {
+        let a = ReplicaState { has_customer_key: true, is_encrypted: true, ..replica("a", [1, 0]) };
+        let b = ReplicaState { merges: true, ..replica("b", [0, 2]) };
+        for verdict in [judge(&a, &b), judge(&b, &a)] {
+            assert_eq!(verdict, Verdict::Refused(Problem::stopped(must_encrypt("b"))));
+        }
+        assert_eq!(judge(&a, &ReplicaState { is_encrypted: true, ..b }), Verdict::Admitted);
     }
 
     #[test]

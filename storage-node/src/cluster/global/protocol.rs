@@ -115,6 +115,11 @@ pub(super) struct ReplicaState {
     pub(super) is_protected: bool,
     /// It asks the reader to delete its table.
     pub(super) wants_deletion: bool,
+    /// The table has a data key, and no unencrypted backup.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_encrypted: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_customer_key: bool,
 }
 
 /// Why a link delivers nothing.

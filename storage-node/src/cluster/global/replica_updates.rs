@@ -11,8 +11,9 @@ use stator_model::operations::{
 };
 use stator_model::table::{TableClass, TableStatus};
 
+use super::adopt::must_encrypt;
 use super::plan::{GlobalPlanner, Order, active, check_level, check_region};
-use super::protocol::{Ask, Reply, Request, to_json};
+use super::protocol::{Ask, Problem, Reply, Request, to_json};
 use super::{GlobalTables, soon};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::CountersRow;
@@ -41,6 +42,38 @@ impl GlobalTables {
             request: String::from_utf8_lossy(&request.to_json()).into_owned(),
         };
         self.cluster.control(ControlOperation::Global, to_json(&order), soon()).await
+    }
+
+    /// Asks every other Region of the table, before it gets a customer managed key.
+    pub(in crate::cluster) async fn check_replicas_encrypted(
+        &self,
+        name: &str,
+    ) -> Result<(), ApiError> {
+        let Some(table) = self.cluster.catalog.table(name) else { return Ok(()) };
+        let Some(global) = table.row.global() else { return Ok(()) };
+        let request = Request {
+            table: name.to_owned(),
+            incarnation: global.incarnation(),
+            state_digest: 0,
+            ask: Ask::State,
+        };
+        let regions = Vec::from_iter(global.replicas().map(|(region, _)| region));
+        for region in regions {
+            let reason = match self
+                .call(region, &request, PROBE_TIMEOUT / 2)
+                .await
+                .map(|answer| answer.reply)
+            {
+                Ok(Reply::State(other)) if other.is_encrypted => continue,
+                Ok(Reply::State(_)) => must_encrypt(region),
+                Ok(reply) => Problem::of_reply(region, reply).text,
+                Err(problem) => problem.text,
+            };
+            return Err(ApiError::validation(format!(
+                "Every replica must confirm its encryption first: {reason}"
+            )));
+        }
+        Ok(())
     }
 
     /// A replica that does not answer can be deleted. It then keeps its table.

@@ -110,7 +110,8 @@ impl GlobalTables {
         reader: &str,
         incarnation: u64,
     ) -> Result<ReplicaState, ApiError> {
-        let link = global.link(reader);
+        let (link, catalog) = (global.link(reader), self.cluster.catalog.current());
+        let key = catalog.keys.get(&table.storage_id());
         let state = ReplicaState {
             digest: 0,
             region: global.region.clone(),
@@ -142,6 +143,8 @@ impl GlobalTables {
             created_by: global.created_by.clone(),
             is_protected: table.row.deletion_protection,
             wants_deletion: matches!(link.duty, Some(DutyRow::Delete { .. })),
+            is_encrypted: key.is_some() && catalog.plain_backups_of(&table.row).is_none(),
+            has_customer_key: key.is_some_and(|key| key.wrapped.customer_arn().is_some()),
         };
         Ok(state.with_digest())
     }

@@ -1,15 +1,20 @@
 use bytes::Bytes;
 use stator_model::operations::CreateTableRequest;
 
+use super::choice::Found;
+use super::inventory::READ_AT_ONCE;
+use super::table_list::TableName;
 use super::*;
 use crate::backup_files::FileEntry;
 use crate::backup_files::envelope::FileKey;
 use crate::backup_files::manifest::{
-    CopyManifest, GroupManifest, PartitionFiles, PartitionMark, TableManifest,
+    BackupManifest, ClusterManifest, CopyManifest, GroupManifest, PartitionFiles, PartitionMark,
+    TableManifest, TableRecord, write,
 };
 use crate::backup_files::names::ChangeFile;
 use crate::backup_files::second::put_table_list;
 use crate::backup_files::testing::{MockS3, Quirk, Work};
+use crate::cluster::backups::source::last_of;
 use crate::table::change_log::ChangePosition;
 
 /// The folder of a lost cluster on a mock of S3. Times are in seconds.
@@ -257,7 +262,11 @@ async fn the_newest_list_of_a_store_that_cannot_replace_files_counts() {
     let server = MockS3::start(&[Quirk::NoReplace, Quirk::NoDelete]).await;
     for name in ["old", "new"] {
         let table = TableName { table_name: name.to_owned(), table_id: name.to_owned() };
-        let list = write(&TablesManifest { tables: vec![table], master_key_id: None });
+        let list = write(&TablesManifest {
+            tables: vec![table],
+            master_key_id: None,
+            encrypted_since_millis: None,
+        });
         put_table_list(&server.store(), &FileKey::default(), list).await.unwrap();
     }
     let found = find_tables(&server.store(), LATEST).await.unwrap().tables;
