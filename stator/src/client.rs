@@ -137,7 +137,10 @@ impl Client {
             let may_help = match &failure {
                 _ if !is_idempotent && failure.may_have_been_executed() => false,
                 CallError::Refused(error) => error.code.is_retryable(),
-                CallError::Unreachable { outage, .. } => is_patient && *outage != Outage::Tls,
+                CallError::Unreachable { outage, .. } => {
+                    is_patient
+                        && !matches!(outage, Outage::Tls | Outage::UnknownCa | Outage::Certificate)
+                }
                 CallError::Declined(_) | CallError::NotServed { .. } => false,
             };
             if !may_help || Instant::now() >= until {

@@ -1,7 +1,7 @@
 //! Where the database is, the way to it, and who calls it.
 
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
@@ -10,7 +10,7 @@ use stator_kit::clock::SystemWallClock;
 use stator_kit::http::{ClientOptions, HttpClient};
 use stator_kit::sigv4::AccessKey;
 use stator_kit::task::TaskOwner;
-use stator_kit::tls::{ALPN_HTTP1, MutualTls, ReloadingClientConfig, TlsFiles};
+use stator_kit::tls::ReloadingClientConfig;
 use stator_model::admin::{ADMIN_SERVICE_NAME, Commands};
 
 use crate::client::{Client, Patience};
@@ -99,8 +99,11 @@ impl Target {
         let (api, admin) = (address(endpoint)?, address(admin.as_ref().unwrap_or(endpoint))?);
         let sts = self.role().map(|role| role.endpoint).unwrap_or_default();
         let is_https = |url: &String| url.to_ascii_lowercase().starts_with("https:");
-        let tls = [&api.url, &admin.url, &sts].into_iter().any(is_https).then(|| trusting(ca_file));
-        let tls = tls.transpose().context("the CA certificates of --ca-file")?;
+        let tls = [&api.url, &admin.url, &sts]
+            .into_iter()
+            .any(is_https)
+            .then(|| ReloadingClientConfig::trusting(ca_file));
+        let tls = tls.transpose().context("the CA certificates of --ca-file or AWS_CA_BUNDLE")?;
         let http = HttpClient::new(ClientOptions { tls, ..ClientOptions::default() }, &self.tasks);
         let region = region(asked_region.clone(), &Profiles::of_home()?, profile.as_deref());
         Ok(Route { http, api, admin, region, forward: None })
@@ -206,25 +209,18 @@ async fn pod_tls(
             let mut file =
                 tempfile::NamedTempFile::new().context("cannot create a temporary file")?;
             file.write_all(&pem)?;
-            trusting(file.path()).with_context(|| format!("ca.crt of the Secret {secret}"))?
+            ReloadingClientConfig::trusting(file.path())
+                .with_context(|| format!("ca.crt of the Secret {secret}"))?
         }
         // The pods still take plain text, and Kubernetes encrypts the port-forward.
         Err(_) if stage == "Preferred" => return Ok(None),
         Err(error) => {
             say(&format!("note: trusting --ca-file instead of the Secret {secret}: {error:#}"));
-            trusting(ca_file).context("the CA certificates of --ca-file")?
+            ReloadingClientConfig::trusting(ca_file)
+                .context("the CA certificates of --ca-file or AWS_CA_BUNDLE")?
         }
     };
     Ok(Some(tls.with_server_name(server_name)))
-}
-
-fn trusting(ca_file: &Path) -> Result<ReloadingClientConfig> {
-    let files = TlsFiles {
-        authorities: ca_file.to_owned(),
-        certificate: PathBuf::new(),
-        key: PathBuf::new(),
-    };
-    Ok(ReloadingClientConfig::load(files, MutualTls::Off, &[ALPN_HTTP1])?)
 }
 
 fn address(url: &str) -> Result<Address> {

@@ -12,6 +12,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
+import trustme
 from access_support import REGION, Json, allow
 from cli_support import Stator
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
@@ -133,3 +134,15 @@ def test_plain_text_is_refused_with_advice(tls_node: TlsNode) -> None:
     plain = Stator(f"--endpoint=http://127.0.0.1:{tls_node.admin_port}")
     for command in ("tables", "scan abc", "status", "console --no-browser", "access explain --action=a:b --resource=*"):
         assert "https://" in plain(*command.split(), code=1).err
+
+
+def test_a_wrong_ca_is_told_from_a_wrong_host(tls_node: TlsNode, tmp_path: Path) -> None:
+    ca_file = tmp_path / "ca.crt"
+    ca_file.write_text(tls_node.ca_file.read_text(), encoding="utf-16", newline="\r\n")
+    tls_node.stator()("tables", f"--ca-file={ca_file}")
+    by_address = tls_node.stator(tls_node.root.at(f"https://127.0.0.1:{tls_node.admin_port}"))
+    assert "must name the host" in by_address("tables", code=1).err
+    for content, advice in [(trustme.CA().cert_pem.bytes(), "no trusted CA signed"), (b"text", "holds no usable")]:
+        ca_file.write_bytes(content)
+        error = tls_node.stator()("tables", f"--ca-file={ca_file}", code=1).err
+        assert advice in error and "write http://" not in error

@@ -11,13 +11,25 @@ pub fn advice(error: &CallError, is_on_kubernetes: bool) -> Option<&'static str>
     let refused = match error {
         CallError::Refused(refused) => refused,
         CallError::Declined(_) => return None,
+        CallError::Unreachable { outage: Outage::UnknownCa, .. } => {
+            return Some(if is_on_kubernetes {
+                "no trusted CA signed the pod's certificate. Check ca.crt of the cluster's TLS Secret, \
+                 or --ca-file if you may not read that Secret"
+            } else {
+                "no trusted CA signed the server's certificate. --ca-file or AWS_CA_BUNDLE \
+                 must name the ca.crt of this cluster"
+            });
+        }
         CallError::Unreachable { .. } | CallError::NotServed { .. } if is_on_kubernetes => {
             return Some("`kubectl stator status` shows the state of the pods");
         }
-        CallError::Unreachable { outage: Outage::Tls, .. } => {
+        CallError::Unreachable { outage: Outage::Certificate, .. } => {
             return Some(
-                "if the port has no TLS, write http://. If its certificate has a private CA, add --ca-file",
+                "the certificate must name the host of the URL, and be valid by this machine's clock",
             );
+        }
+        CallError::Unreachable { outage: Outage::Tls, .. } => {
+            return Some("if the port has no TLS, write http://");
         }
         CallError::Unreachable { outage: Outage::Closed | Outage::NoAnswer, .. } => {
             return Some(
