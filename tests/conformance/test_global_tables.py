@@ -102,7 +102,7 @@ def test_shared_settings_follow_and_read_capacity_does_not(both):  # noqa: F811
     until(lambda: has_units(away, 80, 90))
     assert has_units(home, 60, 90)
 
-    index = {"IndexName": "by-v", "KeySchema": [{"AttributeName": "v", "KeyType": "HASH"}]}
+    index: dict[str, object] = {"IndexName": "by-v", "KeySchema": [{"AttributeName": "v", "KeyType": "HASH"}]}
     index |= {"Projection": {"ProjectionType": "ALL"}, "ProvisionedThroughput": units(50, 50)}
     definitions = [{"AttributeName": "v", "AttributeType": "S"}]
     away.update_table(TableName=name, AttributeDefinitions=definitions, GlobalSecondaryIndexUpdates=[{"Create": index}])

@@ -86,7 +86,7 @@ def follow(all_steps: list[Step], directory: pathlib.Path, variables: dict[str, 
             [*BASH, "-c", script], cwd=directory, env=variables, stdin=subprocess.DEVNULL, start_new_session=True
         )
         try:
-            outcome = shell.wait(seconds)
+            outcome: int | str = shell.wait(seconds)
         except subprocess.TimeoutExpired:
             outcome = f"no end after {seconds} s"
         finally:

@@ -71,10 +71,14 @@ class Line:
             await asyncio.gather(self.carry(reader, requests), self.carry(answers, writer))
 
     async def carry(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        def deliver(data: bytes) -> None:
+            if not writer.is_closing():
+                writer.write(data)
+
         with contextlib.closing(writer), contextlib.suppress(OSError):
             while (data := await reader.read(1 << 20)) and not self.is_cut:
                 self.carried_bytes += len(data)
-                asyncio.get_running_loop().call_later(self.delay, lambda d=data: writer.is_closing() or writer.write(d))
+                asyncio.get_running_loop().call_later(self.delay, deliver, data)
             await asyncio.sleep(self.delay)
 
 

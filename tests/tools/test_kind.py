@@ -26,7 +26,7 @@ def programs(tmp_path):
     programs.add("python3", f'if [ "$2" = venv ]; then mkdir -p "$3"; ln -s {programs.folder} "$3/bin"; fi')
     programs.add("micromamba", f'until [ "$1" = --prefix ]; do shift; done; mkdir "$2"; ln -s {programs.folder} "$2"')
     for name in ["sh", "env", "grep", "mkdir", "ln", "ldd"]:
-        (programs.folder / name).symlink_to(shutil.which(name))
+        (programs.folder / name).symlink_to(shutil.which(name) or pytest.fail(f"{name} is not installed"))
     return programs
 
 

@@ -65,7 +65,7 @@ def packages(tmp_path_factory):
     """xtask packs stand-in programs for this machine and for an Arm Mac. The other two platforms are imitated."""
     folder, programs, tools = map(tmp_path_factory.mktemp, ["packages", "programs", "tools"])
     for name in PROGRAMS:
-        shutil.copy(shutil.which("true"), programs / name)
+        shutil.copy(shutil.which("true") or pytest.fail("true is not installed"), programs / name)
     machine = os.uname().machine
     package(folder / f"{machine}-unknown-linux-gnu", "--programs", programs, "--only", "archive,deb,images,sbom")
 

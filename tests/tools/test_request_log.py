@@ -55,6 +55,6 @@ def test_a_request_of_the_native_protocol_has_one_id_in_cache_and_node(cluster, 
 
     def ids_of_puts(program):
         lines = [line for line in lines_with(f'table="{table}"', program) if 'operation="PutItem"' in line]
-        return {re.search(r' id="([^"]+)"', line)[1] for line in lines}
+        return {re.findall(r' id="([^"]+)"', line)[0] for line in lines}
 
     until(lambda: ids_of_puts(cluster_cache) & ids_of_puts(cluster.nodes[0]))

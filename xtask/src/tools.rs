@@ -31,6 +31,18 @@ const NEEDED: [Needed; 7] = [
 
 /// The Python that `ruff.toml` holds for.
 const PYTHON: [&str; 3] = ["examples", "tests/src", "tests/tools"];
+/// Each group is one run of mypy, because two folders have a `conftest` module.
+const TYPED_PYTHON: [&[&str]; 2] = [
+    &["tests/tools", "tests/tests/kube/access.py", "tests/tests/kube/tutorial.py"],
+    &[
+        "tests/conformance/test_console_routes.py",
+        "tests/conformance/test_dev.py",
+        "tests/conformance/test_global_tables.py",
+        "tests/conformance/test_other_services.py",
+        "tests/conformance/test_sets.py",
+        "tests/conformance/test_terraform.py",
+    ],
+];
 const SCRIPTS: [&str; 4] = [
     "packaging/set-up",
     "packaging/debian/postinst",
@@ -70,6 +82,12 @@ fn lint(bin: &Path) -> Result<()> {
     let ruff = || Command::new(bin.join("ruff"));
     run(ruff().args(["check", "--no-cache"]).args(PYTHON).current_dir(&root))?;
     run(ruff().args(["format", "--no-cache", "--check"]).args(PYTHON).current_dir(&root))?;
+    for files in TYPED_PYTHON {
+        run(Command::new(bin.join("mypy"))
+            .arg("--config-file=tests/mypy.toml")
+            .args(files)
+            .current_dir(&root))?;
+    }
     run(Command::new("shellcheck").args(SCRIPTS).current_dir(&root))?;
     let npm = |arguments: &[&str]| {
         run(Command::new("npm").args(arguments).arg("--silent").current_dir(root.join("console")))
