@@ -1,9 +1,11 @@
-//! A load generator for HTTP, RESP and the native DAX protocol. Both sides of a comparison are measured by the same loop.
+//! A load generator for HTTP, RESP, etcd's gRPC and the native DAX protocol. Both sides of a comparison are measured by the same loop.
 //!
 //! It has one thread, and one request in flight for each connection. Requests are serialised and signed before the clock
 //! starts. Answers are parsed just far enough to know where they end and whether they are successes.
 
+mod connection;
 pub mod dax;
+pub mod etcd;
 pub mod http;
 pub mod resp;
 
@@ -13,12 +15,12 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::Bytes;
 use hdrhistogram::Histogram;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+
+pub use connection::Connection;
 
 /// How long [`Load::run_during`] warms up.
 const WARM_UP: Duration = Duration::from_secs(1);
@@ -84,7 +86,9 @@ pub struct Measured {
     pub latency: Histogram<u64>,
     /// Successes while measuring.
     pub successes: u64,
-    /// All other answers, also during the warm-up.
+    /// Successes and failures, also during the warm-up.
+    pub answers: u64,
+    /// Failures, also during the warm-up.
     pub failures: u64,
     pub first_failure: Option<String>,
 }
@@ -95,8 +99,17 @@ impl Load {
     /// # Errors
     /// If a connection fails, or the server closes it.
     pub fn run(&self) -> Result<Measured> {
-        let start = Instant::now() + self.duration / 10;
-        joined(self.start(Arc::new(self.period(start.into()))))
+        Self::run_together(vec![self.clone()])
+    }
+
+    /// Runs several loads on one thread for the duration of the first, and adds up their results.
+    ///
+    /// # Errors
+    /// As [`Load::run`].
+    pub fn run_together(loads: Vec<Self>) -> Result<Measured> {
+        let first = loads.first().context("no load")?;
+        let period = first.period((Instant::now() + first.duration / 10).into());
+        joined(Self::start(loads, Arc::new(period)))
     }
 
     /// Runs the load while `work` is done on this thread, and measures it from the beginning of the work to its end, but for no longer
@@ -106,7 +119,7 @@ impl Load {
     /// As [`Load::run`], and those of the work.
     pub fn run_during<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<(Measured, T)> {
         let period = Arc::new(self.period(OnceLock::new()));
-        let thread = self.start(Arc::clone(&period));
+        let thread = Self::start(vec![self.clone()], Arc::clone(&period));
         std::thread::sleep(WARM_UP);
         period.start.get_or_init(Instant::now);
         let done = work();
@@ -119,28 +132,30 @@ impl Load {
         Period { start, end: OnceLock::new(), longest: self.duration }
     }
 
-    fn start(&self, period: Arc<Period>) -> JoinHandle<Result<Measured>> {
-        let load = self.clone();
+    fn start(loads: Vec<Self>, period: Arc<Period>) -> JoinHandle<Result<Measured>> {
         std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()
                 .context("no runtime")?;
-            runtime.block_on(load.run_here(period))
+            runtime.block_on(Self::run_here(loads, period))
         })
     }
 
-    async fn run_here(self, period: Arc<Period>) -> Result<Measured> {
+    async fn run_here(loads: Vec<Self>, period: Arc<Period>) -> Result<Measured> {
         let mut connections = JoinSet::new();
-        let part = self.requests.len() / self.connections.max(1);
-        for own in self.requests.chunks(part.max(1)).take(self.connections) {
-            let load = Self { requests: own.to_vec(), ..self.clone() };
-            connections.spawn(drive(load, Arc::clone(&period)));
+        for load in loads {
+            let part = load.requests.len() / load.connections.max(1);
+            for own in load.requests.chunks(part.max(1)).take(load.connections) {
+                let load = Self { requests: own.to_vec(), ..load.clone() };
+                connections.spawn(drive(load, Arc::clone(&period)));
+            }
         }
         let mut total = Measured {
             rate: 0.0,
             latency: Histogram::new(3).context("no histogram")?,
             successes: 0,
+            answers: 0,
             failures: 0,
             first_failure: None,
         };
@@ -148,6 +163,7 @@ impl Load {
             let part = part.context("a connection's task")??;
             total.latency.add(&part.latency).context("histograms differ")?;
             total.successes += part.successes;
+            total.answers += part.answers;
             total.failures += part.failures;
             total.first_failure = total.first_failure.or(part.first_failure);
         }
@@ -163,17 +179,15 @@ fn joined(thread: JoinHandle<Result<Measured>>) -> Result<Measured> {
 }
 
 async fn drive(load: Load, period: Arc<Period>) -> Result<Measured> {
-    let mut stream = TcpStream::connect(load.address).await.context("cannot connect")?;
-    stream.set_nodelay(true).context("cannot set TCP_NODELAY")?;
-    stream.write_all(&load.opening).await.context("cannot send")?;
+    let mut connection = Connection::open(load.address, &load.opening, load.parser).await?;
     let mut measured = Measured {
         rate: 0.0,
         latency: Histogram::new(3).context("no histogram")?,
         successes: 0,
+        answers: 0,
         failures: 0,
         first_failure: None,
     };
-    let mut buffer = BytesMut::with_capacity(64 * 1024);
     let mut requests = load.requests.iter().cycle();
     loop {
         let request = requests.next().context("no requests to send")?;
@@ -181,26 +195,14 @@ async fn drive(load: Load, period: Arc<Period>) -> Result<Measured> {
         if period.is_over(sent) {
             return Ok(measured);
         }
-        stream.write_all(request).await.context("cannot send")?;
-        let parsed = loop {
-            if let Some(parsed) = (load.parser)(&buffer) {
-                break parsed;
-            }
-            if stream.read_buf(&mut buffer).await.context("cannot receive")? == 0 {
-                anyhow::bail!("the server closed the connection");
-            }
-        };
-        if !parsed.success {
+        measured.answers += 1;
+        if let Err(answer) = connection.call(request).await? {
             measured.failures += 1;
-            if measured.first_failure.is_none() {
-                let text = buffer.get(..parsed.length).unwrap_or_default();
-                measured.first_failure = Some(String::from_utf8_lossy(text).into_owned());
-            }
+            measured.first_failure.get_or_insert(answer);
         } else if period.has_begun(sent) {
             measured.successes += 1;
             let nanoseconds = u64::try_from(sent.elapsed().as_nanos()).unwrap_or(u64::MAX);
             measured.latency.record(nanoseconds).context("a latency out of range")?;
         }
-        buffer.advance(parsed.length);
     }
 }

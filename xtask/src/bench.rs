@@ -1,11 +1,14 @@
 //! `cargo xtask bench`: measures Stator and Redis in the same run, and writes docs/explanation/performance.md.
 
+use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 
-use crate::process::{cargo, on_path, program_path, run as run_command, workspace_root};
+use crate::process::{
+    cached, cargo, fingerprint, on_path, program_path, run as run_command, workspace_root,
+};
 use crate::python;
 use crate::setup::{Needed, packages};
 
@@ -14,8 +17,8 @@ const PAGE: &str = "docs/explanation/performance.md";
 /// Flags of `cargo xtask bench`.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Seconds for each row in each round.
-    #[arg(long, default_value = "3")]
+    /// Seconds for each row in each round. Default: 3, and 600 for the whole run of `latency`.
+    #[arg(long, default_value = "3", default_value_if("subject", "latency", "600"))]
     seconds: String,
     /// Number of rounds.
     #[arg(long, default_value = "3")]
@@ -29,11 +32,11 @@ pub(crate) struct Options {
     /// Measure this subject instead, and print the report.
     #[arg(value_enum, conflicts_with = "scale")]
     subject: Option<Subject>,
-    /// Measure only the rows whose name contains this text, and print them instead of writing a page.
-    #[arg(long, conflicts_with_all = ["scale", "subject"])]
-    only: Option<String>,
-    /// Number of items in the large table.
-    #[arg(long, default_value = "10000000")]
+    /// Measure only the rows whose name contains this text, and print them instead of writing a page. Repeatable.
+    #[arg(long, conflicts_with = "scale")]
+    only: Vec<String>,
+    /// Number of items in the large table. For `latency` the default is 300000, over four times the engine's cache.
+    #[arg(long, default_value = "10000000", default_value_if("subject", "latency", "300000"))]
     items: String,
 }
 
@@ -47,9 +50,15 @@ enum Subject {
     Regions,
     /// The cost of ten policies and encryption.
     Access,
+    /// Three nodes beside etcd, and reads beside Redis, with the processor time for each request.
+    Etcd,
+    /// Percentiles at half of the full rate, through a backup and a split.
+    Latency,
 }
 
 pub(crate) fn run(options: &Options) -> Result<()> {
+    let has_rows = matches!(options.subject, None | Some(Subject::Etcd));
+    ensure!(has_rows || options.only.is_empty(), "this subject does not take --only");
     if let Err(error) = packages(&[Needed {
         what: "redis-server",
         package: "redis-server",
@@ -67,8 +76,11 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         "--rounds",
         &options.rounds,
     ]);
-    match (&options.only, options.subject) {
-        (Some(only), _) => bench.args(["--only", only]),
+    bench.args(options.only.iter().flat_map(|only| ["--only", only]));
+    match (options.only.first(), options.subject) {
+        (_, Some(Subject::Etcd)) => bench.arg("--etcd").arg(etcd()?),
+        (Some(_), _) => &mut bench,
+        (None, Some(Subject::Latency)) => bench.args(["--latency", &options.items]),
         (None, Some(Subject::Regions)) => return regions(options),
         (None, Some(Subject::Access)) => bench.arg("--access"),
         (None, Some(Subject::Dax)) => bench.arg("--dax"),
@@ -78,6 +90,25 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         (None, None) => bench.arg("--out").arg(workspace_root().join(PAGE)),
     };
     run_command(&mut bench)
+}
+
+/// Builds the etcd 3.6 that the Go module of the local Kubernetes pins. conda-forge has only 3.4.
+fn etcd() -> Result<PathBuf> {
+    let module = workspace_root().join("tests/local-kubernetes");
+    let version = fingerprint(&std::fs::read_to_string(module.join("go.mod"))?);
+    let folder = cached(&format!("etcd-{version:016x}"), |folder| {
+        ensure!(on_path("go"), "install Go, which builds etcd");
+        println!("building etcd, only the first time");
+        run_command(
+            Command::new("go")
+                .args(["build", "-buildvcs=false", "-o"])
+                .arg(folder.join("etcd"))
+                .arg("./etcd")
+                .env("CGO_ENABLED", "0")
+                .current_dir(&module),
+        )
+    })?;
+    Ok(folder.join("etcd"))
 }
 
 fn regions(options: &Options) -> Result<()> {

@@ -8,12 +8,18 @@
 
 #[path = "bench/access.rs"]
 mod access;
+#[path = "bench/arrivals.rs"]
+mod arrivals;
 #[path = "bench/backup.rs"]
 mod backup;
 #[path = "bench/dax.rs"]
 mod cache;
+#[path = "bench/comparison.rs"]
+mod comparison;
 #[path = "bench/deletion.rs"]
 mod deletion;
+#[path = "bench/latency.rs"]
+mod latency;
 #[path = "bench/machine.rs"]
 mod machine;
 #[path = "bench/network.rs"]
@@ -24,6 +30,8 @@ mod page;
 mod scale;
 #[path = "bench/servers.rs"]
 mod servers;
+#[path = "bench/sides.rs"]
+mod sides;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -32,6 +40,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use clap::Parser as _;
+use clap::builder::ArgPredicate;
 use serde_json::{Value, json};
 use stator_tests::load::{Load, Measured, Parser, dax, http, resp};
 use stator_tests::node_processes::root_key;
@@ -57,9 +66,10 @@ pub(crate) struct Options {
     /// Folder of the release programs.
     #[arg(long)]
     bin_dir: PathBuf,
-    /// How many seconds each row is measured in each round.
-    #[arg(long, default_value_t = 3)]
-    seconds: u64,
+    /// How many seconds each row is measured in each round. With `--latency`, the length of the run: 600 by default.
+    #[arg(long, default_value = "3", default_value_if("latency", ArgPredicate::IsPresent, "600"))]
+    #[arg(value_parser = seconds)]
+    seconds: Duration,
     /// How often every row is measured.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
@@ -80,12 +90,33 @@ pub(crate) struct Options {
     /// backups.
     #[arg(long, conflicts_with_all = ["scale", "delete", "dax"])]
     backup: Option<u64>,
-    /// Measures only rows whose name contains this text, and prints them without writing the page.
+    /// Instead of all rows, compares Stator with this etcd program and with Redis.
+    #[arg(long, conflicts_with_all = ["scale", "delete", "dax", "access", "backup", "out"])]
+    etcd: Option<PathBuf>,
+    /// Adds rows for three nodes of the build in this folder.
+    #[arg(long, requires = "etcd")]
+    baseline_dir: Option<PathBuf>,
+    /// Instead of all rows, measures latency at a fixed rate on a table with this many items.
+    #[arg(long, conflicts_with_all = ["scale", "delete", "dax", "access", "backup", "out", "etcd", "only"])]
+    latency: Option<u64>,
+    /// Measures only rows whose name contains this text, and prints them without writing the page. Repeatable.
     #[arg(long)]
-    only: Option<String>,
+    only: Vec<String>,
     /// Writes the page of all rows to this file, besides printing it.
     #[arg(long, conflicts_with_all = ["scale", "delete", "dax", "backup", "only"])]
     out: Option<PathBuf>,
+}
+
+impl Options {
+    fn selects(&self, row: &str) -> bool {
+        self.only.is_empty() || self.only.iter().any(|text| row.contains(text))
+    }
+}
+
+fn seconds(text: &str) -> Result<Duration> {
+    let duration = Duration::try_from_secs_f64(text.parse()?)?;
+    anyhow::ensure!(!duration.is_zero(), "must be more than 0");
+    Ok(duration)
 }
 
 /// One row of the page.
@@ -146,36 +177,36 @@ fn median(values: impl Iterator<Item = f64>) -> f64 {
 fn main() -> Result<()> {
     let options = Options::parse();
     let runtime = Runtime::new().context("no runtime")?;
+    if let Some(etcd) = &options.etcd {
+        return comparison::run(&runtime, &options, etcd);
+    }
+    if let Some(items) = options.latency {
+        return latency::run(&runtime, &options, items);
+    }
     if options.access {
-        return access::run(
-            &runtime,
-            &options.bin_dir,
-            (options.rounds, Duration::from_secs(options.seconds)),
-        );
+        return access::run(&runtime, &options.bin_dir, (options.rounds, options.seconds));
     }
     if options.dax {
-        let measured = (options.rounds, Duration::from_secs(options.seconds));
+        let measured = (options.rounds, options.seconds);
         return cache::run(&runtime, &options.bin_dir, measured);
     }
     if let Some(items) = options.backup {
-        let measured = (options.rounds, Duration::from_secs(options.seconds));
+        let measured = (options.rounds, options.seconds);
         return backup::run(&runtime, &options.bin_dir, items, measured);
     }
     if let Some(items) = options.scale {
-        let measured = (options.rounds, Duration::from_secs(options.seconds));
+        let measured = (options.rounds, options.seconds);
         return scale::run(&runtime, &options.bin_dir, items, measured);
     }
     if let Some(items) = options.delete {
-        let measured = Duration::from_secs(options.seconds) * u32::try_from(options.rounds)?;
+        let measured = options.seconds * u32::try_from(options.rounds)?;
         return deletion::run(&runtime, &options.bin_dir, items, measured);
     }
     let folder = tempfile::tempdir().context("no temporary folder")?;
     let fsync = machine::fsync_time(folder.path())?;
     let servers = runtime.block_on(Servers::start(&options.bin_dir, folder.path()))?;
     let mut rows = rows(&servers);
-    if let Some(only) = &options.only {
-        rows.retain(|row| row.name.contains(only.as_str()));
-    }
+    rows.retain(|row| options.selects(&row.name));
     runtime.block_on(prepare(&servers))?;
     for round in 0..options.rounds {
         for row in &mut rows {
@@ -192,7 +223,7 @@ fn main() -> Result<()> {
                 requests: (row.requests)()?,
                 parser: row.parser,
                 connections: row.connections,
-                duration: Duration::from_secs(options.seconds),
+                duration: options.seconds,
             };
             let before = count_fsyncs(&runtime, row)?;
             let measured = load.run().with_context(|| row.name.clone())?;
@@ -202,7 +233,7 @@ fn main() -> Result<()> {
             row.rounds.push(measured);
         }
     }
-    if options.only.is_some() {
+    if !options.only.is_empty() {
         println!("{}", page::figures(&rows)?);
         return Ok(());
     }

@@ -38,6 +38,13 @@ pub fn parse(buffer: &[u8]) -> Option<Parsed> {
     (buffer.len() >= length).then_some(Parsed { length, success })
 }
 
+/// As [`parse`], but the answer of GetItem for a missing item is no success.
+#[must_use]
+pub fn parse_item(buffer: &[u8]) -> Option<Parsed> {
+    let Parsed { length, success } = parse(buffer)?;
+    Some(Parsed { length, success: success && !buffer.get(..length)?.ends_with(b"{}") })
+}
+
 fn content_length(line: &str) -> Option<usize> {
     let (name, value) = line.split_once(':')?;
     name.eq_ignore_ascii_case("content-length").then(|| value.trim().parse().ok())?

@@ -19,7 +19,7 @@ use crate::scale::{disk_mib, load as fill};
 use crate::servers::{Endpoint, Servers, table};
 use crate::{machine, median};
 
-const TABLE: &str = "large";
+pub(crate) const TABLE: &str = "large";
 const BUCKET: &str = "bench";
 /// Segments of the Scan, each with one request in flight.
 const SEGMENTS: u64 = 8;
@@ -119,7 +119,7 @@ async fn until(
 }
 
 /// Makes a backup, and returns its ARN.
-async fn back_up(client: &Client) -> Result<Value> {
+pub(crate) async fn back_up(client: &Client) -> Result<Value> {
     let request = json!({"TableName": TABLE, "BackupName": "bench"});
     let mut begun = client.call_until_ok("CreateBackup", &request, SHORT).await?;
     let arn = begun["BackupDetails"]["BackupArn"].take();

@@ -36,7 +36,7 @@ pub(crate) fn page(
     fsync: Duration,
     tables: &machine::Tables,
 ) -> Result<String> {
-    let Options { rounds, seconds, .. } = options;
+    let (rounds, seconds) = (options.rounds, options.seconds.as_secs_f64());
     Ok(format!(
         "# Performance\n\n\
          `cargo xtask bench --rounds {rounds} --seconds {seconds}` measured everything down to \"One node, idle\" in one run, \

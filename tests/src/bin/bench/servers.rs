@@ -8,11 +8,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use serde_json::{Value, json};
-use stator_tests::client::{Client, Key};
+use stator_kit::clock::{SystemWallClock, WallClock as _};
+use stator_kit::tls::issue::CertificateAuthority;
+use stator_tests::client::{Client, Key, get};
 use stator_tests::node_processes::root_key;
 
 use crate::access::{GUARDED, user_with_ten_policies};
-use crate::network::far;
+use crate::network::{ONE_WAY, far};
 
 // The labels of the deployments, which end the names of their rows.
 pub(crate) const THREE: &str = "three nodes";
@@ -21,7 +23,7 @@ pub(crate) const DEV: &str = "one node in dev mode";
 pub(crate) const CACHED: &str = "a cache in front of one node";
 pub(crate) const REDIS: &str = "Redis";
 
-const START_LIMIT: Duration = Duration::from_secs(30);
+pub(crate) const START_LIMIT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Endpoint {
     pub(crate) label: String,
@@ -30,23 +32,31 @@ pub(crate) struct Endpoint {
     pub(crate) key: Option<Key>,
     pub(crate) cache: bool,
     pub(crate) metrics: Option<String>,
+    pub(crate) admin: Option<String>,
     pub(crate) process: u32,
 }
 
 impl Endpoint {
+    fn new(label: &str, port: u16, process: u32) -> Self {
+        let address = SocketAddr::from(([127, 0, 0, 1], port));
+        let (label, url) = (label.to_owned(), format!("http://{address}"));
+        Self { label, url, address, key: None, cache: false, metrics: None, admin: None, process }
+    }
+
     pub(crate) fn client(&self) -> Client {
         Client::new(&self.url, self.key.clone())
     }
 
     /// The same server behind a simulated network.
     pub(crate) fn far(&self) -> Result<Self> {
-        let address = far(self.address)?;
+        let address = far(self.address, ONE_WAY)?;
         Ok(Self {
             label: format!("{}, far", self.label),
             url: format!("http://{address}"),
             address,
             key: self.key.clone(),
             metrics: self.metrics.clone(),
+            admin: self.admin.clone(),
             ..*self
         })
     }
@@ -122,13 +132,7 @@ impl Servers {
     /// Two clusters. The second one is encrypted, and its client has ten policies.
     pub(crate) async fn start_guarded(bin: &Path, folder: &Path, nodes: usize) -> Result<Self> {
         let mut servers = Self::none(bin, folder)?;
-        let (label, master_key) =
-            (if nodes == 1 { SINGLE } else { THREE }, folder.join("master.key"));
-        std::fs::write(
-            &master_key,
-            (0..32).map(|byte| format!("{:02x}", byte * 7)).collect::<String>(),
-        )?;
-        let flag = format!("--master-key-file={}", master_key.display());
+        let (label, flag) = (if nodes == 1 { SINGLE } else { THREE }, servers.master_key_flag()?);
         let plain = servers.cluster(label, nodes).await?;
         let mut guarded =
             servers.cluster_with(&format!("{label}{GUARDED}"), nodes, &[&flag]).await?;
@@ -157,7 +161,7 @@ impl Servers {
         Ok(servers)
     }
 
-    fn none(bin: &Path, folder: &Path) -> Result<Self> {
+    pub(crate) fn none(bin: &Path, folder: &Path) -> Result<Self> {
         let credentials = json!({"credentials": [{
             "accessKeyId": root_key().id, "secretAccessKey": root_key().secret, "principal": "root",
         }]});
@@ -198,12 +202,12 @@ impl Servers {
         Ok(id)
     }
 
-    async fn start_redis(&mut self) -> Result<()> {
+    pub(crate) async fn start_redis(&mut self) -> Result<Option<Endpoint>> {
         if Command::new("redis-server").arg("--version").output().is_err() {
-            return Ok(());
+            return Ok(None);
         }
         let port = free_ports(1)?.first().copied().context("no port")?;
-        self.spawn(Command::new("redis-server").args([
+        let process = self.spawn(Command::new("redis-server").args([
             "--port",
             &port.to_string(),
             "--bind",
@@ -213,10 +217,57 @@ impl Servers {
             "--appendonly",
             "no",
         ]))?;
-        let address = SocketAddr::from(([127, 0, 0, 1], port));
-        listening(address).await?;
-        self.redis = Some(address);
-        Ok(())
+        let endpoint = Endpoint::new(REDIS, port, process);
+        listening(endpoint.address).await?;
+        self.redis = Some(endpoint.address);
+        Ok(Some(endpoint))
+    }
+
+    /// Three members with default settings, which sync every write.
+    pub(crate) async fn etcd(&self, program: &Path) -> Result<Vec<Endpoint>> {
+        let ports = free_ports(6)?;
+        let url = |at: usize| format!("http://127.0.0.1:{}", ports[at]);
+        let peers = [0, 1, 2].map(|number| format!("n{number}={}", url(3 + number))).join(",");
+        let mut members = Vec::new();
+        for (number, port) in ports.iter().take(3).enumerate() {
+            let (name, client, peer) = (format!("n{number}"), url(number), url(3 + number));
+            let process = self.spawn(
+                Command::new(program)
+                    .args(["--name", &name, "--initial-cluster", &peers, "--data-dir"])
+                    .arg(self.folder.join(&name))
+                    .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
+                    .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]),
+            )?;
+            members.push(Endpoint::new("etcd", *port, process));
+        }
+        let start = tokio::time::Instant::now();
+        for member in &members {
+            while !matches!(get(&format!("{}/health", member.url)).await, Ok((200, _))) {
+                if start.elapsed() > START_LIMIT {
+                    bail!("etcd is not healthy at {}", member.url);
+                }
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        }
+        Ok(members)
+    }
+
+    pub(crate) fn master_key_flag(&self) -> Result<String> {
+        let file = self.folder.join("master.key");
+        std::fs::write(&file, (0..32).map(|byte| format!("{:02x}", byte * 7)).collect::<String>())?;
+        Ok(format!("--master-key-file={}", file.display()))
+    }
+
+    /// Issues one certificate for all nodes.
+    pub(crate) fn tls_flag(&self) -> Result<String> {
+        let now = SystemWallClock.now();
+        let authority = CertificateAuthority::new("bench", now)?;
+        let (certificate, key) =
+            authority.issue_server_client("node", &[], &[[127, 0, 0, 1].into()], now)?;
+        std::fs::write(self.folder.join("ca.crt"), authority.certificate_pem())?;
+        std::fs::write(self.folder.join("tls.crt"), certificate)?;
+        std::fs::write(self.folder.join("tls.key"), key.expose())?;
+        Ok(format!("--tls-dir={}", self.folder.display()))
     }
 
     async fn dev_node(&self, label: &str) -> Result<Endpoint> {
@@ -238,36 +289,57 @@ impl Servers {
     }
 
     async fn cluster_with(&self, label: &str, count: usize, settings: &[&str]) -> Result<Endpoint> {
+        let nodes = self.nodes(label, count, settings, None).await?;
+        nodes.into_iter().next().context("a cluster without nodes")
+    }
+
+    /// Starts a cluster. `one_way` delays every message between its nodes.
+    pub(crate) async fn nodes(
+        &self,
+        label: &str,
+        count: usize,
+        settings: &[&str],
+        one_way: Option<Duration>,
+    ) -> Result<Vec<Endpoint>> {
+        let has_tls = settings.iter().any(|flag| flag.starts_with("--tls-dir"));
         let ports = free_ports(4 * count)?;
         let nodes: Vec<_> = ports.chunks_exact(4).enumerate().collect();
-        let peers: Vec<_> = nodes
-            .iter()
-            .filter_map(|(number, ports)| Some(format!("n{number}=127.0.0.1:{}", ports.get(1)?)))
-            .collect();
-        let mut first = None;
+        let (mut peers, mut started, mut endpoints) = (Vec::new(), Vec::new(), Vec::new());
+        for (number, ports) in &nodes {
+            let rpc = SocketAddr::from(([127, 0, 0, 1], ports[1]));
+            let rpc = match one_way {
+                Some(one_way) => far(rpc, one_way)?,
+                None => rpc,
+            };
+            peers.push(format!("n{number}={rpc}"));
+        }
         for (number, ports) in nodes {
             let [api, rpc, admin, ops] = ports else { bail!("no ports") };
             let process = self.spawn(
                 Command::new(self.bin.join("storage-node"))
                     .arg("serve")
                     .args(["--node-name", &format!("n{number}"), "--rack", &format!("r{number}")])
-                    .args(["--peers", &peers.join(","), "--insecure", "--credentials-file"])
+                    .args(["--peers", &peers.join(","), "--credentials-file"])
                     .arg(self.folder.join("credentials.json"))
                     .arg("--data-dir")
                     .arg(self.folder.join(format!("serve-{api}")))
+                    .args((!has_tls).then_some("--insecure"))
                     .args(settings)
                     .args(["--api-listen", &format!("127.0.0.1:{api}")])
                     .args(["--rpc-listen", &format!("127.0.0.1:{rpc}")])
                     .args(["--admin-listen", &format!("127.0.0.1:{admin}")])
                     .args(["--ops-listen", &format!("127.0.0.1:{ops}")]),
             )?;
-            first = first.or(Some((*api, *ops, process)));
+            started.push((*api, *admin, *ops, process));
         }
-        let (api, ops, process) = first.context("a cluster without nodes")?;
-        self.endpoint(label, api, Some(ops), Some(root_key()), process).await
+        for (api, admin, ops, process) in started {
+            let node = self.endpoint(label, api, Some(ops), Some(root_key()), process).await?;
+            endpoints.push(Endpoint { admin: Some(format!("http://127.0.0.1:{admin}")), ..node });
+        }
+        Ok(endpoints)
     }
 
-    async fn proxy(&self, label: &str, upstream: &Endpoint) -> Result<Endpoint> {
+    pub(crate) async fn proxy(&self, label: &str, upstream: &Endpoint) -> Result<Endpoint> {
         self.proxy_with(label, upstream, &[]).await
     }
 
@@ -306,19 +378,11 @@ impl Servers {
         key: Option<Key>,
         process: u32,
     ) -> Result<Endpoint> {
-        let address = SocketAddr::from(([127, 0, 0, 1], api));
-        listening(address).await?;
-        let url = format!("http://{address}");
-        Client::new(&url, key.clone()).call_until_ok("ListTables", &json!({}), START_LIMIT).await?;
-        Ok(Endpoint {
-            label: label.to_owned(),
-            url,
-            address,
-            key,
-            cache: false,
-            metrics: ops.map(|ops| format!("http://127.0.0.1:{ops}/metrics")),
-            process,
-        })
+        let metrics = ops.map(|ops| format!("http://127.0.0.1:{ops}/metrics"));
+        let endpoint = Endpoint { key, metrics, ..Endpoint::new(label, api, process) };
+        listening(endpoint.address).await?;
+        endpoint.client().call_until_ok("ListTables", &json!({}), START_LIMIT).await?;
+        Ok(endpoint)
     }
 }
 

@@ -1,0 +1,196 @@
+//! Stator beside etcd and Redis, with the servers' processor time for each request.
+//!
+//! The sides take turns. Each turn starts its servers on empty volumes and ends them, so no idle server loads the machine.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use stator_tests::load::Load;
+use tokio::runtime::Runtime;
+
+use crate::sides::{Deployment, Operation, Side};
+use crate::{Options, machine, median};
+
+/// In the order of a turn. Reads come before writes, which leave background work behind.
+const CASES: [Case; 9] = [
+    Case::Idle,
+    Case::Busy(Operation::Get, 32),
+    Case::Lone(Operation::StrongRead),
+    Case::Busy(Operation::StrongRead, 32),
+    Case::Lone(Operation::Write),
+    WRITES,
+    Case::Busy(Operation::Transaction, 32),
+    Case::Busy(Operation::Write, 256),
+    Case::Busy(Operation::NativeGet, 32),
+];
+const WRITES: Case = Case::Busy(Operation::Write, 32);
+/// Linux counts processor time in steps of 10 ms, so an idle row is measured this many times as long as others.
+const IDLE_FACTOR: u32 = 3;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Case {
+    Idle,
+    Lone(Operation),
+    /// With this many connections.
+    Busy(Operation, usize),
+}
+
+struct Row {
+    case: Case,
+    side: Side,
+    rounds: Vec<Sample>,
+}
+
+struct Sample {
+    /// In the unit of the case.
+    figure: f64,
+    processor_us: Option<f64>,
+}
+
+pub(crate) fn run(runtime: &Runtime, options: &Options, etcd: &Path) -> Result<()> {
+    let mut rows: Vec<_> = CASES
+        .into_iter()
+        .flat_map(|case| {
+            case.sides().iter().map(move |&side| Row { case, side, rounds: Vec::new() })
+        })
+        .filter(|row| row.side != Side::Baseline || options.baseline_dir.is_some())
+        .filter(|row| options.selects(&row.name()))
+        .collect();
+    ensure!(!rows.is_empty(), "no row matches; a row has a name such as `write x32, plain`");
+    let mut sides: Vec<_> = rows.iter().map(|row| row.side).collect();
+    sides.sort_unstable();
+    sides.dedup();
+    for round in 1..=options.rounds {
+        for &side in &sides {
+            let started = runtime.block_on(Deployment::start(side, options, etcd));
+            let Some(mut deployment) = started.context(side.name())? else {
+                eprintln!("skipping {}: its program is missing", side.name());
+                continue;
+            };
+            for row in rows.iter_mut().filter(|row| row.side == side) {
+                eprintln!("round {round}: {}; processes {:?}", row.name(), deployment.processes);
+                let sample = row.case.measure(&mut deployment, options.seconds);
+                row.rounds.push(sample.with_context(|| row.name())?);
+            }
+        }
+        sides.reverse();
+    }
+    rows.retain(|row| !row.rounds.is_empty());
+    report(&rows, options);
+    Ok(())
+}
+
+impl Case {
+    fn sides(self) -> &'static [Side] {
+        use Side::{Baseline, Cache, Etcd, Guarded, Plain, Redis, Single, Tls};
+        match self {
+            Self::Busy(Operation::Get, _) => &[Redis, Single],
+            Self::Busy(Operation::NativeGet, _) => &[Cache],
+            Self::Busy(Operation::Transaction, _) => &[Plain, Baseline, Tls, Guarded],
+            WRITES => &[Etcd, Plain, Baseline, Tls, Guarded, Single],
+            _ => &[Etcd, Plain, Baseline, Tls, Guarded],
+        }
+    }
+
+    fn measure(self, deployment: &mut Deployment, duration: Duration) -> Result<Sample> {
+        let nodes = u32::try_from(deployment.nodes())?;
+        let runs = match self {
+            Self::Idle => {
+                std::thread::sleep(duration);
+                let before = deployment.processor_time()?;
+                std::thread::sleep(duration * IDLE_FACTOR);
+                let used = (deployment.processor_time()? - before) / nodes;
+                let figure = 100.0 * used.div_duration_f64(duration * IDLE_FACTOR);
+                return Ok(Sample { figure, processor_us: None });
+            }
+            Self::Lone(operation) => {
+                let loads = deployment.loads(operation, deployment.nodes(), duration / nodes)?;
+                loads.into_iter().map(|load| vec![load]).collect()
+            }
+            Self::Busy(operation, connections) => {
+                vec![deployment.loads(operation, connections, duration)?]
+            }
+        };
+        let (before, mut answers, mut figure) = (deployment.processor_time()?, 0, 0.0);
+        for loads in runs {
+            let measured = Load::run_together(loads)?;
+            ensure!(
+                measured.failures == 0,
+                "{} failed, first {:?}",
+                measured.failures,
+                measured.first_failure
+            );
+            ensure!(measured.successes > 0, "no request was measured; raise --seconds");
+            answers += measured.answers;
+            figure += match self {
+                Self::Lone(_) => {
+                    measured.latency.value_at_quantile(0.5) as f64 / 1e3 / f64::from(nodes)
+                }
+                _ => measured.rate,
+            };
+        }
+        let used = deployment.processor_time()? - before;
+        Ok(Sample { figure, processor_us: Some(used.as_secs_f64() * 1e6 / answers as f64) })
+    }
+}
+
+impl Row {
+    fn name(&self) -> String {
+        let side = self.side.name();
+        match self.case {
+            Case::Idle => format!("idle, {side}"),
+            Case::Lone(operation) => format!("lone {}, {side}", operation.name()),
+            Case::Busy(operation, connections) => {
+                format!("{} x{connections}, {side}", operation.name())
+            }
+        }
+    }
+
+    fn figures(&self) -> impl Iterator<Item = f64> {
+        self.rounds.iter().map(|sample| sample.figure)
+    }
+
+    fn ratio(&self, rows: &[Self]) -> Option<String> {
+        let reference = match (self.case, self.side) {
+            (Case::Idle, _) | (_, Side::Etcd | Side::Redis) | (WRITES, Side::Single) => {
+                return None;
+            }
+            (_, Side::Single | Side::Cache) => (Case::Busy(Operation::Get, 32), Side::Redis),
+            (Case::Busy(Operation::Transaction, _), side) => (WRITES, side),
+            (case, _) => (case, Side::Etcd),
+        };
+        let other = rows.iter().find(|row| (row.case, row.side) == reference)?;
+        let ratio = median(self.figures().zip(other.figures()).map(|(own, other)| own / other));
+        Some(format!("{ratio:.2} to {}", other.name()))
+    }
+}
+
+fn report(rows: &[Row], Options { rounds, seconds, .. }: &Options) {
+    println!(
+        "# Stator, etcd and Redis\n\n\
+         Medians of {rounds} rounds of {seconds:?}, with the range in brackets, on {}.\n\
+         Values have 1 KB. Requests to Stator are signed. x32 means 32 connections, spread over all nodes.\n\
+         etcd, plain, TLS and guarded have three nodes. TLS is between nodes, and guarded adds ten policies and encryption.\n\
+         A lone row asks each node in turn, and shows the mean of their medians. A transaction has two puts and no token.\n\n\
+         | row | figure | servers' processor us per request | ratio |\n|---|---|---|---|",
+        machine::describe()
+    );
+    for row in rows {
+        let (unit, digits) = match row.case {
+            Case::Idle => ("% of a core per node", 2),
+            Case::Lone(_) => ("us", 0),
+            Case::Busy(..) => ("per s", 0),
+        };
+        let processor_us = median(row.rounds.iter().filter_map(|sample| sample.processor_us));
+        println!(
+            "| {} | {:.digits$} {unit} [{:.digits$}–{:.digits$}] | {} | {} |",
+            row.name(),
+            median(row.figures()),
+            row.figures().fold(f64::INFINITY, f64::min),
+            row.figures().fold(0.0, f64::max),
+            if row.case == Case::Idle { String::new() } else { format!("{processor_us:.1}") },
+            row.ratio(rows).unwrap_or_default(),
+        );
+    }
+}

@@ -1,0 +1,202 @@
+//! The sides of the comparison with etcd and Redis: their servers and their requests.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow};
+use bytes::Bytes;
+use futures::future::try_join_all;
+use serde_json::json;
+use stator_tests::load::{Connection, Load, Parser, dax, etcd, http, resp};
+use stator_tests::node_processes::root_key;
+use tempfile::TempDir;
+
+use crate::access::user_with_ten_policies;
+use crate::servers::{Endpoint, START_LIMIT, Servers, table};
+use crate::{CONNECTIONS_MAX, KEYS_EACH, Options, VALUE_BYTES, machine};
+
+const KEYS: usize = CONNECTIONS_MAX * KEYS_EACH;
+
+/// In the order of their turns.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Side {
+    Baseline,
+    Plain,
+    Etcd,
+    Tls,
+    Guarded,
+    Single,
+    Redis,
+    Cache,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Operation {
+    Write,
+    StrongRead,
+    Get,
+    NativeGet,
+    Transaction,
+}
+
+pub(crate) struct Deployment {
+    side: Side,
+    endpoints: Vec<Endpoint>,
+    pub(crate) processes: Vec<u32>,
+    /// Makes every value unique, because Stator logs no write that changes nothing.
+    serial: u64,
+    _servers: Servers,
+    _folder: TempDir,
+}
+
+impl Side {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Baseline => "baseline",
+            Self::Plain => "plain",
+            Self::Etcd => "etcd",
+            Self::Tls => "TLS",
+            Self::Guarded => "guarded",
+            Self::Single => "one node",
+            Self::Redis => "Redis",
+            Self::Cache => "cache",
+        }
+    }
+}
+
+impl Operation {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Write => "write",
+            Self::StrongRead => "strong read",
+            Self::Get => "get",
+            Self::NativeGet => "native get",
+            Self::Transaction => "transaction",
+        }
+    }
+}
+
+impl Deployment {
+    /// Starts the servers and writes every key. `None` if the side needs Redis or `dax-proxy`, and it is missing.
+    pub(crate) async fn start(side: Side, options: &Options, etcd: &Path) -> Result<Option<Self>> {
+        let baseline = options.baseline_dir.as_ref().filter(|_| side == Side::Baseline);
+        let (bin, folder) = (baseline.unwrap_or(&options.bin_dir), tempfile::tempdir()?);
+        let (mut servers, label) = (Servers::none(bin, folder.path())?, side.name());
+        let mut endpoints = match side {
+            Side::Etcd => servers.etcd(etcd).await?,
+            Side::Redis => Vec::from_iter(servers.start_redis().await?),
+            Side::Cache if !bin.join("dax-proxy").exists() => Vec::new(),
+            Side::Single | Side::Cache => servers.nodes(label, 1, &[], None).await?,
+            Side::Plain | Side::Baseline => servers.nodes(label, 3, &[], None).await?,
+            Side::Tls => servers.nodes(label, 3, &[&servers.tls_flag()?], None).await?,
+            Side::Guarded => {
+                servers
+                    .nodes(label, 3, &[&servers.tls_flag()?, &servers.master_key_flag()?], None)
+                    .await?
+            }
+        };
+        let Some(admin) = endpoints.first().map(Endpoint::client) else { return Ok(None) };
+        if !matches!(side, Side::Etcd | Side::Redis) {
+            admin.call_until_ok("CreateTable", &table("bench"), START_LIMIT).await?;
+            let key = if side == Side::Guarded {
+                user_with_ten_policies(&admin).await?
+            } else {
+                root_key()
+            };
+            let put = json!({"TableName": "bench", "Item": crate::item(0)});
+            for endpoint in &mut endpoints {
+                endpoint.key = Some(key.clone());
+                endpoint.client().call_until_ok("PutItem", &put, START_LIMIT).await?;
+            }
+        }
+        let mut processes: Vec<_> = endpoints.iter().map(|endpoint| endpoint.process).collect();
+        if side == Side::Cache {
+            endpoints = vec![servers.proxy(label, &endpoints[0]).await?];
+            processes.push(endpoints[0].process);
+        }
+        let mut deployment =
+            Self { side, endpoints, processes, serial: 0, _servers: servers, _folder: folder };
+        deployment.touch_every_key(Operation::Write).await?;
+        if side == Side::Cache {
+            deployment.touch_every_key(Operation::NativeGet).await?;
+        }
+        Ok(Some(deployment))
+    }
+
+    pub(crate) fn nodes(&self) -> usize {
+        self.endpoints.len()
+    }
+
+    pub(crate) fn processor_time(&self) -> Result<Duration> {
+        self.processes.iter().copied().map(machine::processor_time).sum()
+    }
+
+    /// A load for each connection. It has keys of its own, and alternates between two values for each.
+    pub(crate) fn loads(
+        &mut self,
+        operation: Operation,
+        connections: usize,
+        duration: Duration,
+    ) -> Result<Vec<Load>> {
+        let (opening, parser): (Bytes, Parser) = match (self.side, operation) {
+            (Side::Etcd, Operation::Write) => (etcd::OPENING.into(), etcd::parse_put),
+            (Side::Etcd, _) => (etcd::OPENING.into(), etcd::parse_range),
+            (Side::Redis, _) => (Bytes::new(), resp::parse),
+            (_, Operation::NativeGet) => (dax::opening(&root_key(), "us-east-1"), dax::parse),
+            (_, Operation::Get | Operation::StrongRead) => (Bytes::new(), http::parse_item),
+            (_, Operation::Write | Operation::Transaction) => (Bytes::new(), http::parse),
+        };
+        let keys = KEYS_EACH.min(KEYS / connections);
+        let load = |connection: usize| {
+            let node = connection % self.nodes();
+            let requests = (0..2 * keys)
+                .map(|number| self.request(node, operation, connection * keys + number % keys));
+            let requests = requests.collect::<Result<_>>()?;
+            let (address, opening) = (self.endpoints[node].address, opening.clone());
+            Ok(Load { address, opening, requests, parser, connections: 1, duration })
+        };
+        (0..connections).map(load).collect()
+    }
+
+    fn request(&mut self, node: usize, operation: Operation, number: usize) -> Result<Bytes> {
+        self.serial += 1;
+        let name = format!("key-{number:04}");
+        let value = format!("{:08}{}", self.serial, "x".repeat(VALUE_BYTES - 68));
+        let put = |name: &str| {
+            let item = json!({"pk": {"S": name}, "sk": {"S": "0"}, "value": {"S": value}});
+            json!({"TableName": "bench", "Item": item})
+        };
+        let (target, body) = match (self.side, operation) {
+            (Side::Etcd, Operation::Write) => return Ok(etcd::put(&name, &value)),
+            (Side::Etcd, _) => return Ok(etcd::range(&name)),
+            (Side::Redis, Operation::Write) => return Ok(resp::set(&name, value.as_bytes())),
+            (Side::Redis, _) => return Ok(resp::get(&name)),
+            (_, Operation::NativeGet) => return Ok(dax::get("bench", &name, "0")),
+            (_, Operation::Write) => ("PutItem", put(&name)),
+            (_, Operation::Transaction) => {
+                let puts = json!([{"Put": put(&name)}, {"Put": put(&format!("{name}-second"))}]);
+                ("TransactWriteItems", json!({"TransactItems": puts}))
+            }
+            (_, Operation::Get | Operation::StrongRead) => {
+                let key = json!({"pk": {"S": name}, "sk": {"S": "0"}});
+                let strong = operation == Operation::StrongRead;
+                ("GetItem", json!({"TableName": "bench", "Key": key, "ConsistentRead": strong}))
+            }
+        };
+        let Endpoint { url, key, .. } = &self.endpoints[node];
+        http::request(url, key.as_ref(), target, &body)
+    }
+
+    async fn touch_every_key(&mut self, operation: Operation) -> Result<()> {
+        let loads = self.loads(operation, CONNECTIONS_MAX, Duration::ZERO)?;
+        let calls = try_join_all(loads.iter().map(|load| async move {
+            let mut connection = Connection::open(load.address, &load.opening, load.parser).await?;
+            for request in load.requests.iter().take(KEYS_EACH) {
+                connection.call(request).await?.map_err(|answer| anyhow!("refused: {answer:?}"))?;
+            }
+            anyhow::Ok(())
+        }));
+        tokio::time::timeout(START_LIMIT, calls).await.context("cannot prepare the keys")??;
+        Ok(())
+    }
+}
