@@ -7,6 +7,7 @@ from typing import Any
 import boto3
 import duckdb
 import pytest
+from access_support import Caller
 from botocore.exceptions import ClientError
 from conftest import ROOT, conformance
 
@@ -35,6 +36,7 @@ def make_calls(url: str) -> None:
         client.update_item(TableName="audited", Key=key, UpdateExpression=f"SET a = :{MARKER}")
     with pytest.raises(ClientError, match="ResourceNotFoundException"):
         client.delete_table(TableName="missing")
+    Caller(url).call("UpdateTable", {"TableName": "padded", "Padding": MARKER * 60_000})
     stranger = boto3.client(
         "dynamodb", conformance.REGION, endpoint_url=url, aws_access_key_id=STRANGER, aws_secret_access_key=MARKER
     )
@@ -50,6 +52,8 @@ def log(tmp_path_factory: pytest.TempPathFactory) -> Path:
     try:
         make_calls(cluster.url)
         cluster.hand_over(0)
+        decoys = b'{"Path": "/decoy", "padding": 1e999, "name": "padded"}'
+        Caller(f"http://127.0.0.1:{cluster.ports[0][2]}").send("stator-admin", "GET", "/v1/node", decoys, {})
     finally:
         cluster.stop()
     return folder / "audit"
@@ -78,6 +82,12 @@ def test_data_events_are_the_selected_writes_and_the_refusals(log: Path) -> None
     assert names == {"PutItem", "BatchWriteItem", "ExecuteStatement", "UpdateItem", "Scan"}
     assert {event["requestParameters"]["tableName"] for event in events(log, eventName="PutItem")} == {"audited"}
     assert len(events(log, eventName="BatchWriteItem")[-1]["resources"]) == 2
+
+
+def test_padding_hides_no_parameter(log: Path) -> None:
+    parameters = [event.get("requestParameters") for event in events(log)]
+    assert {"tableName": "padded"} in parameters
+    assert {"method": "GET", "path": "/v1/node", "name": "padded"} in parameters
 
 
 def test_no_event_quotes_an_item(log: Path) -> None:

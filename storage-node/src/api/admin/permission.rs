@@ -1,5 +1,6 @@
 //! Authentication and authorisation of admin requests.
 
+use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use axum::response::Response;
 use http::StatusCode;
 use http::request::Parts;
 use http_body_util::BodyExt as _;
-use serde_json::json;
+use serde_json::value::{RawValue, to_raw_value};
 use stator_access::{Authorizer, Facts, Requester, Service, audit_failure, not_verified};
 use stator_audit::{Event, Failure, Source};
 use stator_kit::sigv4::claimed_key_id;
@@ -103,10 +104,14 @@ async fn authenticate(guard: &Guard, parts: &Parts, body: &[u8]) -> Result<Reque
 }
 
 fn parameters(parts: &Parts, body: &[u8]) -> stator_audit::Body {
-    let mut members: serde_json::Map<_, _> = serde_json::from_slice(body).unwrap_or_default();
-    members.insert("method".to_owned(), json!(parts.method.as_str()));
-    members.insert("path".to_owned(), json!(parts.uri.path()));
-    stator_audit::Body::Value(members.into())
+    // Raw values, because a handler ignores an unknown member that `Value` would refuse.
+    let mut members: BTreeMap<String, Option<Box<RawValue>>> =
+        serde_json::from_str(&String::from_utf8_lossy(body)).unwrap_or_default();
+    // Handlers ignore `Path` too, but the log would prefer it to `path`.
+    members.retain(|name, _| !name.starts_with(char::is_uppercase));
+    members.insert("method".to_owned(), to_raw_value(parts.method.as_str()).ok());
+    members.insert("path".to_owned(), to_raw_value(parts.uri.path()).ok());
+    stator_audit::Body::Json(serde_json::to_vec(&members).unwrap_or_default().into())
 }
 
 fn action(parts: &Parts) -> &'static str {
