@@ -50,10 +50,17 @@ def test_a_restore_keeps_revocations_and_takes_secrets_only_from_encrypted_files
             newest = max(store.glob("*/identities/*.json"))
             plain = newest.with_name(f"{10**9:020}.json")
             plain.write_bytes(decrypt(newest, master))
+            # Without the list of tables, nothing proves that the history was encrypted.
+            tables = newest.parents[1] / "tables.json"
+            hidden = tables.rename(tmp_path / "hidden")
             with pytest.raises(OSError, match="identities is not encrypted"):
                 new.admin("/v1/restore-cluster", request)
+            hidden.rename(tables)
+            assert "it is not encrypted" in str(new.admin("/v1/restore-cluster", request)["warnings"])
             assert not admin.at(new.url("api")).client("iam").list_users()["Users"]
-            assert not new.db.list_tables()["TableNames"]
+            assert restored(new, "orders") == {}
+            new.db.delete_table(TableName="orders")
+            until(lambda: not new.db.list_tables()["TableNames"])
             plain.unlink()
         report = new.admin("/v1/restore-cluster", request)
         [repeated] = new.admin("/v1/restore-cluster", request)["warnings"]
