@@ -372,7 +372,7 @@ spec:
                             description: Whether the table is encrypted with another key than the service's own.
                             type: boolean
                           kmsMasterKeyID:
-                            description: ARN, id or alias of the key. Only an ARN is compared with the key of an adopted table.
+                            description: ARN, id or alias of the key.
                             type: string
                           kmsMasterKeyRef:
                             description: The key as a Kubernetes object. Not supported.

@@ -48,6 +48,11 @@ impl ServiceError {
     pub fn is(&self, wanted: &str) -> bool {
         matches!(self, Self::Refused { code, .. } if code == wanted)
     }
+
+    /// Whether UpdateTable has refused a key because the table already uses it.
+    pub fn is_same_key(&self) -> bool {
+        matches!(self, Self::Refused { message, .. } if message.contains("already encrypted with given KMSMasterKeyId"))
+    }
 }
 
 /// The tables at one endpoint.
@@ -194,6 +199,6 @@ pub trait Clients: Send + Sync {
     /// Of the admin API at `endpoint`.
     fn admin(&self, endpoint: &Endpoint, region: &str, key: AccessKey) -> Arc<dyn AdminService>;
 
-    /// Of IAM at `endpoint`.
+    /// A client of IAM at `endpoint`.
     fn iam(&self, endpoint: &Endpoint, region: &str, key: AccessKey) -> Arc<dyn IamService>;
 }

@@ -331,7 +331,11 @@ async fn do_step(
             Some(service) => {
                 let note = format!("{} of table {table_name} is changed", change.field());
                 let event = EventDraft::normal("Updated", note);
-                refused(service.update(table_name, change).await, Some(event))
+                match service.update(table_name, change).await {
+                    // The operator cannot resolve an alias, so it may request the table's current key.
+                    Err(error) if error.is_same_key() => Outcome::Done(None),
+                    result => refused(result, Some(event)),
+                }
             }
         },
         TableStep::Delete { table_name } => match service {

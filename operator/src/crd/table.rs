@@ -352,7 +352,7 @@ pub struct SseSpecification {
     /// Whether the table is encrypted with another key than the service's own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub enabled: Option<bool>,
-    /// ARN, id or alias of the key. Only an ARN is compared with the key of an adopted table.
+    /// ARN, id or alias of the key.
     #[serde(rename = "kmsMasterKeyID", skip_serializing_if = "Option::is_none")]
     pub kms_master_key_id: Option<String>,
     /// The key as a Kubernetes object. Not supported.

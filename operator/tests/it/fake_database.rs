@@ -267,7 +267,18 @@ impl TableService for FakeDatabase {
                     table.policy = Some(policy.clone())
                 }
                 (TableChange::Key(name), Some(table)) => {
-                    table.key_arn = name.as_ref().map(|name| format!("key of {name}"))
+                    // As with Vault, an ARN resolves to the cluster's own Region.
+                    let arn = name
+                        .as_ref()
+                        .map(|name| format!("key of {name}").replace(":far:", ":own:"));
+                    if arn == table.key_arn {
+                        return Err(ServiceError::Refused {
+                            code: "ValidationException".to_owned(),
+                            message: "Table is already encrypted with given KMSMasterKeyId."
+                                .to_owned(),
+                        });
+                    }
+                    table.key_arn = arn;
                 }
                 _ => (),
             }

@@ -192,14 +192,21 @@ async fn a_bad_certificate_is_refused_and_does_not_bar_the_way_to_plain_text() {
 }
 
 #[tokio::test]
-async fn an_alias_is_applied_to_a_table_that_came_with_another_key() {
-    let world = World::new();
-    world.bring_up().await;
-    world.database.change_table("orders", |table| table.key_arn = Some("other".to_owned()));
-    world.api.change(TABLE, json!({"spec": {"sseSpecification": {"enabled": true, "sseType": "KMS", "kmsMasterKeyID": "alias/b"}}}));
-    world.passes(2).await;
-    assert_eq!(world.database.table("orders").unwrap().key_arn.unwrap(), "key of alias/b");
-    assert_eq!(world.ready(TABLE).0, "Synced");
+async fn every_name_of_a_key_converges() {
+    for (before, name, after) in [
+        ("other", "alias/b", "key of alias/b"),
+        ("key of alias/b", "alias/b", "key of alias/b"),
+        ("other", "arn:aws:kms:far:0:key/b", "key of arn:aws:kms:own:0:key/b"),
+    ] {
+        let world = World::new();
+        world.bring_up().await;
+        world.database.change_table("orders", |table| table.key_arn = Some(before.to_owned()));
+        let sse = json!({"enabled": true, "sseType": "KMS", "kmsMasterKeyID": name});
+        world.api.change(TABLE, json!({"spec": {"sseSpecification": sse}}));
+        world.passes(2).await;
+        assert_eq!(world.database.table("orders").unwrap().key_arn.unwrap(), after);
+        assert_eq!(world.ready(TABLE).0, "Synced", "from {before} to {name}");
+    }
 }
 
 #[tokio::test]

@@ -32,7 +32,8 @@ fn policy_change(
 fn key_change(spec: &TableSpec, table: &ServiceTable) -> Option<TableChange> {
     spec.sse_specification.as_ref()?.enabled?;
     let differs = match (spec.key_name(), &table.key_arn) {
-        (Some(name), Some(arn)) => name.contains(":key/") && name != arn,
+        // Only ids are compared: the ARN of a Vault key always shows the cluster's Region and account.
+        (Some(name), Some(arn)) => name.split_once(":key/").is_some_and(|(_, id)| !has_id(arn, id)),
         (name, arn) => name.is_some() != arn.is_some(),
     };
     differs.then(|| TableChange::Key(spec.key_name().map(str::to_owned)))
@@ -46,8 +47,12 @@ pub fn renamed_key(
     applied: Option<&str>,
 ) -> Option<TableChange> {
     let (name, arn) = (spec.key_name()?, table.key_arn.as_deref()?);
-    let is_same = Some(name) == applied || name == arn || arn.ends_with(&format!(":key/{name}"));
+    let is_same = Some(name) == applied || name == arn || has_id(arn, name);
     (!is_same).then(|| TableChange::Key(Some(name.to_owned())))
+}
+
+fn has_id(arn: &str, id: &str) -> bool {
+    arn.ends_with(&format!(":key/{id}"))
 }
 
 #[cfg(test)]
