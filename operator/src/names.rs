@@ -116,12 +116,12 @@ impl StorageNames {
         format!("{}://{}:{ADMIN_PORT}", scheme(is_tls), self.pod_host(pod))
     }
 
-    /// Of the Service that clients use.
+    /// Host name of the Service that clients use.
     pub fn host(&self) -> String {
         format!("{}.{}.svc", self.service(), self.namespace)
     }
 
-    /// Of the tokens for this cluster. No other cluster accepts it, nor does the API server.
+    /// Audience of the tokens for this cluster. No other cluster accepts it, nor does the API server.
     pub fn audience(&self) -> String {
         format!("stator.dev/{}/{}", self.namespace, self.cluster)
     }

@@ -52,7 +52,7 @@ pub struct Lookups {
     pub cache_authority: Option<String>,
 }
 
-/// It has no owner: it also records that the volumes may hold the operator's IAM entities.
+/// The ConfigMap outlives its cluster, because it also records that the volumes may hold the operator's IAM entities.
 pub fn client_settings(cluster: &StorageCluster) -> Child {
     let (names, spec) = (StorageNames::of(cluster), &cluster.spec);
     let mut data = json!({"endpoint": tls::endpoint(cluster), "region": spec.region, "accountId": spec.account_id});
@@ -200,7 +200,7 @@ impl Identity {
         self.setting("STATOR_AWS_ACCOUNT_ID", "accountId")
     }
 
-    /// They must follow [`Self::account`].
+    /// These variables refer to that of [`Self::account`], so they must come after it.
     fn credentials(&self, prefix: &str) -> [Value; 2] {
         [
             json!({"name": format!("{prefix}AWS_ROLE_ARN"), "value": self.role.arn("$(STATOR_AWS_ACCOUNT_ID)")}),

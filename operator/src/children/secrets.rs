@@ -211,7 +211,7 @@ pub fn certificate_names(names: &StorageNames) -> Vec<String> {
     all
 }
 
-/// Unlike the Secrets of a cluster, it goes with its object.
+/// Kubernetes deletes this Secret with its `AccessKey`. The Secrets of a cluster stay.
 pub fn access_key_secret(object: &access::AccessKey, key: &KeyPair) -> Child {
     let (name, revision) = (object.name_any(), object.spec.revision.to_string());
     let labels =

@@ -1,6 +1,6 @@
 //! What TLS, the audit log and encryption add to pods.
 //!
-//! They are flags, not variables: an older image must refuse to start, and not ignore them.
+//! The settings are flags, so an older image refuses to start. It would ignore unknown variables.
 
 use serde_json::{Value, json};
 

@@ -52,11 +52,11 @@ const OPS_PORT: u16 = 19_091;
 /// The answer about a pod.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Injection {
-    /// It stays as it is: it requests nothing, or has it.
+    /// The pod requests nothing, or already has what it requests.
     Nothing,
     /// Operations of JSON Patch (RFC 6902).
     Patch(Vec<Value>),
-    /// It cannot have what it requests, for this reason.
+    /// Why the pod cannot have what it requests.
     Refused(String),
 }
 

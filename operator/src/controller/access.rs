@@ -88,7 +88,7 @@ struct Outcome {
     published: BTreeMap<Entity, String>,
 }
 
-/// An error is the health of all objects.
+/// An error becomes the health of every object of the cluster.
 async fn converge(
     cluster: &StorageCluster,
     objects: &Objects,

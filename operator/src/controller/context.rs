@@ -43,7 +43,7 @@ pub struct Context {
     /// Failures in a row, by object. An object is removed when its reconcile succeeds.
     failures: Mutex<BTreeMap<String, u32>>,
     /// Since when the clusters are missing that Tables need; at most one entry for each cluster that a manifest names.
-    /// Also since when a role has no grants.
+    /// It also records when each role lost its last grant.
     missed: Mutex<BTreeMap<String, SystemTime>>,
     /// Objects whose condition `Degraded` is true, by kind.
     degraded: Mutex<BTreeMap<&'static str, BTreeSet<String>>>,

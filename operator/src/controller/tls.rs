@@ -59,7 +59,7 @@ pub(super) async fn converge(
     let (names, kubernetes) = (StorageNames::of(cluster), &context.kubernetes);
     let secrets = kubernetes.namespaced::<Secret>(&names.namespace);
     let live = secrets.get_opt(&names.api_tls_secret()).await?;
-    // No client depends on a certificate that all refuse, so it is replaced in one step.
+    // Every client refuses an invalid certificate, so the operator replaces it in one step.
     let served = live
         .as_ref()
         .and_then(bundle)

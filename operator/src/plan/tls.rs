@@ -92,7 +92,7 @@ pub struct Bundle {
 
 impl Bundle {
     /// The next content of the Secret that pods mount. Clients get a new CA one step before its certificate, and lose the old CA one
-    /// step after. `has_propagated` is about the last step.
+    /// step after. `has_propagated` says whether all pods have seen the previous step.
     #[must_use]
     pub fn towards(&self, source: &Self, has_propagated: bool) -> Self {
         if self.authorities == source.authorities {

@@ -31,7 +31,7 @@ const POOLS_MAX: usize = 1024;
 
 /// Creates the real clients.
 pub struct SignedClients {
-    /// By the CAs that they trust, so that the CA of one namespace vouches for no other.
+    /// One pool for each CA bundle, so that one namespace's CA is never trusted for another.
     pools: Mutex<BTreeMap<Option<String>, HttpClient>>,
     tasks: TaskOwner,
     clock: SharedClock,

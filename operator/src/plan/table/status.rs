@@ -37,7 +37,7 @@ pub fn status(object: &Table, plan: &TablePlan) -> TableStatus {
         plan.step,
         TableStep::Create(_) | TableStep::Update { change: TableChange::Key(_), .. }
     );
-    // A step that failed has another health.
+    // After a failed step, the health is no longer `Progressing`.
     if (plan.health == Health::Synced && stator.key_name.is_some())
         || (sets_key && matches!(plan.health, Health::Progressing { .. }))
     {
