@@ -83,7 +83,7 @@ fn order() -> Value {
 async fn await_refusal(client: &Client) {
     let until = tokio::time::Instant::now() + LIMIT;
     while !matches!(client.call("GetItem", &order()).await, Answer::Refused { .. }) {
-        assert!(tokio::time::Instant::now() < until, "the key is still valid");
+        assert!(tokio::time::Instant::now() < until, "the request is not refused");
         tokio::time::sleep(std::time::Duration::from_millis(500)).await;
     }
 }
@@ -148,7 +148,8 @@ async fn operator_cache_and_pods_work_without_plain_text() {
     ]);
     namespace.settled("storagecluster/default");
     namespace.root("dax", 8111).call_until_ok("UpdateItem", &order(), LIMIT).await.unwrap();
-    assert!(matches!(plain().call("GetItem", &order()).await, Answer::Refused { .. }));
+    // kube-proxy may not route to the restarted pod yet.
+    await_refusal(&plain()).await;
     grant(namespace.0, Some("write"));
     namespace.apply(&pod("web", &json!({"stator.dev/identity": "default"})).to_string());
     await_answers(
