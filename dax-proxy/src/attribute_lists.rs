@@ -1,14 +1,15 @@
 //! The attribute lists whose ids this node has given to clients, kept for ever.
 //!
 //! A client remembers an id and its meaning for its whole life, so a list is on disk before the client gets its id.
-//! After a restart, a list is in memory only once a client has brought its id or its names.
+//! After a restart, an encrypted list is in memory only once a client has sent its id or its names.
 
 mod file;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use stator_kit::task::TaskOwner;
@@ -22,8 +23,10 @@ use crate::native::{AttributeList, AttributeLists, ListId};
 /// whose attribute names are data has as many lists as items, and would fill memory and disk.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// The share of one user or role, counted since the start of the process.
+/// The quota of one user or role, counted since the start of the process.
 const OWNER_BYTES_MAX: usize = BYTES_MAX / 8;
+
+const ENCRYPT_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Two lists have the same hash. No answer is better than a wrong one.
 pub(crate) const SAME_ID: &str = "Two lists of attribute names have the same id; use DynamoDB JSON";
@@ -32,12 +35,19 @@ pub(crate) const SAME_ID: &str = "Two lists of attribute names have the same id;
 pub(crate) struct ListRegistry {
     by_id: RwLock<BTreeMap<ListId, Arc<[String]>>>,
     bytes: AtomicUsize,
-    bytes_by_owner: Mutex<BTreeMap<String, usize>>,
+    quotas: Mutex<BTreeMap<String, Quota>>,
     /// Without a file, lists are lost when the process ends: for development.
     file: Option<Arc<Mutex<ListFile>>>,
     /// Held while lists are written, so that finding new lists and remembering them is one step.
     keeping: tokio::sync::Mutex<()>,
     tasks: TaskOwner,
+}
+
+#[derive(Default)]
+struct Quota {
+    used_bytes: usize,
+    /// Retries and concurrent requests pay for a list once.
+    charged: BTreeSet<ListId>,
 }
 
 impl AttributeLists for ListRegistry {
@@ -55,7 +65,7 @@ impl ListRegistry {
         Self {
             by_id: RwLock::default(),
             bytes: AtomicUsize::new(0),
-            bytes_by_owner: Mutex::default(),
+            quotas: Mutex::default(),
             file: None,
             keeping: tokio::sync::Mutex::default(),
             tasks,
@@ -71,8 +81,21 @@ impl ListRegistry {
         salt: Salt,
         tasks: TaskOwner,
     ) -> Result<Self, IdentityError> {
-        let file = Arc::new(Mutex::new(ListFile::open(directory, salt)?));
-        Ok(Self { file: Some(file), ..Self::in_memory(tasks) })
+        let (file, lists) = ListFile::open(directory, salt)?;
+        let registry = Self { file: Some(Arc::new(Mutex::new(file))), ..Self::in_memory(tasks) };
+        lists.into_iter().for_each(|list| registry.remember(list));
+        Ok(registry)
+    }
+
+    /// Encrypts the stored lists and all later ones. Retries until that succeeds.
+    pub(crate) async fn encrypt(&self) {
+        while let Some(file) = self.file.clone()
+            && let Ok(Err(error)) =
+                self.tasks.spawn_blocking("attribute lists", move || file.lock().encrypt()).await
+        {
+            tracing::error!(%error, "cannot encrypt attribute lists");
+            tokio::time::sleep(ENCRYPT_RETRY_INTERVAL).await;
+        }
     }
 
     /// As [`AttributeLists::names`], but also looks into the file.
@@ -91,17 +114,28 @@ impl ListRegistry {
         self.names(id)
     }
 
-    /// Counts the new lists against the share of `owner`, so that one tenant cannot use up the room of all.
-    pub(crate) fn charge(&self, owner: &str, lists: &[AttributeList]) -> Result<(), ApiError> {
-        let size: usize = self.new_of(lists)?.iter().map(size_bytes).sum();
-        if size > 0 {
-            let mut by_owner = self.bytes_by_owner.lock();
-            let used = by_owner.entry(owner.to_owned()).or_default();
-            if *used + size > OWNER_BYTES_MAX {
-                return Err(too_many());
-            }
-            *used += size;
+    /// Counts the lists that are not stored yet against the quota of `owner`, so that one tenant cannot fill the registry.
+    pub(crate) async fn charge(
+        &self,
+        owner: &str,
+        lists: &[AttributeList],
+    ) -> Result<(), ApiError> {
+        for list in lists {
+            self.find(list.id).await;
         }
+        let mut new = self.new_of(lists)?;
+        if new.is_empty() {
+            return Ok(());
+        }
+        let mut quotas = self.quotas.lock();
+        let quota = quotas.entry(owner.to_owned()).or_default();
+        new.retain(|list| !quota.charged.contains(&list.id));
+        let used_bytes = quota.used_bytes + new.iter().map(size_bytes).sum::<usize>();
+        if used_bytes > OWNER_BYTES_MAX {
+            return Err(too_many());
+        }
+        quota.used_bytes = used_bytes;
+        quota.charged.extend(new.iter().map(|list| list.id));
         Ok(())
     }
 
@@ -192,34 +226,63 @@ pub(crate) mod tests {
         TaskOwner::new("test")
     }
 
+    fn open(directory: &tempfile::TempDir) -> ListRegistry {
+        ListRegistry::open(directory.path(), [1; 16], owner()).unwrap()
+    }
+
     #[tokio::test]
     async fn lists_outlive_the_process_and_a_cut_off_write() {
-        let directory = tempfile::tempdir().unwrap();
-        let (first, second) = (list(&["a", "b"]), list(&["b", "a"]));
-        let registry = ListRegistry::open(directory.path(), [1; 16], owner()).unwrap();
-        registry.keep(vec![first.clone()]).await.unwrap();
-        registry.keep(vec![first.clone(), second.clone()]).await.unwrap();
-        let path = directory.path().join(file::FILE_NAME);
-        let whole = std::fs::read(&path).unwrap();
-        for length in (0..=whole.len()).rev() {
-            std::fs::write(&path, &whole[..length]).unwrap();
-            let registry = ListRegistry::open(directory.path(), [1; 16], owner()).unwrap();
-            let is_known = registry.find(second.id).await == Some(Arc::clone(&second.names));
-            assert_eq!(is_known, length == whole.len(), "{length}");
-            // The list that was cut off is written again, behind the whole records.
+        for name in [file::PLAIN_FILE_NAME, file::FILE_NAME] {
+            let directory = tempfile::tempdir().unwrap();
+            let (first, second) = (list(&["a", "b"]), list(&["b", "a"]));
+            let registry = open(&directory);
+            registry.keep(vec![first.clone()]).await.unwrap();
+            if name == file::FILE_NAME {
+                registry.encrypt().await;
+            }
             registry.keep(vec![first.clone(), second.clone()]).await.unwrap();
-            assert_eq!(std::fs::read(&path).unwrap(), whole);
+            let path = directory.path().join(name);
+            let whole = std::fs::read(&path).unwrap();
+            for length in (0..=whole.len()).rev() {
+                std::fs::write(&path, &whole[..length]).unwrap();
+                let registry = open(&directory);
+                let is_known = registry.find(second.id).await == Some(Arc::clone(&second.names));
+                assert_eq!(is_known, length == whole.len(), "{length}");
+                // The list that was cut off is written again, behind the whole records.
+                registry.keep(vec![first.clone(), second.clone()]).await.unwrap();
+                assert_eq!(std::fs::read(&path).unwrap(), whole);
+            }
         }
     }
 
-    #[test]
-    fn one_owner_cannot_use_up_the_room() {
-        let (registry, large) =
-            (ListRegistry::in_memory(owner()), [list(&[&"x".repeat(OWNER_BYTES_MAX / 2)])]);
-        assert_eq!(
-            ["a", "a", "b"].map(|name| registry.charge(name, &large).is_ok()),
-            [true, false, true]
-        );
+    #[tokio::test(start_paused = true)]
+    async fn a_failed_encryption_is_retried_and_loses_no_list() {
+        let (directory, added) = (tempfile::tempdir().unwrap(), list(&["a"]));
+        let (registry, obstacle) = (open(&directory), directory.path().join(file::FILE_NAME));
+        std::fs::create_dir(&obstacle).unwrap();
+        tokio::join!(registry.encrypt(), async {
+            tokio::time::sleep(ENCRYPT_RETRY_INTERVAL / 2).await;
+            registry.keep(vec![added.clone()]).await.unwrap();
+            std::fs::remove_dir(&obstacle).unwrap();
+        });
+        assert!(!directory.path().join(file::PLAIN_FILE_NAME).exists());
+        assert_eq!(open(&directory).find(added.id).await, Some(added.names));
+    }
+
+    #[tokio::test]
+    async fn a_quota_counts_each_new_list_once() {
+        let directory = tempfile::tempdir().unwrap();
+        let [stored, first, second] =
+            ["x", "y", "z"].map(|letter| vec![list(&[&letter.repeat(OWNER_BYTES_MAX / 2)])]);
+        let registry = open(&directory);
+        registry.encrypt().await;
+        registry.keep(stored.clone()).await.unwrap();
+        let registry = open(&directory);
+        for lists in [&stored, &first, &first] {
+            registry.charge("a", lists).await.unwrap();
+        }
+        registry.charge("a", &second).await.unwrap_err();
+        registry.charge("b", &second).await.unwrap();
     }
 
     /// Two names whose lists have the same id, found by trying 127 million.

@@ -45,7 +45,7 @@ use crate::identity::{Identity, IdentityError};
 use crate::metrics::Metrics;
 use crate::node::PeerRequests;
 pub use crate::sidecar::Role;
-use crate::upstream::{UpstreamStartError, region_of};
+use crate::upstream::{Upstream, UpstreamStartError, region_of};
 
 /// How often the proxy looks for changes of the credentials file and of certificates. Kubernetes takes up to a minute to
 /// bring a changed Secret to the volume, so looking more often would find nothing earlier.
@@ -153,6 +153,7 @@ impl Running {
             node.start(requests, &mut base).await?;
         }
         caches.start_feed_reader(&mut base);
+        native.follow_encryption(Arc::clone(&store), &base);
 
         let clients = Clients {
             gate: credentials.into_gate(&options, &region, &proxy, &base),
@@ -278,7 +279,7 @@ fn open_identity(options: &Options, base: &Base) -> Result<Option<Identity>, Ide
 async fn find_region(options: &Options, base: &Base) -> Result<String, UpstreamStartError> {
     match &options.region {
         Some(region) => Ok(region.clone()),
-        None => region_of(&options.upstream, options.upstream_ca_file.clone(), &base.tasks).await,
+        None => region_of(&options.upstream, &options.upstream_ca_file, &base.tasks).await,
     }
 }
 
@@ -323,6 +324,18 @@ impl NativeState {
             }
         };
         Ok(Self { node_id: native_node_id(id), lists: Arc::new(lists) })
+    }
+
+    /// Encrypts the lists once the store encrypts. With an issued key it does so at once, because a node then gets no snapshot.
+    /// Either implies format level 3.
+    fn follow_encryption(&self, store: Arc<Upstream>, base: &Base) {
+        let lists = Arc::clone(&self.lists);
+        base.spawn_until_stopped("encrypt attribute lists", async move {
+            if !store.key.is_issued() {
+                store.encrypts.notified().await;
+            }
+            lists.encrypt().await;
+        });
     }
 }
 

@@ -15,16 +15,20 @@ from urllib.parse import urlencode
 import botocore.session
 import pytest
 from access_requests import SECRET, every_operation, filled_table, limited_requests, limited_rights
-from access_support import DENIED, REGION, Caller, Json, allow, code, eventually, policy, strings, unique
+from access_support import ACCOUNT, DENIED, REGION, Caller, Json, allow, code, eventually, policy, strings, unique
 from amazondax import AmazonDaxClient
+from botocore import xform_name
 from botocore.exceptions import ClientError
 from conftest import conformance
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from cryptography.hazmat.primitives.hashes import SHA256
 from test_api_tls import issue
-from test_encryption import under, with_vault
+from test_encryption import started, under, with_vault
 
 ONLY_MINE = {"ForAllValues:StringEquals": {"dynamodb:LeadingKeys": "mine"}}
+CACHED_READS = ("GetItem", "BatchGetItem", "Query", "Scan")
+WRITES = ("PutItem", "UpdateItem", "DeleteItem", "BatchWriteItem", "TransactWriteItems")
+NATIVE_OPERATIONS = (*CACHED_READS, *WRITES, "TransactGetItems")
 
 
 @dataclass
@@ -47,8 +51,8 @@ class Site:
         own = [f"--upstream={store.url}", f"--credentials-file={self.folder / 'keys.json'}", *key_flags(store)]
         return self.start("STATOR_DAX_PROXY", name, "serve", *own, *flags, port=port)
 
-    def sidecar(self, name: str, cluster: str, *flags: str) -> str:
-        return self.start("STATOR_DAX_PROXY", name, "sidecar", f"--cluster={cluster}", *flags)
+    def sidecar(self, name: str, cluster: str, *flags: str, port: int | None = None) -> str:
+        return self.start("STATOR_DAX_PROXY", name, "sidecar", f"--cluster={cluster}", *flags, port=port)
 
     def has_event(self, name: str, *texts: str) -> bool:
         lines = (self.folder / name / "log").read_text().splitlines()
@@ -123,7 +127,7 @@ def native(caller: Caller) -> Iterator[Any]:
 
 def refusal(call: Callable[..., Json], **request: Any) -> str | None:
     try:
-        call(**request)
+        call(**deepcopy(request))  # The DAX client modifies its arguments.
     except ClientError as error:
         return error.response["Error"]["Code"]
     return None
@@ -170,7 +174,7 @@ def test_a_limited_key_stays_limited(site: Site, admin: Caller, replica: str, ta
         assert SECRET not in json.dumps(user.must(operation, **body))
     becomes_hit(user.at(replica).client("dynamodb").get_item, item(table) | {"ProjectionExpression": "shown"})
     for operation, body in beyond:
-        if operation in ("GetItem", "BatchGetItem", "Query"):
+        if operation in CACHED_READS:
             admin.at(replica).must(operation, **body)
         expected = "ValidationException" if (door, operation) == ("sidecar", "StartBulkPutItems") else DENIED
         assert code(user.call(operation, body)) == expected, (operation, body)
@@ -195,6 +199,50 @@ def test_a_key_without_rights_learns_and_evicts_nothing(site: Site, admin: Calle
         assert refusal(dax.get_item, **item(table, "theirs")) == DENIED
     eventually(lambda: site.has_event("replica", "DescribeTable", user.arn, "AccessDenied"))
     assert read(**item(table, "theirs"))["Item"]["shown"] == {"S": SECRET}
+
+
+@pytest.mark.parametrize("door", ["node", "sidecar"])
+def test_withdrawn_rights_end_hits_pages_and_writes(site: Site, admin: Caller, table: Json, door: str) -> None:
+    name, rights = unique("cache"), allow("dynamodb:*")
+    cache = site.cache(name, admin, *AUDITED)
+    user = pod(site, admin, cache, rights) if door == "sidecar" else admin.new_user(rights).at(cache)
+    requests, db, iam = every_operation(table), user.client("dynamodb"), admin.client("iam")
+    with native(user) as dax:
+        dax.put_item(TableName=table["TableName"], Item=strings(pk="native"))
+        eventually(lambda: site.has_event("store", "PutItem", user.key))
+        for operation in CACHED_READS:
+            becomes_hit(getattr(db, xform_name(operation)), requests[operation], SECRET)
+            assert refusal(getattr(dax, xform_name(operation)), **requests[operation]) is None
+        log = user.name if door == "sidecar" else name
+        eventually(lambda: all(site.has_event(log, f'"{read}"', user.key, '"hit"') for read in CACHED_READS))
+        # With the key schema, native requests get as far as the caches.
+        rest = {"PolicyName": "rights", "PolicyDocument": policy(allow("dynamodb:DescribeTable"))}
+        if door == "sidecar":
+            iam.put_role_policy(RoleName=user.name, **rest)
+        else:
+            iam.put_user_policy(UserName=user.name, **rest)
+        eventually(lambda: refusal(db.get_item, **requests["GetItem"]), seconds=5)
+        for operation in NATIVE_OPERATIONS:
+            codes = [refusal(getattr(client, xform_name(operation)), **requests[operation]) for client in (db, dax)]
+            assert codes == [DENIED, DENIED], operation
+    for operation in ("GetItem", "DeleteItem"):
+        assert code(user.call(operation, requests[operation], {"x-amz-stator-caller": "self"})), operation
+    assert admin.must("GetItem", **item(table, "theirs"))["Item"]["shown"] == {"S": SECRET}
+
+
+def test_iam_and_sts_calls_never_get_the_rights_of_the_cache(site: Site, admin: Caller, tmp_path: Path) -> None:
+    key = {"accessKeyId": "only-in-the-cache", "secretAccessKey": conformance.SECRET_KEY, "principal": "app"}
+    (tmp_path / "keys.json").write_text(json.dumps({"credentials": [key]}))
+    cache = Site(tmp_path, site.stack).cache("iam", admin)
+    trust = policy({"Effect": "Allow", "Principal": {"AWS": ACCOUNT}, "Action": "sts:AssumeRole"})
+    role = admin.client("iam").create_role(RoleName=unique("role"), AssumeRolePolicyDocument=trust)["Role"]["Arn"]
+    for caller, expected in [
+        (admin.new_user(allow(["iam:CreateUser", "sts:AssumeRole"])).at(cache), None),
+        (admin.new_user().at(cache), "AccessDenied"),
+        (Caller(cache, key["accessKeyId"]), "InvalidClientTokenId"),
+    ]:
+        assert refusal(caller.client("iam").create_user, UserName=unique("user")) == expected
+        assert refusal(caller.client("sts").assume_role, RoleArn=role, RoleSessionName="app") == expected
 
 
 def test_a_revocation_reaches_open_connections_and_sidecars(
@@ -224,6 +272,7 @@ def test_a_pod_gets_hits_within_its_rights(site: Site, admin: Caller, replica: s
     app = pod(site, admin, replica, allow("dynamodb:GetItem", Condition=ONLY_MINE), allow("dynamodb:PutItem"))
     with native(app) as dax:
         eventually(lambda: dax.get_item(**item(table)) and site.has_event(app.name, f"{app.name}/app", '"hit"'))
+    assert (site.folder / app.name / "data/attribute-lists-2").exists()
     read = app.client("dynamodb").get_item
     put(admin.at(replica), table, "mine", "changed")
     becomes_hit(read, item(table), "changed")
@@ -238,6 +287,19 @@ def test_a_pod_gets_hits_within_its_rights(site: Site, admin: Caller, replica: s
     admin.client("iam").put_role_policy(RoleName=app.name, PolicyName="rights", PolicyDocument=opposite)
     eventually(lambda: refusal(read, **item(table)) == DENIED, seconds=5)
     becomes_hit(read, item(table, "theirs"), "hidden from the feed")
+
+
+def test_hits_return_after_a_role_is_recreated(site: Site, admin: Caller, replica: str, table: Json) -> None:
+    rights, iam = allow("dynamodb:GetItem"), admin.client("iam")
+    app = pod(site, admin, replica, rights)
+    trust = json.dumps(iam.get_role(RoleName=app.name)["Role"]["AssumeRolePolicyDocument"])
+    iam.delete_role_policy(RoleName=app.name, PolicyName="rights")
+    iam.delete_role(RoleName=app.name)
+    iam.create_role(RoleName=app.name, AssumeRolePolicyDocument=trust)
+    iam.put_role_policy(RoleName=app.name, PolicyName="rights", PolicyDocument=policy(rights))
+    eventually(lambda: (site.folder / app.name / "log").read_text().count("assumed the role") == 2)
+    becomes_hit(session_of(site, app).client("dynamodb").get_item, item(table))
+    assert code(app.call("GetItem", item(table))) == "UnrecognizedClientException"
 
 
 def test_the_feed_names_only_items_that_the_key_may_read_whole(admin: Caller, replica: str, table: Json) -> None:
@@ -265,18 +327,32 @@ def test_the_feed_names_only_items_that_the_key_may_read_whole(admin: Caller, re
         assert user.send("dynamodb", "POST", "/v1/access", b"{}", {})[0] == 404
 
 
-def test_attribute_names_are_in_no_file_and_outlive_a_restart(site: Site, admin: Caller, table: Json) -> None:
-    marker, [port] = unique("marker"), conformance.free_ports(1)
+@pytest.mark.parametrize("has_key", [True, False])
+def test_attribute_names_outlive_a_restart_and_are_in_no_file_unless_encryption_is_off(
+    site: Site, admin: Caller, tmp_path: Path, has_key: bool
+) -> None:
+    marker, ports, names = unique("marker"), conformance.free_ports(2), [unique("cache"), unique("sidecar")]
     writes = [{"PutRequest": {"Item": strings(pk=key, **{marker + key: marker})}} for key in "ab"]
-    with native(admin.at(site.cache("lists", admin, *AUDITED, port=port))) as dax:
-        dax.batch_write_item(RequestItems={table["TableName"]: deepcopy(writes)})
+    with ExitStack() as stack:
+        store = admin.at(stack.enter_context(started(tmp_path)).url("api")) if has_key else admin
+        table = store.new_table()
+        batch = {table["TableName"]: writes}
+
+        def start() -> list[str]:
+            cache = site.cache(names[0], store, *AUDITED, port=ports[0])
+            return [cache, site.sidecar(names[1], cache, *key_flags(admin), *AUDITED, port=ports[1])]
+
+        clients = [stack.enter_context(native(admin.at(url))) for url in start()]
+        assert [refusal(dax.batch_write_item, RequestItems=batch) for dax in clients] == [None, None]
         site.stack.close()
-        site.cache("lists", admin, *AUDITED, port=port)
-        eventually(lambda: refusal(dax.batch_write_item, RequestItems={table["TableName"]: deepcopy(writes)}) is None)
-        assert dax.get_item(**item(table, "b"))["Item"] == writes[1]["PutRequest"]["Item"]
-    site.stack.close()
-    files = [path for path in (site.folder / "lists").rglob("*") if path.is_file()]
-    assert len(files) == 3 and not [path for path in files if marker.encode() in path.read_bytes()]
+        start()
+        eventually(lambda: not any(refusal(dax.batch_write_item, RequestItems=batch) for dax in clients))
+        for dax in clients:
+            assert dax.get_item(**item(table, "b"))["Item"] == writes[1]["PutRequest"]["Item"]
+        site.stack.close()
+    files = [path for name in names for path in (site.folder / name).rglob("*") if path.is_file()]
+    marked = [path.name for path in files if marker.encode() in path.read_bytes()]
+    assert (len(files), marked) == (6, [] if has_key else ["attribute-lists"] * 2)
 
 
 def test_required_tls_closes_the_plain_port(site: Site, admin: Caller, table: Json, tmp_path: Path) -> None:
@@ -293,22 +369,39 @@ def test_required_tls_closes_the_plain_port(site: Site, admin: Caller, table: Js
 
 
 def test_a_revoked_key_closes_cached_items(site: Site, admin: Caller, tmp_path: Path) -> None:
-    with with_vault(tmp_path, 1) as (region, vault):
+    with with_vault(tmp_path, 1) as (region, vault), ExitStack() as stack:
         store = admin.at(region.url("api"))
         table, cached = store.new_table(**under("mine")), admin.at(site.cache("vault", store))
-        put(store, table, "mine", "yes")
-        clients = [
-            caller.client("dynamodb")
-            for caller in (cached, admin.at(site.sidecar("vault-pod", cached.url, *key_flags(admin))))
+        put(store, table, "theirs", "yes")
+        callers = [
+            cached,
+            admin.at(site.sidecar("vault-pod", cached.url, *key_flags(admin))),
+            pod(site, store, cached.url, allow("dynamodb:*")),
         ]
-        reads = [(client.get_item, item(table)) for client in clients]
-        reads += [(client.scan, {"TableName": table["TableName"]}) for client in clients]
+        name, key = table["TableName"], strings(pk="theirs")
+        query = {"KeyConditionExpression": "pk = :k", "ExpressionAttributeValues": {":k": key["pk"]}}
+        requests: dict[str, Json] = {
+            "get_item": item(table, "theirs"),
+            "batch_get_item": {"RequestItems": {name: {"Keys": [key]}}},
+            "query": {"TableName": name, **query},
+            "scan": {"TableName": name},
+        }
+
+        def reads_of(clients: list[Any]) -> list[tuple[Callable[..., Json], Json]]:
+            return [(getattr(client, method), request) for client in clients for method, request in requests.items()]
+
+        reads = reads_of([caller.client("dynamodb") for caller in callers])
+        native_reads = reads_of([stack.enter_context(native(caller)) for caller in callers])
         for read, request in reads:
             becomes_hit(read, request)
+        assert not any(refusal(read, **request) for read, request in native_reads)
         vault.status = 403
         eventually(lambda: code(store.call("GetItem", item(table))))
         eventually(lambda: all(refusal(read, **request) for read, request in reads), seconds=5)
+        closed = code(store.call("GetItem", item(table)))
+        assert {refusal(read, **request) for read, request in reads + native_reads} == {closed}
         vault.status = 200
         eventually(lambda: code(store.call("GetItem", item(table))) is None)
         for read, request in reads:
             becomes_hit(read, request)
+        assert not any(refusal(read, **request) for read, request in native_reads)

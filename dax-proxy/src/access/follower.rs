@@ -121,6 +121,9 @@ impl SnapshotFollower {
     fn enforce(&self, view: Arc<View>, confirmed: Instant) {
         let before = self.policies.view();
         self.upstream.key.set_names_callers(true);
+        if view.is_encrypted {
+            self.upstream.encrypts.notify_one();
+        }
         self.policies.set(State::Enforced { view: Arc::clone(&view), confirmed });
         if before.is_none() {
             info!("the cache enforces the store's policies");

@@ -103,7 +103,7 @@ impl Policies {
         drop(timeout(CATCH_UP_WITHIN, caught_up).await);
     }
 
-    /// Verifies again if an issued key may only be missing because it is new.
+    /// An unknown issued key may be new, so this waits briefly for the next snapshot and verifies again.
     pub(crate) async fn verify<T>(
         &self,
         attempt: impl Fn(&dyn IssuedKeys) -> Result<T, SigV4Error>,

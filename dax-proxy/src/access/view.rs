@@ -49,6 +49,7 @@ pub(crate) struct View {
     pub(crate) digest: String,
     /// Whether any table is closed or has a resource policy.
     pub(crate) limits_administrators: bool,
+    pub(crate) is_encrypted: bool,
     pub(super) keys: KeyDirectory,
     pub(super) closed_tables: BTreeSet<String>,
     pub(super) arn_prefix: String,
@@ -71,7 +72,7 @@ impl View {
     pub(super) fn parse(json: &[u8], region: &str) -> Option<Self> {
         let snapshot: Snapshot = serde_json::from_slice(json).ok()?;
         let keys = KeyDirectory::new(snapshot.directory()?);
-        let Snapshot { account_id, tables, closed_tables, .. } = snapshot;
+        let Snapshot { account_id, tables, closed_tables, is_encrypted, .. } = snapshot;
         let hash = |with_tags: bool| {
             let rules = tables.iter().map(|(name, table)| (name, &table.own));
             let rules: Vec<_> = rules
@@ -87,6 +88,7 @@ impl View {
             region: region.to_owned(),
             policies_hash: hash(false)?,
             tags_hash: hash(true)?,
+            is_encrypted,
             keys,
             closed_tables,
             tables,
@@ -97,7 +99,7 @@ impl View {
         self.limits_administrators || self.keys.directory.rows().next().is_some()
     }
 
-    /// `given` is a name or an ARN, here and below.
+    /// `given` is a table's name or ARN.
     pub(crate) fn table(&self, given: &str) -> Option<&TableRules> {
         self.tables.get(self.name(given))
     }
@@ -169,7 +171,8 @@ impl Decider {
         })
     }
 
-    /// Checks an action without any item, which passes an Allow of some items, and with unknown items, which pass a Deny of some.
+    /// Whether the requester may use the action on at least some items. A check without items passes an Allow that is limited
+    /// to some. A check of the whole table passes a Deny that is limited to some.
     fn check_action(
         &self,
         action: &'static str,

@@ -1,6 +1,8 @@
 //! The file of attribute lists (docs/internals/formats.md, "A cache node's directory").
 //!
-//! Each list is encrypted under a key derived from its id, and the file does not contain the id. So a client that brings an id gets
+//! Version 1 is plain text, which every release reads. A node keeps it until [`ListFile::encrypt`], so a rollback loses no list.
+//!
+//! Version 2 encrypts each list under a key derived from its id, and does not contain the id. A client that sends an id gets
 //! its list, and there is no secret that a rotation could lose. An id is a 52-bit hash: whoever has the file can confirm a guessed
 //! list, or try all ids with about 2^63 hashes.
 
@@ -8,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read as _, Write as _};
 use std::num::NonZeroU32;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::{hmac, pbkdf2};
@@ -19,7 +21,7 @@ use crate::native::{AttributeList, ListId};
 /// Version 2 has another name, so that an older release still starts.
 pub(super) const FILE_NAME: &str = "attribute-lists-2";
 const HEADER: &[u8] = b"STATORAL\x02\0\0\0";
-const PLAIN_FILE_NAME: &str = "attribute-lists";
+pub(super) const PLAIN_FILE_NAME: &str = "attribute-lists";
 const PLAIN_HEADER: &[u8] = b"STATORAL\x01\0\0\0";
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(1_024).unwrap();
 
@@ -28,10 +30,11 @@ type Label = [u8; 16];
 
 /// Its methods block.
 pub(super) struct ListFile {
+    directory: PathBuf,
     file: File,
     salt: Salt,
-    /// Nonce and ciphertext of each record.
-    sealed: BTreeMap<Label, Vec<u8>>,
+    /// Nonce and ciphertext of each record. `None` in version 1.
+    sealed: Option<BTreeMap<Label, Vec<u8>>>,
     /// Bytes of whole records, with the header.
     length: usize,
 }
@@ -45,24 +48,30 @@ pub(super) enum KeepError {
 struct ListKey(hmac::Key);
 
 impl ListFile {
-    /// `salt` is for a new file. Converts and removes a file of version 1.
-    pub(super) fn open(directory: &Path, salt: Salt) -> Result<Self, IdentityError> {
-        let failed = |name| {
-            move |source: io::Error| match source.kind() {
-                io::ErrorKind::InvalidData => {
-                    IdentityError::Format { path: directory.join(name), reason: source.to_string() }
-                }
-                _ => IdentityError::Io { path: directory.join(name), source },
-            }
-        };
-        let mut file = Self::read(directory, salt).map_err(failed(FILE_NAME))?;
-        file.convert(&directory.join(PLAIN_FILE_NAME)).map_err(failed(PLAIN_FILE_NAME))?;
-        Ok(file)
+    /// Also returns the lists of a plain file. `salt` is for a new encrypted file.
+    pub(super) fn open(
+        directory: &Path,
+        salt: Salt,
+    ) -> Result<(Self, Vec<AttributeList>), IdentityError> {
+        if directory.join(FILE_NAME).try_exists().map_err(failed(directory, FILE_NAME))? {
+            return Ok((Self::open_encrypted(directory, salt)?, Vec::new()));
+        }
+        Self::read_plain(directory, salt).map_err(failed(directory, PLAIN_FILE_NAME))
     }
 
+    /// Switches to version 2 for good. After an error, the plain file is still complete and in use.
+    pub(super) fn encrypt(&mut self) -> Result<(), IdentityError> {
+        if self.sealed.is_none() {
+            *self = Self::open_encrypted(&self.directory, self.salt)?;
+        }
+        Ok(())
+    }
+
+    /// Finds only encrypted lists: [`Self::open`] has returned the plain ones.
     pub(super) fn find(&self, id: ListId) -> Option<AttributeList> {
+        let sealed = self.sealed.as_ref()?;
         let key = ListKey::new(&self.salt, id);
-        key.open(self.sealed.get(&key.label())?)
+        key.open(sealed.get(&key.label())?)
     }
 
     /// Writes all lists or none. Their ids are distinct.
@@ -71,11 +80,15 @@ impl ListFile {
         lists: &[AttributeList],
         length_max: usize,
     ) -> Result<(), KeepError> {
+        let Some(stored) = &self.sealed else {
+            let records: Vec<u8> = lists.iter().flat_map(|list| record(&payload(list))).collect();
+            return self.append(&records).map_err(KeepError::Io);
+        };
         let (mut records, mut new) = (Vec::new(), Vec::new());
         for list in lists {
             let key = ListKey::new(&self.salt, list.id);
             let (label, sealed) = (key.label(), key.seal(list));
-            match self.sealed.get(&label) {
+            match stored.get(&label) {
                 Some(known) if *known == sealed => continue,
                 Some(_) => return Err(KeepError::SameId),
                 None => records.extend(record(&[&label[..], &sealed].concat())),
@@ -89,11 +102,11 @@ impl ListFile {
             return Err(KeepError::Full);
         }
         self.append(&records).map_err(KeepError::Io)?;
-        self.sealed.extend(new);
+        self.sealed.get_or_insert_default().extend(new);
         Ok(())
     }
 
-    /// First cuts off what a failed write has left.
+    /// First truncates the remains of a failed write.
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.file.set_len(self.length as u64)?;
         self.file.write_all(bytes)?;
@@ -102,40 +115,63 @@ impl ListFile {
         Ok(())
     }
 
-    fn read(directory: &Path, salt: Salt) -> io::Result<Self> {
-        let mut file = OpenOptions::new()
-            .read(true)
-            .append(true)
-            .create(true)
-            .open(directory.join(FILE_NAME))?;
+    fn open_encrypted(directory: &Path, salt: Salt) -> Result<Self, IdentityError> {
+        let mut file =
+            Self::read_encrypted(directory, salt).map_err(failed(directory, FILE_NAME))?;
+        file.convert(&directory.join(PLAIN_FILE_NAME))
+            .map_err(failed(directory, PLAIN_FILE_NAME))?;
+        Ok(file)
+    }
+
+    /// Creates a missing file. The caller parses the bytes, and sets `length`.
+    fn read(directory: &Path, name: &str, salt: Salt) -> io::Result<(Self, Vec<u8>)> {
+        let mut file =
+            OpenOptions::new().read(true).append(true).create(true).open(directory.join(name))?;
+        File::open(directory)?.sync_all()?;
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
-        let mut this = Self { file, salt, sealed: BTreeMap::new(), length: 0 };
+        Ok((Self { directory: directory.to_owned(), file, salt, sealed: None, length: 0 }, bytes))
+    }
+
+    fn read_plain(directory: &Path, salt: Salt) -> io::Result<(Self, Vec<AttributeList>)> {
+        let (mut this, bytes) = Self::read(directory, PLAIN_FILE_NAME, salt)?;
+        let payloads = payloads(&bytes, PLAIN_HEADER)?;
+        let lists = parse_lists(&payloads)?;
+        if lists.is_empty() {
+            this.append(PLAIN_HEADER)?;
+        } else {
+            this.length = file_length(&payloads);
+            this.append(&[])?;
+        }
+        Ok((this, lists))
+    }
+
+    fn read_encrypted(directory: &Path, salt: Salt) -> io::Result<Self> {
+        let (mut this, bytes) = Self::read(directory, FILE_NAME, salt)?;
+        let stored = this.sealed.insert(BTreeMap::new());
         let payloads = payloads(&bytes, HEADER)?;
         if let Some((salt, lists)) = payloads.split_first() {
             this.salt = (*salt).try_into().map_err(|_| damaged("the salt is malformed"))?;
-            this.length =
-                HEADER.len() + payloads.iter().map(|payload| 8 + payload.len()).sum::<usize>();
+            this.length = file_length(&payloads);
             for payload in lists {
                 let (label, sealed) =
                     payload.split_first_chunk().ok_or_else(|| damaged("a record is malformed"))?;
-                this.sealed.insert(*label, sealed.to_vec());
+                stored.insert(*label, sealed.to_vec());
             }
             this.append(&[])?;
         } else {
             this.append(&[HEADER, &record(&salt)].concat())?;
         }
-        File::open(directory)?.sync_all()?;
         Ok(this)
     }
 
+    /// Moves the lists of a plain file into this one. A crash or a rollback can leave both files.
     fn convert(&mut self, path: &Path) -> io::Result<()> {
         if !path.try_exists()? {
             return Ok(());
         }
-        let lists: Option<Vec<_>> =
-            payloads(&fs::read(path)?, PLAIN_HEADER)?.into_iter().map(parse_payload).collect();
-        match self.keep(&lists.ok_or_else(|| damaged("a record is malformed"))?, usize::MAX) {
+        let lists = parse_lists(&payloads(&fs::read(path)?, PLAIN_HEADER)?)?;
+        match self.keep(&lists, usize::MAX) {
             Ok(()) => fs::remove_file(path),
             Err(KeepError::Io(error)) => Err(error),
             Err(KeepError::SameId | KeepError::Full) => Err(damaged("an id means two lists")),
@@ -189,6 +225,14 @@ impl ListKey {
     }
 }
 
+fn failed(directory: &Path, name: &str) -> impl FnOnce(io::Error) -> IdentityError {
+    let path = directory.join(name);
+    move |source| match source.kind() {
+        io::ErrorKind::InvalidData => IdentityError::Format { path, reason: source.to_string() },
+        _ => IdentityError::Io { path, source },
+    }
+}
+
 fn damaged(reason: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }
@@ -207,7 +251,11 @@ fn record(payload: &[u8]) -> Vec<u8> {
     [&length.to_le_bytes(), &crc32fast::hash(payload).to_le_bytes(), payload].concat()
 }
 
-/// Those of the whole records in a file.
+fn file_length(payloads: &[&[u8]]) -> usize {
+    HEADER.len() + payloads.iter().map(|payload| 8 + payload.len()).sum::<usize>()
+}
+
+/// Ignores an incomplete last record.
 fn payloads<'b>(bytes: &'b [u8], header: &[u8]) -> io::Result<Vec<&'b [u8]>> {
     let mut payloads = Vec::new();
     if bytes.len() < header.len() {
@@ -237,6 +285,11 @@ fn take_u32(bytes: &[u8]) -> Option<(u32, &[u8])> {
     Some((u32::from_le_bytes(*value), rest))
 }
 
+fn parse_lists(payloads: &[&[u8]]) -> io::Result<Vec<AttributeList>> {
+    let lists: Option<_> = payloads.iter().copied().map(parse_payload).collect();
+    lists.ok_or_else(|| damaged("a record is malformed"))
+}
+
 fn parse_payload(payload: &[u8]) -> Option<AttributeList> {
     let (id, mut rest) = payload.split_first_chunk::<8>()?;
     let mut names = Vec::new();
@@ -256,15 +309,26 @@ mod tests {
     use crate::attribute_lists::tests::{SAME, list};
 
     #[test]
-    fn a_file_of_version_1_is_converted_and_both_versions_are_frozen() {
+    fn version_1_stays_until_encryption_and_both_versions_are_frozen() {
         let (directory, lists) = (tempfile::tempdir().unwrap(), [list(&["a", "bc"]), list(&["d"])]);
         let records = lists.each_ref().map(|list| record(&payload(list))).concat();
         crate::frozen::hold_bytes("attribute lists", "records", &records);
         let plain = directory.path().join(PLAIN_FILE_NAME);
+        let released = [PLAIN_HEADER, &records].concat();
+        for (count, list) in lists.iter().enumerate() {
+            let (mut file, known) = ListFile::open(directory.path(), [1; 16]).unwrap();
+            assert_eq!(known, lists[..count]);
+            assert!(file.keep(std::slice::from_ref(list), usize::MAX).is_ok());
+        }
+        assert_eq!(fs::read(&plain).unwrap(), released);
+        assert!(!directory.path().join(FILE_NAME).exists());
         // The second round follows a crash before the removal.
         for salt in [1, 2] {
-            fs::write(&plain, [PLAIN_HEADER, &records].concat()).unwrap();
-            let file = ListFile::open(directory.path(), [salt; 16]).unwrap();
+            fs::write(&plain, &released).unwrap();
+            let (mut file, _) = ListFile::open(directory.path(), [salt; 16]).unwrap();
+            if salt == 1 {
+                file.encrypt().unwrap();
+            }
             assert!(lists.iter().all(|list| file.find(list.id).as_ref() == Some(list)));
             assert!(!plain.exists());
             crate::frozen::hold_bytes(
@@ -279,7 +343,9 @@ mod tests {
     fn an_id_keeps_its_meaning_after_a_restart() {
         let directory = tempfile::tempdir().unwrap();
         let kept = SAME.map(|name| {
-            ListFile::open(directory.path(), [1; 16]).unwrap().keep(&[list(&[name])], usize::MAX)
+            ListFile::open_encrypted(directory.path(), [1; 16])
+                .unwrap()
+                .keep(&[list(&[name])], usize::MAX)
         });
         assert!(matches!(kept, [Ok(()), Err(KeepError::SameId)]));
     }

@@ -386,7 +386,7 @@ impl NativeService {
         if let Sender::Client(Requester { identity: Identity::Issued(key), .. }) = sender {
             let owner =
                 key.caller.session().map_or_else(|| key.caller.arn(), |session| &session.role_arn);
-            self.lists.charge(owner, &lists)?;
+            self.lists.charge(owner, &lists).await?;
         }
         if let Some(cluster) = &self.clients.proxy.cluster {
             let is_new = |list: &&AttributeList| self.lists.names(list.id).is_none();

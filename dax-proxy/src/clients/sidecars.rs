@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::request::Parts;
-use http::{Response, StatusCode};
+use http::{HeaderValue, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use serde_json::json;
 use stator_access::{Service, not_verified};
 use stator_audit::Source;
 use stator_kit::http::read_body;
+use stator_kit::sigv4::SigV4Error;
 use stator_model::{ApiError, Item, KeySchema, Operation, PrimaryKey, memcomparable};
 use tokio::sync::Semaphore;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tracing::debug;
 
 use super::Clients;
@@ -24,12 +25,15 @@ use crate::answer::{Answer, CacheOutcome};
 use crate::message::{decode, encode};
 use crate::operations::{Call, Proxy, malformed, table_name};
 use crate::sidecar::{
-    Feed, FeedRequest, Invalidation, Permit, Question, SNAPSHOT_HEADER, TABLE_NAMES_BYTES_MAX,
+    ENCRYPTED_HEADER, Feed, FeedRequest, Invalidation, Permit, Question, SNAPSHOT_HEADER,
+    TABLE_NAMES_BYTES_MAX,
 };
 use crate::wire::Members;
 
 const BODY_BYTES_MAX: usize = 1_024 + TABLE_NAMES_BYTES_MAX;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Well below the timeout of a sidecar's poll. The sidecar replaces an invalid session only if it sees the refusal.
+const UNKNOWN_KEY_WAIT: Duration = Duration::from_millis(400);
 
 /// Sidecars that one node answers at once. The others are refused, and ask again or ask another node.
 const SIDECARS_MAX: usize = 4_096;
@@ -70,8 +74,10 @@ impl SidecarService {
         let body = read_body(body, BODY_BYTES_MAX, deadline).await;
         let body = body.map_err(|_| StatusCode::BAD_REQUEST)?;
         let proxy = &clients.proxy;
+        let verifying = clients.gate.requester(Service::DynamoDb, parts, &body);
+        let verified = timeout(UNKNOWN_KEY_WAIT, verifying).await;
         let requester =
-            clients.gate.requester(Service::DynamoDb, parts, &body).await.map_err(|error| {
+            verified.unwrap_or(Err(SigV4Error::UnrecognizedClient)).map_err(|error| {
                 proxy.auditor.refuse_request(
                     parts,
                     Source::Admin,
@@ -86,7 +92,7 @@ impl SidecarService {
             return Err(StatusCode::SERVICE_UNAVAILABLE);
         }
         let decider = decider.filter(|decider| is_issued || decider.view.limits_administrators);
-        // A sidecar that knows no permits names no tables, so it gets no feed with an issued key.
+        // An older sidecar cannot enforce policies. It sends no table names, so with an issued key its request is refused.
         let decoded = if is_issued {
             decode(&body)
         } else {
@@ -98,7 +104,7 @@ impl SidecarService {
         })?;
         proxy.metrics.feed_requests.inc();
         let serving = || proxy.may_hit(Instant::now());
-        // Other rights invalidate the cursor. So the sidecar drops the entries whose changes were hidden from it.
+        // Changed rights invalidate the cursor. So the sidecar drops the entries whose changes were hidden from it.
         let rights = decider.as_ref().map_or(0, Decider::rights_hash);
         if let Some(cursor) = &mut request.cursor {
             cursor.epoch ^= rights;
@@ -119,6 +125,9 @@ impl SidecarService {
             let digest =
                 decider.view.digest.parse().map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?;
             response.headers_mut().insert(SNAPSHOT_HEADER, digest);
+        }
+        if proxy.policies.view().is_some_and(|view| view.is_encrypted) {
+            response.headers_mut().insert(ENCRYPTED_HEADER, HeaderValue::from_static("true"));
         }
         Ok(response)
     }

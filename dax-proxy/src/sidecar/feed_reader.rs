@@ -9,8 +9,8 @@ use tokio::time::{Instant, sleep_until};
 use tracing::{debug, info, warn};
 
 use super::message::{
-    Cursor, FEED_PATH, FeedAnswer, FeedRequest, Image, Invalidation, SNAPSHOT_HEADER,
-    TABLE_NAMES_BYTES_MAX,
+    Cursor, ENCRYPTED_HEADER, FEED_PATH, FeedAnswer, FeedRequest, Image, Invalidation,
+    SNAPSHOT_HEADER, TABLE_NAMES_BYTES_MAX,
 };
 use super::permits::Permits;
 use crate::answer::Failure;
@@ -154,6 +154,9 @@ impl FeedReader {
             Ok((Ok(told), answer)) => {
                 let snapshot =
                     answer.headers().get(SNAPSHOT_HEADER).and_then(|digest| digest.to_str().ok());
+                if answer.headers().contains_key(ENCRYPTED_HEADER) {
+                    self.upstream.encrypts.notify_one();
+                }
                 let serving = told.serving;
                 self.heard(heard, told, snapshot, sent, now);
                 Outcome::Told { serving }

@@ -13,6 +13,8 @@ pub(crate) const FEED_PATH: &str = "/v1/follow";
 
 /// In an answer of the feed: the digest of the node's snapshot, if a policy may limit the sidecar.
 pub(crate) const SNAPSHOT_HEADER: HeaderName = HeaderName::from_static("x-stator-snapshot");
+/// In an answer of the feed, if the store encrypts at rest.
+pub(crate) const ENCRYPTED_HEADER: HeaderName = HeaderName::from_static("x-stator-encrypted");
 const QUESTION_HEADER: HeaderName = HeaderName::from_static("x-stator-question");
 
 /// With an issued key, the names of the sidecar's tables follow the [`FeedRequest`]. Other tables are reported only as a whole.

@@ -1,4 +1,4 @@
-//! A sidecar's memory of what cache nodes have decided about reads. It holds for one snapshot, which the feed names.
+//! A sidecar's cache of the nodes' decisions about reads. It is cleared when the feed reports another snapshot.
 
 use std::collections::BTreeMap;
 

@@ -2,6 +2,9 @@
 //!
 //! The sidecar sees the sessions of the pod's programs in the STS answers that it passes on. No node ever sends it another secret.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;

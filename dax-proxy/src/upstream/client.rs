@@ -1,6 +1,6 @@
 //! Sends requests to the store.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -17,11 +17,10 @@ use stator_kit::memory::{Intake, Reservation};
 use stator_kit::ops::Readiness;
 use stator_kit::sigv4::Signer;
 use stator_kit::task::TaskOwner;
-use stator_kit::tls::{
-    ALPN_HTTP1, MutualTls, RELOAD_INTERVAL, ReloadingClientConfig, TlsError, TlsFiles,
-};
+use stator_kit::tls::{RELOAD_INTERVAL, ReloadingClientConfig, TlsError};
 use stator_kit::trace;
 use stator_model::{ErrorCode, Operation};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
@@ -82,6 +81,8 @@ pub(crate) struct Upstream {
     /// For connections that speak another protocol than HTTP.
     tls: Option<ReloadingClientConfig>,
     pub(crate) key: Arc<OwnKey>,
+    /// Notified when a poll reports that the store encrypts at rest.
+    pub(crate) encrypts: Notify,
     clock: SharedClock,
     metrics: UpstreamMetrics,
     /// The result of the last call. Only a change of it is logged.
@@ -142,13 +143,14 @@ impl Upstream {
         tasks: &TaskOwner,
     ) -> Result<Self, UpstreamStartError> {
         let UpstreamOptions { endpoint, key, authorities } = options;
-        let options = client_options(&endpoint, authorities, tasks)?;
+        let options = client_options(&endpoint, &authorities, tasks)?;
         Ok(Self {
             endpoint,
             tls: options.tls.clone(),
             client: Arc::new(HttpClient::new(options.clone(), tasks)),
             questions: Arc::new(HttpClient::new(options, tasks)),
             key,
+            encrypts: Notify::new(),
             clock,
             metrics: UpstreamMetrics::register(registry.sub_registry_with_prefix("upstream")),
             reachable: AtomicBool::new(true),
@@ -164,6 +166,7 @@ impl Upstream {
             questions: exchange,
             tls: None,
             key: OwnKey::fixed(stator_kit::sigv4::AccessKey::new("a", "b"), "us-east-1"),
+            encrypts: Notify::new(),
             clock,
             metrics: UpstreamMetrics::register(&mut Registry::default()),
             reachable: AtomicBool::new(true),
@@ -410,12 +413,11 @@ impl Upstream {
 /// Options for an http or https endpoint.
 pub(super) fn client_options(
     endpoint: &Uri,
-    authorities: PathBuf,
+    authorities: &Path,
     tasks: &TaskOwner,
 ) -> Result<ClientOptions, UpstreamStartError> {
     let tls = if endpoint.scheme() == Some(&Scheme::HTTPS) {
-        let files = TlsFiles { authorities, certificate: PathBuf::new(), key: PathBuf::new() };
-        let tls = ReloadingClientConfig::load(files, MutualTls::Off, &[ALPN_HTTP1])?;
+        let tls = ReloadingClientConfig::trusting(authorities)?;
         tls.follow(RELOAD_INTERVAL, tasks);
         Some(tls)
     } else {

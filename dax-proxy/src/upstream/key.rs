@@ -13,9 +13,9 @@ use tokio::sync::Notify;
 pub(crate) struct SigningKey {
     pub(crate) access_key: AccessKey,
     pub(crate) is_issued: bool,
-    /// For verifying.
+    /// Verifies the requests of a sidecar's pod.
     pub(crate) secret: Arc<SigningSecret>,
-    /// With its expiry. Only for a key that this process has seen STS issue.
+    /// The session and its expiry, if the key came from an STS answer.
     session: Option<(Session, SystemTime)>,
     pub(super) region: String,
     pub(super) signer: Signer,

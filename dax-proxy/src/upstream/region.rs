@@ -1,6 +1,6 @@
 //! Asks an endpoint for its Region.
 
-use std::path::PathBuf;
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,7 +23,7 @@ const ANSWER_PATIENCE: Duration = Duration::from_secs(5);
 /// [`UpstreamStartError`], also if the endpoint does not name a Region within a minute.
 pub(crate) async fn region_of(
     endpoint: &Uri,
-    authorities: PathBuf,
+    authorities: &Path,
     tasks: &TaskOwner,
 ) -> Result<String, UpstreamStartError> {
     let client = HttpClient::new(client_options(endpoint, authorities, tasks)?, tasks);
