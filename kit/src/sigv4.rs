@@ -25,7 +25,7 @@ pub use authorization::{claimed_key_id, claimed_region, signs_header, wrong_regi
 pub use detached::{Detached, DetachedSignature, sign_detached};
 pub use key::SigningSecret;
 pub use signer::{SignError, Signer, sign};
-pub use verifier::{FoundKey, Keys, Verifier, VerifierOptions};
+pub use verifier::{FoundKey, Keys, VerifierOptions};
 
 /// The only supported algorithm.
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";

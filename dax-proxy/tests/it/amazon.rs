@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use stator_dax_proxy::run::{AccessOptions, Options, Running};
 use stator_kit::access::CredentialsStore;
 use stator_kit::http::{ClientOptions, HttpClient};
-use stator_kit::sigv4::{AccessKey, Verifier, VerifierOptions};
+use stator_kit::sigv4::{AccessKey, VerifierOptions};
 use stator_kit::task::TaskOwner;
 use tokio::time::Instant;
 
@@ -30,7 +30,7 @@ async fn endpoint(directory: &Path) -> FakeStore {
         {"accessKeyId": "PROXY", "secretAccessKey": "proxy-secret", "principal": "proxy"},
     ]});
     let credentials = CredentialsStore::from_json(credentials.to_string().as_bytes()).unwrap();
-    let guard = Verifier::new(VerifierOptions::new(REGION, "dynamodb"), credentials);
+    let guard = (VerifierOptions::new(REGION, "dynamodb"), credentials);
     FakeStore::start_guarded(directory, guard).await
 }
 

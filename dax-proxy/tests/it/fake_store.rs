@@ -14,9 +14,10 @@ use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use stator_kit::access::CredentialsStore;
 use stator_kit::clock::{SystemWallClock, WallClock as _};
 use stator_kit::http::{ServerOptions, serve};
-use stator_kit::sigv4::Verifier;
+use stator_kit::sigv4::VerifierOptions;
 use stator_kit::task::TaskOwner;
 use stator_kit::tls::{ALPN_HTTP1, MutualTls, ReloadingServerConfig, TlsFiles};
 use tokio::net::TcpListener;
@@ -81,7 +82,7 @@ struct State {
     script: Mutex<VecDeque<(&'static str, Behaviour)>>,
     forward_only: AtomicBool,
     /// Whose requests are answered; `None`: anybody's.
-    guard: Option<Verifier>,
+    guard: Option<(VerifierOptions, CredentialsStore)>,
     refused: AtomicUsize,
     /// How long each request takes.
     pace: Mutex<Duration>,
@@ -103,13 +104,19 @@ impl FakeStore {
 
     /// A store like Amazon's endpoint: under TLS, for `localhost`, and only for requests signed correctly for its
     /// Region.
-    pub(crate) async fn start_guarded(certificate: &Path, guard: Verifier) -> Self {
+    pub(crate) async fn start_guarded(
+        certificate: &Path,
+        guard: (VerifierOptions, CredentialsStore),
+    ) -> Self {
         let files = TlsFiles::in_directory(certificate);
         let tls = ReloadingServerConfig::load(files, MutualTls::Off, &[ALPN_HTTP1]);
         Self::start_with(Some(tls.unwrap()), Some(guard)).await
     }
 
-    async fn start_with(tls: Option<ReloadingServerConfig>, guard: Option<Verifier>) -> Self {
+    async fn start_with(
+        tls: Option<ReloadingServerConfig>,
+        guard: Option<(VerifierOptions, CredentialsStore)>,
+    ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let url = match &tls {
@@ -241,12 +248,12 @@ impl State {
     /// The answer of Amazon's endpoint to a wrong signature. A correct one is by a known key, for this Region, and
     /// covers the host, the content type and every `x-amz-` header.
     fn refusal(&self, parts: &Parts, body: &[u8]) -> Option<Answer> {
-        let guard = self.guard.as_ref()?;
+        let (options, keys) = self.guard.as_ref()?;
         let refused = |name: &str| {
             let name = format!("com.amazon.coral.service#{name}");
             Some((400, json!({"__type": name, "message": "refused"})))
         };
-        if let Err(error) = guard.verify(parts, body, SystemWallClock.now()) {
+        if let Err(error) = options.verify(keys, parts, body, SystemWallClock.now()) {
             return refused(error.name());
         }
         let authorization = parts.headers["authorization"].to_str().unwrap();

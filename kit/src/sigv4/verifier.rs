@@ -15,7 +15,6 @@ use super::authorization::{Claim, check_scope, invalid};
 use super::canonical::SignedParts;
 use super::key::{Scope, SigningSecret};
 use super::timestamp::{Timestamp, as_str, date_of};
-use crate::access::{CredentialsStore, Principal};
 
 /// A set of access keys.
 pub trait Keys {
@@ -63,38 +62,8 @@ impl VerifierOptions {
             window: Duration::from_secs(300),
         }
     }
-}
 
-/// Verifies requests against the credentials of a store.
-#[derive(Debug)]
-pub struct Verifier {
-    options: VerifierOptions,
-    credentials: CredentialsStore,
-}
-
-impl Verifier {
-    /// The verifier also sees later changes of `credentials`.
-    #[must_use]
-    pub fn new(options: VerifierOptions, credentials: CredentialsStore) -> Self {
-        Self { options, credentials }
-    }
-
-    /// Verifies a request and returns who has signed it. `body` is the body as it was received, before any decompression.
-    ///
-    /// # Errors
-    /// [`SigV4Error`]. Its texts are meant for the client.
-    pub fn verify(
-        &self,
-        parts: &Parts,
-        body: &[u8],
-        now: SystemTime,
-    ) -> Result<Arc<Principal>, SigV4Error> {
-        Ok(self.options.verify(&self.credentials, parts, body, now)?.owner)
-    }
-}
-
-impl VerifierOptions {
-    /// As [`Verifier::verify`], for any set of keys.
+    /// Verifies a request and returns the key that has signed it. `body` is as it was received, before any decompression.
     ///
     /// # Errors
     /// [`SigV4Error`].

@@ -4,6 +4,7 @@ use http::{Method, Request};
 use proptest::prelude::*;
 
 use super::*;
+use crate::access::{CredentialsStore, Principal};
 use crate::sigv4::{AccessKey, Secret, Signer};
 
 /// 2015-08-30T12:36:00Z, the time of AWS's published vectors.
@@ -26,8 +27,13 @@ fn store() -> CredentialsStore {
     CredentialsStore::from_json(file.as_bytes()).unwrap()
 }
 
-fn verifier(service: &str) -> Verifier {
-    Verifier::new(VerifierOptions::new("us-east-1", service), store())
+fn verify_for(
+    service: &str,
+    parts: &Parts,
+    body: &[u8],
+    now: SystemTime,
+) -> Result<Arc<Principal>, SigV4Error> {
+    Ok(VerifierOptions::new("us-east-1", service).verify(&store(), parts, body, now)?.owner)
 }
 
 fn signer() -> Signer {
@@ -56,7 +62,7 @@ fn with_authorization(value: &str) -> Parts {
 }
 
 fn check(parts: &Parts, name: &str, message: &str) {
-    let error = verifier("dynamodb").verify(parts, b"", at(0)).unwrap_err();
+    let error = verify_for("dynamodb", parts, b"", at(0)).unwrap_err();
     assert_eq!((error.name(), error.message()), (name, message));
 }
 
@@ -73,7 +79,7 @@ fn check_vector(method: &str, uri: &str, headers: &[(&str, &str)], body: &[u8], 
         "AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE/20150830/us-east-1/service/aws4_request, {auth}"
     );
     parts.headers.insert("authorization", value.parse().unwrap());
-    let principal = verifier("service").verify(&parts, body, at(0));
+    let principal = verify_for("service", &parts, body, at(0));
     assert_eq!(principal.unwrap().name(), "root", "{method} {uri}");
 }
 
@@ -131,10 +137,10 @@ fn both_forms_verify_with_and_without_a_session_token() {
     for (signer, name) in [(signer(), "root"), (temporary_signer(), "visitor")] {
         let mut parts = request();
         signer.sign(&mut parts, b"{}", at(0)).unwrap();
-        assert_eq!(verifier("dynamodb").verify(&parts, b"{}", at(60)).unwrap().name(), name);
+        assert_eq!(verify_for("dynamodb", &parts, b"{}", at(60)).unwrap().name(), name);
         let mut parts = request();
         signer.presign(&mut parts, b"{}", at(0), Duration::from_secs(900)).unwrap();
-        assert_eq!(verifier("dynamodb").verify(&parts, b"{}", at(60)).unwrap().name(), name);
+        assert_eq!(verify_for("dynamodb", &parts, b"{}", at(60)).unwrap().name(), name);
     }
 }
 
@@ -145,7 +151,7 @@ fn separators_may_be_spaces_or_commas() {
     let text = parts.headers["authorization"].to_str().unwrap().to_owned();
     for replacement in [" ", ",", " , "] {
         parts.headers.insert("authorization", text.replace(", ", replacement).parse().unwrap());
-        verifier("dynamodb").verify(&parts, b"", at(0)).unwrap();
+        verify_for("dynamodb", &parts, b"", at(0)).unwrap();
     }
 }
 
@@ -155,10 +161,10 @@ fn a_date_header_serves_in_place_of_x_amz_date() {
     signer().sign(&mut parts, b"", at(0)).unwrap();
     parts.headers.insert("date", "Sun, 30 Aug 2015 12:36:00 GMT".parse().unwrap());
     let date = parts.headers.remove("x-amz-date").unwrap();
-    let wrong = verifier("dynamodb").verify(&parts, b"", at(0)).unwrap_err();
+    let wrong = verify_for("dynamodb", &parts, b"", at(0)).unwrap_err();
     assert_eq!(wrong, SigV4Error::mismatch(), "the signed x-amz-date is gone");
     parts.headers.insert("x-amz-date", date);
-    verifier("dynamodb").verify(&parts, b"", at(0)).unwrap();
+    verify_for("dynamodb", &parts, b"", at(0)).unwrap();
 }
 
 #[test]
@@ -252,7 +258,7 @@ fn unknown_keys_and_wrong_tokens_are_not_recognised() {
 fn a_temporary_key_ends() {
     let (end, mut parts) = (at(24 * 60), request());
     temporary_signer().sign(&mut parts, b"", end).unwrap();
-    let error = verifier("dynamodb").verify(&parts, b"", end).unwrap_err();
+    let error = verify_for("dynamodb", &parts, b"", end).unwrap_err();
     assert_eq!(error.name(), "ExpiredTokenException");
     assert_eq!(error.message(), "The security token included in the request is expired");
 }
@@ -261,7 +267,7 @@ fn a_temporary_key_ends() {
 fn the_window_is_five_minutes_both_ways_to_the_second() {
     let mut parts = request();
     signer().sign(&mut parts, b"", at(0)).unwrap();
-    let verify = |now| verifier("dynamodb").verify(&parts, b"", at(now));
+    let verify = |now| verify_for("dynamodb", &parts, b"", at(now));
     verify(300).unwrap();
     verify(-300).unwrap();
     let expired = verify(301).unwrap_err();
@@ -286,7 +292,7 @@ fn a_stale_request_is_called_expired_whatever_else_is_wrong_with_it() {
          SignedHeaders=host;x-amz-date Signature=00",
     );
     parts.headers.insert("x-amz-date", "20140101T120000Z".parse().unwrap());
-    let error = verifier("dynamodb").verify(&parts, b"", at(0)).unwrap_err();
+    let error = verify_for("dynamodb", &parts, b"", at(0)).unwrap_err();
     assert!(error.message().starts_with("Signature expired: 20140101T120000Z is now"), "{error}");
 }
 
@@ -294,8 +300,8 @@ fn a_stale_request_is_called_expired_whatever_else_is_wrong_with_it() {
 fn presigned_requests_expire_when_they_say() {
     let mut parts = request();
     signer().presign(&mut parts, b"", at(0), Duration::from_secs(10)).unwrap();
-    verifier("dynamodb").verify(&parts, b"", at(10)).unwrap();
-    let error = verifier("dynamodb").verify(&parts, b"", at(11)).unwrap_err();
+    verify_for("dynamodb", &parts, b"", at(10)).unwrap();
+    let error = verify_for("dynamodb", &parts, b"", at(11)).unwrap_err();
     assert!(error.message().ends_with("(20150830T123611Z - 10 s.)"), "{error}");
 }
 
@@ -384,8 +390,7 @@ proptest! {
         let request = Request::post(&uri).header("x-amz-meta", &value).body(()).unwrap();
         let (mut parts, ()) = request.into_parts();
         signer().sign(&mut parts, &body, at(0)).unwrap();
-        let verifier = verifier("dynamodb");
-        prop_assert!(verifier.verify(&parts, &body, at(0)).is_ok());
+        prop_assert!(verify_for("dynamodb", &parts, &body, at(0)).is_ok());
 
         let mut body = body;
         match tamper {
@@ -396,18 +401,18 @@ proptest! {
             4 => parts.uri = format!("{uri}tampered").parse().unwrap(),
             _ => drop(parts.headers.insert("x-amz-date", "20150830T123601Z".parse().unwrap())),
         }
-        let error = verifier.verify(&parts, &body, at(0)).unwrap_err();
+        let error = verify_for("dynamodb", &parts, &body, at(0)).unwrap_err();
         prop_assert_eq!(error, SigV4Error::mismatch());
     }
 
     #[test]
     fn hostile_authorization_never_panics(value in "(AWS4-HMAC-SHA256 )?[ -~]{0,80}", query in "[ -~&&[^#<>\"`{}\\\\^| ]]{0,60}") {
         let mut parts = with_authorization(&value);
-        prop_assert!(verifier("dynamodb").verify(&parts, b"", at(0)).is_err());
+        prop_assert!(verify_for("dynamodb", &parts, b"", at(0)).is_err());
         parts.headers.remove("authorization");
         if let Ok(uri) = format!("/?X-Amz-Algorithm=AWS4-HMAC-SHA256&{query}").parse() {
             parts.uri = uri;
-            prop_assert!(verifier("dynamodb").verify(&parts, b"", at(0)).is_err());
+            prop_assert!(verify_for("dynamodb", &parts, b"", at(0)).is_err());
         }
     }
 }
