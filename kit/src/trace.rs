@@ -60,7 +60,12 @@ impl Trace {
 
     /// Traces a peer's call only if it carries an id. That keeps heartbeats out of the log.
     pub fn resume(headers: &HeaderMap) -> Self {
-        match received_id(headers) {
+        Self::resume_id(headers.get(ID_HEADER).and_then(|id| id.to_str().ok()))
+    }
+
+    /// As [`Self::resume`], with the peer's [`current_id`].
+    pub fn resume_id(id: Option<&str>) -> Self {
+        match id.and_then(|id| RequestId::parse(id.as_bytes())) {
             Some(id) => Self::active(id, request_span(None)),
             None => Self(None),
         }
@@ -135,6 +140,11 @@ pub fn inject(headers: &mut HeaderMap) {
     if let Some(active) = Trace::current().0 {
         headers.entry(ID_HEADER).or_insert_with(|| active.id.clone());
     }
+}
+
+/// The id of the current request, for a call without HTTP headers.
+pub fn current_id() -> Option<String> {
+    Trace::current().0?.id.to_str().ok().map(str::to_owned)
 }
 
 fn received_id(headers: &HeaderMap) -> Option<RequestId> {

@@ -8,11 +8,13 @@ mod address_book;
 mod client;
 mod codec;
 mod server;
+mod stream;
 
 use std::fmt;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
 pub use self::address_book::AddressBook;
@@ -45,9 +47,10 @@ impl fmt::Display for NodeId {
 /// The largest request or answer, in bytes. The largest legal message is a page of a batch read: 16 MB and its framing.
 pub const MESSAGE_SIZE_BYTES_MAX: usize = 32 << 20;
 
-/// The part of the receiving node that answers a call. Raft has its own connections, so that heartbeats never wait behind
-/// data.
-#[derive(Copy, Clone, Debug, Eq, PartialEq, Ord, PartialOrd)]
+/// The part of the receiving node that answers a call. The order of the variants is part of the wire format.
+#[derive(
+    Copy, Clone, Debug, Eq, PartialEq, Ord, PartialOrd, serde::Serialize, serde::Deserialize,
+)]
 pub enum Service {
     /// Consensus: votes, log entries, snapshots.
     Raft,
@@ -71,6 +74,16 @@ impl Service {
         [Self::Raft, Self::Data, Self::Bootstrap].into_iter().find(|service| service.path() == path)
     }
 }
+
+/// The gRPC method that takes a ticket, and returns the answer that a stream has parked.
+const FETCH_PATH: &str = "/stator.node.v1.Data/Fetch";
+
+/// A connection, with or without TLS.
+type Socket = Box<dyn Duplex>;
+
+trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Duplex for S {}
 
 /// Sends calls to other nodes.
 pub trait Transport: Send + Sync + 'static {

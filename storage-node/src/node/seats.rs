@@ -11,6 +11,7 @@ use super::Node;
 use crate::cluster::Database;
 use crate::cluster::catalog::CatalogState;
 use crate::config::Peer;
+use crate::formats::FormatLevel;
 use crate::identity::Bootstrap;
 use crate::identity::bootstrap::{Retirement, Seat, Seats, Tenure};
 use crate::rpc::{AddressBook, NodeId, Transport};
@@ -131,6 +132,9 @@ impl Follower {
         // Before the cluster was founded, nobody has joined or left.
         if state.cluster.is_none() {
             return taken;
+        }
+        if state.formats.level >= FormatLevel::RPC_STREAMS {
+            self.addresses.enable_streams();
         }
         let identity = self.database.cluster.identity();
         for node in state.nodes.values() {

@@ -1,4 +1,4 @@
-//! The way to other nodes: gRPC under mutual TLS, or none for a node that is alone.
+//! The way to other nodes: RPC under mutual TLS, or none for a node that is alone.
 
 use std::path::Path;
 use std::sync::Arc;

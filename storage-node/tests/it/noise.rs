@@ -63,11 +63,13 @@ async fn noise_at_every_port_ends_nothing() {
     let request = [post.as_bytes(), body].concat();
     let get = b"GET /v1/cluster HTTP/1.1\r\nhost: a\r\n\r\n";
     let http2 = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00";
+    let stream = [b"STATOR/3".as_slice(), &[7; 16], b"\0\0\0\x06\x01\0\x01\x01\0p"].concat();
     for _ in 0..ROUNDS {
         send(node.api, &noise(&random, &request)).await;
         send(node.admin, &noise(&random, get)).await;
         send(node.ops, &noise(&random, get)).await;
         send(node.rpc, &noise(&random, http2)).await;
+        send(node.rpc, &noise(&random, &stream)).await;
     }
 
     // Noise inside of the framing: as the body of a signed request, and as a message of another node.

@@ -1,6 +1,7 @@
 //! The addresses of nodes by their ids. Raft's membership knows ids only.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::RwLock;
@@ -13,6 +14,7 @@ use super::NodeId;
 pub struct AddressBook {
     addresses: Arc<RwLock<BTreeMap<NodeId, String>>>,
     cluster: Arc<OnceLock<u128>>,
+    has_streams: Arc<AtomicBool>,
 }
 
 impl AddressBook {
@@ -30,6 +32,15 @@ impl AddressBook {
     #[must_use]
     pub fn cluster(&self) -> Option<u128> {
         self.cluster.get().copied()
+    }
+
+    /// Notes that all nodes accept streams, as they do from format level 3 on.
+    pub fn enable_streams(&self) {
+        self.has_streams.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn has_streams(&self) -> bool {
+        self.has_streams.load(Ordering::Relaxed)
     }
 
     /// Adds or replaces the address of a node.

@@ -11,31 +11,51 @@ use hyper::body::Incoming;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use stator_kit::memory::{Budget, PacedWrites, Reservation};
+use stator_kit::memory::{Budget, PacedWrites};
 use stator_kit::task::TaskOwner;
 use stator_kit::tls::ReloadingServerConfig;
 use stator_kit::trace::Trace;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tonic::Status;
 
-use self::metered::Meter;
+pub(super) use self::metered::Meter;
 use super::codec::RawCodec;
+use super::stream::{self, Parked};
 use super::{
-    CLUSTER_HEADER, MESSAGE_SIZE_BYTES_MAX, NODE_HEADER, NodeId, RpcError, RpcHandler, Service,
+    CLUSTER_HEADER, FETCH_PATH, MESSAGE_SIZE_BYTES_MAX, NODE_HEADER, NodeId, RpcError, RpcHandler,
+    Service, Socket,
 };
 
-/// Connections at once: two from each node of a cluster far larger than any planned, and some for probes.
+/// Connections at once: three from each node of a cluster far larger than any planned, and some for probes.
 const CONNECTIONS_MAX: usize = 1024;
 /// Calls at once on a connection; more wait at the sender.
 const STREAMS_MAX: u32 = 4096;
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 /// The pause after a failed accept, which happens when the process has no file descriptors left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 type ConnectionError = Box<dyn std::error::Error + Send + Sync>;
+
+/// What all connections of the RPC port share.
+pub(super) struct Server {
+    pub(super) handler: Arc<dyn RpcHandler>,
+    pub(super) memory: Budget,
+    pub(super) owner: TaskOwner,
+    pub(super) parked: Parked,
+    tls: Option<ReloadingServerConfig>,
+}
+
+impl Server {
+    pub(super) fn check_cluster(&self, service: Service, named: u128) -> Result<(), RpcError> {
+        if service != Service::Bootstrap && self.handler.cluster().is_some_and(|own| own != named) {
+            return Err(RpcError::Refused("the call is meant for another cluster".to_owned()));
+        }
+        Ok(())
+    }
+}
 
 /// Answers calls on `listener` until `owner` shuts down. With `tls`, callers need a certificate of the cluster.
 pub fn serve(
@@ -45,17 +65,12 @@ pub fn serve(
     memory: Budget,
     owner: &TaskOwner,
 ) {
-    let tasks = owner.clone();
-    owner.spawn("rpc server", accept(listener, tls, handler, memory, tasks));
+    let server = Server { handler, memory, owner: owner.clone(), parked: Parked::default(), tls };
+    owner.spawn("rpc server", accept(listener, Arc::new(server)));
 }
 
-async fn accept(
-    listener: TcpListener,
-    tls: Option<ReloadingServerConfig>,
-    handler: Arc<dyn RpcHandler>,
-    memory: Budget,
-    owner: TaskOwner,
-) {
+async fn accept(listener: TcpListener, server: Arc<Server>) {
+    let owner = &server.owner;
     let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let token = owner.token();
     loop {
@@ -75,10 +90,9 @@ async fn accept(
                 continue;
             }
         };
-        let (tls, handler, tasks) = (tls.clone(), handler.clone(), owner.clone());
-        let memory = memory.clone();
+        let server = Arc::clone(&server);
         owner.spawn("rpc connection", async move {
-            if let Err(error) = connection(stream, tls, handler, memory, tasks).await {
+            if let Err(error) = connection(stream, server).await {
                 tracing::debug!(%error, "a connection from another node ended");
             }
             drop(permit);
@@ -86,35 +100,36 @@ async fn accept(
     }
 }
 
-async fn connection(
-    stream: TcpStream,
-    tls: Option<ReloadingServerConfig>,
-    handler: Arc<dyn RpcHandler>,
-    memory: Budget,
-    owner: TaskOwner,
-) -> Result<(), ConnectionError> {
-    stream.set_nodelay(true)?;
-    let Some(tls) = tls else {
-        return requests(stream, handler, memory, owner).await;
+async fn connection(tcp: TcpStream, server: Arc<Server>) -> Result<(), ConnectionError> {
+    tcp.set_nodelay(true)?;
+    let opening = tokio::time::timeout(HANDSHAKE_TIMEOUT, open(tcp, &server));
+    let Some(opened) = server.owner.token().run_until_cancelled(opening).await else {
+        return Ok(());
     };
-    let handshake = tls.acceptor().accept(stream);
-    let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await??;
-    requests(stream, handler, memory, owner).await
+    match opened?? {
+        (socket, true) => Ok(stream::answer_calls(socket, server).await?),
+        (socket, false) => serve_grpc(socket, server).await,
+    }
 }
 
-async fn requests<S>(
-    stream: S,
-    handler: Arc<dyn RpcHandler>,
-    memory: Budget,
-    owner: TaskOwner,
-) -> Result<(), ConnectionError>
-where
-    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-{
-    let stream = PacedWrites::new(stream, memory.clone());
+/// Also returns whether the peer begins a stream.
+async fn open(tcp: TcpStream, server: &Server) -> std::io::Result<(Socket, bool)> {
+    let socket: Socket = match &server.tls {
+        Some(tls) => Box::new(tls.acceptor().accept(tcp).await?),
+        None => Box::new(tcp),
+    };
+    // Later reads bypass a buffer of one byte.
+    let mut socket = BufReader::with_capacity(1, socket);
+    let is_stream = socket.fill_buf().await?.first() == stream::PREFACE.first();
+    Ok((Box::new(socket), is_stream))
+}
+
+async fn serve_grpc(socket: Socket, server: Arc<Server>) -> Result<(), ConnectionError> {
+    let owner = server.owner.clone();
+    let stream = PacedWrites::new(socket, server.memory.clone());
     let service = service_fn(move |request| {
-        let (handler, memory) = (handler.clone(), memory.reservation());
-        async move { Ok::<_, Infallible>(answer(request, handler, memory).await) }
+        let server = Arc::clone(&server);
+        async move { Ok::<_, Infallible>(answer(request, &server).await) }
     });
     let token = owner.token();
     // A handler that panics has met a state that it does not know. The owner sees it, and the process ends
@@ -144,39 +159,49 @@ fn named(request: &tonic::Request<Bytes>) -> Option<NodeId> {
     Some(NodeId(id.unwrap_or_default()))
 }
 
-/// Whether the caller has named another cluster than `own`. One that cannot be read is another one.
-fn is_for_other_cluster(request: &tonic::Request<Bytes>, own: u128) -> bool {
-    let Some(named) = request.metadata().get(CLUSTER_HEADER) else { return false };
-    let named = named.to_str().ok().and_then(|id| u128::from_str_radix(id, 16).ok());
-    named != Some(own)
+/// The cluster that the caller has named. One that cannot be read is no cluster.
+fn named_cluster(request: &tonic::Request<Bytes>) -> Option<u128> {
+    let named = request.metadata().get(CLUSTER_HEADER)?;
+    let id = named.to_str().ok().and_then(|id| u128::from_str_radix(id, 16).ok());
+    Some(id.unwrap_or_default())
+}
+
+fn status_of(error: RpcError) -> Status {
+    match error {
+        RpcError::Refused(reason) => Status::failed_precondition(reason),
+        RpcError::Failed(reason) => Status::internal(reason),
+    }
 }
 
 async fn answer(
     request: http::Request<Incoming>,
-    handler: Arc<dyn RpcHandler>,
-    memory: Reservation,
+    server: &Server,
 ) -> http::Response<tonic::body::Body> {
     let service = Service::of_path(request.uri().path());
-    let meter = Meter::new(memory, service);
+    let is_fetch = request.uri().path() == FETCH_PATH;
+    let meter = Meter::new(server.memory.reservation(), service);
     let trace = Trace::resume(request.headers());
     let request = request.map(|body| meter.request(body));
     let call = tower::service_fn(|request: tonic::Request<Bytes>| {
-        let (handler, meter, trace) = (handler.clone(), meter.clone(), trace.clone());
+        let (meter, trace) = (meter.clone(), trace.clone());
         async move {
-            let Some(service) = service else {
-                return Err(Status::unimplemented("no such service in this version"));
+            let answer = match service {
+                Some(service) => {
+                    if let Some(cluster) = named_cluster(&request) {
+                        server.check_cluster(service, cluster).map_err(status_of)?;
+                    }
+                    let call =
+                        server.handler.handle(named(&request), service, request.into_inner());
+                    trace.scope(call).await.map_err(status_of)?
+                }
+                None if is_fetch => {
+                    let answer = server.parked.take(request.get_ref());
+                    answer.ok_or_else(|| Status::not_found("the answer has expired"))?
+                }
+                None => return Err(Status::unimplemented("no such service in this version")),
             };
-            if service != Service::Bootstrap
-                && handler.cluster().is_some_and(|own| is_for_other_cluster(&request, own))
-            {
-                return Err(Status::failed_precondition("the call is meant for another cluster"));
-            }
-            let to = named(&request);
-            match trace.scope(handler.handle(to, service, request.into_inner())).await {
-                Ok(answer) => meter.admit_answer(&answer).map(|()| tonic::Response::new(answer)),
-                Err(RpcError::Refused(reason)) => Err(Status::failed_precondition(reason)),
-                Err(RpcError::Failed(reason)) => Err(Status::internal(reason)),
-            }
+            meter.admit_answer(&answer).map_err(status_of)?;
+            Ok(tonic::Response::new(answer))
         }
     });
     let response = tonic::server::Grpc::new(RawCodec)

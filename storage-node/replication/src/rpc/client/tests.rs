@@ -9,7 +9,49 @@ use stator_kit::tls::{ALPN_HTTP2, MutualTls, ReloadingServerConfig, TlsFiles};
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::rpc::{RpcError, RpcHandler, serve};
+use crate::rpc::{RpcHandler, serve};
+
+#[derive(Clone, Copy, PartialEq)]
+enum Wire {
+    Grpc,
+    Stream,
+}
+
+impl Wire {
+    fn addresses(self, cluster: u128) -> AddressBook {
+        let addresses = AddressBook::new();
+        addresses.set_cluster(cluster);
+        if self == Self::Stream {
+            addresses.enable_streams();
+        }
+        addresses
+    }
+}
+
+macro_rules! on_both_wires {
+    ($($name:ident,)*) => {$(
+        mod $name {
+            #[tokio::test]
+            async fn grpc() {
+                super::$name(super::Wire::Grpc).await;
+            }
+
+            #[tokio::test]
+            async fn stream() {
+                super::$name(super::Wire::Stream).await;
+            }
+        }
+    )*};
+}
+
+on_both_wires! {
+    calls_reach_their_service_and_errors_tell_about_delivery,
+    a_call_names_the_node_that_it_is_meant_for,
+    a_call_for_another_cluster_is_refused,
+    a_broken_connection_is_made_again,
+    under_mutual_tls_a_caller_without_our_certificate_is_refused,
+    a_handler_that_panics_is_seen_by_the_owner,
+}
 
 struct Echo;
 
@@ -51,16 +93,16 @@ fn soon() -> Instant {
     Instant::now() + Duration::from_secs(5)
 }
 
-#[tokio::test]
-async fn calls_reach_their_service_and_errors_tell_about_delivery() {
+async fn calls_reach_their_service_and_errors_tell_about_delivery(wire: Wire) {
     let owner = TaskOwner::new("test");
-    let addresses = AddressBook::new();
+    let addresses = wire.addresses(CLUSTER);
     addresses.set(NodeId(1), start(None, &owner).await);
     let client = RpcClient::new(addresses, None, owner.clone());
     for service in [Service::Raft, Service::Data, Service::Bootstrap] {
         let answer = client.call(NodeId(1), service, "ping".into(), soon()).await.unwrap();
         assert_eq!(answer, format!("{service:?} ping"));
     }
+    assert_eq!(client.inner.streams.lock().len(), usize::from(wire == Wire::Stream));
     let large = Bytes::from(vec![7; 20 << 20]);
     let answer = client.call(NodeId(1), Service::Data, large.clone(), soon()).await.unwrap();
     assert_eq!(answer.len(), large.len() + 5);
@@ -77,10 +119,9 @@ async fn calls_reach_their_service_and_errors_tell_about_delivery() {
 }
 
 /// Two nodes can have had one address: the first lost its volume, and the second has replaced it.
-#[tokio::test]
-async fn a_call_names_the_node_that_it_is_meant_for() {
+async fn a_call_names_the_node_that_it_is_meant_for(wire: Wire) {
     let owner = TaskOwner::new("test");
-    let addresses = AddressBook::new();
+    let addresses = wire.addresses(CLUSTER);
     let address = start(None, &owner).await;
     addresses.set(NodeId(1), address.clone());
     addresses.set(NodeId(4), address.clone());
@@ -94,14 +135,12 @@ async fn a_call_names_the_node_that_it_is_meant_for() {
 }
 
 /// The first nodes of two clusters have the same id, and one may get the address that the other had.
-#[tokio::test]
-async fn a_call_for_another_cluster_is_refused() {
+async fn a_call_for_another_cluster_is_refused(wire: Wire) {
     let owner = TaskOwner::new("test");
     let address = start(None, &owner).await;
     let called_from = async |cluster, service| {
-        let addresses = AddressBook::new();
+        let addresses = wire.addresses(cluster);
         addresses.set(NodeId(1), address.clone());
-        addresses.set_cluster(cluster);
         let client = RpcClient::new(addresses, None, owner.clone());
         client.call(NodeId(1), service, "ping".into(), soon()).await
     };
@@ -113,12 +152,11 @@ async fn a_call_for_another_cluster_is_refused() {
     assert!(called_from(CLUSTER + 1, Service::Bootstrap).await.is_ok());
 }
 
-#[tokio::test]
-async fn a_broken_connection_is_made_again() {
+async fn a_broken_connection_is_made_again(wire: Wire) {
     let first = TaskOwner::new("first");
     let address = start(None, &first).await;
     let owner = TaskOwner::new("test");
-    let addresses = AddressBook::new();
+    let addresses = wire.addresses(CLUSTER);
     addresses.set(NodeId(1), address.clone());
     let client = RpcClient::new(addresses, None, owner.clone());
     client.call(NodeId(1), Service::Data, "ping".into(), soon()).await.unwrap();
@@ -145,8 +183,7 @@ fn write_certificates(directory: &Path, authority: &CertificateAuthority) {
     std::fs::write(directory.join("tls.key"), key.expose()).unwrap();
 }
 
-#[tokio::test]
-async fn under_mutual_tls_a_caller_without_our_certificate_is_refused() {
+async fn under_mutual_tls_a_caller_without_our_certificate_is_refused(wire: Wire) {
     let owner = TaskOwner::new("test");
     let now = SystemWallClock.now();
     let ours = CertificateAuthority::new("ours", now).unwrap();
@@ -160,28 +197,32 @@ async fn under_mutual_tls_a_caller_without_our_certificate_is_refused() {
     let files = TlsFiles::in_directory(our_files.path());
     let server = ReloadingServerConfig::load(files, MutualTls::Required, &[ALPN_HTTP2]).unwrap();
     let address = start(Some(server), &owner).await;
+    let addresses = wire.addresses(CLUSTER);
+    addresses.set(NodeId(1), address);
     let client = |files: &Path| {
         let files = TlsFiles::in_directory(files);
         let tls = ReloadingClientConfig::load(files, MutualTls::Required, &[ALPN_HTTP2]).unwrap();
-        RpcClient::new(AddressBook::new(), Some(tls), owner.clone())
+        RpcClient::new(addresses.clone(), Some(tls), owner.clone())
     };
     let known = client(our_files.path());
-    let answer = known.call_address(&address, Service::Raft, "ping".into(), soon()).await.unwrap();
+    let answer = known.call(NodeId(1), Service::Raft, "ping".into(), soon()).await.unwrap();
     assert_eq!(answer, "Raft ping");
     let stranger = client(their_files.path());
-    assert!(stranger.call_address(&address, Service::Raft, "ping".into(), soon()).await.is_err());
-    let plain = RpcClient::new(AddressBook::new(), None, owner.clone());
-    assert!(plain.call_address(&address, Service::Raft, "ping".into(), soon()).await.is_err());
+    assert!(stranger.call(NodeId(1), Service::Raft, "ping".into(), soon()).await.is_err());
+    let plain = RpcClient::new(addresses.clone(), None, owner.clone());
+    assert!(plain.call(NodeId(1), Service::Raft, "ping".into(), soon()).await.is_err());
 }
 
-/// Invariant 8: hyper runs each call as a task of its own, and its panic must not stay there.
-#[tokio::test]
-async fn a_handler_that_panics_is_seen_by_the_owner() {
+/// Invariant 8: each call is a task of its own, and its panic must not stay there.
+async fn a_handler_that_panics_is_seen_by_the_owner(wire: Wire) {
     let owner = TaskOwner::new("test");
-    let addresses = AddressBook::new();
+    let addresses = wire.addresses(CLUSTER);
     addresses.set(NodeId(1), start(None, &owner).await);
     let client = RpcClient::new(addresses, None, TaskOwner::new("caller"));
-    client.call(NodeId(1), Service::Data, "panic".into(), soon()).await.unwrap_err();
+    client
+        .call(NodeId(1), Service::Data, "panic".into(), Instant::now() + Duration::from_secs(1))
+        .await
+        .unwrap_err();
     let failure = tokio::time::timeout(Duration::from_secs(5), owner.failed()).await.unwrap();
     assert_eq!((failure.task, &*failure.message), ("rpc call", "met by a handler"));
 }

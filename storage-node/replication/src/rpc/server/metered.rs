@@ -12,14 +12,14 @@ use hyper::body::{Body, Frame, Incoming};
 use stator_kit::memory::{Pace, Reservation};
 use tonic::Status;
 
-use crate::rpc::Service;
+use crate::rpc::{RpcError, Service};
 
 /// A forwarded write is in memory as it arrived, decoded, and in two encodings on its way to the log.
 const CALL_COPIES: usize = 4;
 
 /// The memory of one call.
 #[derive(Clone)]
-pub(super) struct Meter {
+pub(in crate::rpc) struct Meter {
     memory: Reservation,
     /// Raft's messages count, but are never refused. Raft itself bounds how many are in flight.
     is_raft: bool,
@@ -34,7 +34,7 @@ pub(super) struct MeteredBody {
 }
 
 impl Meter {
-    pub(super) fn new(memory: Reservation, service: Option<Service>) -> Self {
+    pub(in crate::rpc) fn new(memory: Reservation, service: Option<Service>) -> Self {
         Self { memory, is_raft: service == Some(Service::Raft) }
     }
 
@@ -42,14 +42,21 @@ impl Meter {
         MeteredBody { body, meter: self.clone(), arrived_bytes: 0, pace: Pace::default() }
     }
 
+    pub(in crate::rpc) fn admit_call(&self, length: usize) -> Result<(), RpcError> {
+        match self.reserve(length, CALL_COPIES) {
+            true => Ok(()),
+            false => Err(RpcError::Refused(self.memory.refuse().to_string())),
+        }
+    }
+
     /// Reserves for the answer of a call that has been executed.
     ///
     /// # Errors
-    /// A status that the caller takes for a lost answer. It repeats a write under the same request id.
-    pub(super) fn admit_answer(&self, answer: &Bytes) -> Result<(), Status> {
+    /// The caller sees a lost answer. It repeats a write under the same request id.
+    pub(in crate::rpc) fn admit_answer(&self, answer: &Bytes) -> Result<(), RpcError> {
         match self.reserve(answer.len(), 1) {
             true => Ok(()),
-            false => Err(Status::resource_exhausted(self.memory.refuse().to_string())),
+            false => Err(RpcError::Failed(self.memory.refuse().to_string())),
         }
     }
 
@@ -91,10 +98,8 @@ impl Body for MeteredBody {
             let length = frame.data_ref().map_or(0, Bytes::len);
             pace.moved(length);
             *arrived_bytes += length;
-            match meter.reserve(*arrived_bytes, CALL_COPIES) {
-                true => Ok(frame),
-                false => Err(Status::failed_precondition(meter.memory.refuse().to_string())),
-            }
+            meter.admit_call(*arrived_bytes).map_err(super::status_of)?;
+            Ok(frame)
         }))
     }
 

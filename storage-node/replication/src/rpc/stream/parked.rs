@@ -1,0 +1,39 @@
+//! Answers that wait for their caller to fetch them.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use stator_kit::rng::{OsRandom, RandomSource as _};
+
+use crate::rpc::server::Meter;
+
+/// The memory budget of the RPC port bounds their size.
+#[derive(Default)]
+pub(in crate::rpc) struct Parked(Mutex<BTreeMap<[u8; 16], (Bytes, Meter)>>);
+
+/// Dropping it frees the answer.
+pub(super) struct Ticket<'a> {
+    parked: &'a Parked,
+    /// Random, so that a restarted process cannot mistake it for one of its own.
+    pub(super) id: [u8; 16],
+}
+
+impl Parked {
+    pub(super) fn park(&self, answer: Bytes, meter: Meter) -> Ticket<'_> {
+        let mut id = [0; 16];
+        OsRandom.fill_bytes(&mut id);
+        self.0.lock().insert(id, (answer, meter));
+        Ticket { parked: self, id }
+    }
+
+    pub(in crate::rpc) fn take(&self, ticket: &[u8]) -> Option<Bytes> {
+        Some(self.0.lock().remove(ticket)?.0)
+    }
+}
+
+impl Drop for Ticket<'_> {
+    fn drop(&mut self) {
+        self.parked.take(&self.id);
+    }
+}
