@@ -110,12 +110,7 @@ spec:
             - name: defaults
               mountPath: /etc/stator
               readOnly: true
-            - name: tmp
-              mountPath: /tmp
       volumes:
-        # For the CAs of clusters. In memory, it does not hold up the Cluster Autoscaler.
-        - name: tmp
-          emptyDir: {medium: Memory, sizeLimit: 8Mi}
         - name: defaults
           configMap:
             name: {{ include "stator.name" . }}

@@ -35,6 +35,10 @@ pub(super) struct Contents {
 }
 
 impl Contents {
+    pub(super) fn of_client(authorities: &str) -> Self {
+        Self { authorities: authorities.as_bytes().to_vec(), ..Self::default() }
+    }
+
     pub(super) fn mutual(pair: PemPair, authorities: &str) -> Self {
         Self { authorities: authorities.as_bytes().to_vec(), ..Self::of_server(pair) }
     }

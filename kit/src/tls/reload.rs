@@ -105,6 +105,18 @@ impl ReloadingClientConfig {
         Self::load(files, MutualTls::Off, &[super::ALPN_HTTP1])
     }
 
+    /// As [`Self::trusting`], for CAs that never change.
+    ///
+    /// # Errors
+    /// [`TlsError`].
+    pub fn trusting_pem(authorities: &str) -> Result<Self, TlsError> {
+        Self::from_contents(
+            Contents::of_client(authorities),
+            MutualTls::Off,
+            vec![super::ALPN_HTTP1.to_owned()],
+        )
+    }
+
     /// Loads `files` for a client that supports the protocols `alpn`, in order of preference.
     ///
     /// # Errors
@@ -123,13 +135,20 @@ impl ReloadingClientConfig {
 
     /// A configuration for mutual TLS that never changes. It expects `server_name` of every server, whatever its address.
     pub(super) fn fixed(contents: Contents, server_name: String) -> Result<Self, TlsError> {
+        let config = Self::from_contents(contents, MutualTls::Required, Vec::new())?;
+        Ok(Self { server_name: Some(server_name), ..config })
+    }
+
+    fn from_contents(
+        contents: Contents,
+        mutual: MutualTls,
+        alpn: Vec<String>,
+    ) -> Result<Self, TlsError> {
         let names = TlsFiles::in_directory(Path::new(""));
         let load = move |seen: Option<&Contents>| {
-            changed(seen, contents.clone(), |contents| {
-                names.client_config(contents, MutualTls::Required, &[])
-            })
+            changed(seen, contents.clone(), |contents| names.client_config(contents, mutual, &alpn))
         };
-        Ok(Self { inner: Reloading::load(load, "client")?, server_name: Some(server_name) })
+        Ok(Self { inner: Reloading::load(load, "client")?, server_name: None })
     }
 
     /// The configuration for new connections.

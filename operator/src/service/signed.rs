@@ -11,7 +11,7 @@ use stator_kit::{
     http::{ClientOptions, HttpClient},
     sigv4::{AccessKey, Signer},
     task::TaskOwner,
-    tls::{ALPN_HTTP1, MutualTls, ReloadingClientConfig, TlsFiles},
+    tls::ReloadingClientConfig,
 };
 use stator_model::admin::ADMIN_SERVICE_NAME;
 use tokio::time::Instant;
@@ -49,7 +49,8 @@ impl SignedClients {
         if let Some(pool) = pools.get(&endpoint.authority) {
             return Ok(pool.clone());
         }
-        let tls = endpoint.authority.as_deref().map(trusting).transpose();
+        let tls =
+            endpoint.authority.as_deref().map(ReloadingClientConfig::trusting_pem).transpose();
         let tls = tls.map_err(|error| format!("cannot load the cluster's CA: {error}"))?;
         let pool = HttpClient::new(ClientOptions { tls, ..ClientOptions::default() }, &self.tasks);
         if pools.len() >= POOLS_MAX {
@@ -226,14 +227,6 @@ fn refusal(endpoint: &str, status: StatusCode, body: &[u8]) -> ServiceError {
         return ServiceError::Refused { code, message };
     }
     ServiceError::Unreachable(format!("{endpoint} answered {}: {code} {message}", status.as_u16()))
-}
-
-/// The kit loads CAs only from files.
-fn trusting(authority: &str) -> Result<ReloadingClientConfig, Box<dyn std::error::Error>> {
-    let directory = tempfile::tempdir()?;
-    let files = TlsFiles::in_directory(directory.path());
-    std::fs::write(&files.authorities, authority)?;
-    Ok(ReloadingClientConfig::load(files, MutualTls::Off, &[ALPN_HTTP1])?)
 }
 
 #[cfg(test)]
