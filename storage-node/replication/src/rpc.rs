@@ -85,6 +85,13 @@ trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Duplex for S {}
 
+fn tune(tcp: &tokio::net::TcpStream) -> std::io::Result<()> {
+    // Otherwise the kernel queues megabytes ahead of a heartbeat before a stream looks congested. Some sandboxes lack the option.
+    #[cfg(target_os = "linux")]
+    drop(socket2::SockRef::from(tcp).set_tcp_notsent_lowat(128 << 10));
+    tcp.set_nodelay(true)
+}
+
 /// Sends calls to other nodes.
 pub trait Transport: Send + Sync + 'static {
     /// Calls `service` on node `to` and waits for the answer until `deadline`.

@@ -178,7 +178,7 @@ impl Inner {
 
     async fn dial(&self, to: NodeId, address: &str) -> Result<Socket, TransportError> {
         let stream = TcpStream::connect(address).await.map_err(|error| not_sent(to, &error))?;
-        stream.set_nodelay(true).map_err(|error| not_sent(to, &error))?;
+        super::tune(&stream).map_err(|error| not_sent(to, &error))?;
         let Some(tls) = &self.tls else {
             return Ok(Box::new(stream));
         };

@@ -101,7 +101,7 @@ async fn accept(listener: TcpListener, server: Arc<Server>) {
 }
 
 async fn connection(tcp: TcpStream, server: Arc<Server>) -> Result<(), ConnectionError> {
-    tcp.set_nodelay(true)?;
+    super::tune(&tcp)?;
     let opening = tokio::time::timeout(HANDSHAKE_TIMEOUT, open(tcp, &server));
     let Some(opened) = server.owner.token().run_until_cancelled(opening).await else {
         return Ok(());
@@ -196,7 +196,10 @@ async fn answer(
                 }
                 None if is_fetch => {
                     let answer = server.parked.take(request.get_ref());
-                    answer.ok_or_else(|| Status::not_found("the answer has expired"))?
+                    // It was admitted when it was parked.
+                    return answer
+                        .map(tonic::Response::new)
+                        .ok_or_else(|| Status::not_found("the answer has expired"));
                 }
                 None => return Err(Status::unimplemented("no such service in this version")),
             };

@@ -132,7 +132,7 @@ impl Callee {
             return Ok(());
         }
         meter.admit_answer(&answer)?;
-        let ticket = self.server.parked.park(answer, meter);
+        let ticket = self.server.parked.park(answer);
         self.pipe.send(&Header::Answer { id, status: Status::Parked }, &ticket.id);
         // The caller cancels the call when it has the answer.
         tokio::time::sleep(PARKED_FOR).await;

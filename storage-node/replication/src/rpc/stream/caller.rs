@@ -81,7 +81,8 @@ impl Caller {
         }
         let (sender, answer) = oneshot::channel();
         let mut calls = self.calls.lock();
-        if calls.is_closed || calls.waiting.len() >= CALLS_MAX.into() {
+        // The callee also counts parked and cancelled calls.
+        if calls.is_closed || calls.waiting.len() >= usize::from(CALLS_MAX / 2) {
             return None;
         }
         let id = calls.next_id;

@@ -6,11 +6,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use stator_kit::rng::{OsRandom, RandomSource as _};
 
-use crate::rpc::server::Meter;
-
-/// The memory budget of the RPC port bounds their size.
+/// Each one's call holds a reservation for it.
 #[derive(Default)]
-pub(in crate::rpc) struct Parked(Mutex<BTreeMap<[u8; 16], (Bytes, Meter)>>);
+pub(in crate::rpc) struct Parked(Mutex<BTreeMap<[u8; 16], Bytes>>);
 
 /// Dropping it frees the answer.
 pub(super) struct Ticket<'a> {
@@ -20,15 +18,15 @@ pub(super) struct Ticket<'a> {
 }
 
 impl Parked {
-    pub(super) fn park(&self, answer: Bytes, meter: Meter) -> Ticket<'_> {
+    pub(super) fn park(&self, answer: Bytes) -> Ticket<'_> {
         let mut id = [0; 16];
         OsRandom.fill_bytes(&mut id);
-        self.0.lock().insert(id, (answer, meter));
+        self.0.lock().insert(id, answer);
         Ticket { parked: self, id }
     }
 
     pub(in crate::rpc) fn take(&self, ticket: &[u8]) -> Option<Bytes> {
-        Some(self.0.lock().remove(ticket)?.0)
+        self.0.lock().remove(ticket)
     }
 }
 

@@ -13,6 +13,7 @@ use super::frame::{self, Header};
 use crate::rpc::Socket;
 
 const PING_INTERVAL: Duration = Duration::from_secs(2);
+const LINGER: Duration = Duration::from_millis(250);
 const SILENT_INTERVALS_MAX: u8 = 3;
 /// Above this, payloads take the way of bulk data.
 const CONGESTED_BYTES: usize = 256 << 10;
@@ -99,7 +100,10 @@ impl Pipe {
             };
             writer.write_all(&batch).await?;
             if is_closed {
-                return writer.shutdown().await;
+                writer.shutdown().await?;
+                // Closing with unread input would reset the connection, and discard these frames. The peer usually closes first.
+                tokio::time::sleep(LINGER).await;
+                return Ok(());
             }
             writer.flush().await?;
             batch.clear();
