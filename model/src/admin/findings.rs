@@ -337,12 +337,10 @@ fn of_data(node: &NodeStatus, commands: &Commands) -> Vec<Finding> {
 fn of_the_whole(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
     let mut found = Vec::new();
     if let Some(problem) = cluster.backup_store.as_ref().and_then(|store| store.problem.as_ref()) {
-        let remedy = match problem.contains("master key") {
-            true => "add that key to --master-key-file; the nodes reload it",
-            false => "repair the store or its credentials; the nodes notice within a minute",
-        };
-        found
-            .push(Severity::Warning.finding(format!("backups are unavailable: {problem}"), remedy));
+        found.push(Severity::Warning.finding(
+            format!("backups are unavailable: {problem}"),
+            "repair the store or its credentials; the nodes notice within a minute",
+        ));
     }
     for warning in cluster.backup_store.iter().flat_map(|store| &store.warnings) {
         found.push(
