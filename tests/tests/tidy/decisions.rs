@@ -31,6 +31,8 @@ const ALLOWED: &[&str] = &[
     r#"("Forwarding from 127.0.0.1:")"#,
     r#"("UnknownIssuer")"#,
     r#"("The specified blob does not exist")"#,
+    // DynamoDB's text, which has no error code of its own. The conformance suite pins it.
+    r#"("already encrypted with given KMSMasterKeyId")"#,
     // The fixed texts of releases 0.1 and 0.2.
     r#"("TLS") => NodeCause::"#,
     r#"("no leader") => NodeCause::"#,
