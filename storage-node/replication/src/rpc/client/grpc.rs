@@ -98,6 +98,8 @@ impl Inner {
                 .timer(TokioTimer::new())
                 .keep_alive_interval(PING_INTERVAL)
                 .keep_alive_timeout(PING_INTERVAL)
+                // Beside a stream, this connection is mostly idle. Otherwise only the next large call would find a dead peer.
+                .keep_alive_while_idle(true)
                 .initial_stream_window_size(STREAM_WINDOW_BYTES)
                 .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
                 .handshake(TokioIo::new(stream))
