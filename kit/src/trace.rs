@@ -63,7 +63,7 @@ impl Trace {
         Self::resume_id(headers.get(ID_HEADER).and_then(|id| id.to_str().ok()))
     }
 
-    /// As [`Self::resume`], with the peer's [`current_id`].
+    /// Traces a peer's call under the request id that it carries, if any.
     pub fn resume_id(id: Option<&str>) -> Self {
         match id.and_then(|id| RequestId::parse(id.as_bytes())) {
             Some(id) => Self::active(id, request_span(None)),

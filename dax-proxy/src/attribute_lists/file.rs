@@ -106,7 +106,7 @@ impl ListFile {
         Ok(())
     }
 
-    /// First truncates the remains of a failed write.
+    /// Truncates the partial record of a failed write before it appends.
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.file.set_len(self.length as u64)?;
         self.file.write_all(bytes)?;
@@ -123,7 +123,7 @@ impl ListFile {
         Ok(file)
     }
 
-    /// Creates a missing file. The caller parses the bytes, and sets `length`.
+    /// Opens or creates the file, and returns its contents. The caller must set `length` after parsing them.
     fn read(directory: &Path, name: &str, salt: Salt) -> io::Result<(Self, Vec<u8>)> {
         let mut file =
             OpenOptions::new().read(true).append(true).create(true).open(directory.join(name))?;

@@ -200,7 +200,7 @@ impl Identity {
         self.setting("STATOR_AWS_ACCOUNT_ID", "accountId")
     }
 
-    /// These variables refer to that of [`Self::account`], so they must come after it.
+    /// Kubernetes expands variables in order, so these must follow the variable from [`Self::account`].
     fn credentials(&self, prefix: &str) -> [Value; 2] {
         [
             json!({"name": format!("{prefix}AWS_ROLE_ARN"), "value": self.role.arn("$(STATOR_AWS_ACCOUNT_ID)")}),

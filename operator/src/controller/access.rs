@@ -88,7 +88,7 @@ struct Outcome {
     published: BTreeMap<Entity, String>,
 }
 
-/// An error becomes the health of every object of the cluster.
+/// The caller reports an error in the status of every object of the cluster.
 async fn converge(
     cluster: &StorageCluster,
     objects: &Objects,

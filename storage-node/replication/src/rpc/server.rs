@@ -159,7 +159,7 @@ fn named(request: &tonic::Request<Bytes>) -> Option<NodeId> {
     Some(NodeId(id.unwrap_or_default()))
 }
 
-/// The cluster that the caller has named. One that cannot be read is no cluster.
+/// The cluster id in the request. A malformed id counts as 0, so the call is refused.
 fn named_cluster(request: &tonic::Request<Bytes>) -> Option<u128> {
     let named = request.metadata().get(CLUSTER_HEADER)?;
     let id = named.to_str().ok().and_then(|id| u128::from_str_radix(id, 16).ok());

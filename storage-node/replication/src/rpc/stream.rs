@@ -1,7 +1,7 @@
 //! Small calls to one node share a long-lived stream (ADR 0007). All frames that wait leave in one write.
 //!
 //! The stream carries nothing large, so it needs no flow control, and heartbeats never wait behind bulk data. A call that is too
-//! large, or that finds the stream congested, uses gRPC. The callee parks such an answer, and the caller fetches it by gRPC.
+//! large, or that finds the stream congested, uses gRPC. An answer that does not fit is parked, and the caller fetches it by gRPC.
 
 mod callee;
 mod caller;

@@ -12,7 +12,7 @@ use tokio::runtime::Runtime;
 use crate::sides::{Deployment, Operation, Side};
 use crate::{Options, machine, median};
 
-/// In the order of a turn. Reads come before writes, which leave background work behind.
+/// Each side runs the cases in this order. Reads come before writes, which leave background work behind.
 const CASES: [Case; 9] = [
     Case::Idle,
     Case::Busy(Operation::Get, 32),

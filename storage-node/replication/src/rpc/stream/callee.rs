@@ -24,7 +24,7 @@ const TINY_BYTES_MAX: usize = 512;
 
 struct Callee {
     server: Arc<Server>,
-    /// The caller's.
+    /// The cluster id that the caller has sent.
     cluster: u128,
     pipe: Pipe,
     permits: Arc<Semaphore>,

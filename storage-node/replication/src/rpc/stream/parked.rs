@@ -6,7 +6,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use stator_kit::rng::{OsRandom, RandomSource as _};
 
-/// Each one's call holds a reservation for it.
+/// Answers by ticket. The task that parked an answer holds its memory reservation.
 #[derive(Default)]
 pub(in crate::rpc) struct Parked(Mutex<BTreeMap<[u8; 16], Bytes>>);
 

@@ -15,7 +15,7 @@ use crate::rpc::Socket;
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 const LINGER: Duration = Duration::from_millis(250);
 const SILENT_INTERVALS_MAX: u8 = 3;
-/// Above this, payloads take the way of bulk data.
+/// While more than this is queued, calls use gRPC and answers are parked.
 const CONGESTED_BYTES: usize = 256 << 10;
 /// Only a peer that has stopped reading lets this much pile up. It is disconnected.
 const QUEUED_BYTES_MAX: usize = 4 << 20;

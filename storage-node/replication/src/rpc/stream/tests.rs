@@ -1,4 +1,4 @@
-//! What only streams do. The client's tests run on both wires.
+//! Tests of behaviour that is specific to streams. The client's tests run on both wires.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::rpc::{
 const NODE: NodeId = NodeId(1);
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Waits for a permit, and repeats the payload 64 times. Each running call holds a clone of the semaphore.
+/// Answers with 64 copies of the payload once the semaphore has a permit. The `Arc`'s count shows how many calls are running.
 struct Repeater(Arc<Semaphore>);
 
 impl RpcHandler for Repeater {

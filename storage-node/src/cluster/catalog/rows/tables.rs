@@ -70,7 +70,7 @@ pub struct PartitionRow {
     pub group_id: GroupId,
     /// 1, or greater for a partition that was migrated and for its parts. It is in the prefix of its keys.
     pub epoch: Epoch,
-    /// Since format level 2. They are stored apart (`extras.rs`), and messages do not have them.
+    /// Since format level 2. `extras.rs` stores this field separately, and messages omit it.
     #[serde(skip)]
     pub cuts: Cuts,
 }
