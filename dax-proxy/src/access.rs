@@ -15,7 +15,7 @@ use http::HeaderValue;
 use stator_access::{Requester, Route};
 
 pub(crate) use self::audit::Auditor;
-pub(crate) use self::follower::{SnapshotFollower, may_have_snapshot};
+pub(crate) use self::follower::{SnapshotFollower, may_have_snapshot, wait_until_store_encrypts};
 pub(crate) use self::gate::Gate;
 pub(crate) use self::policies::{Policies, State};
 pub(crate) use self::view::{Decider, View};

@@ -36,7 +36,7 @@ pub use self::options::{
     TlsOptions, UpstreamKey,
 };
 use self::ports::Ports;
-use crate::access::Auditor;
+use crate::access::{Auditor, may_have_snapshot, wait_until_store_encrypts};
 use crate::attribute_lists::ListRegistry;
 use crate::clients::Clients;
 use crate::cluster::Cluster;
@@ -153,7 +153,7 @@ impl Running {
             node.start(requests, &mut base).await?;
         }
         caches.start_feed_reader(&mut base);
-        native.follow_encryption(Arc::clone(&store), &base);
+        native.follow_encryption(&options, Arc::clone(&store), &base);
 
         let clients = Clients {
             gate: credentials.into_gate(&options, &region, &proxy, &base),
@@ -328,11 +328,17 @@ impl NativeState {
 
     /// Encrypts the lists once the store encrypts. With an issued key it does so at once, because a node then gets no snapshot.
     /// Either implies format level 3.
-    fn follow_encryption(&self, store: Arc<Upstream>, base: &Base) {
-        let lists = Arc::clone(&self.lists);
+    fn follow_encryption(&self, options: &Options, store: Arc<Upstream>, base: &Base) {
+        let (lists, random) = (Arc::clone(&self.lists), Arc::clone(&base.random));
+        let may_poll = options.data_dir.is_some()
+            && matches!(&options.upstream_key, UpstreamKey::Static(key) if may_have_snapshot(&options.upstream, key));
         base.spawn_until_stopped("encrypt attribute lists", async move {
             if !store.key.is_issued() {
-                store.encrypts.notified().await;
+                tokio::select! {
+                    biased;
+                    () = store.encrypts.notified() => {}
+                    () = wait_until_store_encrypts(&store, &random), if may_poll => {}
+                }
             }
             lists.encrypt().await;
         });

@@ -331,7 +331,8 @@ def test_the_feed_names_only_items_that_the_key_may_read_whole(admin: Caller, re
 def test_attribute_names_outlive_a_restart_and_are_in_no_file_unless_encryption_is_off(
     site: Site, admin: Caller, tmp_path: Path, has_key: bool
 ) -> None:
-    marker, ports, names = unique("marker"), conformance.free_ports(2), [unique("cache"), unique("sidecar")]
+    marker, ports = unique("marker"), conformance.free_ports(3)
+    names = [unique("cache"), unique("sidecar"), unique("direct")]
     writes = [{"PutRequest": {"Item": strings(pk=key, **{marker + key: marker})}} for key in "ab"]
     with ExitStack() as stack:
         store = admin.at(stack.enter_context(started(tmp_path)).url("api")) if has_key else admin
@@ -340,10 +341,12 @@ def test_attribute_names_outlive_a_restart_and_are_in_no_file_unless_encryption_
 
         def start() -> list[str]:
             cache = site.cache(names[0], store, *AUDITED, port=ports[0])
-            return [cache, site.sidecar(names[1], cache, *key_flags(admin), *AUDITED, port=ports[1])]
+            flags = [*key_flags(admin), *AUDITED]
+            sidecar = site.sidecar(names[1], cache, *flags, port=ports[1])
+            return [cache, sidecar, site.sidecar(names[2], store.url, *flags, port=ports[2])]
 
         clients = [stack.enter_context(native(admin.at(url))) for url in start()]
-        assert [refusal(dax.batch_write_item, RequestItems=batch) for dax in clients] == [None, None]
+        assert [refusal(dax.batch_write_item, RequestItems=batch) for dax in clients] == [None] * 3
         site.stack.close()
         start()
         eventually(lambda: not any(refusal(dax.batch_write_item, RequestItems=batch) for dax in clients))
@@ -352,7 +355,7 @@ def test_attribute_names_outlive_a_restart_and_are_in_no_file_unless_encryption_
         site.stack.close()
     files = [path for name in names for path in (site.folder / name).rglob("*") if path.is_file()]
     marked = [path.name for path in files if marker.encode() in path.read_bytes()]
-    assert (len(files), marked) == (6, [] if has_key else ["attribute-lists"] * 2)
+    assert (len(files), marked) == (9, [] if has_key else ["attribute-lists"] * 3)
 
 
 def test_required_tls_closes_the_plain_port(site: Site, admin: Caller, table: Json, tmp_path: Path) -> None:

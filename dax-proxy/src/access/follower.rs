@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::{StatusCode, Uri};
-use stator_access::{Poll, SNAPSHOT_PATH};
+use stator_access::{Poll, SNAPSHOT_PATH, Snapshot};
 use stator_iam::is_issued_key_id;
 use stator_kit::rng::SharedRandom;
 use stator_kit::sigv4::AccessKey;
@@ -47,6 +47,40 @@ fn means_absent(status: StatusCode, has_policies: Option<bool>) -> bool {
     match has_policies {
         Some(has_policies) => status == StatusCode::NOT_FOUND && !has_policies,
         None => !matches!(status.as_u16(), 426 | 429 | 502..=504),
+    }
+}
+
+/// The snapshot's JSON. It is empty while the digest `known` is current.
+async fn fetch(
+    upstream: &Upstream,
+    random: &SharedRandom,
+    known: Option<String>,
+    sent: Instant,
+    store_has_secret: &mut bool,
+) -> Result<Vec<u8>, FeedError> {
+    let poll = Poll { nonce: random.next_u128().to_be_bytes(), known };
+    let body = serde_json::to_vec(&poll).map_err(|_| FeedError::NoAnswer)?;
+    let sealed = upstream.poll(SNAPSHOT_PATH, body.into(), sent + POLL_TIMEOUT).await?.into_body();
+    let key = upstream.key.current().ok_or(FeedError::NoAnswer)?;
+    let json = poll.open(Some(&key.access_key.secret), &sealed);
+    *store_has_secret |= json.is_some();
+    // `storage-node dev` knows no secret. Anybody can forge its answers, so they never replace an authenticated one.
+    let json = json.or_else(|| poll.open(None, &sealed).filter(|_| !*store_has_secret));
+    json.ok_or(FeedError::Refused(StatusCode::OK))
+}
+
+/// For a sidecar whose upstream is the store itself, which has no feed. Polls only while the feed is refused.
+pub(crate) async fn wait_until_store_encrypts(upstream: &Upstream, random: &SharedRandom) {
+    let (mut known, mut store_has_secret) = (None, false);
+    loop {
+        upstream.refuses_feed.notified().await;
+        let json = fetch(upstream, random, known.clone(), Instant::now(), &mut store_has_secret);
+        let json = json.await.unwrap_or_default();
+        match serde_json::from_slice::<Snapshot>(&json) {
+            Ok(snapshot) if snapshot.is_encrypted => return,
+            Ok(_) => known = Some(Snapshot::digest(&json)),
+            Err(_) => {}
+        }
     }
 }
 
@@ -96,19 +130,8 @@ impl SnapshotFollower {
         store_has_secret: &mut bool,
     ) -> Result<Arc<View>, FeedError> {
         let known = self.policies.view();
-        let poll = Poll {
-            nonce: self.random.next_u128().to_be_bytes(),
-            known: known.as_ref().map(|view| view.digest.clone()),
-        };
-        let body = serde_json::to_vec(&poll).map_err(|_| FeedError::NoAnswer)?;
-        let sealed =
-            self.upstream.poll(SNAPSHOT_PATH, body.into(), sent + POLL_TIMEOUT).await?.into_body();
-        let key = self.upstream.key.current().ok_or(FeedError::NoAnswer)?;
-        let json = poll.open(Some(&key.access_key.secret), &sealed);
-        *store_has_secret |= json.is_some();
-        // `storage-node dev` knows no secret. Anybody can forge its answers, so they never replace an authenticated one.
-        let json = json.or_else(|| poll.open(None, &sealed).filter(|_| !*store_has_secret));
-        let json = json.ok_or(FeedError::Refused(StatusCode::OK))?;
+        let digest = known.as_ref().map(|view| view.digest.clone());
+        let json = fetch(&self.upstream, &self.random, digest, sent, store_has_secret).await?;
         if json.is_empty() {
             return known.ok_or(FeedError::NoAnswer);
         }

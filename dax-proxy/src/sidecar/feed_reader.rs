@@ -166,6 +166,7 @@ impl FeedReader {
                 if status == StatusCode::FORBIDDEN {
                     self.upstream.key.refused.notify_waiters();
                 }
+                self.upstream.refuses_feed.notify_one();
                 Outcome::Refused(status)
             }
             Err(FeedError::NoAnswer) => Outcome::NoAnswer,

@@ -83,6 +83,8 @@ pub(crate) struct Upstream {
     pub(crate) key: Arc<OwnKey>,
     /// Notified when a poll reports that the store encrypts at rest.
     pub(crate) encrypts: Notify,
+    /// Notified whenever a sidecar's poll of the feed is refused.
+    pub(crate) refuses_feed: Notify,
     clock: SharedClock,
     metrics: UpstreamMetrics,
     /// The result of the last call. Only a change of it is logged.
@@ -151,6 +153,7 @@ impl Upstream {
             questions: Arc::new(HttpClient::new(options, tasks)),
             key,
             encrypts: Notify::new(),
+            refuses_feed: Notify::new(),
             clock,
             metrics: UpstreamMetrics::register(registry.sub_registry_with_prefix("upstream")),
             reachable: AtomicBool::new(true),
@@ -167,6 +170,7 @@ impl Upstream {
             tls: None,
             key: OwnKey::fixed(stator_kit::sigv4::AccessKey::new("a", "b"), "us-east-1"),
             encrypts: Notify::new(),
+            refuses_feed: Notify::new(),
             clock,
             metrics: UpstreamMetrics::register(&mut Registry::default()),
             reachable: AtomicBool::new(true),
