@@ -21,7 +21,9 @@ use crate::table::keys::StorageId;
 pub enum KeyUnavailable {
     #[error("this node lacks the master key {0}; add that key to its --master-key-file")]
     Master(MasterKeyId),
-    #[error("this node has not obtained the data key from the key service or from another node")]
+    #[error(
+        "this node has not obtained the table's data key; check that the key service is reachable and accepts the nodes' credentials"
+    )]
     NotFetched,
     #[error("the value was not encrypted with this cluster's data key")]
     Foreign,

@@ -20,6 +20,7 @@ use super::Cluster;
 use crate::cluster::message::{DataAnswer, DataRequest, Refusal, decode, encode};
 use crate::replication::{GroupId, NodeId};
 use crate::rpc::{Service, TransportError};
+use crate::table::keys::StorageId;
 
 /// How long a request may take. An election mostly ends within 2 s, so even a request that arrives at its beginning is usually
 /// answered.
@@ -76,6 +77,11 @@ pub(in crate::cluster) trait Routed: Sync {
     /// Whether any replica may answer.
     fn any_replica(&self) -> bool {
         false
+    }
+
+    /// The tables whose data keys the replica needs to answer.
+    fn tables(&self) -> Vec<StorageId> {
+        Vec::new()
     }
 
     /// Answers on this node. By default the node handles the message like that of a peer.
@@ -166,15 +172,35 @@ impl Cluster {
             }
             if self.catalog.current().has_ended(routed.group()) {
                 // Only that group knew what became of an attempt without an answer.
-                return Err(if *unknown { expired(true).into() } else { RouteError::Stale });
+                return Err(if *unknown {
+                    self.expired(routed, true).into()
+                } else {
+                    RouteError::Stale
+                });
             }
             let again = Instant::now() + back_off / 2 + self.random.jitter(back_off);
             if again >= deadline {
-                return Err(RouteError::Api(expired(*unknown)));
+                return Err(RouteError::Api(self.expired(routed, *unknown)));
             }
             sleep_until(again).await;
             back_off = (back_off * 2).min(BACK_OFF_MAX);
         }
+    }
+
+    /// The error at the deadline, which SDKs retry.
+    ///
+    /// A replica without a table's key refuses and gives no reason. Nodes share their keys, so the router then lacks it too.
+    fn expired<R: Routed>(&self, routed: &R, unknown: bool) -> ApiError {
+        const UNKNOWN: &str = "The request timed out and its outcome is unknown";
+        const NO_LEADER: &str =
+            "No leader for the partition could be reached in time; the request was not executed";
+        let missing = routed.tables().into_iter().find_map(|id| self.catalog.table_key(id).err());
+        ApiError::internal(match (unknown, missing) {
+            (true, None) => UNKNOWN.to_owned(),
+            (true, Some(missing)) => format!("{UNKNOWN}; {missing}"),
+            (false, None) => NO_LEADER.to_owned(),
+            (false, Some(missing)) => format!("The request was not executed, because {missing}"),
+        })
     }
 
     /// The voter to ask when `failed` cannot read its own replica: the next one in turn that is not known to be silent.
@@ -292,13 +318,4 @@ pub(in crate::cluster) fn millis_until(deadline: Instant) -> u32 {
 /// The deadline that a message carries, but at most [`REQUEST_TIMEOUT`] from now.
 pub(in crate::cluster) fn deadline_in(millis: u32) -> Instant {
     Instant::now() + Duration::from_millis(u64::from(millis)).min(REQUEST_TIMEOUT)
-}
-
-/// The error at the deadline. SDKs repeat both.
-fn expired(unknown: bool) -> ApiError {
-    ApiError::internal(if unknown {
-        "The request timed out and its outcome is unknown"
-    } else {
-        "No leader for the partition could be reached in time; the request was not executed"
-    })
 }

@@ -217,6 +217,11 @@ fn a_commit_waits_for_a_missing_key_only_in_that_table() {
             node.cluster.route(&finish, Instant::now() + Duration::from_millis(200)).await.is_err()
         );
         assert!(exists(1).await);
+        let unlocked = write(&puts[0].table, "unlocked", Some(&[]));
+        let refused =
+            node.items.write(&unlocked, Instant::now() + Duration::from_millis(200)).await;
+        let message = refused.unwrap_err().message.unwrap();
+        assert!(message.contains("check that the key service"), "{message}");
         set_key(&row).await;
         node.cluster.route(&finish, soon()).await.unwrap();
         assert!(exists(0).await);

@@ -235,6 +235,10 @@ impl Routed for RoutedWrite<'_> {
         self.partition.group_id
     }
 
+    fn tables(&self) -> Vec<StorageId> {
+        vec![self.table.storage_id()]
+    }
+
     async fn local(&self, _: &Cluster, deadline: Instant) -> Result<WriteOutcome, Refusal> {
         let write = LedWrite {
             table: &self.table,

@@ -126,6 +126,7 @@ impl Transactions {
             Ok(locked) => locked,
             Err(refusal) => {
                 self.abort(attempt, &groups).await;
+                let refusal = self.name_missing_key(message, refusal);
                 // A newer leader may have committed an earlier attempt of the same request.
                 let deadline = Instant::now() + PREPARE_WITHIN;
                 return Err(leader.confirm(Unconfirmed::new(refusal), deadline).await?);
@@ -263,6 +264,17 @@ impl Transactions {
             .collect();
         let asked = messages.iter().map(|message| self.cluster.route(message, deadline));
         join_all(asked).await
+    }
+
+    /// A participant without a table's key gives no reason, so it looks like one that does not answer.
+    fn name_missing_key(&self, message: &RunMessage, refusal: Refusal) -> Refusal {
+        let mut tables = message.actions.iter().map(|action| action.write.route.storage_id);
+        match (refusal, tables.find_map(|id| self.cluster.catalog.table_key(id).err())) {
+            (Refusal::Api { status: 500.., .. }, Some(missing)) => Refusal::api(
+                &ApiError::internal(format!("The transaction was not executed, because {missing}")),
+            ),
+            (refusal, _) => refusal,
+        }
     }
 
     /// Frees the locks of an attempt. Participants that do not answer now ask for the decision later.

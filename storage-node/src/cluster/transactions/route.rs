@@ -17,6 +17,7 @@ use crate::cluster::message::transactions::{
 };
 use crate::cluster::message::{DataAnswer, DataRequest, Refusal};
 use crate::replication::GroupId;
+use crate::table::keys::StorageId;
 
 impl Transactions {
     /// Makes all changes of a transaction, or none.
@@ -121,6 +122,10 @@ impl Routed for RoutedRun<'_> {
 
     fn group(&self) -> GroupId {
         self.message.coordinator
+    }
+
+    fn tables(&self) -> Vec<StorageId> {
+        self.message.actions.iter().map(|action| action.write.route.storage_id).collect()
     }
 
     async fn local(&self, _: &Cluster, deadline: Instant) -> Result<TransactWritten, Refusal> {

@@ -21,7 +21,7 @@ use crate::cluster::items::Items;
 use crate::cluster::message::{DataAnswer, DataRequest, PageMessage, PageOutcome, Refusal};
 use crate::replication::GroupId;
 use crate::table::codec::{attributes_to_bytes, decode_attributes};
-use crate::table::keys::KeyRange;
+use crate::table::keys::{KeyRange, StorageId};
 
 pub(super) struct RoutedPage<'a> {
     pub(super) items: &'a Items,
@@ -97,6 +97,10 @@ impl Routed for RoutedPage<'_> {
 
     fn group(&self) -> GroupId {
         self.partition.group_id
+    }
+
+    fn tables(&self) -> Vec<StorageId> {
+        vec![self.source.table.storage_id()]
     }
 
     fn any_replica(&self) -> bool {
