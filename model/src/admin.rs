@@ -90,6 +90,9 @@ pub struct BackupStoreStatus {
     /// Why backups are unavailable now, in words.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
+    /// The `problem` is a missing master key, not the store.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_master_key: bool,
     /// The catalog has no leader that answers, so nothing else is known.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_unknown: bool,

@@ -121,6 +121,7 @@ def test_a_lost_cluster_returns_from_its_stores_and_its_key_file_after_a_rotatio
         # The mistake: the new key replaces the old one.
         save_keys(keys, NEW)
         until(lambda: key_id(OLD) in store_status(lost).get("problem", ""))
+        until(lambda: store_status(lost).get("lacksMasterKey"))
         save_keys(keys, NEW, OLD)
         until(lambda: status(lost)["masterKeyIds"] == [key_id(NEW)])
         # The next mistake: the old key goes once the volumes no longer need it.

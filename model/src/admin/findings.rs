@@ -336,11 +336,16 @@ fn of_data(node: &NodeStatus, commands: &Commands) -> Vec<Finding> {
 
 fn of_the_whole(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
     let mut found = Vec::new();
-    if let Some(problem) = cluster.backup_store.as_ref().and_then(|store| store.problem.as_ref()) {
-        found.push(Severity::Warning.finding(
-            format!("backups are unavailable: {problem}"),
-            "repair the store or its credentials; the nodes notice within a minute",
-        ));
+    if let Some(store) = &cluster.backup_store
+        && let Some(problem) = &store.problem
+    {
+        let remedy = if store.lacks_master_key {
+            "put that key back into the master key file of all nodes; they reload it"
+        } else {
+            "repair the store or its credentials; the nodes notice within a minute"
+        };
+        found
+            .push(Severity::Warning.finding(format!("backups are unavailable: {problem}"), remedy));
     }
     for warning in cluster.backup_store.iter().flat_map(|store| &store.warnings) {
         found.push(

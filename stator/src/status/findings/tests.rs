@@ -195,6 +195,8 @@ fn a_backup_store_that_refuses_needs_attention() {
     );
     let warned = seen(&[("/backupStore", json!({"warnings": ["Backup b cannot be restored"]}))]);
     check(&warned, &[(Warning, "Backup b cannot be restored", "backup-store check")]);
+    let keyless = seen(&[("/backupStore", json!({"problem": "no key", "lacksMasterKey": true}))]);
+    check(&keyless, &[(Warning, "no key", "master key file")]);
     let seen = seen(&[("/backupStore", json!({"problem": "access denied"}))]);
     check(&seen, &[(Warning, "access denied", "credentials")]);
 }

@@ -78,11 +78,10 @@ impl Backups {
         let missing = state.master_key_id().filter(|id| !ids.contains(id));
         let keyless =
             missing.map(|id| format!("Backups wait, because {}", KeyError::MasterKeyMissing(id)));
+        let of_store = fault.or(seen.problem);
         Some(BackupStoreStatus {
-            problem: fault
-                .or(seen.problem)
-                .or(keyless)
-                .or_else(|| work.outcomes.borrow().clone().err()),
+            lacks_master_key: of_store.is_none() && keyless.is_some(),
+            problem: of_store.or(keyless).or_else(|| work.outcomes.borrow().clone().err()),
             is_unknown: false,
             location: store.map(|store| store.with_suffix(state.history_suffix()).to_string()),
             checked_at_millis: work.checked.lock().complete,
