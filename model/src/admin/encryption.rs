@@ -44,7 +44,7 @@ impl EncryptionStatus {
         let closed = self.inaccessible_tables.iter().map(|table| {
             Severity::Warning.finding(
                 format!("table {table} refuses requests: its encryption key is inaccessible"),
-                "restore the nodes' access to the key; the table then returns automatically",
+                "restore the key or the nodes' access to it, as the error of a request says; the table then returns automatically",
             )
         });
         closed.chain(self.problem.iter().map(|problem| {

@@ -15,6 +15,14 @@ pub enum KeyError {
     NotFound(String),
     #[error("the key {0} is disabled")]
     Disabled(String),
+    #[error(
+        "the needed version of the key {0} is retired; lower the key's min_decryption_version in Vault"
+    )]
+    VersionRetired(String),
+    #[error(
+        "the key {0} was replaced by another key of the same name; restore the original key from a backup of Vault"
+    )]
+    Recreated(String),
     #[error("the key {0} is pending deletion")]
     PendingDeletion(String),
     #[error("access to the key {0} is denied")]
@@ -34,7 +42,12 @@ impl KeyError {
     pub fn is_revoked(&self) -> bool {
         matches!(
             self,
-            Self::NotFound(_) | Self::Disabled(_) | Self::PendingDeletion(_) | Self::Denied(_)
+            Self::NotFound(_)
+                | Self::Disabled(_)
+                | Self::VersionRetired(_)
+                | Self::Recreated(_)
+                | Self::PendingDeletion(_)
+                | Self::Denied(_)
         )
     }
 
@@ -47,6 +60,8 @@ impl KeyError {
             Self::Disabled(arn) => {
                 ("key disabled", "DisabledException", format!("{arn} is disabled."))
             }
+            Self::VersionRetired(_) => ("key disabled", "DisabledException", self.to_string()),
+            Self::Recreated(_) => ("validation", "NotFoundException", self.to_string()),
             Self::PendingDeletion(arn) => {
                 ("validation", "KMSInvalidStateException", format!("{arn} is pending deletion."))
             }

@@ -58,6 +58,22 @@ async fn an_expired_token_leads_to_a_login_and_only_a_valid_one_to_a_revocation(
 }
 
 #[tokio::test]
+async fn a_deleted_a_recreated_and_a_retired_key_are_told_apart() {
+    for (body, expected) in [
+        (r#"{"errors":["encryption key not found"]}"#, "does not exist"),
+        (r#"{"errors":["cipher: message authentication failed"]}"#, "restore the original key"),
+        (r#"{"errors":["invalid ciphertext: version is too new"]}"#, "restore the original key"),
+        (
+            r#"{"errors":["ciphertext or signature version is disallowed by policy (too old)"]}"#,
+            "min_decryption_version",
+        ),
+    ] {
+        let problem = unwrap(true, ARN, &[LOGIN, (400, body)]).await.0.unwrap_err();
+        assert!(problem.is_revoked() && problem.api_message().contains(expected), "{problem}");
+    }
+}
+
+#[tokio::test]
 async fn failures_that_say_nothing_about_the_key_are_outages() {
     for answer in [
         (200, "<html>"),

@@ -19,14 +19,12 @@ const POD_TOKEN: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
 /// A token keeps the policies of its login. So a new login is the only way to notice a changed role.
 const LOGIN_EVERY: Duration = Duration::from_secs(300);
 
-/// Vault has no error codes. It gives these texts for a key that was deleted, or deleted and created again.
-const KEY_IS_GONE: [&str; 3] = [
-    "encryption key not found",
-    "cipher: message authentication failed",
-    "invalid ciphertext: version is too new",
-];
+// Vault has no error codes, only these texts.
+const KEY_IS_GONE: &str = "encryption key not found";
+const KEY_IS_RECREATED: [&str; 2] =
+    ["cipher: message authentication failed", "invalid ciphertext: version is too new"];
 /// The key's `min_decryption_version` was raised.
-const VERSION_IS_DISABLED: &str =
+const VERSION_IS_RETIRED: &str =
     "ciphertext or signature version is disallowed by policy (too old)";
 
 pub(crate) struct Vault {
@@ -132,11 +130,12 @@ impl Vault {
         match (answer.status.as_u16(), errors.map(Vec::as_slice)) {
             (200, _) if answer.body.get("data").is_some() => Ok(answer),
             (404, Some([])) => Err(KeyError::NotFound(arn.to_owned())),
-            (400, Some([text])) if KEY_IS_GONE.iter().any(|known| text == known) => {
-                Err(KeyError::NotFound(arn.to_owned()))
+            (400, Some([text])) if text == KEY_IS_GONE => Err(KeyError::NotFound(arn.to_owned())),
+            (400, Some([text])) if KEY_IS_RECREATED.iter().any(|known| text == known) => {
+                Err(KeyError::Recreated(arn.to_owned()))
             }
-            (400, Some([text])) if text == VERSION_IS_DISABLED => {
-                Err(KeyError::Disabled(arn.to_owned()))
+            (400, Some([text])) if text == VERSION_IS_RETIRED => {
+                Err(KeyError::VersionRetired(arn.to_owned()))
             }
             _ => Err(self.client.unreachable(&format!("{path} answers {}", answer.status))),
         }
