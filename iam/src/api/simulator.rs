@@ -151,9 +151,13 @@ pub(super) fn invalid_input(cause: Invalid) -> Error {
 
 fn inputs(form: &Form, list: &str) -> Result<Vec<Source>> {
     let sources = form.list(list).into_iter().zip(1..).map(|(text, number)| {
-        let document = Document::parse(text, Kind::Identity).map_err(|_| {
-            error!(InvalidInput, "Policy input list item {number} has invalid content")
-        })?;
+        let document =
+            Document::parse(text, Kind::Identity).map_err(|Error { message, .. }| {
+                error!(
+                    InvalidInput,
+                    "Policy input list item {number} has invalid content: {message}"
+                )
+            })?;
         Ok(Source::new(&format!("{list}.{number}"), "IAM Policy", document))
     });
     sources.collect()

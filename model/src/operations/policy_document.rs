@@ -67,6 +67,10 @@ const FURTHER_ACTIONS: [&str; 15] = [
 /// The services that a policy can name, without their domain.
 const SERVICES: [&str; 3] = ["glue", "redshift", "replication.dynamodb"];
 
+/// U+FEFF, and its bytes in UTF-8 and UTF-16 as a client decodes them with a Windows code page.
+const BYTE_ORDER_MARKS: [&str; 4] =
+    ["\u{feff}", "\u{ef}\u{bb}\u{bf}", "\u{ff}\u{fe}", "\u{fe}\u{ff}"];
+
 /// Checks a policy: it must have one `Statement` or several, each with all required members, with callers that can
 /// exist and are not everybody, and with actions that the resource has.
 ///
@@ -109,6 +113,9 @@ fn parse(policy: &str) -> Result<Map<String, Value>, String> {
     match serde_json::from_str(policy) {
         Ok(Value::Object(document)) => Ok(document),
         Ok(Value::Null) => Err("This text appears not to be a policy".into()),
+        _ if BYTE_ORDER_MARKS.iter().any(|mark| policy.starts_with(mark)) => {
+            Err("The policy begins with a byte-order mark; save it as UTF-8 without one".into())
+        }
         _ => Err("This policy contains invalid Json".into()),
     }
 }

@@ -178,7 +178,11 @@ fn policies_are_json_of_bounded_size() {
         r#"{"Effect":"Allow","Principal":{"AWS":"123456789012"},"Action":"*","Resource":"*"}"#;
     assert!(parse(&format!(r#"{{"Version":"2012-10-17","Statement":[{statement}]}}"#)).is_ok());
     assert!(parse(&format!(r#"{{"Statement":{statement}}}"#)).is_ok());
+    let marked = "The policy begins with a byte-order mark; save it as UTF-8 without one";
     for (policy, why) in [
+        ("\u{feff}{}", marked),
+        ("ï»¿{}", marked),
+        ("ÿþ{\0}\0", marked),
         ("{}", "Syntax error at position (1,3)"),
         ("", "This policy contains invalid Json"),
         ("[]", "This policy contains invalid Json"),
