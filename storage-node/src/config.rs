@@ -316,7 +316,7 @@ pub struct ServeArgs {
         long,
         env = "STATOR_TLS_DIR",
         conflicts_with = "insecure",
-        required_unless_present = "insecure"
+        required_unless_present_any = ["insecure", "no_rpc"]
     )]
     pub tls_dir: Option<PathBuf>,
     /// Use no TLS between nodes. Then anybody who reaches the RPC port can read and write everything.
@@ -407,6 +407,10 @@ pub enum ConfigError {
         "--peers does not name this node, {0}, and --address does not say where others reach it"
     )]
     NotAPeer(String),
+    #[error(
+        "the RPC port needs --tls-dir or --insecure; --no-rpc closes it only while --peers names no other node"
+    )]
+    RpcUnsecured,
     #[error("--account-id must be twelve digits, not {0:?}")]
     AccountId(String),
     #[error("--region must be letters, digits and dashes, not {0:?}")]
@@ -453,6 +457,9 @@ impl ServeArgs {
         if self.address.is_none() && !peers.iter().any(|peer| peer.name == self.node_name) {
             return Err(ConfigError::NotAPeer(self.node_name.clone()));
         }
+        if self.has_rpc() && self.tls_dir.is_none() && !self.insecure {
+            return Err(ConfigError::RpcUnsecured);
+        }
         check_place(&self.region, &self.account_id)?;
         let store = self.backups.store();
         if store.is_none() && self.backups.mirror.mirror().is_some() {
@@ -469,9 +476,18 @@ impl ServeArgs {
     /// opens it to this machine only.
     #[must_use]
     pub fn rpc_listen(&self) -> SocketAddr {
-        let is_alone = self.peers.iter().all(|peer| peer.name == self.node_name);
-        let host = if is_alone && self.insecure { [127, 0, 0, 1] } else { [0; 4] };
+        let host = if self.is_alone() && self.insecure { [127, 0, 0, 1] } else { [0; 4] };
         self.rpc_listen.unwrap_or_else(|| SocketAddr::from((host, RPC_PORT)))
+    }
+
+    /// Whether the node opens its RPC port.
+    #[must_use]
+    pub fn has_rpc(&self) -> bool {
+        !(self.no_rpc && self.is_alone() && self.tls_dir.is_none())
+    }
+
+    fn is_alone(&self) -> bool {
+        self.peers.iter().all(|peer| peer.name == self.node_name)
     }
 }
 
@@ -543,6 +559,14 @@ mod tests {
         assert!(serve(&["--node-name=a", THREE]).is_err());
         assert!(serve(&["--node-name=a", THREE, "--tls-dir=/t"]).is_ok());
         assert!(serve(&["--node-name=a", "--peers=a", "--insecure"]).is_err());
+    }
+
+    #[test]
+    fn no_rpc_needs_no_other_flag_while_the_node_is_alone() {
+        let alone = serve(&["--node-name=a", "--peers=a=h:1", "--no-rpc"]).unwrap();
+        assert!(alone.validate().is_ok() && !alone.has_rpc());
+        let with_peers = serve(&["--node-name=a", THREE, "--no-rpc"]).unwrap();
+        assert_eq!(with_peers.validate().unwrap_err(), ConfigError::RpcUnsecured);
     }
 
     #[test]

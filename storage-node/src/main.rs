@@ -208,7 +208,8 @@ fn dev(args: DevArgs) -> anyhow::Result<NodeOptions> {
 
 fn serve(args: ServeArgs) -> anyhow::Result<NodeOptions> {
     let sorted = args.validate()?;
-    let rpc_listen = args.rpc_listen();
+    let (rpc_listen, has_rpc) = (args.rpc_listen(), args.has_rpc());
+    log_no_rpc(&args);
     let ServeArgs {
         data_dir,
         node_name,
@@ -220,7 +221,7 @@ fn serve(args: ServeArgs) -> anyhow::Result<NodeOptions> {
         credentials_file,
         tls_dir,
         insecure: _,
-        no_rpc,
+        no_rpc: _,
         api_listen,
         rpc_listen: _,
         admin_listen,
@@ -238,8 +239,6 @@ fn serve(args: ServeArgs) -> anyhow::Result<NodeOptions> {
     } = args;
     let groups = groups.unwrap_or_else(|| default_groups(sorted.len()));
     let first_store = backups.store().map_or(BackupPlace::None, BackupPlace::Store);
-    let is_alone = sorted.iter().all(|peer| peer.name == node_name);
-    let has_rpc = !(no_rpc && is_alone && tls_dir.is_none());
     let security = match tls_dir {
         Some(dir) => Security::Tls(dir),
         None if !has_rpc => Security::Insecure,
@@ -249,9 +248,10 @@ fn serve(args: ServeArgs) -> anyhow::Result<NodeOptions> {
         }
     };
     let names: Vec<&str> = sorted.iter().map(|peer| peer.name.as_str()).collect();
+    let rpc_listen = has_rpc.then_some(rpc_listen);
     tracing::info!(
         ?data_dir, node_name, rack, ?names, address, region, account_id, ?credentials_file, ?security,
-        %api_listen, %rpc_listen, %admin_listen, %ops_listen, groups, read_leases,
+        %api_listen, rpc_listen = rpc_listen.map(tracing::field::display), %admin_listen, %ops_listen, groups, read_leases,
         "effective configuration"
     );
     Ok(NodeOptions {
@@ -269,7 +269,7 @@ fn serve(args: ServeArgs) -> anyhow::Result<NodeOptions> {
         access: access.options(),
         security,
         api_listen: Some(api_listen),
-        rpc_listen: has_rpc.then_some(rpc_listen),
+        rpc_listen,
         admin_listen: Some(admin_listen),
         replication_listen,
         ops_listen: Some(ops_listen),
@@ -286,6 +286,14 @@ fn serve(args: ServeArgs) -> anyhow::Result<NodeOptions> {
         backup_schedule: backups.schedule(),
         newest_level: FormatLevel::NEWEST,
     })
+}
+
+fn log_no_rpc(args: &ServeArgs) {
+    if !args.has_rpc() {
+        tracing::info!("--no-rpc keeps the RPC port closed; remove it before another node joins");
+    } else if args.no_rpc {
+        tracing::info!("--no-rpc has no effect, because the node has other peers or --tls-dir");
+    }
 }
 
 /// Several data groups for each node, so that leaders spread evenly, and so does the load of a lost node.

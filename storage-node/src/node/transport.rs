@@ -43,7 +43,9 @@ pub(super) fn ways(
     tasks: &TaskOwner,
 ) -> Result<Ways, StartError> {
     if options.rpc_listen.is_none() {
-        return Ok(Ways::none("it was started without a port for other nodes".to_owned()));
+        let reason =
+            "it has no RPC port; run `serve` without --no-rpc, and with the other nodes in --peers";
+        return Ok(Ways::none(reason.to_owned()));
     }
     let (client_tls, server_tls) = match &options.security {
         Security::Insecure => (None, None),
