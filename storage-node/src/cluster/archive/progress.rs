@@ -11,6 +11,7 @@ use super::Archive;
 use crate::checked_clock::APART_MAX;
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::FormerStateRow;
+use crate::cluster::group::archive::Reached;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::archive::{GroupProgress, ProgressMessage};
 use crate::replication::{GroupId, PartitionId};
@@ -160,14 +161,17 @@ impl Archive {
                 is_later
             });
         }
+        let is_known = |reached: &Reached| {
+            let knows_idle = reached.idle_unknown_until.is_none_or(|until| until <= Instant::now());
+            reached.term == term && (through != Hlc::ZERO || knows_idle)
+        };
         let mut reached = archive.reached.subscribe();
-        let is_there = reached.wait_for(|reached| {
-            reached.term == term && reached.progress.through >= message.through
-        });
+        let is_there = reached
+            .wait_for(|reached| is_known(reached) && reached.progress.through >= message.through);
         let answer_at = deadline.checked_sub(ANSWER_BEFORE).unwrap_or(deadline);
         let _in_time = timeout_at(answer_at, is_there).await.is_ok();
         let reached = archive.reached.borrow().clone();
-        if reached.term != term {
+        if !is_known(&reached) {
             return Err(Refusal::NotExecuted);
         }
         let idle_through = if through == Hlc::ZERO { reached.idle_through.0 } else { 0 };

@@ -35,6 +35,8 @@ const IDLE_MAX: Duration = Duration::from_secs(30);
 const PAST_CHANGES_MILLIS: u64 = 2_000;
 /// By then a deposed leader has stopped writing, and a new one replaces the group's file once more.
 const PUBLISH_AGAIN_AFTER: Duration = Duration::from_secs(300);
+/// See [`Reached::idle_unknown_until`].
+const FIRST_ROUND_WITHIN: Duration = Duration::from_secs(3);
 /// The recorder interrupts a round after this long to measure the backlog.
 const SLICE: Duration = Duration::from_secs(20);
 /// How long a round waits for transactions that keep a requested timestamp open.
@@ -207,7 +209,8 @@ impl<'a> Recorder<'a> {
         self.left.extend(work.archived_partitions());
         if self.archive().reached.borrow().term != self.leader.term() {
             // Publish the progress of earlier leaders, even while the store is unavailable.
-            self.publish(&work);
+            let has_earlier = work.through() > Hlc::ZERO;
+            self.publish(&work, has_earlier.then(|| Instant::now() + FIRST_ROUND_WITHIN));
         }
         if work.has_records || self.must_publish(wanted) {
             work.permit = Some(Box::pin(self.permit(&work)).await?);
@@ -290,11 +293,16 @@ impl<'a> Recorder<'a> {
     }
 
     /// Publishes the group's progress to waiting requests.
-    fn publish(&mut self, work: &Work<'_>) {
+    fn publish(&mut self, work: &Work<'_>, idle_unknown_until: Option<Instant>) {
         self.through = work.through();
         let progress = work.progress();
         let (term, idle_through) = (self.leader.term(), self.idle_through);
-        self.archive().reached.send_replace(Reached { term, progress, idle_through });
+        self.archive().reached.send_replace(Reached {
+            term,
+            progress,
+            idle_through,
+            idle_unknown_until,
+        });
     }
 
     /// Ends a round whose records are all processed. With a permit, closes the timestamp and writes
@@ -323,7 +331,7 @@ impl<'a> Recorder<'a> {
                 self.publish_again_at.take_if(|at| *at <= Instant::now());
             }
         }
-        self.publish(work);
+        self.publish(work, None);
         self.archive.note_waiting(self.id(), Some(Waiting::default()));
         if std::mem::take(&mut self.failures) > 0 {
             tracing::info!(group = %self.id(), "the archive has caught up");
@@ -361,7 +369,7 @@ impl<'a> Recorder<'a> {
         work.go_on(Instant::now() + DROP_WITHIN).await?;
         work.flush().await?;
         self.counts = work.counts();
-        self.publish(&work);
+        self.publish(&work, None);
         Ok(true)
     }
 }

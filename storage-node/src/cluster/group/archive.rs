@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tokio::sync::{RwLock, watch};
+use tokio::time::Instant;
 
 use crate::cluster::message::archive::GroupProgress;
 use crate::types::Hlc;
@@ -25,4 +26,7 @@ pub(in crate::cluster) struct Reached {
     pub(in crate::cluster) progress: GroupProgress,
     /// The group has had no change between its published progress and this timestamp. It publishes this only on request.
     pub(in crate::cluster) idle_through: Hlc,
+    /// Set during a leader's first round, in which it does not know the idle time that earlier leaders have reported.
+    /// Until this moment, requests for the idle time wait for that round.
+    pub(in crate::cluster) idle_unknown_until: Option<Instant>,
 }

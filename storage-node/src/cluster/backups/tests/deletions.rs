@@ -17,6 +17,8 @@ use crate::cluster::catalog::rows::{BackupRow, BackupStateRow, MirrorRow};
 use crate::cluster::message::ControlOperation;
 use crate::cluster::testing::{TestNodes, simulate, write};
 use crate::formats::FormatLevel;
+use crate::replication::GroupId;
+use crate::types::Hlc;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -224,6 +226,42 @@ fn an_idle_cluster_writes_nothing_and_its_window_advances() {
         assert!(contents(&nodes.store).await == before);
         let window = node.backups.window_at(&table, Some(latest)).await.unwrap().unwrap();
         assert!(window.latest >= Some(latest));
+        nodes.stop().await;
+    });
+}
+
+#[test]
+fn the_window_of_an_idle_table_does_not_go_back_with_a_new_leader() {
+    simulate(async {
+        let nodes = with_recovery().await;
+        sleep(30 * SECOND).await;
+        let table = nodes.table("orders").await;
+        let leader = |group| nodes.leader_of(group).map(|node| node.cluster.node_id());
+        let mut groups = table.row.partitions.iter().map(|partition| partition.group_id);
+        let group = groups.find(|group| leader(*group) != leader(GroupId::META)).unwrap();
+        let reported_in = || {
+            let local = nodes.leader_of(group)?.cluster.groups.get(group)?;
+            let term = local.archive.reached.borrow().term;
+            Some(term)
+        };
+        let through = async || {
+            let (archive, deadline) = (&nodes.nodes[0].archive, Instant::now() + 10 * SECOND);
+            archive.archive_progress(group, Hlc::ZERO, deadline).await.unwrap().through
+        };
+        let (before, term) = (through().await, reported_in());
+        // Longer than the clocks differ.
+        sleep(3 * SECOND).await;
+        // The new leader's first round fails once.
+        nodes.cut_store_off(true);
+        let old = nodes.leader_of(group).unwrap();
+        let ask = async {
+            nodes.eventually("handed over", || reported_in() > term).await;
+            nodes.cut_store_off(false);
+            through().await
+        };
+        let (_drained, after) = tokio::join!(old.health.drain_leaders(), ask);
+        assert!(after >= before);
+        drop(old);
         nodes.stop().await;
     });
 }
