@@ -86,10 +86,12 @@ impl Installation {
     }
 
     /// The CA certificates in a Secret, as PEM.
-    pub(crate) async fn authorities(&self, secret: &str) -> Result<Vec<u8>> {
+    pub(crate) async fn authorities(&self, secret: &str) -> Result<String> {
         let secret = self.kubectl.get(&["secret", secret]).await?;
         let encoded = secret.text("/data/ca.crt").filter(|text| !text.is_empty());
-        Ok(BASE64.decode(encoded.context("it has no ca.crt")?)?)
+        let bytes = BASE64.decode(encoded.context("it has no ca.crt")?)?;
+        // Some bundles have names in old encodings between the certificates.
+        Ok(decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes)).into_owned())
     }
 
     /// The objects of a kind that the operator has made for the storage nodes.

@@ -1,6 +1,5 @@
 //! Where the database is, the way to it, and who calls it.
 
-use std::io::Write as _;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -205,13 +204,8 @@ async fn pod_tls(
         return Ok(None);
     };
     let tls = match installation.authorities(secret).await {
-        Ok(pem) => {
-            let mut file =
-                tempfile::NamedTempFile::new().context("cannot create a temporary file")?;
-            file.write_all(&pem)?;
-            ReloadingClientConfig::trusting(file.path())
-                .with_context(|| format!("ca.crt of the Secret {secret}"))?
-        }
+        Ok(pem) => ReloadingClientConfig::trusting_pem(&pem)
+            .with_context(|| format!("ca.crt of the Secret {secret}"))?,
         // The pods still take plain text, and Kubernetes encrypts the port-forward.
         Err(_) if stage == "Preferred" => return Ok(None),
         Err(error) => {
