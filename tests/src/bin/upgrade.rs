@@ -3,7 +3,7 @@
 //! Three storage nodes begin with the older programs. One after another they are replaced by the newer ones as
 //! `docs/how-to/upgrade.md` says, then by the older ones again, then by the newer ones for good. Then three cache nodes do the
 //! same. A request that an SDK with its default retries would have given up ends the run with an error. At the very end the
-//! formats are raised, after which no storage node can go back.
+//! formats are raised, also under load, after which no storage node can go back.
 
 #![expect(clippy::print_stdout, reason = "a command-line tool")]
 #![expect(clippy::indexing_slicing, reason = "of JSON, where a member that is missing is null")]
@@ -35,6 +35,7 @@ const LIMIT: Duration = Duration::from_secs(120);
 const NODES: usize = 3;
 /// Writes that each mixture of releases must take before the next node is replaced.
 const SOME_WRITES: u64 = 150;
+const SOME_TRANSACTIONS: u64 = 10;
 
 #[derive(Parser)]
 struct Options {
@@ -61,26 +62,60 @@ async fn main() -> Result<()> {
     levels::check(&mut cluster, &old_node, &new_node).await
 }
 
-/// Replaces all storage nodes forward, back and forward again, under two workloads.
-async fn roll_storage(cluster: &mut NodeProcesses, old: &Path, new: &Path) -> Result<()> {
-    let endpoints = clients(cluster);
-    let first = endpoints.first().context("no node")?;
-    for table in ["registers", "lists"] {
-        create_table(first, table).await?;
+/// Two workloads, each on a new table: single items and transactions.
+struct Workloads {
+    endpoints: Vec<Client>,
+    registers: Workload,
+    lists: ListWorkload,
+}
+
+impl Workloads {
+    /// `suffix` ends the names of the tables.
+    async fn start(cluster: &NodeProcesses, suffix: &str) -> Result<Self> {
+        let endpoints = clients(cluster);
+        let first = endpoints.first().context("no node")?;
+        let (registers, lists) = (format!("registers{suffix}"), format!("lists{suffix}"));
+        for table in [&registers, &lists] {
+            create_table(first, table).await?;
+        }
+        let registers = Workload::start(&workload::Options {
+            endpoints: endpoints.clone(),
+            table: registers,
+            workers: 6,
+            seed: 1,
+            attempts: STANDARD_ATTEMPTS,
+        });
+        let lists = ListWorkload::start(&list_workload::Options {
+            endpoints: endpoints.clone(),
+            table: lists,
+            workers: 3,
+            seed: 2,
+        });
+        Ok(Self { endpoints, registers, lists })
     }
-    let registers = Workload::start(&workload::Options {
-        endpoints: endpoints.clone(),
-        table: "registers".to_owned(),
-        workers: 6,
-        seed: 1,
-        attempts: STANDARD_ATTEMPTS,
-    });
-    let lists = ListWorkload::start(&list_workload::Options {
-        endpoints: endpoints.clone(),
-        table: "lists".to_owned(),
-        workers: 3,
-        seed: 2,
-    });
+
+    /// Waits until both have made progress.
+    async fn go_on(&self) -> Result<()> {
+        self.registers.wait_for_writes(SOME_WRITES, LIMIT).await.context("no writes")?;
+        ensure!(
+            self.lists.wait_for_transactions(SOME_TRANSACTIONS, LIMIT).await,
+            "no transactions"
+        );
+        Ok(())
+    }
+
+    async fn stop_and_judge(self, who: &str) -> Result<()> {
+        let (transactions, table) = (self.lists.transactions(), self.registers.table().to_owned());
+        let lists = self.lists.stop(LIMIT).await?;
+        list_append::check(&lists).context("the history of transactions")?;
+        println!("{transactions} write transactions, all in order");
+        judge(who, self.registers.stop().await, &self.endpoints, &table).await
+    }
+}
+
+/// Replaces all storage nodes forward, back and forward again, under load.
+async fn roll_storage(cluster: &mut NodeProcesses, old: &Path, new: &Path) -> Result<()> {
+    let load = Workloads::start(cluster, "").await?;
     let start = Instant::now();
     for (way, program) in [("forward", new), ("back", old), ("forward again", new)] {
         for number in 0..NODES {
@@ -89,17 +124,13 @@ async fn roll_storage(cluster: &mut NodeProcesses, old: &Path, new: &Path) -> Re
             cluster.start_node(number)?;
             cluster.wait_ready(number, LIMIT).await?;
             wait_replicated(cluster).await?;
-            let went_on = registers.wait_for_writes(SOME_WRITES, LIMIT).await;
+            let went_on = load.registers.wait_for_writes(SOME_WRITES, LIMIT).await;
             went_on.with_context(|| format!("no writes after node {number} went {way}"))?;
-            tour::run(&endpoints, &format!("{}-{number}", way.replace(' ', "-"))).await?;
+            tour::run(&load.endpoints, &format!("{}-{number}", way.replace(' ', "-"))).await?;
         }
         println!("storage nodes went {way}: {:.0?} since the start", start.elapsed());
     }
-    let transactions = lists.transactions();
-    let lists = lists.stop(LIMIT).await?;
-    list_append::check(&lists).context("the history of transactions")?;
-    println!("{transactions} write transactions, all in order");
-    judge("storage nodes", registers.stop().await, &endpoints, "registers").await
+    load.stop_and_judge("storage nodes").await
 }
 
 /// Checks that nothing was lost, and that no request failed for good.

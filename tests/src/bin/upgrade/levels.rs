@@ -2,7 +2,7 @@
 //! one goes on with everything that was there before.
 //!
 //! If the newer programs know a level that the cluster does not write yet, an administrator's command raises the cluster to it
-//! for good. Otherwise the volumes are marked as the next level will mark them, and the mark is removed again.
+//! for good, under load. Otherwise the volumes are marked as the next level will mark them, and the mark is removed again.
 
 use std::fs;
 use std::path::Path;
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use stator_tests::client::Client;
 use stator_tests::node_processes::{NodeProcesses, root_key};
 
-use super::{LIMIT, clients, status, tour, wait_replicated};
+use super::{LIMIT, Workloads, clients, status, tour, wait_replicated};
 
 /// The place of the level in a volume's identity file, see `docs/internals/formats.md`.
 const LEVEL_AT: usize = 8;
@@ -29,10 +29,15 @@ pub(super) async fn check(cluster: &mut NodeProcesses, old: &Path, new: &Path) -
     let first = endpoints.first().context("no node")?;
     let items = count(first).await?;
     if known > held {
+        let load = Workloads::start(cluster, "-raised").await?;
+        load.go_on().await.context("before the formats were raised")?;
+        // The workloads run on the runtime's other threads meanwhile.
         raise(cluster, new)?;
         let raised = super::status(cluster).await?;
         ensure!(raised["formatLevel"] == known, "not raised: {raised}");
         println!("formats raised from level {held} to {known}");
+        load.go_on().await.context("after the formats were raised")?;
+        load.stop_and_judge("raised formats").await?;
     }
     tour::run(&endpoints, "raised").await?;
     for number in 0..cluster.count() {
