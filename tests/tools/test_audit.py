@@ -10,6 +10,8 @@ import pytest
 from access_support import Caller
 from botocore.exceptions import ClientError
 from conftest import ROOT, conformance
+from regions import until
+from test_encryption import started
 
 MARKER = "Marker7f3a"
 STRANGER = "AKIASTRANGER00000000"
@@ -98,3 +100,11 @@ def test_the_query_of_the_manual_finds_a_refusal(log: Path) -> None:
     query = (ROOT / "docs/how-to/audit.md").read_text().split("```sql")[1].split("```")[0]
     rows = duckdb.execute(query.replace("'audit/", f"'{log}/")).fetchall()
     assert ("Scan", STRANGER, "UnrecognizedClientException") in rows
+
+
+def test_the_backup_store_takes_the_log(tmp_path: Path) -> None:
+    with started(tmp_path, has_key=False, audit_log="store") as region:
+        region.create_table("orders")
+        store = region.folder / "backups"
+        until(lambda: list(store.glob("*/audit/**/*.jsonl.gz")))
+        until(lambda: events(store / "*/audit", eventName="CreateTable"))
