@@ -18,6 +18,17 @@ const REPLACED: [&str; 2] = ["storage-node", "dax-proxy"];
 /// The commit of each release, oldest first: 0.1 and 0.2.
 pub(crate) const RELEASES: [&str; 2] = ["008d308", "f6d6e16"];
 
+/// Features that 0.2 gives to crates on which most others depend. If 0.1 has them too, cargo compiles those others once for both.
+const FEATURES_OF_THE_NEXT_RELEASE: &str = r#"
+[build-dependencies]
+syn = { version = "3", features = ["fold"] }
+
+[target.'cfg(unix)'.dependencies]
+libc = { version = "0.2", features = ["extra_traits"] }
+num-integer = "0.1"
+typenum = { version = "1", features = ["const-generics"] }
+"#;
+
 /// Flags of `cargo xtask upgrade`.
 #[derive(Args)]
 pub(crate) struct Options {
@@ -53,7 +64,7 @@ pub(crate) fn release(commit: &str) -> Result<PathBuf> {
         let source = target.join("source");
         remove_source(&source)?;
         git(&["worktree", "add", "--detach", "--force"], &source, &[&id])?;
-        let built = build_release(&source, &target);
+        let built = build_release(&id, &source, &target);
         remove_source(&source)?;
         built?;
         fs::create_dir_all(kept).context("no folder for the release")?;
@@ -66,7 +77,7 @@ pub(crate) fn release(commit: &str) -> Result<PathBuf> {
 }
 
 /// Builds without optimisation and debug information, whatever profiles the release has: old nodes run for minutes under a light load.
-fn build_release(source: &Path, target: &Path) -> Result<()> {
+fn build_release(id: &str, source: &Path, target: &Path) -> Result<()> {
     let manifest = source.join("Cargo.toml");
     let text = fs::read_to_string(&manifest).context("cannot read the release's manifest")?;
     let (without_profiles, _) = text.split_once("\n[profile.").unwrap_or((&text, ""));
@@ -74,8 +85,18 @@ fn build_release(source: &Path, target: &Path) -> Result<()> {
     let profiles = "[profile.dev]\ndebug = false\nincremental = false\npackage.validit.debug-assertions = false\n";
     fs::write(&manifest, format!("{without_profiles}\n{profiles}"))
         .context("cannot write the release's manifest")?;
-    let mut build = cargo(&["build", "--locked", "--bins"]);
+    let mut build = cargo(&["build", "--bins"]);
     build.args(["-p", "stator-storage-node", "-p", "stator-dax-proxy"]);
+    let [first_release, ..] = RELEASES;
+    if id.starts_with(first_release) {
+        // The lock file has these crates, so cargo keeps all its versions. `--locked` would refuse their new dependent.
+        let manifest = source.join("storage-node/Cargo.toml");
+        let text = fs::read_to_string(&manifest).context("cannot read the node's manifest")?;
+        fs::write(&manifest, text + FEATURES_OF_THE_NEXT_RELEASE)
+            .context("cannot write the node's manifest")?;
+    } else {
+        build.arg("--locked");
+    }
     run_command(build.current_dir(source).env("CARGO_TARGET_DIR", target))
 }
 
