@@ -18,9 +18,9 @@ const FOLDERS: [&str; 3] = [".fingerprint", "build", "deps"];
 /// Marks a build directory that has had its chance to get the cache. In the cache, the file says what the dependencies were built from.
 const MARK: &str = "dependency-cache";
 
-/// Fills the build directory of a new clone.
-pub(crate) fn restore() -> Result<()> {
-    let (_lock, cache, own) = (process::lock(MARK)?, cache()?, build_directory());
+/// Fills a new target directory of cargo, such as that of a new clone.
+pub(crate) fn restore(target: &Path) -> Result<()> {
+    let (_lock, cache, own) = (process::lock(MARK)?, cache()?, build_directory(target));
     if own.join(MARK).exists() {
         return Ok(());
     }
@@ -47,7 +47,7 @@ pub(crate) fn save() -> Result<()> {
     if cache.exists() {
         fs::remove_dir_all(&cache).context("cannot remove old dependencies")?;
     }
-    copy(&build_directory(), &cache)?;
+    copy(&build_directory(&process::target_directory()), &cache)?;
     fs::write(cache.join(MARK), key).context("cannot mark the dependencies as complete")
 }
 
@@ -55,8 +55,8 @@ fn cache() -> Result<PathBuf> {
     Ok(cache_directory()?.join("dependencies"))
 }
 
-fn build_directory() -> PathBuf {
-    process::target_directory().join(process::profile_folder("dev"))
+fn build_directory(target: &Path) -> PathBuf {
+    target.join(process::profile_folder("dev"))
 }
 
 /// Copies all that does not belong to a crate of the workspace, with its modification times.

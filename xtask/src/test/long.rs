@@ -7,9 +7,9 @@ use anyhow::{Context, Result, anyhow};
 use super::junit;
 use super::suites::pytest;
 use crate::process::{
-    AS_IN_TESTS, cache_directory, cargo, on_path, path_with, run, workspace_root,
+    AS_IN_TESTS, cache_directory, cargo, on_path, path_with, run, target_directory, workspace_root,
 };
-use crate::{conda, nextest, sdks, setup, upgrade};
+use crate::{conda, dependency_cache, nextest, sdks, setup, upgrade};
 
 /// The variables that make seeded tests longer.
 const SEEDS: &[(&str, &str)] = &[
@@ -70,7 +70,11 @@ pub(super) fn deny() -> Result<()> {
 /// No crate is published, so the documentation is for contributors: it has the private items, and may link to them.
 pub(super) fn doc() -> Result<()> {
     let flags = "-D warnings -A rustdoc::private-intra-doc-links --cfg tokio_unstable";
+    // In the usual directory, cargo's lock would keep the phases that run nextest waiting.
+    let target = target_directory().join("documentation");
+    dependency_cache::restore(&target)?;
     let mut doc = cargo(&["doc", "--workspace", "--locked", "--no-deps", "--lib", "--keep-going"]);
+    doc.env("CARGO_TARGET_DIR", target).env("CARGO_INCREMENTAL", "0");
     // With the features of the test build, cargo reuses its macros and build scripts.
     doc.args(["--features", AS_IN_TESTS]);
     run(doc.arg("--document-private-items").env("RUSTDOCFLAGS", flags))

@@ -22,16 +22,15 @@ const PREPARATION: [&[&[Phase]]; 2] = [&[&[Build], &[Downloads]], &[&[Setup]]];
 /// `Kubernetes` and `Rust` share a lane: each keeps two cores busy at times, and together they make requests time out.
 const DEFAULT: &[&[Phase]] =
     &[&[Kubernetes, Rust], &[Conformance, ConformanceCluster, DaxClients, Tools]];
-/// `Sdks` and `Soaks` share a lane, because both listen on the usual ports. `Doc` locks the build directory, so it precedes the
-/// phases that run nextest.
+/// `Sdks` and `Soaks` share a lane, because both listen on the usual ports.
 const LONG: &[&[Phase]] = &[
     COMPUTING,
     &[Soaks, Stores, Sdks],
-    &[Doc, Unrest, LocalKubernetes, KubernetesSoak, Endurance, Upgrade],
+    &[Unrest, LocalKubernetes, KubernetesSoak, Endurance, Upgrade],
     &[IncrementalExports, Regions],
 ];
 /// These phases have no timeouts in real time. They run with a low priority, on the processor time that the others leave.
-const COMPUTING: &[Phase] = &[Deny, Releases, Seeds];
+const COMPUTING: &[Phase] = &[Deny, Releases, Seeds, Doc];
 
 /// The stages of a run. If `only` names phases, they have exactly these.
 pub(super) fn select(is_long: bool, only: &[Phase]) -> Vec<Stage> {
