@@ -11,7 +11,7 @@ use clap::{Args, ValueEnum};
 
 use crate::linted;
 use crate::pair::{CACHE, NODE, client_environment, ports_are_free, with_temporary};
-use crate::process::{cache_directory, on_path, run as run_command, workspace_root};
+use crate::process::{cache_directory, cargo, on_path, run as run_command, workspace_root};
 use crate::python;
 
 /// Flags of `cargo xtask sdks`.
@@ -106,7 +106,7 @@ impl Sdk {
             }
             Self::Go => go(&sources.join("go"), &cache.join("go")),
             Self::Java => java(&sources.join("java"), &cache.join("java"), "dev.stator.Orders"),
-            Self::Rust => rust(&sources.join("rust"), &cache.join("rust")),
+            Self::Rust => rust(),
             Self::Kcl => java(&sources.join("kcl"), &cache.join("kcl"), "dev.stator.Changes"),
         }
     }
@@ -164,15 +164,19 @@ pub(crate) fn java(sources: &Path, cache: &Path, main: &str) -> Result<Command> 
     Ok(command)
 }
 
-fn rust(sources: &Path, cache: &Path) -> Result<Command> {
+/// Builds the program with the SDK for Rust, which takes minutes, and returns the command that runs it.
+pub(crate) fn rust() -> Result<Command> {
+    let cache = cache_directory()?.join("sdks/rust");
+    let build = cargo(&["build", "--locked"]);
     run_command(
-        // The build takes minutes, and the long run has tests with timeouts beside it.
+        // The long run has tests with timeouts beside it, even if the phase `sdks` gets here first.
         Command::new("nice")
-            .args(["-n", "10"])
-            .arg(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
-            .args(["build", "--locked"])
-            .current_dir(sources)
-            .env("CARGO_TARGET_DIR", cache),
+            .args(["-n", "19"])
+            .arg(build.get_program())
+            .args(build.get_args())
+            .envs(build.get_envs().filter_map(|(name, value)| Some((name, value?))))
+            .current_dir(workspace_root().join("tests/sdks/rust"))
+            .env("CARGO_TARGET_DIR", &cache),
     )?;
     Ok(Command::new(cache.join("debug/stator-sdk-check")))
 }

@@ -104,11 +104,12 @@ pub(super) fn upgrade() -> Result<()> {
 
 pub(super) fn soaks() -> Result<()> {
     let [first_release, ..] = upgrade::RELEASES;
-    xtask(&["reliability", "--minutes=2", "--seed=1", "--from", first_release])?;
     xtask(&["soak-store", "--seconds=90", "--pause-seconds=10", "--writers=8"])?;
     xtask(&["soak", "--seconds=60", "--seed=1"])?;
     xtask(&["promotions", "--kills=5"])?;
-    xtask(&["fuzz-requests", "--seconds=30", "--seed=1"])
+    xtask(&["fuzz-requests", "--seconds=30", "--seed=1"])?;
+    // Last, because the phase `releases` builds its first nodes meanwhile.
+    xtask(&["reliability", "--minutes=2", "--seed=1", "--from", first_release])
 }
 
 pub(super) fn regions() -> Result<()> {

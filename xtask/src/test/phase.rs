@@ -33,6 +33,8 @@ pub(super) enum Phase {
     Doc,
     /// Long: build the programs of each release. Without this phase, `upgrade` and `soaks` build them.
     Releases,
+    /// Long: build the program with the AWS SDK for Rust. Without this phase, `sdks` builds it.
+    RustSdk,
     /// Long: more seeds of every simulation, and the pinned seeds of planted bugs.
     Seeds,
     /// Long: the tests with processes, and that of the engine, for longer and with more faults.
@@ -76,6 +78,7 @@ impl Phase {
             Self::Deny => long::deny(),
             Self::Doc => long::doc(),
             Self::Releases => long::releases(),
+            Self::RustSdk => sdks::rust().map(drop),
             Self::Seeds => long::seeds(),
             Self::Endurance => long::endurance(),
             Self::Upgrade => long::upgrade(),

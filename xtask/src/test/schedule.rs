@@ -30,7 +30,7 @@ const LONG: &[&[Phase]] = &[
     &[IncrementalExports, Regions],
 ];
 /// These phases have no timeouts in real time. They run with a low priority, on the processor time that the others leave.
-const COMPUTING: &[Phase] = &[Deny, Releases, Seeds, Doc];
+const COMPUTING: &[Phase] = &[Deny, Releases, RustSdk, Seeds, Doc];
 
 /// The stages of a run. If `only` names phases, they have exactly these.
 pub(super) fn select(is_long: bool, only: &[Phase]) -> Vec<Stage> {
