@@ -23,10 +23,13 @@ const PREPARATION: [&[&[Phase]]; 2] = [&[&[Build], &[Downloads]], &[&[Setup]]];
 const DEFAULT: &[&[Phase]] =
     &[&[Kubernetes, Rust], &[Conformance, ConformanceCluster, DaxClients, Tools]];
 /// `Sdks` and `Soaks` share a lane, because both listen on the usual ports.
+///
+/// `KubernetesSoak` is last, when the other lanes have little left. It needs both cores, and a low priority does not yield to
+/// pods, because they have control groups of their own.
 const LONG: &[&[Phase]] = &[
     COMPUTING,
     &[Soaks, Stores, Sdks],
-    &[Unrest, LocalKubernetes, KubernetesSoak, Endurance, Upgrade],
+    &[Unrest, LocalKubernetes, Endurance, Upgrade, KubernetesSoak],
     &[IncrementalExports, Regions],
 ];
 /// These phases have no timeouts in real time. They run with a low priority, on the processor time that the others leave.
