@@ -114,6 +114,10 @@ pub(crate) fn build_command(profile: &str, programs: &[&str]) -> Command {
     };
     println!("building {} ({profile} profile: {minutes} on two cores)", programs.join(", "));
     let mut command = cargo(&["build", "--locked", "--profile", profile]);
+    if profile == "demo" && std::env::var_os("CFLAGS").is_none() {
+        // Without optimisation, the C compiler spends much of its time on warnings, which cargo hides for dependencies.
+        command.env("CFLAGS", "-w");
+    }
     if profile == "dev" {
         // The dependencies get the features that they have in the tests, so each is compiled once for both.
         command.args(["--workspace", "--features", AS_IN_TESTS]);
