@@ -99,6 +99,14 @@ impl ArnPattern {
         }
     }
 
+    /// The last segment, if it has no wildcard or variable.
+    pub(crate) fn literal_resource(&self) -> Option<&str> {
+        match self {
+            Self::Whole(pattern) => split(pattern.literal()?).map(|[.., resource]| resource),
+            Self::Segments(patterns) => patterns.last()?.literal(),
+        }
+    }
+
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
         self.patterns().iter().flat_map(Pattern::keys)
     }

@@ -119,6 +119,7 @@ impl<'a> Policies<'a> {
             let is_settled =
                 statement.effect == Effect::Allow && matches!(grant, Some((Naming::Caller, _)));
             if is_settled
+                || !statement.resource_filter.overlaps(request.resource_filter)
                 || !statement.matches_action(request)
                 || !statement.matches_resource(request)
             {

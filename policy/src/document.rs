@@ -4,6 +4,7 @@ use crate::arn::ArnPattern;
 use crate::condition::Condition;
 use crate::pattern::Pattern;
 use crate::principal::{Naming, PrincipalPattern};
+use crate::resource_filter::ResourceFilter;
 use crate::{Key, KeyKind, KeyKinds, Named, Request};
 
 #[derive(Clone, Debug)]
@@ -42,6 +43,7 @@ pub(crate) struct Statement {
     pub(crate) actions: Element<ActionPattern>,
     /// Not in trust policies.
     pub(crate) resources: Option<Element<ArnPattern>>,
+    pub(crate) resource_filter: ResourceFilter,
     pub(crate) conditions: Vec<Condition>,
 }
 
@@ -69,6 +71,7 @@ impl Policy {
             principals: None,
             actions: Element { is_negated: true, patterns: Vec::new() },
             resources: None,
+            resource_filter: ResourceFilter::ALL,
             conditions: Vec::new(),
         };
         Self { size: 0, key_kinds: KeyKinds::default(), statements: vec![statement] }

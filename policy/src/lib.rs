@@ -18,6 +18,7 @@ mod parse;
 mod pattern;
 mod principal;
 mod request;
+mod resource_filter;
 
 pub use self::decide::{Decision, Layer, Policies, StatementId};
 pub use self::document::{Effect, Kind, Policy};

@@ -72,6 +72,14 @@ impl Pattern {
         done
     }
 
+    /// `Some` only if the pattern matches this text and no other.
+    pub(crate) fn literal(&self) -> Option<&str> {
+        match self.0.as_slice() {
+            [Token::Literal(text)] => Some(text),
+            _ => None,
+        }
+    }
+
     pub(crate) fn has_wildcard(&self) -> bool {
         self.0.iter().any(|token| matches!(token, Token::AnyCharacter | Token::AnyText))
     }
@@ -119,7 +127,7 @@ impl Pattern {
     #[inline]
     pub(crate) fn matches_ignoring_ascii_case(&self, text: &str, request: &Request<'_>) -> bool {
         // Most actions are plain names, and differ in length.
-        if let [Token::Literal(literal)] = self.0.as_slice() {
+        if let Some(literal) = self.literal() {
             return literal.eq_ignore_ascii_case(text);
         }
         self.matches_by(text, request, |text, prefix| {

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use crate::arn::{self, Segments};
 use crate::condition::value;
+use crate::resource_filter::ResourceFilter;
 use crate::{Invalid, Key, KeyKind, Principal, invalid};
 
 /// The values of a request's condition keys. An implementation may compute them on first use.
@@ -34,6 +35,7 @@ pub struct Request<'a> {
     pub(crate) segments: Option<Segments<'a>>,
     /// `BUCKET/PREFIX`, if the resource stands for many S3 objects.
     pub(crate) s3_prefix: Option<&'a str>,
+    pub(crate) resource_filter: ResourceFilter,
     context: &'a dyn Context,
 }
 
@@ -95,7 +97,20 @@ impl<'a> Request<'a> {
         }
         let s3_prefix =
             resource.strip_prefix("arn:aws:s3:::").and_then(|path| path.strip_suffix('*'));
-        Ok(Self { principal, service, action, resource, segments, s3_prefix, context })
+        let resource_filter = match (segments, s3_prefix) {
+            (Some([.., last]), None) => ResourceFilter::of_segment(last),
+            _ => ResourceFilter::ALL,
+        };
+        Ok(Self {
+            principal,
+            service,
+            action,
+            resource,
+            segments,
+            s3_prefix,
+            resource_filter,
+            context,
+        })
     }
 
     /// Whether the key has no value here, but may have one in S3.

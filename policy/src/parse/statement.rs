@@ -10,6 +10,7 @@ use crate::key::is_own_service;
 use crate::pattern::{Pattern, Syntax};
 use crate::principal::PrincipalPattern;
 use crate::request::is_word;
+use crate::resource_filter::ResourceFilter;
 use crate::{Effect, Invalid, KeyKind, Kind, invalid};
 
 const ELEMENTS: [&str; 9] = [
@@ -27,7 +28,7 @@ const ELEMENTS: [&str; 9] = [
 pub(super) fn parse(json: &RawValue, kind: Kind, variables: bool) -> Result<Statement, Invalid> {
     let object = json::object(json)?;
     json::check_names(&object, &ELEMENTS)?;
-    let statement = Statement {
+    let mut statement = Statement {
         sid: json::member(&object, "Sid", json::string)?.filter(|sid| !sid.is_empty()),
         effect: match json::member(&object, "Effect", json::string)?.as_deref() {
             Some("Allow") => Effect::Allow,
@@ -40,9 +41,11 @@ pub(super) fn parse(json: &RawValue, kind: Kind, variables: bool) -> Result<Stat
         resources: element(&object, "Resource", |json| {
             json::strings(json, |text| ArnPattern::parse_resource(text, variables))
         })?,
+        resource_filter: ResourceFilter::ALL,
         conditions: json::member(&object, "Condition", |json| conditions(json, variables))?
             .unwrap_or_default(),
     };
+    statement.resource_filter = ResourceFilter::of_element(statement.resources.as_ref());
     check_kind(&statement, kind).map_err(|cause| invalid!("{cause}"))?;
     check_keys(&statement)?;
     Ok(statement)
