@@ -167,8 +167,11 @@ impl Keys for AllKeys<'_> {
             Ok(FoundKey { secret, owner }) => {
                 Ok(FoundKey { secret, owner: Identity::Administrator(owner) })
             }
-            Err(SigV4Error::UnrecognizedClient) if is_issued_key_id(id) => {
-                let key = self.issued.issued_key(id, token)?;
+            Err(SigV4Error::UnrecognizedClient) => {
+                // The id's checksum costs an HMAC, so it only chooses the error.
+                let key = self.issued.issued_key(id, token).map_err(|error| {
+                    if is_issued_key_id(id) { error } else { SigV4Error::UnrecognizedClient }
+                })?;
                 key.check_expiry(now)?;
                 Ok(FoundKey { secret: Arc::clone(&key.secret), owner: Identity::Issued(key) })
             }
