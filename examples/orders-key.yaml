@@ -1,0 +1,16 @@
+# A key for the items of orders.yaml. The operator writes it into the Secret `orders-key`.
+apiVersion: stator.dev/v1alpha1
+kind: AccessKey
+metadata:
+  name: orders-key
+spec:
+  inlinePolicies:
+    items: |
+      {
+        "Version": "2012-10-17",
+        "Statement": [{
+          "Effect": "Allow",
+          "Action": ["dynamodb:*Item", "dynamodb:Query", "dynamodb:Scan"],
+          "Resource": "arn:aws:dynamodb:*:*:table/orders"
+        }]
+      }
