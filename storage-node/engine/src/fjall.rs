@@ -161,8 +161,8 @@ impl FjallEngine {
                 Arc::clone(&writing),
             )?,
             _watches: [
-                trash::start(keyspaces.clone(), directory.to_owned())?,
-                trickle::start(keyspaces.clone())?,
+                trash::start(database.clone(), keyspaces.clone(), directory.to_owned())?,
+                trickle::start(database.clone(), keyspaces.clone())?,
                 manifest::start(database.clone(), keyspaces.clone(), directory.to_owned())?,
             ],
             deletions,

@@ -70,9 +70,9 @@ pub(super) fn start(
     File::open(own.with_file_name(""))?.sync_all()?;
     let own = KeyspaceState { version: current_version(&own)?.0, unflushed: None };
     let written = Manifest { keyspaces: [(OWN_KEYSPACE, own)].into(), ..Manifest::default() };
-    let mut recorder = Recorder { database, keyspaces, directory, written };
+    let mut recorder = Recorder { database: database.clone(), keyspaces, directory, written };
     recorder.look();
-    Watch::start("engine manifest", move || {
+    Watch::start("engine manifest", database, move || {
         recorder.look();
         LOOK_EVERY
     })

@@ -11,7 +11,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use fjall::AbstractTree as _;
+use fjall::{AbstractTree as _, Database};
 
 use super::watch::Watch;
 use super::{Keyspaces, journal_path, journals};
@@ -19,10 +19,14 @@ use super::{Keyspaces, journal_path, journals};
 /// Fjall itself frees a file that comes and goes between two looks. Such a file is small.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-pub(super) fn start(keyspaces: Keyspaces, directory: PathBuf) -> io::Result<Watch> {
+pub(super) fn start(
+    database: Database,
+    keyspaces: Keyspaces,
+    directory: PathBuf,
+) -> io::Result<Watch> {
     let mut tables = keyspaces.0.map(|keyspace| (keyspace, Versions::default()));
     let mut journals = Journals { directory, open: BTreeMap::new() };
-    Watch::start("engine trash", move || {
+    Watch::start("engine trash", database, move || {
         for (keyspace, versions) in &mut tables {
             let current = keyspace.tree.current_version();
             let id = current.id();

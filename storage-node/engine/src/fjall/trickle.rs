@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io;
 use std::time::Duration;
 
-use fjall::AbstractTree as _;
+use fjall::{AbstractTree as _, Database};
 
 use super::Keyspaces;
 use super::watch::Watch;
@@ -25,13 +25,13 @@ const STILL_LOOKS_MAX: u32 = 100;
 /// The most files of a keyspace that are followed. Two flushes and two compactions can write at once, each to one file.
 const FOLLOWED_MAX: usize = 16;
 
-pub(super) fn start(keyspaces: Keyspaces) -> io::Result<Watch> {
+pub(super) fn start(database: Database, keyspaces: Keyspaces) -> io::Result<Watch> {
     let mut outputs = keyspaces.0.map(|keyspace| Output {
         next_id: keyspace.tree.next_table_id(),
         keyspace,
         followed: Vec::new(),
     });
-    Watch::start("engine trickle", move || {
+    Watch::start("engine trickle", database, move || {
         outputs.iter_mut().for_each(Output::look);
         match outputs.iter().all(|output| output.followed.is_empty()) {
             true => LOOK_EVERY_IF_IDLE,

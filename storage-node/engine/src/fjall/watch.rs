@@ -1,9 +1,15 @@
-//! A thread that calls a function again and again, for [`super::trash`] and [`super::trickle`].
+//! A thread that calls a function again and again, for [`super::trash`], [`super::trickle`] and [`super::manifest`].
 
 use std::io;
 use std::sync::mpsc::{self, RecvTimeoutError, SyncSender};
 use std::thread::JoinHandle;
 use std::time::Duration;
+
+use fjall::Database;
+
+/// After this many looks without a write or a compaction, the thread pauses for longer.
+const QUIET_LOOKS_MAX: u32 = 30;
+const PAUSE_IF_QUIET: Duration = Duration::from_secs(1);
 
 /// Dropping this ends the thread after its current look.
 pub(super) struct Watch {
@@ -15,10 +21,18 @@ impl Watch {
     /// Each call of `look` returns the pause before the next one.
     pub(super) fn start(
         name: &str,
+        database: Database,
         mut look: impl FnMut() -> Duration + Send + 'static,
     ) -> io::Result<Self> {
         let (stop, stopped) = mpsc::sync_channel(1);
-        let run = move || while stopped.recv_timeout(look()) == Err(RecvTimeoutError::Timeout) {};
+        let (mut seen, mut quiet_looks) = (database.seqno(), 0_u32);
+        let mut pause = move || {
+            let (pause, before) = (look(), std::mem::replace(&mut seen, database.seqno()));
+            let is_quiet = seen == before && database.active_compactions() == 0;
+            quiet_looks = if is_quiet { quiet_looks.saturating_add(1) } else { 0 };
+            if quiet_looks > QUIET_LOOKS_MAX { PAUSE_IF_QUIET } else { pause }
+        };
+        let run = move || while stopped.recv_timeout(pause()) == Err(RecvTimeoutError::Timeout) {};
         let thread = std::thread::Builder::new().name(name.to_owned()).spawn(run)?;
         Ok(Self { stop, thread: Some(thread) })
     }
