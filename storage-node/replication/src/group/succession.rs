@@ -45,7 +45,7 @@ impl GroupHandle {
         let (place, count) = (u32::try_from(place).ok()?, u32::try_from(followers.len()).ok()?);
         // Another node is the first in each group, so that the leaderships spread.
         let place = (place + self.inner.group.0 % count) % count;
-        Some(heard + kept + step / 3 + step * (number * count + place))
+        Some(heard + kept + step / 8 + step * (number * count + place))
     }
 }
 

@@ -14,7 +14,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use stator_model::error::ApiError;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::Cluster;
 use crate::cluster::message::{DataAnswer, DataRequest, Refusal, decode, encode};
@@ -182,7 +182,7 @@ impl Cluster {
             if again >= deadline {
                 return Err(RouteError::Api(self.expired(routed, *unknown)));
             }
-            sleep_until(again).await;
+            Box::pin(self.pause(routed.group(), again)).await;
             back_off = (back_off * 2).min(BACK_OFF_MAX);
         }
     }
@@ -201,6 +201,14 @@ impl Cluster {
             (false, None) => NO_LEADER.to_owned(),
             (false, Some(missing)) => format!("The request was not executed, because {missing}"),
         })
+    }
+
+    /// Waits until `again`, or until shortly after `group` has changed its leader.
+    async fn pause(&self, group: GroupId, again: Instant) {
+        let Some(local) = self.groups.get(group) else { return sleep_until(again).await };
+        if timeout_at(again, local.replica.leadership_changed()).await.is_ok() {
+            sleep_until(again.min(Instant::now() + BACK_OFF_FIRST)).await;
+        }
     }
 
     /// The voter to ask when `failed` cannot read its own replica: the next one in turn that is not known to be silent.
