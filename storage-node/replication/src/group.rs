@@ -4,6 +4,7 @@
 //! and [`upkeep`] holds what only `upkeep.rs` asks of a group.
 
 mod compare;
+mod confirm;
 pub(crate) mod learners;
 pub(crate) mod member_plan;
 mod members;
@@ -35,6 +36,7 @@ use crate::gate::Gate;
 use crate::ids::{GroupId, NodeId, RequestId};
 use crate::log::GroupLogStorage;
 use crate::metrics::ReplicationMetrics;
+use crate::peers::prober::Prober;
 use crate::raft::from_log_id;
 use crate::read_lease::Lease;
 use crate::resources::Resources;
@@ -69,6 +71,7 @@ struct Inner {
     log: GroupLogStorage,
     outbox: Arc<Outbox>,
     read_index: ReadIndex,
+    prober: Arc<Prober>,
     lease: Arc<Lease>,
     gate: Arc<Gate>,
     clock: Arc<dyn WallClock>,
@@ -102,6 +105,7 @@ impl GroupHandle {
             group,
             node: resources.node,
             read_index: ReadIndex::new(raft.clone(), owner.clone()),
+            prober: resources.prober.clone(),
             raft,
             engine: resources.engine.clone(),
             data: resources.data.clone(),
@@ -260,10 +264,12 @@ impl GroupHandle {
             return self.apply_announced(deadline).await;
         }
         self.inner.metrics.reads_by_round.inc();
-        match tokio::time::timeout_at(deadline, self.inner.read_index.confirm(deadline)).await {
-            Ok(result) => result,
-            Err(_) => Err(ReadError::Timeout),
+        if self.leadership().is_some() && self.confirm(self.inner.node, deadline).await.is_some() {
+            return self.apply_announced(deadline).await;
         }
+        // Raft's own round also waits for a new leader's first entry, and tells a deposed leader of its successor.
+        let round = tokio::time::timeout_at(deadline, self.inner.read_index.confirm(deadline));
+        Box::pin(round).await.unwrap_or(Err(ReadError::Timeout))
     }
 
     /// Whether this node surely leads at this moment, although it asks nobody.
@@ -285,12 +291,16 @@ impl GroupHandle {
     /// Waits until this node has applied everything that it has told others is committed. They may have applied it earlier, and
     /// shown it to somebody who now reads here.
     async fn apply_announced(&self, deadline: Instant) -> Result<(), ReadError> {
-        let told = self.inner.lease.told();
-        if self.inner.progress.position().map_or(0, |applied| applied.log_index) >= told {
+        self.apply_up_to(self.inner.lease.told(), deadline).await
+    }
+
+    async fn apply_up_to(&self, log_index: u64, deadline: Instant) -> Result<(), ReadError> {
+        if self.inner.progress.position().map_or(0, |applied| applied.log_index) >= log_index {
             return Ok(());
         }
         let mut applied = self.inner.progress.applied();
-        match tokio::time::timeout_at(deadline, applied.wait_for(|index| *index >= told)).await {
+        let applied = applied.wait_for(|index| *index >= log_index);
+        match tokio::time::timeout_at(deadline, applied).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(ReadError::StorageFailed),
             Err(_) => Err(ReadError::Timeout),

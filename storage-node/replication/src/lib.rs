@@ -5,7 +5,7 @@
 //!
 //! # Reading and writing
 //! Read from the [`Engine`] that [`Replication::start`] got. Write through [`GroupHandle::propose`]
-//! only. For a strongly consistent read, call [`GroupHandle::read_index`] first.
+//! only. For a strongly consistent read, call [`GroupHandle::read_index`] or [`GroupHandle::follower_read_index`] first.
 //!
 //! # Rules that callers rely on
 //! - A leader evaluates only while [`GroupHandle::leadership`] is `Some`: then it has applied every entry of earlier terms.

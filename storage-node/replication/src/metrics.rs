@@ -17,7 +17,7 @@ pub struct ReplicationMetrics {
     pub(crate) proposal_seconds: Histogram,
     /// Strongly consistent reads, and other answers that write nothing, which a leader gave without asking anybody.
     pub(crate) reads_by_lease: Counter,
-    /// The same after it had asked a majority.
+    /// The same after a leader or follower had asked a majority.
     pub(crate) reads_by_round: Counter,
     /// Times that a group on this node saw a new leader.
     pub(crate) leader_changes: Counter,
@@ -95,7 +95,7 @@ impl ReplicationMetrics {
         );
         registry.register(
             "reads_by_round",
-            "Strongly consistent reads for which a leader asked a majority",
+            "Strongly consistent reads for which this node asked a majority",
             self.reads_by_round.clone(),
         );
         registry.register(
@@ -136,6 +136,12 @@ impl ReplicationMetrics {
     #[must_use]
     pub fn reads_by_lease(&self) -> u64 {
         self.reads_by_lease.get()
+    }
+
+    /// Reads for which this node has asked a majority so far.
+    #[must_use]
+    pub fn reads_by_round(&self) -> u64 {
+        self.reads_by_round.get()
     }
 
     /// Snapshots that members began to take so far.

@@ -2,6 +2,7 @@
 
 mod cut;
 mod groups;
+mod heartbeats;
 mod inbox;
 mod moves;
 mod removal;
@@ -21,7 +22,7 @@ use self::groups::Groups;
 use self::start::Starter;
 use crate::group::GroupHandle;
 use crate::ids::{GroupId, NodeId};
-use crate::peers::wire::{self, Answer, Request};
+use crate::peers::wire::{self, Answer, Ask, Request};
 use crate::rpc::RpcError;
 
 /// The groups of this node. Clones are the same node.
@@ -190,11 +191,26 @@ impl Replication {
     pub async fn handle_rpc(&self, payload: Bytes) -> Result<Bytes, RpcError> {
         let request: Request =
             wire::decode(payload).map_err(|error| RpcError::Refused(error.to_string()))?;
-        let answer = match self.groups.get(GroupId(request.group)) {
-            Some(group) => group.server.answer(request.ask).await,
-            None => Answer::Unavailable(format!("no group {} on this node", request.group)),
+        let answer = match (request.ask, self.groups.get(GroupId(request.group))) {
+            (Ask::Probe { from, groups }, _) => self.answer_probe(NodeId(from), groups),
+            (ask, Some(group)) => group.server.answer(ask).await,
+            (_, None) => Answer::Unavailable(format!("no group {} on this node", request.group)),
         };
         wire::encode(&answer).map_err(|error| RpcError::Failed(error.to_string()))
+    }
+
+    fn answer_probe(&self, from: NodeId, groups: Vec<u32>) -> Answer {
+        if !self.starter.resources.gate.admits(from) {
+            return Answer::Unavailable("the volumes are not confirmed to be current".to_owned());
+        }
+        let groups: BTreeSet<u32> = groups.into_iter().collect();
+        let standing = |group| Some((group, self.group(GroupId(group))?.standing()?));
+        Answer::Standings(groups.into_iter().filter_map(standing).collect())
+    }
+
+    /// Notes that all nodes answer probes, as they do from format level 3 on. Until then, only leaders serve strongly consistent reads.
+    pub fn allow_probes(&self) {
+        self.starter.resources.prober.allow();
     }
 
     /// Stops all groups and persists the engine. Hand leaderships to other nodes before, or these wait for an election.

@@ -10,6 +10,7 @@ use crate::directory::LogDirectory;
 use crate::gate::Gate;
 use crate::ids::NodeId;
 use crate::metrics::ReplicationMetrics;
+use crate::peers::prober::Prober;
 use crate::rpc::Transport;
 use crate::state::checkpoint::Checkpoint;
 use crate::state::engine_writer::EngineWriter;
@@ -27,6 +28,7 @@ pub(crate) struct Resources {
     /// Holds the log, and the snapshots that the node receives.
     pub(crate) directory: Arc<dyn LogDirectory>,
     pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) prober: Arc<Prober>,
     pub(crate) gate: Arc<Gate>,
     pub(crate) clock: Arc<dyn WallClock>,
     pub(crate) owner: TaskOwner,
@@ -55,8 +57,11 @@ impl Resources {
             timing,
             execution,
         } = options;
+        let timeout = timing.heartbeat_interval;
+        let prober = Prober::new(node_id, transport.clone(), gate.clone(), owner.clone(), timeout);
         let resources = Self {
             node: node_id,
+            prober: Arc::new(prober),
             writer: EngineWriter::start(engine.clone(), execution, &owner),
             checkpoint: Arc::new(Checkpoint::new(engine.clone(), metrics.clone())),
             engine,

@@ -32,8 +32,15 @@ pub struct Formats {
 
 impl Room for Formats {
     fn start(self: Arc<Self>) {
+        self.catalog_changed();
         self.cluster
             .run_as_meta_leader("tend formats", &self, async |room| room.tend_formats().await);
+    }
+
+    fn catalog_changed(&self) {
+        if self.cluster.format_level() >= FormatLevel::PROBES {
+            self.cluster.replication.allow_probes();
+        }
     }
 }
 

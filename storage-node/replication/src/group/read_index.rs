@@ -1,4 +1,4 @@
-//! Read-index rounds, for readers whose leader has no lease. Readers that wait together share one.
+//! Read-index rounds through Raft, for a leader that neither a lease nor a probe has confirmed. Readers that wait together share one.
 //!
 //! A reader may use only a round that began after it asked. So readers that arrive during a round share the next one.
 

@@ -100,6 +100,7 @@ impl GroupServer {
             Ask::SnapshotEnd { vote, snapshot_id, length } => {
                 self.install(raft_vote(vote), snapshot_id, length).await
             }
+            Ask::Probe { .. } => Err("a probe is not meant for one group".to_owned()),
         };
         answered.unwrap_or_else(Answer::Unavailable)
     }

@@ -13,8 +13,7 @@ use super::groups::{Group, Groups};
 use super::inbox::Inbox;
 use super::serve::GroupServer;
 use super::upkeep::Upkeep;
-use super::watch;
-use super::{Replication, StartError};
+use super::{Replication, StartError, heartbeats, watch};
 use crate::gate::Gate;
 use crate::group::{GroupHandle, learners};
 use crate::ids::GroupId;
@@ -82,6 +81,11 @@ impl Replication {
         let (resources, keeper) = (&starter.resources, starter.keeper.clone());
         let upkeep = Upkeep::new(groups.clone(), keeper, resources);
         resources.owner.spawn("upkeep", upkeep.run());
+        let heartbeats = heartbeats::run(groups.clone(), resources.timing.heartbeat_interval);
+        let token = resources.owner.token();
+        resources.owner.spawn("heartbeats", async move {
+            token.run_until_cancelled(heartbeats).await;
+        });
         let replication = Self::new(groups, starter);
         replication.remove_remains();
         Ok(replication)
@@ -222,6 +226,8 @@ fn raft_config(timing: &Timing) -> Result<Config, StartError> {
         heartbeat_interval: millis(timing.heartbeat_interval),
         election_timeout_min: millis(timing.election_timeout_min),
         election_timeout_max: millis(timing.election_timeout_max),
+        // `heartbeats.rs` sends them.
+        enable_heartbeat: false,
         enable_pre_vote: Some(true),
         // `GroupHandle::keep_promise` allows it at once, unless the node is not free to stand for election.
         enable_elect: false,

@@ -5,18 +5,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures::Stream;
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 use openraft::errors::{
     ErrorSource as _, NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable,
 };
-use openraft::network::RPCOption;
+use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
+    TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{EmptyNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use stator_kit::task::TaskOwner;
 use tokio::time::Instant;
 
+use super::notices;
 use super::screen::answered_vote;
 use super::wire::{self, Answer, Ask, Request, WireEntry, WirePosition, WireVote};
 use crate::Execution;
@@ -40,6 +44,8 @@ const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
 const BLOCK_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a member may take to make a received snapshot durable before the sender asks again.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(600);
+
+type Acknowledgements<'s> = BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>;
 
 /// Makes the connections of one group.
 #[derive(Clone)]
@@ -254,6 +260,17 @@ impl RaftNetworkV2<Types> for Peer {
             }
             other => Err(unexpected(&other)),
         }
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        appends: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<Acknowledgements<'s>, RPCError<Types>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
+    {
+        stream_append_sequential(self, Box::pin(notices::merged(appends)), option)
     }
 
     async fn vote(

@@ -73,10 +73,32 @@ pub(crate) enum Ask {
         snapshot_id: u64,
         length: u64,
     },
+    /// From format level 3 on. It is meant for the node, so the request's group has no meaning.
+    Probe {
+        from: u64,
+        groups: Vec<u32>,
+    },
+}
+
+/// A replica's answer to a probe.
+#[derive(Copy, Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub(crate) struct Standing {
+    /// The term of its last vote.
+    pub(crate) term: u64,
+    /// `Some` if it leads in that term, as far as it knows.
+    pub(crate) lead: Option<Lead>,
+}
+
+#[derive(Copy, Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub(crate) struct Lead {
+    /// No replica has applied a later entry, unless there is a later leader.
+    pub(crate) read_index: u64,
+    /// The last entry that names the members.
+    pub(crate) members: Option<WirePosition>,
 }
 
 impl Ask {
-    /// The leader or candidate that has sent this. A block of a snapshot names none, and has no effect by itself.
+    /// A block of a snapshot names no sender, and has no effect by itself.
     pub(crate) fn sender(&self) -> Option<NodeId> {
         match self {
             Self::Append { vote, .. }
@@ -84,6 +106,7 @@ impl Ask {
             | Self::PreVote { vote, .. }
             | Self::TransferLeader { from: vote, .. }
             | Self::SnapshotEnd { vote, .. } => Some(NodeId(vote.node)),
+            Self::Probe { from, .. } => Some(NodeId(*from)),
             Self::SnapshotBlock { .. } => None,
         }
     }
@@ -115,6 +138,8 @@ pub(crate) enum Answer {
     },
     /// The node cannot answer: it lacks the group, or the group has stopped.
     Unavailable(String),
+    /// Leaves out the groups that the node cannot answer for.
+    Standings(Vec<(u32, Standing)>),
 }
 
 /// Why bytes are not a message.

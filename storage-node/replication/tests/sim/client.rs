@@ -63,7 +63,11 @@ impl Client {
             }
             let operation = self.history.lock().call(key, write);
             let request = RequestId((u128::from(self.number) << 64) | operation as u128);
-            let ask = if write { Ask::Increment(key, request) } else { Ask::Read(key) };
+            let ask = match (write, self.number) {
+                (true, _) => Ask::Increment(key, request),
+                (false, READERS..WANDERERS) => Ask::Read(key),
+                (false, _) => Ask::ReadOnAnyReplica(key),
+            };
             let value = self.until_answered(ask).await;
             self.history.lock().answer(operation, value);
             self.world.trace(&format!("client {} {ask:?} = {value}", self.number));

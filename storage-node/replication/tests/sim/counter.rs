@@ -40,6 +40,8 @@ pub(crate) enum Bug {
     LyingDisks,
     /// Invariant 2: a leader answers strong reads without asking a majority.
     ReadWithoutMajority,
+    /// Invariant 2: a follower answers strong reads without the leader's read index.
+    FollowerReadWithoutIndex,
     /// Invariant 2: a leader relies on its lease for longer than its followers keep it.
     LongLease,
     /// Invariant 2: a node that starts again has forgotten its promise, and votes for anybody.
@@ -57,7 +59,9 @@ pub(crate) enum Bug {
 #[derive(Copy, Clone, Debug, Eq, PartialEq)]
 pub(crate) enum Ask {
     Increment(u8, RequestId),
+    /// Only a leader answers this.
     Read(u8),
+    ReadOnAnyReplica(u8),
 }
 
 #[derive(Copy, Clone, Debug, Eq, PartialEq)]
@@ -73,13 +77,18 @@ impl Ask {
         let (kind, key, request) = match self {
             Self::Increment(key, request) => (1, key, request.0),
             Self::Read(key) => (2, key, 0),
+            Self::ReadOnAnyReplica(key) => (3, key, 0),
         };
         [&[kind, key][..], &request.to_be_bytes()].concat().into()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Self {
         let request = RequestId(u128::from_be_bytes(bytes[2..18].try_into().unwrap()));
-        if bytes[0] == 1 { Self::Increment(bytes[1], request) } else { Self::Read(bytes[1]) }
+        match bytes[0] {
+            1 => Self::Increment(bytes[1], request),
+            2 => Self::Read(bytes[1]),
+            _ => Self::ReadOnAnyReplica(bytes[1]),
+        }
     }
 }
 
@@ -128,8 +137,18 @@ impl Counters {
     pub(crate) async fn answer(&self, ask: Ask, deadline: Instant) -> Answer {
         match ask {
             Ask::Increment(key, request) => self.increment(key, request, deadline).await,
-            Ask::Read(key) => self.read(key, deadline).await,
+            Ask::ReadOnAnyReplica(key) if self.group.leadership().is_none() => {
+                self.read_as_follower(key, deadline).await
+            }
+            Ask::Read(key) | Ask::ReadOnAnyReplica(key) => self.read(key, deadline).await,
         }
+    }
+
+    async fn read_as_follower(&self, key: u8, deadline: Instant) -> Answer {
+        let is_current = self.bug == Bug::FollowerReadWithoutIndex
+            || self.group.follower_read_index(deadline).await;
+        let value = self.value(key);
+        if is_current && self.group.is_readable() { Answer::Value(value) } else { Answer::NotDone }
     }
 
     fn value(&self, key: u8) -> u64 {

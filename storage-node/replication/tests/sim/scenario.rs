@@ -35,6 +35,7 @@ struct Report {
     compared: u64,
     compared_of_learner: u64,
     reads_by_lease: u64,
+    reads_of_learner: u64,
     snapshots: u64,
     purged: bool,
 }
@@ -164,6 +165,7 @@ fn run(seed: u64, bug: Bug) -> Report {
         compared,
         compared_of_learner,
         reads_by_lease: machines().map(|machine| machine.metrics.reads_by_lease()).sum(),
+        reads_of_learner: world.machines[&LEARNER].metrics.reads_by_round(),
         snapshots: machines().map(|machine| machine.metrics.snapshots_installed()).sum(),
         purged: machines().any(|machine| {
             let extent = stator_storage_node_replication::inspect_log(&machine.disk);
@@ -297,6 +299,7 @@ fn three_nodes_keep_their_promises_under_faults() {
         }
         assert!(report.increments > 100, "seed {seed}: only {} increments", report.increments);
         assert!(report.reads_by_lease > 100, "seed {seed}: too few reads by lease");
+        assert!(report.reads_of_learner > 0, "seed {seed}: the learner served no read");
         assert!(report.purged, "seed {seed}: no log was purged");
         assert!(
             report.compared_of_learner > 0,
@@ -340,13 +343,18 @@ fn a_read_without_a_majority_is_caught() {
 }
 
 #[test]
+fn a_follower_that_reads_without_the_read_index_is_caught() {
+    caught(Bug::FollowerReadWithoutIndex, "invariant 2", 0);
+}
+
+#[test]
 fn a_lease_that_is_longer_than_that_of_the_followers_is_caught() {
     caught(Bug::LongLease, "invariant 2", 0);
 }
 
 #[test]
 fn a_node_that_votes_for_anybody_after_a_restart_is_caught() {
-    caught(Bug::ForgottenPromise, "invariant 2", 0);
+    caught(Bug::ForgottenPromise, "invariant 2", 2);
 }
 
 #[test]

@@ -37,6 +37,7 @@ pub(crate) struct Software {
 impl Software {
     /// Begins to serve, and returns what answers calls.
     pub(crate) fn begin(self) -> Handler {
+        self.replication.allow_probes();
         if let Some(group) = self.replication.group(GROUP) {
             self.serve(group);
         }

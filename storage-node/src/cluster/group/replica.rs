@@ -79,6 +79,10 @@ impl Replica {
         Ok(self.handle.read_index(deadline).await?)
     }
 
+    pub(in crate::cluster) async fn follower_read_index(&self, deadline: Instant) -> bool {
+        self.handle.follower_read_index(deadline).await
+    }
+
     pub(in crate::cluster) async fn settled_members(&self) -> Option<BTreeSet<NodeId>> {
         self.handle.settled_members().await
     }

@@ -295,6 +295,14 @@ pub fn retired_of(
     Ok(rows_of(state, RETIRED, group)?.into_iter().map(|(id, _)| id).collect())
 }
 
+pub(in crate::cluster) fn is_retired(
+    state: &dyn EngineSnapshot,
+    group: GroupId,
+    partition_id: PartitionId,
+) -> Result<bool, EngineError> {
+    Ok(state.get(Keyspace::System, &partition_key(RETIRED, group, partition_id))?.is_some())
+}
+
 /// The keys of items and index entries that `group` holds. Each node removes those of other partitions by itself
 /// (`tables/leftovers.rs`).
 ///

@@ -1,8 +1,8 @@
 //! Reading items by key.
 //!
-//! An eventually consistent read takes what this node's replica holds, or any other replica if there is none here. For a
-//! strongly consistent read the leader confirms its leadership after the request has arrived, once for all keys of a group,
-//! and then reads its own store.
+//! An eventually consistent read takes what this node's replica holds, or any other replica if there is none here.
+//! A strongly consistent read first confirms the leader, once for all keys of a group. A follower that has caught up then reads its
+//! own store (ADR 0044). Otherwise the leader reads.
 
 use std::sync::Arc;
 
@@ -18,6 +18,7 @@ use crate::cluster::core::Cluster;
 use crate::cluster::core::routing::{RouteError, Routed, deadline_in};
 use crate::cluster::group::LocalGroup;
 use crate::cluster::group::stage::check_whole;
+use crate::cluster::group::state::is_retired;
 use crate::cluster::message::{DataAnswer, DataRequest, ReadMessage, Refusal};
 use crate::engine::Keyspace;
 use crate::replication::{Epoch, GroupId, PartitionId};
@@ -96,7 +97,7 @@ impl Items {
                 consistent,
                 keys: vec![(partition.partition_id, engine_key.clone())],
             };
-            match self.cluster.route(&routed, deadline).await {
+            match self.read(&routed, deadline).await {
                 Ok(items) => {
                     let value = items.into_iter().next().flatten();
                     return self.open(&table, &engine_key, value, deadline).await;
@@ -208,7 +209,7 @@ impl Items {
                 }
             }
         }
-        let reads = groups.iter().map(|(read, _)| self.cluster.route(read, deadline));
+        let reads = groups.iter().map(|(read, _)| self.read(read, deadline));
         let answers = futures::future::try_join_all(reads).await?;
         let mut items = vec![None; keys.len()];
         for ((read, places), answer) in groups.iter().zip(answers) {
@@ -218,6 +219,42 @@ impl Items {
                 }
             }
         }
+        Ok(items)
+    }
+
+    async fn read(
+        &self,
+        read: &RoutedRead<'_>,
+        deadline: Instant,
+    ) -> Result<Vec<Option<Bytes>>, RouteError> {
+        if read.consistent
+            && let Some(local) = self.readable(read.group)
+            && local.replica.follower_read_index(deadline).await
+            && let Ok(items) = self.read_as_follower(&local, &read.keys)
+        {
+            stator_kit::trace::record_group(read.group.0);
+            return Ok(items);
+        }
+        self.cluster.route(read, deadline).await
+    }
+
+    /// Refuses a partition that has ended, although its old items may still be here.
+    fn read_as_follower(
+        &self,
+        local: &LocalGroup,
+        keys: &[(PartitionId, Bytes)],
+    ) -> Result<Vec<Option<Bytes>>, Refusal> {
+        let (state, group) = (self.cluster.engine.snapshot(), local.replica.id());
+        let read = |(partition, key): &(PartitionId, Bytes)| {
+            check_whole(&*state, group, *partition, Epoch(epoch_of(key)))?;
+            if is_retired(&*state, group, *partition)? {
+                return Err(Refusal::StaleRoute);
+            }
+            self.throughput.traffic.read(*partition, key);
+            Ok(state.get(Keyspace::Items, key)?)
+        };
+        let items = keys.iter().map(read).collect::<Result<_, _>>()?;
+        local.check_readable()?;
         Ok(items)
     }
 

@@ -123,6 +123,7 @@ impl Peers {
                 Answer::Installed { vote: self.vote(Vote::from(vote).term, true).into() }
             }
             Ask::TransferLeader { .. } => Answer::TransferAccepted,
+            Ask::Probe { .. } => Answer::Standings(Vec::new()),
         }
     }
 }

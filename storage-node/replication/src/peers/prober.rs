@@ -1,0 +1,127 @@
+//! Asks peers for their votes, on behalf of strongly consistent reads (ADR 0044).
+//!
+//! One probe at a time is on its way to a peer. It serves the readers of all groups that were waiting when it left.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use stator_kit::task::TaskOwner;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::wire::{self, Answer, Ask, Request, Standing};
+use crate::gate::Gate;
+use crate::ids::{GroupId, NodeId};
+use crate::rpc::{Service, Transport};
+
+pub(crate) struct Prober {
+    node: NodeId,
+    transport: Arc<dyn Transport>,
+    gate: Arc<Gate>,
+    owner: TaskOwner,
+    timeout: Duration,
+    is_allowed: AtomicBool,
+    /// The questions for each peer's next probe. A peer has an entry while its task runs.
+    waiting: Mutex<BTreeMap<NodeId, Vec<Question>>>,
+}
+
+struct Question {
+    group: GroupId,
+    answer: oneshot::Sender<Standing>,
+}
+
+impl Prober {
+    pub(crate) fn new(
+        node: NodeId,
+        transport: Arc<dyn Transport>,
+        gate: Arc<Gate>,
+        owner: TaskOwner,
+        timeout: Duration,
+    ) -> Self {
+        let (is_allowed, waiting) = Default::default();
+        Self { node, transport, gate, owner, timeout, is_allowed, waiting }
+    }
+
+    pub(crate) fn allow(&self) {
+        self.is_allowed.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_allowed(&self) -> bool {
+        self.is_allowed.load(Ordering::Relaxed)
+    }
+
+    /// Asks with a probe that leaves after this call. The channel closes if the probe fails, or if the peer lacks the group.
+    pub(crate) fn ask(
+        self: &Arc<Self>,
+        peer: NodeId,
+        group: GroupId,
+    ) -> oneshot::Receiver<Standing> {
+        let (answer, answered) = oneshot::channel();
+        let question = Question { group, answer };
+        let mut waiting = self.waiting.lock();
+        match waiting.entry(peer) {
+            Entry::Occupied(mut questions) => {
+                let questions = questions.get_mut();
+                // Readers do not wait for a slow minority. So the queue is bounded by the requests that the node serves at once.
+                if questions.len() == questions.capacity() {
+                    questions.retain(|question| !question.answer.is_closed());
+                }
+                questions.push(question);
+            }
+            Entry::Vacant(place) => {
+                place.insert(vec![question]);
+                drop(waiting);
+                self.owner.spawn("probe", Arc::clone(self).run(peer));
+            }
+        }
+        answered
+    }
+
+    async fn run(self: Arc<Self>, peer: NodeId) {
+        while let Some(questions) = self.take(peer) {
+            let mut groups: Vec<u32> = questions.iter().map(|question| question.group.0).collect();
+            groups.sort_unstable();
+            groups.dedup();
+            let Some(standings) = self.probe(peer, groups).await else {
+                drop(questions);
+                // Otherwise every read would try to connect to a dead peer.
+                sleep(self.timeout / 4).await;
+                continue;
+            };
+            for Question { group, answer } in questions {
+                if let Some((_, standing)) = standings.iter().find(|(of, _)| *of == group.0) {
+                    let _is_awaited = answer.send(*standing).is_ok();
+                }
+            }
+        }
+    }
+
+    /// `None` ends the peer's task.
+    fn take(&self, peer: NodeId) -> Option<Vec<Question>> {
+        let mut waiting = self.waiting.lock();
+        let mut questions = std::mem::take(waiting.get_mut(&peer)?);
+        questions.retain(|question| !question.answer.is_closed());
+        if questions.is_empty() {
+            waiting.remove(&peer);
+            return None;
+        }
+        Some(questions)
+    }
+
+    async fn probe(&self, peer: NodeId, groups: Vec<u32>) -> Option<Vec<(u32, Standing)>> {
+        if !self.gate.admits(peer) {
+            return None;
+        }
+        let request = Request { group: 0, ask: Ask::Probe { from: self.node.0, groups } };
+        let deadline = Instant::now() + self.timeout;
+        let call = self.transport.call(peer, Service::Raft, wire::encode(&request).ok()?, deadline);
+        match wire::decode(timeout_at(deadline, call).await.ok()?.ok()?) {
+            Ok(Answer::Standings(standings)) if self.gate.admits(peer) => Some(standings),
+            _ => None,
+        }
+    }
+}
