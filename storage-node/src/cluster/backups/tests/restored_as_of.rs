@@ -514,7 +514,7 @@ fn a_moment_that_was_closed_before_its_last_write_is_caught() {
 
 #[test]
 fn a_moment_that_was_closed_over_a_transaction_is_caught() {
-    is_caught(Fault::LocksIgnored, 0);
+    is_caught(Fault::LocksIgnored, 4);
 }
 
 #[test]
