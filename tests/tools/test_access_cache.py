@@ -343,7 +343,9 @@ def test_attribute_names_outlive_a_restart_and_are_in_no_file_unless_encryption_
             cache = site.cache(names[0], store, *AUDITED, port=ports[0])
             flags = [*key_flags(admin), *AUDITED]
             sidecar = site.sidecar(names[1], cache, *flags, port=ports[1])
-            return [cache, sidecar, site.sidecar(names[2], store.url, *flags, port=ports[2])]
+            # Unlike a cache, the store does not tell a sidecar its Region.
+            direct = site.sidecar(names[2], store.url, *flags, f"--region={conformance.REGION}", port=ports[2])
+            return [cache, sidecar, direct]
 
         clients = [stack.enter_context(native(admin.at(url))) for url in start()]
         assert [refusal(dax.batch_write_item, RequestItems=batch) for dax in clients] == [None] * 3
