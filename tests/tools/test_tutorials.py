@@ -113,6 +113,7 @@ def test_three_machines_lose_everything_and_get_it_back(
     steps = [
         *manual.without(tutorial, "Stop"),
         manual.Step("STS is local, too", 'test -n "$AWS_ENDPOINT_URL_STS"\naws sts get-caller-identity'),
+        manual.Step("So is IAM", 'test -n "$AWS_ENDPOINT_URL_IAM"\naws iam list-users'),
         renew,
         *manual.under(tutorial, "Lose everything"),
         *manual.under(how_to, "Without Kubernetes"),
