@@ -186,7 +186,7 @@ impl Backups {
                 warnings.extend((!rows.is_empty()).then(|| repeated.to_owned()));
             }
             Ok(kept) => {
-                let as_saved = "The identities are as the lost cluster last saved them. Repeat any revocation from a time when its backups were failing";
+                let as_saved = "The identities are as the lost cluster last saved them. Repeat any revocation from its last seconds, or from a time when its backups were failing";
                 warnings.extend((!rows.is_empty()).then(|| as_saved.to_owned()));
                 warnings
                     .extend((!found.is_encrypted && !rows.is_empty()).then(|| plain.to_owned()));
