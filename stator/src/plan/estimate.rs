@@ -9,7 +9,7 @@ use crate::config::PlanOptions;
 
 /// The rates at 32 connections in docs/explanation/performance.md, "Three nodes", rounded down. A test compares them.
 const MEASURED: Measured =
-    Measured { processors: 2.0, writes: 1_900.0, eventual_reads: 25_000.0, strong_reads: 5_800.0 };
+    Measured { processors: 2.0, writes: 4_000.0, eventual_reads: 31_000.0, strong_reads: 24_000.0 };
 /// At the peak, nodes are this busy.
 const BUSY_SHARE: f64 = 0.5;
 const COPIES: f64 = 3.0;
@@ -216,12 +216,12 @@ mod tests {
 
     #[test]
     fn the_load_or_the_data_decides_on_the_nodes() {
-        assert_eq!(nodes("--item-size 1KB --writes 1900").0, 3);
-        assert_eq!(nodes("--item-size 1KB --writes 1901"), (6, "the load"));
-        assert_eq!(nodes("--item-size 1KB --writes 1901 --node-processors 4").0, 3);
-        assert_eq!(nodes("--item-size 1KB --writes 1000 --indexes 1").0, 6);
-        assert_eq!(nodes("--item-size 1KB --reads 25k").0, 3);
-        assert_eq!(nodes("--item-size 1KB --reads 25k --consistent").0, 12);
+        assert_eq!(nodes("--item-size 1KB --writes 4000").0, 3);
+        assert_eq!(nodes("--item-size 1KB --writes 4001"), (6, "the load"));
+        assert_eq!(nodes("--item-size 1KB --writes 4001 --node-processors 4").0, 3);
+        assert_eq!(nodes("--item-size 1KB --writes 2100 --indexes 1").0, 6);
+        assert_eq!(nodes("--item-size 1KB --reads 31k").0, 3);
+        assert_eq!(nodes("--item-size 1KB --reads 31k --consistent").0, 6);
         assert_eq!(nodes("--item-size 1KB --items 1G"), (9, "the size of the data"));
     }
 
