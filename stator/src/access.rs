@@ -9,13 +9,13 @@ use std::process::ExitCode;
 use anyhow::Result;
 use jiff::Timestamp;
 use serde_json::{Value, json};
+use stator_client::Client;
 use stator_iam::report::Report;
 use stator_kit::clock::{SystemWallClock, WallClock as _};
 use stator_policy::{
     ContextValues, Key, KeyKind, Kind, Layer, Policies, Principal, Request, StatementId,
 };
 
-use crate::client::Client;
 use crate::config::{AccessCommand, Connection, ExplainOptions, Output};
 use crate::output::{print, print_json, say};
 use crate::run::{NO, WRONG_FLAGS};

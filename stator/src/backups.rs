@@ -6,9 +6,9 @@ use anyhow::{Context as _, Result, bail};
 use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use stator_client::Client;
 use stator_kit::task::TaskOwner;
 
-use crate::client::Client;
 use crate::config::{BackupOptions, BackupsOptions, DeleteBackupOptions, Output, RestoreOptions};
 use crate::output::{grid, print, print_json, say, size};
 use crate::recover::time;

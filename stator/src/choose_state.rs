@@ -3,9 +3,9 @@
 use std::process::ExitCode;
 
 use anyhow::Result;
+use stator_client::Patience;
 use stator_model::admin::{ChooseStateRequest, ChooseStateResponse};
 
-use crate::client::Patience;
 use crate::config::ChooseStateOptions;
 use crate::output::{harmless, print};
 use crate::target::Target;

@@ -22,7 +22,7 @@ pub use self::cluster::{
     ChooseStateOptions, ConsoleOptions, DrainOptions, LogsOptions, ReportOptions, StatusOptions,
     TablesOptions,
 };
-pub use self::connection::{Connection, DEFAULT_ENDPOINT, Invocation, KubernetesOptions};
+pub use self::connection::{Connection, Invocation, KubernetesOptions};
 pub use self::items::{
     DeleteOptions, GetOptions, ItemOutput, ListOptions, PutOptions, QueryOptions, ScanOptions,
     SortKeyOptions, SqlOptions, UpdateOptions,

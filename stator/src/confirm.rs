@@ -3,9 +3,9 @@
 use std::io::{self, IsTerminal as _};
 
 use anyhow::{Result, ensure};
+use stator_client::Client;
 use stator_kit::task::TaskOwner;
 
-use crate::client::Client;
 use crate::output::say;
 
 /// Fails unless somebody at the terminal agrees.

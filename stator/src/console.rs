@@ -14,6 +14,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use http::{Request, Response, Uri};
+use stator_client::{ATTEMPT_MAX, CallError};
 use stator_console::Settings;
 use stator_kit::http::{AMZ_JSON, ServerOptions, serve};
 use tokio::net::TcpListener;
@@ -21,7 +22,6 @@ use tokio::process::Command;
 use tokio::time::{Instant, timeout};
 
 use self::relay::Relay;
-use crate::client::{ATTEMPT_MAX, CallError};
 use crate::config::ConsoleOptions;
 use crate::output::{print, say};
 use crate::target::{Address, Route, Target};

@@ -4,12 +4,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use stator_client::{CallError, Client, Patience};
 use stator_model::admin::{
     ClusterStatus, DrainLeadersResponse, NodeState, NodeStatus, RemoveNodeResponse,
 };
 use tokio::time::{Instant, sleep};
 
-use crate::client::{CallError, Client, Patience};
 use crate::config::DrainOptions;
 use crate::output::{counted, print, say};
 use crate::status::groups_led_by;

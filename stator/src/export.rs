@@ -13,11 +13,11 @@ use futures::future::try_join_all;
 use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;
+use stator_client::Client;
 use stator_kit::task::TaskOwner;
 use tokio::sync::mpsc;
 
 use self::file::ItemFile;
-use crate::client::Client;
 use crate::config::{ExportOptions, FileFormat};
 use crate::destination::Destination;
 use crate::output::{counted, say};

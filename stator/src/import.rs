@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
 use futures::future::join_all;
+use stator_client::Client;
 use stator_kit::task::TaskOwner;
 use tokio::sync::mpsc;
 
@@ -24,7 +25,6 @@ use self::checkpoint::Position;
 use self::reader::{Files, Source};
 use self::report::Report;
 use self::writer::{Batch, Writer};
-use crate::client::Client;
 use crate::config::ImportOptions;
 use crate::output::say;
 use crate::progress;

@@ -4,19 +4,17 @@
 //! - [`config`]: the flags.
 //! - [`run`]: from the flags to a command, and from its end to an exit code.
 //! - `target`: where the database is, and the way to it. On Kubernetes that way is kubectl (`kube`).
-//! - `client`: signed requests, retried when that can help.
 //! - One module for each command; `items` has those that read and write items.
 //!
 //! Results go to standard output. Progress and messages go to standard error, so that a pipe gets items and nothing else.
 
 mod access;
+mod advice;
 mod backups;
 mod choose_state;
-pub mod client;
 pub mod config;
 mod confirm;
 mod console;
-pub mod credentials;
 mod destination;
 mod drain;
 pub mod export;

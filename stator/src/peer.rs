@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use serde_json::Value;
+use stator_client::Client;
 use stator_kit::task::TaskOwner;
 use stator_kit::text;
 use stator_model::admin::Peer;
 use tokio::time::{Instant, sleep};
 
-use crate::client::Client;
 use crate::config::{OwnAddress, PeerCommand};
 use crate::output::{grid, harmless, print, print_json, say};
 use crate::replica::{self, segment};

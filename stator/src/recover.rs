@@ -6,12 +6,12 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use http::Method;
 use jiff::{SignedDuration, Timestamp};
+use stator_client::Client;
 use stator_model::admin::{
     RecoverableResponse, RecoverableTable, RestoreClusterRequest, RestoreClusterResponse,
     RestoreSource, RestoredTable,
 };
 
-use crate::client::Client;
 use crate::config::RecoverOptions;
 use crate::output::{grid, print, say};
 

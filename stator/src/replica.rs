@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
+use stator_client::{CallError, Client};
 use stator_model::admin::{
     Finding, GlobalTableStatus, LinkState, ReplicationChange, ReplicationStatus, Severity,
 };
 use tokio::time::{Instant, sleep};
 
-use crate::client::{CallError, Client};
 use crate::config::{Output, ReplicaCommand, TableAndRegion};
 use crate::output::{grid, harmless, print, print_json, say};
 use crate::run::NO;

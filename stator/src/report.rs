@@ -13,10 +13,10 @@ use std::process::ExitCode;
 use anyhow::{Context as _, Result, bail};
 use jiff::Timestamp;
 use serde::Serialize;
+use stator_client::Patience;
 use stator_kit::clock::{SystemWallClock, WallClock as _};
 use stator_kit::sigv4::AccessKey;
 
-use crate::client::Patience;
 use crate::config::ReportOptions;
 use crate::destination::{Destination, Out};
 use crate::output::{counted, harmless_lines, say};

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
+use stator_client::{CallError, Patience};
 use stator_kit::shutdown::{ShutdownSignal, Signals};
 use stator_kit::task::TaskOwner;
 use stator_kit::tls;
 use tokio::runtime::Runtime;
 
-use crate::client::{CallError, Patience, advice, denial_advice};
+use crate::advice::{advice, denial_advice};
 use crate::config::{AccessCommand, Cli, Command, Invocation};
 use crate::output::say;
 use crate::target::Target;

@@ -9,11 +9,11 @@ use std::process::ExitCode;
 use anyhow::Result;
 use serde::{Deserialize as _, Serialize};
 use serde_json::{Value, json};
+use stator_client::Patience;
 use stator_model::admin::{
     ClusterStatus, Commands, Finding, GlobalTableStatus, MetricsResponse, ProcessMetrics, Severity,
 };
 
-use crate::client::Patience;
 use crate::config::{Output, StatusOptions};
 use crate::kube::{Installation, Object};
 use crate::output::{print, print_json};

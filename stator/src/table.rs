@@ -3,12 +3,11 @@
 use anyhow::{Context as _, Result, bail};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use stator_client::{CallError, Client};
 use stator_exchange::TableKeys;
 use stator_model::operations::job_errors::RESTORE_FAILURE_SEPARATOR;
 use stator_model::table::{AttributeDefinition, KeySchemaElement, KeyType};
 use stator_model::{ErrorCode, KeyAttribute};
-
-use crate::client::{CallError, Client};
 
 /// How many names of other tables a message has.
 const NAMES_SHOWN_MAX: usize = 10;

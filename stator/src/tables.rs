@@ -8,10 +8,10 @@ use std::process::ExitCode;
 use anyhow::Result;
 use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
+use stator_client::Client;
 use stator_model::ErrorCode;
 
 pub(crate) use self::change::{create, delete, update, wait_until_active};
-use crate::client::Client;
 use crate::config::{Capacity, Output, TablesOptions};
 use crate::output::{grid, print, print_json, say, size};
 use crate::recover::time;

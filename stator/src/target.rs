@@ -5,6 +5,10 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
 use http::Uri;
+use stator_client::credentials::{
+    Credentials, Profiles, Role, access_key, configured_endpoint, region,
+};
+use stator_client::{Client, Patience};
 use stator_kit::clock::SystemWallClock;
 use stator_kit::http::{ClientOptions, HttpClient};
 use stator_kit::sigv4::AccessKey;
@@ -12,9 +16,7 @@ use stator_kit::task::TaskOwner;
 use stator_kit::tls::ReloadingClientConfig;
 use stator_model::admin::{ADMIN_SERVICE_NAME, Commands};
 
-use crate::client::{Client, Patience};
 use crate::config::{Connection, Invocation, KubernetesOptions};
-use crate::credentials::{Credentials, Profiles, Role, access_key, configured_endpoint, region};
 use crate::kube::{Installation, PortForward};
 use crate::output::{say, shell_word};
 

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use stator_client::Pause;
 use tokio::time::Instant;
 
-use crate::client::Pause;
 use crate::progress;
 
 /// Enough to restore or index a large table.

@@ -74,6 +74,8 @@ fn services_share_libraries_and_never_depend_on_each_other() {
     check("audit", &["stator-kit"]);
     check("access", &["stator-audit", "stator-iam", "stator-kit", "stator-model", "stator-policy"]);
     check("storage-node/keys", &["stator-kit"]);
+    check("client", &["stator-kit", "stator-model"]);
+    check("consumer", &["stator-client", "stator-kit", "stator-model"]);
     check("console", &[]);
     check("storage-node/types", &[]);
     check("storage-node/engine", &["stator-types"]);
@@ -110,7 +112,9 @@ fn services_share_libraries_and_never_depend_on_each_other() {
     check(
         "stator",
         &[
+            "stator-client",
             "stator-console",
+            "stator-consumer",
             "stator-exchange",
             "stator-iam",
             "stator-kit",

@@ -1,11 +1,11 @@
 //! Stator's extensions of IAM: `ExplainAccess` and `PutOpenIDConnectProviderKeys`.
 
 use anyhow::{Context as _, Result, anyhow};
+use stator_client::Client;
 use stator_iam::report::Report;
 use stator_kit::text;
 
 use super::file::FILE_SIZE_BYTES_MAX;
-use crate::client::Client;
 use crate::config::{ExplainOptions, SetKeysOptions};
 use crate::output::say;
 

@@ -4,10 +4,8 @@ use std::path::PathBuf;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
+use stator_client::DEFAULT_ENDPOINT;
 use stator_kit::sigv4::AccessKeyArgs;
-
-/// Where `storage-node dev` listens.
-pub const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:8000";
 
 /// Which endpoint, and as whom.
 #[derive(Debug, Args)]

@@ -9,11 +9,11 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Status
 use http_body_util::Full;
 use hyper::body::Incoming;
 use serde_json::json;
+use stator_client::{ATTEMPT_MAX, with_causes};
 use stator_console::{Settings, is_from_other_site, names_this_machine};
 use stator_kit::http::{HttpClient, REQUEST_BYTES_MAX, read_body};
 use tokio::time::Instant;
 
-use crate::client::{ATTEMPT_MAX, with_causes};
 use crate::target::Address;
 
 pub(super) struct Relay {

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use anyhow::Result;
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use stator_client::{CallError, Client, Pause};
 use stator_model::ErrorCode;
 use stator_model::json::{Object, write_text};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::report::{Report, RowOrigin};
-use crate::client::{CallError, Client, Pause};
 
 /// What BatchWriteItem takes.
 const BATCH_ITEMS_MAX: usize = 25;

@@ -4,12 +4,12 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
+use stator_client::{CallError, Client};
 use stator_model::{ErrorCode, Item, KeyAttribute, ScalarType};
 
 use super::expression::Placeholders;
 use super::file::Input;
 use super::{Request, print_item, shown, typed, whole_key, wire};
-use crate::client::{CallError, Client};
 use crate::config::{DeleteOptions, UpdateOptions};
 use crate::output::say;
 use crate::run::NO;

@@ -6,6 +6,7 @@ use anyhow::{Result, bail};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
+use stator_client::Client;
 use stator_model::json::parse_items;
 use stator_model::{Item, KeyAttribute};
 
@@ -13,7 +14,6 @@ use super::expression::Placeholders;
 use super::file::Input;
 use super::listing::Listing;
 use super::{Request, no_item, typed};
-use crate::client::Client;
 use crate::config::{ListOptions, QueryOptions, ScanOptions, SortKeyOptions};
 use crate::output::print;
 use crate::table::{Key, Table};

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::{Result, anyhow, ensure};
 use serde_json::{Value, json};
+use stator_client::Client;
 use stator_exchange::parse_plain_value;
 use stator_model::json::{parse_item, write_value};
 use stator_model::partiql::{Select, Statement};
@@ -12,7 +13,6 @@ use stator_model::{AttributeValue, Item, KeyAttribute};
 use super::change::is_failed_condition;
 use super::listing::Listing;
 use super::no_item;
-use crate::client::Client;
 use crate::config::SqlOptions;
 use crate::output::{counted, say};
 use crate::run::NO;

@@ -4,11 +4,11 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use serde_json::{Value, json};
+use stator_client::Client;
 use stator_kit::task::TaskOwner;
 use stator_model::ErrorCode;
 
 use super::requests::{self, Step};
-use crate::client::Client;
 use crate::config::{CreateTableOptions, DeleteTableOptions, UpdateTableOptions};
 use crate::output::say;
 use crate::table::{Description, describe, describe_or_explain};

@@ -12,8 +12,8 @@ use http::Uri;
 use stator_kit::sigv4::{AccessKey, Secret};
 use stator_kit::text::read;
 
-pub(crate) use self::role::Role;
-use crate::config::DEFAULT_ENDPOINT;
+pub use self::role::Role;
+use crate::DEFAULT_ENDPOINT;
 
 const DEFAULT_PROFILE: &str = "default";
 const DEFAULT_REGION: &str = "us-east-1";
@@ -21,7 +21,7 @@ const DEFAULT_REGION: &str = "us-east-1";
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Clone)]
-pub(crate) enum Credentials {
+pub enum Credentials {
     Key(AccessKey),
     Role(Arc<Role>),
 }
@@ -130,7 +130,7 @@ pub fn region(given: Option<String>, profiles: &Profiles, profile: Option<&str>)
 }
 
 /// The endpoint if no flag names one, in the order of the AWS CLI.
-pub(crate) fn configured_endpoint(profiles: &Profiles, profile: Option<&str>) -> String {
+pub fn configured_endpoint(profiles: &Profiles, profile: Option<&str>) -> String {
     let setting = |key| profiles.setting(profile, key).map(str::to_owned);
     let of_service = || {
         let section = format!("services {}", setting("services")?);

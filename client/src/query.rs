@@ -6,36 +6,28 @@ use stator_model::{ApiError, ErrorCode};
 
 use super::{ATTEMPT_MAX, CallError, Client};
 
-pub(crate) const FORM: &str = "application/x-www-form-urlencoded";
+pub const FORM: &str = "application/x-www-form-urlencoded";
 
 /// A successful answer. It has no `Debug`, because it may contain a secret.
-pub(crate) struct Xml(String);
+pub struct Xml(String);
 
 impl Client {
     /// Calls an action of IAM once.
-    pub(crate) async fn iam(
-        &self,
-        action: &str,
-        members: &[(&str, &str)],
-    ) -> Result<Xml, CallError> {
+    pub async fn iam(&self, action: &str, members: &[(&str, &str)]) -> Result<Xml, CallError> {
         let request = Request::post(format!("{}/", self.endpoint)).header("content-type", FORM);
         let body = form(action, "2010-05-08", members);
         Xml::of(&self.exchange(request, "iam", body, ATTEMPT_MAX).await?, action, &self.name)
     }
 }
 
-pub(crate) fn form(action: &str, version: &str, members: &[(&str, &str)]) -> Bytes {
+pub fn form(action: &str, version: &str, members: &[(&str, &str)]) -> Bytes {
     let mut form = form_urlencoded::Serializer::new(String::new());
     form.append_pair("Action", action).append_pair("Version", version);
     form.extend_pairs(members).finish().into()
 }
 
 impl Xml {
-    pub(crate) fn of(
-        answer: &Response<Bytes>,
-        action: &str,
-        endpoint: &str,
-    ) -> Result<Self, CallError> {
+    pub fn of(answer: &Response<Bytes>, action: &str, endpoint: &str) -> Result<Self, CallError> {
         let (status, xml) = (answer.status(), Self(String::from_utf8_lossy(answer.body()).into()));
         if status.is_success() && xml.0.contains(&format!("<{action}Response")) {
             return Ok(xml);
@@ -57,7 +49,7 @@ impl Xml {
     }
 
     /// The text of the first element with this name.
-    pub(crate) fn text(&self, name: &str) -> Option<String> {
+    pub fn text(&self, name: &str) -> Option<String> {
         let (text, _) = self.0.split_once(&format!("<{name}>"))?.1.split_once('<')?;
         let entities =
             [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&apos;", "'"), ("&amp;", "&")];

@@ -1,8 +1,8 @@
 //! Calls of the DynamoDB API and of the admin API: signed, and retried when that can help.
 
-mod advice;
+pub mod credentials;
 mod outage;
-pub(crate) mod query;
+pub mod query;
 
 use std::time::Duration;
 
@@ -20,18 +20,19 @@ use stator_kit::sigv4::{AccessKey, sign};
 use stator_model::error::{ApiError, ErrorCode};
 use tokio::time::{Instant, sleep};
 
-pub use self::advice::advice;
-pub(crate) use self::advice::denial_advice;
 pub use self::outage::Outage;
 use crate::credentials::Credentials;
 
+/// Where `storage-node dev` listens.
+pub const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:8000";
 /// How long one attempt may take. A node answers within five seconds, even if a leader has just died.
-pub(crate) const ATTEMPT_MAX: Duration = Duration::from_secs(30);
+pub const ATTEMPT_MAX: Duration = Duration::from_secs(30);
 /// The first pause before a repetition. It doubles, up to [`PAUSE_MAX`].
 const PAUSE_FIRST: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// An endpoint, and who calls it.
+#[derive(Clone)]
 pub struct Client {
     pub http: HttpClient,
     /// A URL without a slash at its end.
@@ -39,8 +40,8 @@ pub struct Client {
     /// As messages call the endpoint.
     pub name: String,
     pub region: String,
-    pub(crate) service: &'static str,
-    pub(crate) credentials: Credentials,
+    pub service: &'static str,
+    pub credentials: Credentials,
     pub clock: SharedClock,
     pub patience: Patience,
 }
@@ -71,7 +72,7 @@ pub enum CallError {
 }
 
 impl CallError {
-    pub(crate) fn unreachable(endpoint: &str, error: &ClientError) -> Self {
+    pub fn unreachable(endpoint: &str, error: &ClientError) -> Self {
         Self::Unreachable {
             endpoint: endpoint.to_owned(),
             reason: with_causes(error),
@@ -110,7 +111,7 @@ impl Client {
     }
 
     /// Calls an operation that must not be executed twice. An error has a [`CallError`] as its cause.
-    pub(crate) async fn change(&self, operation: &str, request: &Value) -> Result<Value> {
+    pub async fn change(&self, operation: &str, request: &Value) -> Result<Value> {
         match self.retry(operation, request.to_string().into(), false).await {
             Ok(answer) => Ok(serde_json::from_slice(&answer).map_err(|_| self.not_served("/"))?),
             Err(error) if error.may_have_been_executed() => {
@@ -153,11 +154,20 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn call_once(&self, operation: &str, body: Bytes) -> Result<Bytes, CallError> {
-        let request = Request::builder()
+        self.send(Self::request(operation), "/", body, ATTEMPT_MAX).await
+    }
+
+    fn request(operation: &str) -> Builder {
+        let api = match operation {
+            "DescribeStream" | "GetRecords" | "GetShardIterator" | "ListStreams" => {
+                "DynamoDBStreams"
+            }
+            _ => "DynamoDB",
+        };
+        Request::builder()
             .method(Method::POST)
             .header("content-type", AMZ_JSON)
-            .header("x-amz-target", format!("DynamoDB_20120810.{operation}"));
-        self.send(request, "/", body, ATTEMPT_MAX).await
+            .header("x-amz-target", format!("{api}_20120810.{operation}"))
     }
 
     /// As [`Self::call`], and reads the answer.
@@ -194,7 +204,7 @@ impl Client {
     }
 
     /// Calls the admin API once, and waits for at most `limit`.
-    pub(crate) async fn ask<T: DeserializeOwned>(
+    pub async fn ask<T: DeserializeOwned>(
         &self,
         method: Method,
         path: &str,
@@ -250,7 +260,7 @@ impl Client {
         answer.map_err(|error| CallError::unreachable(&self.name, &error))
     }
 
-    pub(crate) async fn key(&self) -> Result<AccessKey, CallError> {
+    pub async fn key(&self) -> Result<AccessKey, CallError> {
         match &self.credentials {
             Credentials::Key(key) => Ok(key.clone()),
             Credentials::Role(role) => role.key(&self.http, self.clock.now()).await,
@@ -297,7 +307,7 @@ impl Pause {
 }
 
 /// The message of an error and of its causes.
-pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
+pub fn with_causes(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {

@@ -21,7 +21,7 @@ pub enum Outage {
 }
 
 impl Outage {
-    pub(crate) fn of(error: &ClientError) -> Self {
+    pub fn of(error: &ClientError) -> Self {
         let ClientError::NotSent(cause) = error else { return Self::NoAnswer };
         let cause = cause.downcast_ref::<io::Error>();
         match cause.map(io::Error::kind) {

@@ -1,13 +1,13 @@
 //! What to try after a call has failed.
 
+use stator_client::{CallError, Outage};
 use stator_model::error::ErrorCode;
 
-use super::{CallError, Outage};
 use crate::output::shell_word;
 
 /// The next step for a person, if the error does not name it.
 #[must_use]
-pub fn advice(error: &CallError, is_on_kubernetes: bool) -> Option<&'static str> {
+pub(crate) fn advice(error: &CallError, is_on_kubernetes: bool) -> Option<&'static str> {
     let refused = match error {
         CallError::Refused(refused) => refused,
         CallError::Declined(_) => return None,

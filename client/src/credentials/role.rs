@@ -12,15 +12,15 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::{FILE_BYTES_MAX, variable};
-use crate::client::query::{FORM, Xml, form};
-use crate::client::{ATTEMPT_MAX, CallError};
+use crate::query::{FORM, Xml, form};
+use crate::{ATTEMPT_MAX, CallError};
 
 const ACTION: &str = "AssumeRoleWithWebIdentity";
 /// More than the 15 minutes by which the clocks of client and server may differ. A session lasts an hour.
 const RENEWAL_MARGIN: Duration = Duration::from_secs(20 * 60);
 
-pub(crate) struct Role {
-    pub(crate) endpoint: String,
+pub struct Role {
+    pub endpoint: String,
     arn: String,
     session_name: String,
     token_file: PathBuf,
@@ -30,7 +30,7 @@ pub(crate) struct Role {
 
 impl Role {
     /// The token goes only where an SDK would send it. Without an endpoint for STS it is meant for Amazon, and stays unused.
-    pub(crate) fn of_environment() -> Option<Self> {
+    pub fn of_environment() -> Option<Self> {
         Some(Self {
             endpoint: variable("AWS_ENDPOINT_URL_STS").or_else(|| variable("AWS_ENDPOINT_URL"))?,
             arn: variable("AWS_ROLE_ARN")?,
@@ -40,11 +40,7 @@ impl Role {
         })
     }
 
-    pub(crate) async fn key(
-        &self,
-        http: &HttpClient,
-        now: SystemTime,
-    ) -> Result<AccessKey, CallError> {
+    pub async fn key(&self, http: &HttpClient, now: SystemTime) -> Result<AccessKey, CallError> {
         let mut session = self.session.lock().await;
         if let Some((key, expires)) = &*session
             && now + RENEWAL_MARGIN < *expires

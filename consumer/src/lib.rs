@@ -1,0 +1,7 @@
+//! Consumers of DynamoDB Streams: triggers and migrations. They use only the public APIs, so they work with any DynamoDB endpoint.
+//!
+//! - [`state`]: the table in which the workers of a consumer keep checkpoints and status.
+//! - [`reader`]: shares the shards of a stream among workers, and reads them in order.
+
+pub mod reader;
+pub mod state;
