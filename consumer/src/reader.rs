@@ -1,11 +1,30 @@
-//! The interface of the stream reader.
-#![allow(unused, clippy::all, clippy::todo, reason = "placeholder")]
+//! Shares the shards of a stream among workers, and reads each in order, parents before children (ADR 0045).
+//!
+//! - `entries`: what the workers keep in the state table.
+//! - `plan`, `status`: pure decisions on these entries.
+//! - `worker`: the round of one worker: heartbeat, discovery of shards, leases, status.
+//! - `lease`: runs a [`Processor`] on one shard, and saves its checkpoints.
+//! - `cursor`: reads one shard, and notices expired records.
 
-use std::collections::BTreeMap;
+mod control;
+mod cursor;
+mod entries;
+mod lease;
+mod plan;
+mod progress;
+mod status;
+mod streams;
+#[cfg(test)]
+mod tests;
+mod worker;
+
 use std::sync::Arc;
 
 use anyhow::Result;
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -13,6 +32,9 @@ use stator_client::Client;
 use stator_kit::task::TaskOwner;
 use tokio_util::sync::CancellationToken;
 
+pub use self::control::{forget, replay, set_paused, status};
+pub use self::progress::{Checkpoint, Progress};
+pub use self::status::{Blocked, Expired, LastError, Status};
 use crate::state::StateTable;
 
 /// Where a consumer without checkpoints begins.
@@ -76,7 +98,7 @@ impl Reader {
         processor: Arc<impl Processor>,
         stop: CancellationToken,
     ) -> Result<Ended> {
-        todo!()
+        Box::pin(worker::run(self, processor, stop)).await
     }
 }
 
@@ -98,141 +120,38 @@ pub struct Record {
 }
 
 /// A shard that this worker holds.
-pub struct Shard {}
-
-/// What a processor saves.
-#[derive(Clone, Debug, Default)]
-pub struct Checkpoint {
-    /// All records up to this one are done. `None` leaves the position as it is.
-    pub sequence_number: Option<String>,
-    /// Added to [`Status::counts`].
-    pub counts: BTreeMap<&'static str, u64>,
-    /// Replaces what [`Shard::saved_state`] returns.
-    pub state: Option<Value>,
+pub struct Shard {
+    id: String,
+    progress: Progress,
+    /// The mutex only makes the shard `Sync`.
+    pages: Mutex<BoxStream<'static, Result<Vec<Record>>>>,
 }
-
-/// Saves the progress of a shard. It can be used while [`Shard::next`] waits.
-#[derive(Clone)]
-pub struct Progress {}
 
 impl Shard {
     #[must_use]
     pub fn id(&self) -> &str {
-        todo!()
+        &self.id
     }
 
     /// The state of the last checkpoint.
     #[must_use]
     pub fn saved_state(&self) -> Option<Value> {
-        todo!()
+        self.progress.lease().state
     }
 
     #[must_use]
     pub fn progress(&self) -> Progress {
-        todo!()
+        self.progress.clone()
     }
 
-    /// Waits for the next 1 to 1,000 records. Returns `None` at the end of a closed shard.
+    /// Waits for the next 1 to 1,000 records. Returns `None` at the end of a closed shard. Outages are retried without limit.
     ///
     /// # Errors
-    /// The stream cannot be read. Pass the error on.
+    /// [`RecordsExpired`]. Pass the error on.
     ///
     /// # Cancel safety
     /// No record is lost by dropping the future.
     pub async fn next(&mut self) -> Result<Option<Vec<Record>>> {
-        todo!()
+        self.pages.get_mut().next().await.transpose()
     }
-}
-
-impl Progress {
-    /// Returns at once. The reader writes the newest checkpoint in the background, within about 100 ms, and when it stops.
-    /// It also clears what [`Self::blocked`] reported.
-    pub fn checkpoint(&self, checkpoint: Checkpoint) {
-        todo!()
-    }
-
-    /// Reports a failed attempt at the batch that begins with `sequence_number`. It also becomes [`Status::last_error`].
-    pub fn blocked(&self, sequence_number: &str, attempts: u64, message: &str) {
-        todo!()
-    }
-}
-
-/// The entry `status`. The operator and the console read it too.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Status {
-    pub table: String,
-    pub stream_arn: String,
-    /// A worker writes the entry at least every 10 seconds.
-    pub updated_at: Timestamp,
-    pub paused: bool,
-    pub workers: u32,
-    /// The shards that have not been read to their end.
-    pub shards: u32,
-    /// The age of the oldest record that is not done; 0 if there is none. `None` while a shard has no worker or has not been read.
-    pub lag_millis: Option<u64>,
-    /// All records that were in the stream at this time, by the workers' clocks, are done.
-    pub caught_up_at: Option<Timestamp>,
-    pub counts: BTreeMap<String, u64>,
-    pub expired: Option<Expired>,
-    pub last_error: Option<LastError>,
-    pub blocked: Vec<Blocked>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Expired {
-    /// How often a shard has lost unread records.
-    pub times: u64,
-    pub last_at: Timestamp,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct LastError {
-    pub at: Timestamp,
-    pub message: String,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Blocked {
-    pub shard_id: String,
-    pub sequence_number: String,
-    pub attempts: u64,
-    pub since: Timestamp,
-    pub message: String,
-}
-
-/// Workers follow within about two seconds. Works before the first worker has started, too.
-///
-/// # Errors
-/// The state table cannot be used.
-pub async fn set_paused(state: &StateTable, paused: bool) -> Result<()> {
-    todo!()
-}
-
-/// Makes the workers read the stream again from `from`. It also accepts a new stream of the table, and clears [`Status::expired`].
-/// A call with the same `id` as the last one does nothing.
-///
-/// # Errors
-/// The state table cannot be used.
-pub async fn replay(state: &StateTable, from: Timestamp, id: &str) -> Result<()> {
-    todo!()
-}
-
-/// The last status that a worker wrote.
-///
-/// # Errors
-/// The state table cannot be used.
-pub async fn status(state: &StateTable) -> Result<Option<Status>> {
-    todo!()
-}
-
-/// Deletes all entries of the consumer.
-///
-/// # Errors
-/// The state table cannot be used.
-pub async fn forget(state: &StateTable) -> Result<()> {
-    todo!()
 }

@@ -135,6 +135,8 @@ impl StateTable {
             items: Vec<Item>,
             last_evaluated_key: Option<Value>,
         }
+        // A key cannot be empty.
+        let first = if prefix.is_empty() { " " } else { prefix };
         let (mut entries, mut after) = (Vec::new(), None);
         loop {
             let mut request = json!({
@@ -142,7 +144,7 @@ impl StateTable {
                 "ConsistentRead": true,
                 "KeyConditionExpression": "#c = :c AND #e >= :e",
                 "ExpressionAttributeNames": {"#c": "consumer", "#e": "entry"},
-                "ExpressionAttributeValues": {":c": {"S": self.consumer}, ":e": {"S": if prefix.is_empty() { " " } else { prefix }}},
+                "ExpressionAttributeValues": {":c": {"S": self.consumer}, ":e": {"S": first}},
             });
             if let (Some(request), Some(after)) = (request.as_object_mut(), after) {
                 request.insert("ExclusiveStartKey".to_owned(), after);
@@ -167,7 +169,7 @@ impl StateTable {
     /// The call fails.
     pub async fn put(&self, name: &str, value: &impl Serialize) -> Result<()> {
         let request =
-            json!({"TableName": self.table, "Item": self.item(name, &Version::new(), value)?});
+            json!({"TableName": self.table, "Item": self.item(name, &Version::random(), value)?});
         self.call::<Value>("PutItem", &request).await.map(drop)
     }
 
@@ -182,7 +184,7 @@ impl StateTable {
         expected: Option<&Version>,
         value: &impl Serialize,
     ) -> Result<Option<Version>> {
-        let new = Version::new();
+        let new = Version::random();
         let (condition, values) = match expected {
             Some(old) => {
                 ("#v = :old OR #v = :new", json!({":old": {"S": old.0}, ":new": {"S": new.0}}))
@@ -241,7 +243,7 @@ impl StateTable {
 }
 
 impl Version {
-    fn new() -> Self {
+    pub(crate) fn random() -> Self {
         Self(uuid::Uuid::new_v4().simple().to_string())
     }
 }

@@ -1,0 +1,212 @@
+//! Reads one shard from its checkpoint, through outages and expired iterators.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
+use jiff::{SignedDuration, Timestamp};
+use stator_client::{CallError, Pause};
+use stator_model::error::ErrorCode;
+use tokio::time::{Instant, sleep_until};
+
+use super::entries::{Lease, Origin, Position};
+use super::plan::is_past_retention;
+use super::streams::{Page, Place, Stream};
+use super::{OnExpiry, Progress, Record, RecordsExpired, Start};
+
+/// Between two calls to an endpoint that does not wait for records. Lambda polls as often.
+const POLL_EVERY: Duration = Duration::from_millis(250);
+/// Between two calls to one that does, so that pages grow under load.
+const LONG_POLL_EVERY: Duration = Duration::from_millis(20);
+/// After a page of so many records or bytes, the next call follows at once.
+const LARGE_PAGE: (usize, usize) = (500, 500_000);
+/// Amazon also answers with empty pages before the tip of a shard.
+const EMPTY_PAGES_AT_TIP: u32 = 4;
+/// How far the endpoint's clock may be behind ours when a time has to stand in for LATEST.
+const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(60);
+
+pub(super) struct Cursor {
+    stream: Arc<Stream>,
+    origin: Origin,
+    on_expiry: OnExpiry,
+    progress: Progress,
+    /// Its position is that of the last record read.
+    lease: Lease,
+    iterator: Option<String>,
+    /// The endpoint has trimmed the shard, and it is not decided yet whether wanted records were among them.
+    is_trimmed: bool,
+    has_ended: bool,
+    /// The first call does not wait, so that the lag is known soon.
+    may_wait: bool,
+    empty_pages: u32,
+    next_call: Instant,
+}
+
+impl Cursor {
+    pub(super) fn new(
+        stream: Arc<Stream>,
+        origin: Origin,
+        on_expiry: OnExpiry,
+        progress: Progress,
+    ) -> Self {
+        let lease = progress.lease();
+        Self {
+            iterator: match &lease.position {
+                Position::Iterator(iterator) => Some(iterator.clone()),
+                Position::Beginning | Position::After(_) => None,
+            },
+            stream,
+            origin,
+            on_expiry,
+            progress,
+            lease,
+            is_trimmed: false,
+            has_ended: false,
+            may_wait: false,
+            empty_pages: 0,
+            next_call: Instant::now(),
+        }
+    }
+
+    /// As a stream, a call in flight survives when the caller drops its future.
+    pub(super) fn pages(self) -> BoxStream<'static, Result<Vec<Record>>> {
+        let next = |mut cursor: Self| async move {
+            Ok(Box::pin(cursor.next()).await?.map(|records| (records, cursor)))
+        };
+        futures::stream::try_unfold(self, next).fuse().boxed()
+    }
+
+    async fn next(&mut self) -> Result<Option<Vec<Record>>> {
+        let mut pause = Pause::default();
+        while !self.has_ended {
+            sleep_until(self.next_call).await;
+            let (asked, began) = (self.stream.now(), Instant::now());
+            match self.page().await {
+                Ok(page) => {
+                    pause = Pause::default();
+                    self.check_expiry()?;
+                    self.pace(&page, asked, began);
+                    let records = self.accept(page);
+                    if !records.is_empty() {
+                        return Ok(Some(records));
+                    }
+                }
+                Err(error) => {
+                    self.recover(&error);
+                    pause.wait().await;
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    async fn page(&mut self) -> Result<Page, CallError> {
+        let Lease { shard_id, position, starting_sequence_number, .. } = &self.lease;
+        let iterator = match &self.iterator {
+            Some(iterator) => iterator,
+            None => {
+                // TRIM_HORIZON would hide that the shard has lost records.
+                let place = match (position, starting_sequence_number) {
+                    _ if self.is_trimmed => Place::TrimHorizon,
+                    (Position::After(number), _) => Place::After(number),
+                    (_, Some(first)) => Place::At(first),
+                    (_, None) => Place::TrimHorizon,
+                };
+                self.iterator.insert(self.stream.iterator(shard_id, place).await?)
+            }
+        };
+        self.stream.records(iterator, self.may_wait && !self.is_trimmed).await
+    }
+
+    fn recover(&mut self, error: &CallError) {
+        if error.has_code(ErrorCode::TrimmedDataAccessException) {
+            (self.iterator, self.is_trimmed) = (None, true);
+        } else if error.has_code(ErrorCode::ExpiredIteratorException) {
+            self.iterator = None;
+        } else {
+            let message = format!("cannot read shard {}: {error}", self.lease.shard_id);
+            tracing::warn!("{message}; will retry");
+            self.progress.failed(&message);
+        }
+    }
+
+    /// Runs after a successful call, which may have told the retention.
+    fn check_expiry(&mut self) -> Result<(), RecordsExpired> {
+        let now = self.stream.now();
+        let has_begun = matches!(self.lease.position, Position::After(_));
+        // The shards that were open at the starting time may be gone altogether.
+        let may_lack_ancestors = !self.may_wait
+            && !has_begun
+            && self.lease.parent_shard_id.is_none()
+            && matches!(self.origin.start, Start::At(_));
+        let is_late = is_past_retention(&self.origin, self.stream.retention(), now);
+        let is_trimmed = std::mem::take(&mut self.is_trimmed);
+        if !(is_trimmed && (has_begun || is_late)
+            || may_lack_ancestors && is_late && self.is_unread())
+        {
+            return Ok(());
+        }
+        let expired = RecordsExpired { shard_id: self.lease.shard_id.clone() };
+        if self.on_expiry == OnExpiry::Fail {
+            return Err(expired);
+        }
+        tracing::error!("{expired}");
+        self.progress.change_lease(|lease| lease.note_expiry(now));
+        Ok(())
+    }
+
+    fn is_unread(&self) -> bool {
+        self.lease.position == Position::Beginning
+    }
+
+    fn pace(&mut self, page: &Page, asked: Timestamp, began: Instant) {
+        let bytes: usize = page.records.iter().map(|record| record.json.get().len()).sum();
+        let is_large = page.records.len() >= LARGE_PAGE.0 || bytes >= LARGE_PAGE.1;
+        self.next_call = match (is_large, page.has_waited) {
+            (true, _) => began,
+            (false, true) => began + LONG_POLL_EVERY,
+            (false, false) => began + POLL_EVERY,
+        };
+        self.may_wait = true;
+        self.empty_pages =
+            if page.records.is_empty() { self.empty_pages.saturating_add(1) } else { 0 };
+        let needed = if page.has_waited { 1 } else { EMPTY_PAGES_AT_TIP };
+        if self.empty_pages >= needed && page.next_iterator.is_some() {
+            self.progress.reached_tip(asked);
+            self.anchor(page);
+        }
+    }
+
+    /// Saves once that an empty shard has been read, so that its next owner does not doubt that.
+    fn anchor(&mut self, page: &Page) {
+        if let Some(iterator) = page.next_iterator.as_ref().filter(|_| self.is_unread()) {
+            self.lease.position = Position::Iterator(iterator.clone());
+            let position = self.lease.position.clone();
+            self.progress.change_lease(|lease| lease.position = position);
+        }
+    }
+
+    /// Returns the wanted records of a page.
+    fn accept(&mut self, page: Page) -> Vec<Record> {
+        let Page { mut records, next_iterator, .. } = page;
+        self.has_ended = next_iterator.is_none();
+        self.iterator = next_iterator;
+        let since = match self.origin.start {
+            _ if matches!(self.lease.position, Position::After(_)) => None,
+            Start::TrimHorizon => None,
+            Start::Latest => self.origin.wanted_from.checked_sub(CLOCK_SKEW).ok(),
+            Start::At(time) => Some(time),
+        };
+        if let Some(since) = since {
+            let is_early = |record: &&Record| record.created.as_second() < since.as_second();
+            records.drain(..records.iter().take_while(is_early).count());
+        }
+        if let Some(last) = records.last() {
+            self.lease.position = Position::After(last.sequence_number.clone());
+        }
+        self.progress.read(&records);
+        records
+    }
+}

@@ -1,0 +1,169 @@
+//! How far one shard has been read and processed.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use jiff::Timestamp;
+use parking_lot::Mutex;
+use serde_json::Value;
+use stator_kit::clock::SharedClock;
+use tokio::sync::Notify;
+
+use super::entries::{Lease, Position, ShardReport};
+use super::plan::is_at_most;
+use super::{Blocked, LastError, Record};
+
+/// A target chooses the length of its error messages, and a heartbeat has one for each shard.
+const MESSAGE_CHARS_MAX: usize = 300;
+
+/// What a processor saves.
+#[derive(Clone, Debug, Default)]
+pub struct Checkpoint {
+    /// All records up to this one are done. `None` leaves the position as it is.
+    pub sequence_number: Option<String>,
+    /// Added to [`Status::counts`](super::Status::counts).
+    pub counts: BTreeMap<&'static str, u64>,
+    /// Replaces what [`Shard::saved_state`](super::Shard::saved_state) returns.
+    pub state: Option<Value>,
+}
+
+/// Saves the progress of a shard. It can be used while [`Shard::next`](super::Shard::next) waits.
+#[derive(Clone)]
+pub struct Progress(Arc<Shared>);
+
+struct Shared {
+    clock: SharedClock,
+    changed: Notify,
+    live: Mutex<Live>,
+}
+
+#[derive(Default)]
+struct Live {
+    lease: Lease,
+    /// The records that were read and are not done: for each creation time, the last sequence number.
+    pending: VecDeque<(Timestamp, String)>,
+    /// Applies while nothing is pending.
+    lag_millis: Option<u64>,
+    /// When the cursor last saw the tip of the shard, and the last record that was pending then.
+    tip: Option<(Timestamp, String)>,
+    caught_up_at: Option<Timestamp>,
+    blocked: Option<Blocked>,
+    last_error: Option<LastError>,
+}
+
+impl LastError {
+    pub(super) fn new(at: Timestamp, message: &str) -> Self {
+        Self { at, message: message.chars().take(MESSAGE_CHARS_MAX).collect() }
+    }
+}
+
+fn age_millis(created: Timestamp, now: Timestamp) -> u64 {
+    u64::try_from(now.duration_since(created).as_millis()).unwrap_or(0)
+}
+
+impl Progress {
+    pub(super) fn new(lease: Lease, clock: SharedClock) -> Self {
+        let live = Mutex::new(Live { lease, ..Live::default() });
+        Self(Arc::new(Shared { clock, changed: Notify::new(), live }))
+    }
+
+    /// Returns at once. The reader writes the newest checkpoint in the background, within about 100 ms, and when it stops.
+    /// It also clears what [`Self::blocked`] reported.
+    pub fn checkpoint(&self, checkpoint: Checkpoint) {
+        let now = self.now();
+        let mut live = self.0.live.lock();
+        for (name, count) in checkpoint.counts {
+            *live.lease.totals.counts.entry(name.to_owned()).or_default() += count;
+        }
+        live.lease.state = checkpoint.state;
+        live.blocked = None;
+        if let Some(done) = checkpoint.sequence_number {
+            while let Some((created, _)) =
+                live.pending.pop_front_if(|(_, last)| is_at_most(last, &done))
+            {
+                live.lag_millis = Some(age_millis(created, now));
+            }
+            if let Some((at, _)) = live.tip.take_if(|(_, last)| is_at_most(last, &done)) {
+                live.caught_up_at = Some(at);
+            }
+            live.lease.position = Position::After(done);
+        }
+        self.0.changed.notify_one();
+    }
+
+    /// Reports a failed attempt at the batch that begins with `sequence_number`. It also becomes the consumer's last error.
+    pub fn blocked(&self, sequence_number: &str, attempts: u64, message: &str) {
+        let error = LastError::new(self.now(), message);
+        let mut live = self.0.live.lock();
+        let same = live.blocked.take().filter(|last| last.sequence_number == sequence_number);
+        live.blocked = Some(Blocked {
+            shard_id: live.lease.shard_id.clone(),
+            sequence_number: sequence_number.to_owned(),
+            attempts,
+            since: same.map_or(error.at, |last| last.since),
+            message: error.message.clone(),
+        });
+        live.last_error = Some(error);
+    }
+
+    pub(super) fn lease(&self) -> Lease {
+        self.0.live.lock().lease.clone()
+    }
+
+    pub(super) fn change_lease(&self, change: impl FnOnce(&mut Lease)) {
+        change(&mut self.0.live.lock().lease);
+        self.0.changed.notify_one();
+    }
+
+    /// Returns when the lease has changed since the last return.
+    pub(super) async fn changed(&self) {
+        self.0.changed.notified().await;
+    }
+
+    pub(super) fn read(&self, records: &[Record]) {
+        let pending = &mut self.0.live.lock().pending;
+        for record in records {
+            pending.pop_back_if(|(created, _)| created.as_second() == record.created.as_second());
+            pending.push_back((record.created, record.sequence_number.clone()));
+        }
+    }
+
+    /// A call that began at `asked` has found no more records.
+    pub(super) fn reached_tip(&self, asked: Timestamp) {
+        let mut live = self.0.live.lock();
+        match live.pending.back() {
+            Some((_, last)) => live.tip = Some((asked, last.clone())),
+            None => (live.caught_up_at, live.lag_millis) = (Some(asked), Some(0)),
+        }
+    }
+
+    /// Reading or processing has failed, so the lag is unknown.
+    pub(super) fn failed(&self, message: &str) {
+        let error = LastError::new(self.now(), message);
+        let mut live = self.0.live.lock();
+        (live.lag_millis, live.last_error) = (None, Some(error));
+    }
+
+    /// The shard will be read again from the checkpoint.
+    pub(super) fn rewind(&self) {
+        let mut live = self.0.live.lock();
+        live.pending.clear();
+        live.tip = None;
+    }
+
+    pub(super) fn report(&self) -> (String, ShardReport, Option<LastError>) {
+        let now = self.now();
+        let live = self.0.live.lock();
+        let oldest = live.pending.front().map(|(created, _)| age_millis(*created, now));
+        let report = ShardReport {
+            lag_millis: oldest.or(live.lag_millis),
+            caught_up_at: live.caught_up_at,
+            blocked: live.blocked.clone(),
+        };
+        (live.lease.shard_id.clone(), report, live.last_error.clone())
+    }
+
+    fn now(&self) -> Timestamp {
+        Timestamp::try_from(self.0.clock.now()).unwrap_or(Timestamp::MAX)
+    }
+}

@@ -1,0 +1,109 @@
+//! The status of a whole consumer, from the entries of its shards and workers. Pure.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::entries::{Entries, ShardReport};
+
+/// Keeps the entry `status` far below the size limit of an item.
+const BLOCKED_MAX: usize = 50;
+
+/// The entry `status`. The operator and the console read it too.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Status {
+    pub table: String,
+    pub stream_arn: String,
+    /// A worker writes the entry at least every 10 seconds.
+    pub updated_at: Timestamp,
+    pub paused: bool,
+    pub workers: u32,
+    /// The shards that have not been read to their end.
+    pub shards: u32,
+    /// The age of the oldest record that is not done; 0 if there is none. `None` while a shard has no worker or has not been read.
+    pub lag_millis: Option<u64>,
+    /// All records that were in the stream at this time, by the workers' clocks, are done.
+    pub caught_up_at: Option<Timestamp>,
+    pub counts: BTreeMap<String, u64>,
+    pub expired: Option<Expired>,
+    pub last_error: Option<LastError>,
+    pub blocked: Vec<Blocked>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Expired {
+    /// How often a shard has lost unread records.
+    pub times: u64,
+    pub last_at: Timestamp,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct LastError {
+    pub at: Timestamp,
+    pub message: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Blocked {
+    pub shard_id: String,
+    pub sequence_number: String,
+    pub attempts: u64,
+    pub since: Timestamp,
+    pub message: String,
+}
+
+impl Expired {
+    pub(super) fn sum(a: Option<&Self>, b: Option<&Self>) -> Option<Self> {
+        let (Some(a), Some(b)) = (a, b) else { return a.or(b).cloned() };
+        Some(Self { times: a.times + b.times, last_at: a.last_at.max(b.last_at) })
+    }
+}
+
+impl Status {
+    /// `entries` must hold only the workers that are alive.
+    pub(super) fn of(entries: &Entries, table: &str, stream_arn: &str, now: Timestamp) -> Self {
+        let report = |shard_id: &str| -> Option<&ShardReport> {
+            let owner = entries.lease(shard_id)?.value.owner.as_ref()?;
+            entries.workers.get(owner)?.value.shards.get(shard_id)
+        };
+        let reports: Vec<_> =
+            entries.readable().map(|lease| report(&lease.value.shard_id)).collect();
+        let shards = entries.current().filter(|lease| !lease.value.is_finished).count();
+        let lags: Option<Vec<_>> = reports.iter().map(|report| (*report)?.lag_millis).collect();
+        let caught_up: Option<Vec<_>> =
+            reports.iter().map(|report| (*report)?.caught_up_at).collect();
+        let blocked = reports.iter().filter_map(|report| (*report)?.blocked.clone());
+        let errors = entries.workers.values().filter_map(|worker| worker.value.last_error.as_ref());
+        let earlier = entries.status.as_ref().and_then(|status| status.last_error.as_ref());
+        let totals = entries.totals(entries.leases.values());
+        Self {
+            table: table.to_owned(),
+            stream_arn: stream_arn.to_owned(),
+            updated_at: now,
+            paused: entries.control.is_paused,
+            workers: u32::try_from(entries.workers.len()).unwrap_or(u32::MAX),
+            shards: u32::try_from(shards).unwrap_or(u32::MAX),
+            lag_millis: lags.map(|lags| lags.into_iter().max().unwrap_or(0)),
+            // A shard that waits for its parent has not been read.
+            caught_up_at: caught_up
+                .filter(|times| times.len() == shards)
+                .map(|times| times.into_iter().min().unwrap_or(now)),
+            counts: totals.counts,
+            expired: totals.expired,
+            last_error: errors.chain(earlier).max_by_key(|error| error.at).cloned(),
+            blocked: blocked.take(BLOCKED_MAX).collect(),
+        }
+    }
+
+    /// Whether the stored entry needs a write, so that an idle consumer writes it rarely.
+    pub(super) fn outdates(&self, stored: &Self) -> bool {
+        let Self { updated_at, caught_up_at, .. } = *stored;
+        self.updated_at.duration_since(updated_at).as_secs().abs() >= 7
+            || Self { updated_at, caught_up_at, ..self.clone() } != *stored
+    }
+}

@@ -1,0 +1,261 @@
+//! The round of one worker: heartbeat, read all entries, discover shards, take and release leases, publish the status.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{Instant, sleep_until, timeout};
+use tokio_util::sync::CancellationToken;
+
+use self::discovery::Discovery;
+use super::entries::{Entries, Heartbeat, Lease, Origin, STATUS, worker_name};
+use super::lease::Held;
+use super::plan::{self, FENCE, Liveness, TAKEOVER};
+use super::streams::Stream;
+use super::{Ended, LastError, Processor, Progress, Reader, RecordsExpired, Status};
+use crate::state::Entry;
+
+mod discovery;
+
+const ROUND: Duration = Duration::from_secs(2);
+/// After a round that has taken a shard, so that the status soon has its lag.
+const SHORT_ROUND: Duration = Duration::from_millis(300);
+
+/// A failure that no retry cures.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Fatal(String);
+
+struct Running {
+    progress: Progress,
+    release: CancellationToken,
+    ended: oneshot::Receiver<Result<(), RecordsExpired>>,
+}
+
+struct Worker<P> {
+    id: String,
+    reader: Reader,
+    stream: Arc<Stream>,
+    processor: Arc<P>,
+    fence: Arc<Mutex<Instant>>,
+    /// A shard's task has ended.
+    wake: Arc<Notify>,
+    /// By the name of the lease.
+    running: BTreeMap<String, Running>,
+    liveness: Liveness,
+    discovery: Discovery,
+    last_error: Option<LastError>,
+}
+
+enum Next {
+    After(Duration),
+    StreamEnded,
+}
+
+pub(super) async fn run(
+    reader: Reader,
+    processor: Arc<impl Processor>,
+    stop: CancellationToken,
+) -> Result<Ended> {
+    let mut worker = Worker {
+        id: uuid::Uuid::new_v4().simple().to_string(),
+        stream: Arc::new(Stream::new(Arc::clone(&reader.streams), reader.stream_arn.clone())),
+        reader,
+        processor,
+        fence: Arc::new(Mutex::new(Instant::now())),
+        wake: Arc::default(),
+        running: BTreeMap::new(),
+        liveness: Liveness::default(),
+        discovery: Discovery::default(),
+        last_error: None,
+    };
+    let outcome = stop.run_until_cancelled(Box::pin(worker.rounds())).await;
+    let outcome = outcome.unwrap_or(Ok(Ended::Stopped));
+    match timeout(TAKEOVER, Box::pin(worker.leave(outcome.as_ref().err()))).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => tracing::warn!("cannot release the shards: {error:#}"),
+        Err(_) => tracing::warn!("cannot release the shards: the state table does not answer"),
+    }
+    outcome
+}
+
+impl<P> Drop for Worker<P> {
+    fn drop(&mut self) {
+        self.running.values().for_each(|running| running.release.cancel());
+    }
+}
+
+impl<P: Processor> Worker<P> {
+    async fn rounds(&mut self) -> Result<Ended> {
+        let mut began = Instant::now();
+        let mut next = Box::pin(self.round()).await?;
+        while let Next::After(pause) = next {
+            tokio::select! {
+                () = sleep_until(began + pause) => {}
+                () = self.wake.notified() => {}
+            }
+            began = Instant::now();
+            let outcome = timeout(4 * FENCE, Box::pin(self.round())).await;
+            next = match outcome.unwrap_or_else(|_| Err(anyhow!("the endpoint does not answer"))) {
+                Ok(next) => next,
+                Err(error) if error.is::<Fatal>() || error.is::<RecordsExpired>() => {
+                    return Err(error);
+                }
+                Err(error) => {
+                    tracing::warn!("{error:#}; will retry");
+                    self.note(&error);
+                    Next::After(ROUND)
+                }
+            };
+        }
+        Ok(Ended::StreamEnded)
+    }
+
+    fn note(&mut self, error: &anyhow::Error) {
+        self.last_error = Some(LastError::new(self.stream.now(), &format!("{error:#}")));
+        self.reader.status.send_if_modified(|status| {
+            let Some(status) = status else { return false };
+            (status.lag_millis, status.last_error) = (None, self.last_error.clone());
+            true
+        });
+    }
+
+    async fn round(&mut self) -> Result<Next> {
+        let (sent, heartbeat) = (Instant::now(), self.heartbeat());
+        self.collect_ended()?;
+        self.reader.state.put(&worker_name(&self.id), &heartbeat).await?;
+        *self.fence.lock() = sent + FENCE;
+        let (mut entries, dead) = self.read_entries().await?;
+        let is_first = entries.workers.keys().next() == Some(&self.id);
+        let discovered = self.discovery.run(&self.reader, &self.stream, &mut entries, is_first);
+        let Some(origin) = Box::pin(discovered).await? else { return Ok(Next::After(SHORT_ROUND)) };
+
+        let running = self.running.keys().map(String::as_str).collect();
+        let moves = plan::moves(&entries, &self.id, &running);
+        for running in moves.release.iter().filter_map(|name| self.running.get(name)) {
+            running.release.cancel();
+        }
+        let pause = if moves.take.is_empty() { ROUND } else { SHORT_ROUND };
+        for lease in moves.take {
+            self.take(lease, &origin).await?;
+        }
+        self.disown(&entries).await?;
+
+        let status = self.status(&entries);
+        if is_first {
+            for id in dead {
+                self.reader.state.delete(&worker_name(&id)).await?;
+            }
+            if entries.status.as_ref().is_none_or(|stored| status.outdates(stored)) {
+                self.reader.state.put(STATUS, &status).await?;
+            }
+        }
+        let has_ended = status.shards == 0 && self.discovery.is_disabled;
+        self.reader.status.send_replace(Some(status));
+        Ok(if has_ended { Next::StreamEnded } else { Next::After(pause) })
+    }
+
+    /// Returns the entries without the dead workers, and the ids of those.
+    async fn read_entries(&mut self) -> Result<(Entries, Vec<String>)> {
+        let asked = Instant::now();
+        let mut entries = Entries::decode(self.reader.state.list("").await?)?;
+        let dead = self.liveness.remove_dead(&mut entries.workers, asked, Instant::now());
+        Ok((entries, dead))
+    }
+
+    fn status(&self, entries: &Entries) -> Status {
+        Status::of(entries, &self.reader.table, &self.stream.arn, self.stream.now())
+    }
+
+    fn heartbeat(&mut self) -> Heartbeat {
+        let mut shards = BTreeMap::new();
+        for running in self.running.values() {
+            let (shard_id, report, error) = running.progress.report();
+            let errors = self.last_error.take().into_iter().chain(error);
+            self.last_error = errors.max_by_key(|error| error.at);
+            if !running.release.is_cancelled() {
+                shards.insert(shard_id, report);
+            }
+        }
+        Heartbeat { shards, last_error: self.last_error.clone() }
+    }
+
+    fn collect_ended(&mut self) -> Result<()> {
+        let mut outcome = Ok(());
+        self.running.retain(|_, running| {
+            match running.ended.try_recv() {
+                Err(oneshot::error::TryRecvError::Empty) => return true,
+                Err(oneshot::error::TryRecvError::Closed) => {
+                    outcome = Err(Fatal("the task of a shard has failed".to_owned()).into());
+                }
+                Ok(Err(expired)) => outcome = Err(expired.into()),
+                Ok(Ok(())) => {}
+            }
+            false
+        });
+        outcome
+    }
+
+    /// Writes the lease even if it names this worker already: another worker may be about to take it.
+    async fn take(&mut self, entry: Entry<Lease>, origin: &Origin) -> Result<()> {
+        let Entry { name, version, value } = entry;
+        let lease = Lease { owner: Some(self.id.clone()), ..value };
+        let Some(version) = self.reader.state.swap(&name, Some(&version), &lease).await? else {
+            return Ok(());
+        };
+        let progress = Progress::new(lease, Arc::clone(&self.reader.streams.clock));
+        let release = CancellationToken::new();
+        let held = Held {
+            name: name.clone(),
+            stream: Arc::clone(&self.stream),
+            state: self.reader.state.clone(),
+            origin: origin.clone(),
+            on_expiry: self.reader.on_expiry,
+            processor: Arc::clone(&self.processor),
+            progress: progress.clone(),
+            fence: Arc::clone(&self.fence),
+            release: release.clone(),
+        };
+        let (wake, (sender, ended)) = (Arc::clone(&self.wake), oneshot::channel());
+        self.reader.tasks.spawn("process a shard", async move {
+            // Without a receiver the worker is gone, and nobody needs the outcome.
+            drop(sender.send(Box::pin(held.run(version)).await));
+            wake.notify_one();
+        });
+        self.running.insert(name, Running { progress, release, ended });
+        Ok(())
+    }
+
+    /// Frees the leases that name this worker although it does not process them, because a write of theirs has failed.
+    async fn disown(&self, entries: &Entries) -> Result<()> {
+        for Entry { name, version, value } in entries.leases.values() {
+            if value.owner.as_ref() == Some(&self.id) && !self.running.contains_key(name) {
+                let free = Lease { owner: None, ..value.clone() };
+                self.reader.state.swap(name, Some(version), &free).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Saves the checkpoints, and lets other workers take the shards at once.
+    async fn leave(&mut self, error: Option<&anyhow::Error>) -> Result<()> {
+        self.running.values().for_each(|running| running.release.cancel());
+        for running in std::mem::take(&mut self.running).into_values() {
+            // An expiry that ends the task is found again by the next owner.
+            drop(running.ended.await);
+        }
+        self.reader.state.delete(&worker_name(&self.id)).await?;
+        let (entries, _) = self.read_entries().await?;
+        if entries.workers.is_empty() && entries.control.origin.is_some() {
+            let mut status = self.status(&entries);
+            let last = error.map(|error| LastError::new(status.updated_at, &format!("{error:#}")));
+            status.last_error = last.or(status.last_error);
+            self.reader.state.put(STATUS, &status).await.context("cannot save the status")?;
+            self.reader.status.send_replace(Some(status));
+        }
+        Ok(())
+    }
+}
