@@ -8,6 +8,7 @@ mod items;
 mod plan;
 mod regions;
 mod tables;
+mod trigger;
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -33,6 +34,7 @@ pub use self::tables::{
     Capacity, CreateTableOptions, DeleteTableOptions, IndexArgument, KeyArgument, Switch,
     TableSettingsOptions, UpdateTableOptions,
 };
+pub use self::trigger::{TriggerCommand, TriggerName, TriggerRunOptions, TriggerSettingsOptions};
 
 /// The name under which kubectl finds this program.
 const PLUGIN_NAME: &str = "kubectl-stator";
@@ -104,6 +106,9 @@ pub enum Command {
     Restore(RestoreOptions),
     /// Restore all tables of a lost cluster into a new one, from its backup store.
     Recover(RecoverOptions),
+    /// Deliver the changes of a table to a handler, to Kafka or to files.
+    #[command(subcommand)]
+    Trigger(TriggerCommand),
     /// Pair this cluster with those of other Regions.
     #[command(subcommand)]
     Peer(PeerCommand),

@@ -34,4 +34,5 @@ mod status;
 pub mod table;
 mod tables;
 mod target;
+mod trigger;
 mod wait;

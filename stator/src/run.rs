@@ -13,12 +13,12 @@ use stator_kit::tls;
 use tokio::runtime::Runtime;
 
 use crate::advice::{advice, denial_advice};
-use crate::config::{AccessCommand, Cli, Command, Invocation};
+use crate::config::{AccessCommand, Cli, Command, Invocation, TriggerCommand};
 use crate::output::say;
 use crate::target::Target;
 use crate::{
     access, backups, choose_state, console, drain, export, import, items, logs, peer, plan,
-    recover, replica, report, status, tables,
+    recover, replica, report, status, tables, trigger,
 };
 
 /// The exit code of a command that has worked, and whose answer is no.
@@ -46,6 +46,10 @@ pub fn run(cli: Cli, invocation: Invocation) -> ExitCode {
 }
 
 async fn until_signal(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
+    // A worker handles signals itself, to save its checkpoints.
+    if matches!(cli.command, Command::Trigger(TriggerCommand::Run(_))) {
+        return Box::pin(command(cli, invocation)).await;
+    }
     let mut signals = Signals::install()?;
     // Dropping the command kills its child processes.
     tokio::select! {
@@ -120,6 +124,7 @@ async fn command(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
             let work = export::run(Arc::clone(&link.api), options, &tasks);
             link.route.as_long_as_open(work).await
         }
+        Command::Trigger(command) => Box::pin(trigger::run(&target, command)).await,
         Command::Peer(command) => {
             peer::run(&link(Patience::Short).await?.admin, command, &tasks).await
         }

@@ -91,7 +91,9 @@ pub(super) fn endurance() -> Result<()> {
         .args(["--profile=long", "--filterset", ENDURANCE_TESTS])
         .envs(ENDURANCE.iter().copied()))?;
     let mut away = pytest("dax", "api-server-away")?;
-    run(away.args(["-k", "without_the_api_server"]).env("STATOR_API_AWAY_SECONDS", "60"))
+    run(away.args(["-k", "without_the_api_server"]).env("STATOR_API_AWAY_SECONDS", "60"))?;
+    let mut journal = pytest("tools", "trigger-journal")?;
+    run(journal.arg("test_trigger_journal.py").env("STATOR_TRIGGER_SECONDS", "70"))
 }
 
 pub(super) fn releases() -> Result<()> {

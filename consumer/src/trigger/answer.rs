@@ -1,0 +1,174 @@
+//! What a handler's answer means, by Lambda's rules.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use crate::reader::Record;
+
+const ERROR_TYPE_CHARS_MAX: usize = 100;
+
+/// The members that the settings ask of an answer.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Expected {
+    pub(super) item_failures: bool,
+    pub(super) state: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    /// `state` is the JSON for the next call of a tumbling window.
+    Done { state: Option<String> },
+    /// The records before `index` are done. The batch has a record at `index`.
+    FailedFrom { index: usize, state: Option<String> },
+    /// Counts as an attempt.
+    Rejected(String),
+    /// Does not count as an attempt.
+    Unavailable(String),
+}
+
+impl Outcome {
+    pub(super) fn error(&self) -> Option<&str> {
+        match self {
+            Self::Done { .. } => None,
+            Self::FailedFrom { .. } => Some("the handler reported the record in batchItemFailures"),
+            Self::Rejected(message) | Self::Unavailable(message) => Some(message),
+        }
+    }
+}
+
+/// Reads the body of an answer with a status of success.
+pub(super) fn interpret(body: &[u8], records: &[Record], expected: Expected) -> Outcome {
+    read(body.trim_ascii(), records, expected).unwrap_or_else(Outcome::Rejected)
+}
+
+fn read(body: &[u8], records: &[Record], expected: Expected) -> Result<Outcome, String> {
+    let members: BTreeMap<String, &RawValue> = match serde_json::from_slice(body) {
+        Ok(members) => members,
+        // Amazon's runtime interface emulator sends timeouts and errors with the status 200.
+        Err(_) if body.starts_with(b"Task timed out after") => {
+            return Err("the handler timed out".to_owned());
+        }
+        Err(_) if expected.item_failures && !matches!(body, b"" | b"null") => {
+            return Err("the handler's answer is not a JSON object".to_owned());
+        }
+        Err(_) => BTreeMap::new(),
+    };
+    let member = |name: &str| members.get(name).map(|raw| raw.get()).filter(|json| *json != "null");
+    // The handler's message may quote an item, so only the type is passed on.
+    if let Some(kind) = member("errorType") {
+        let kind: String = kind.trim_matches('"').chars().take(ERROR_TYPE_CHARS_MAX).collect();
+        return Err(format!("the handler failed with {kind}"));
+    }
+    if member("errorMessage").is_some() {
+        return Err("the handler failed".to_owned());
+    }
+    if expected.state && !members.contains_key("state") {
+        return Err("the handler's answer has no `state`, which tumbling windows need".to_owned());
+    }
+    let state = expected.state.then(|| member("state").unwrap_or("{}").to_owned());
+    let failed = match member("batchItemFailures").filter(|_| expected.item_failures) {
+        Some(list) => lowest_failure(list, records)?,
+        None => None,
+    };
+    Ok(match failed {
+        Some(index) => Outcome::FailedFrom { index, state },
+        None => Outcome::Done { state },
+    })
+}
+
+fn lowest_failure(list: &str, records: &[Record]) -> Result<Option<usize>, &'static str> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct ItemFailure {
+        item_identifier: String,
+    }
+    let failures: Vec<ItemFailure> = serde_json::from_str(list)
+        .map_err(|_| "each entry of batchItemFailures needs the string `itemIdentifier`")?;
+    if failures.is_empty() {
+        return Ok(None);
+    }
+    let indexes: BTreeMap<&str, usize> = records
+        .iter()
+        .enumerate()
+        .map(|(index, record)| (&*record.sequence_number, index))
+        .collect();
+    // `None` is less than any index, so one unknown identifier fails the batch.
+    let lowest = failures.iter().map(|failure| indexes.get(&*failure.item_identifier)).min();
+    let lowest =
+        lowest.flatten().ok_or("an `itemIdentifier` is no sequence number of the batch")?;
+    Ok(Some(*lowest))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::sample_record;
+    use super::*;
+
+    const PLAIN: Expected = Expected { item_failures: false, state: false };
+    const PARTIAL: Expected = Expected { item_failures: true, state: false };
+    const WINDOW: Expected = Expected { item_failures: false, state: true };
+
+    fn outcome(body: &str, expected: Expected) -> Outcome {
+        interpret(body.as_bytes(), &[9, 10, 11].map(|number| sample_record(number, 0, 0)), expected)
+    }
+
+    #[test]
+    fn without_a_setting_any_answer_but_an_error_is_a_success() {
+        let unasked = r#"{"batchItemFailures": [{"itemIdentifier": "9"}], "state": 1}"#;
+        for body in ["", "null", "ok", "[1]", r#"{"errorMessage": null}"#, unasked] {
+            assert_eq!(outcome(body, PLAIN), Outcome::Done { state: None }, "{body}");
+        }
+    }
+
+    #[test]
+    fn errors_of_the_emulator_are_failures_and_keep_their_message_to_themselves() {
+        let check = |body, message: &str| {
+            assert_eq!(outcome(body, PLAIN), Outcome::Rejected(message.to_owned()));
+        };
+        check(
+            r#"{"errorMessage": "card 4711", "errorType": "KeyError"}"#,
+            "the handler failed with KeyError",
+        );
+        check(r#"{"errorMessage": "card 4711"}"#, "the handler failed");
+        check("Task timed out after 3.00 seconds", "the handler timed out");
+    }
+
+    #[test]
+    fn empty_item_failures_are_a_success() {
+        let lists = [r#"{"batchItemFailures": []}"#, r#"{"batchItemFailures": null}"#];
+        for body in ["", "null\n", "{}"].into_iter().chain(lists) {
+            assert_eq!(outcome(body, PARTIAL), Outcome::Done { state: None }, "{body}");
+        }
+    }
+
+    #[test]
+    fn the_lowest_item_failure_counts() {
+        let body = r#"{"batchItemFailures": [{"itemIdentifier": "11"}, {"itemIdentifier": "10"}]}"#;
+        assert_eq!(outcome(body, PARTIAL), Outcome::FailedFrom { index: 1, state: None });
+    }
+
+    #[test]
+    fn malformed_item_failures_fail_the_whole_batch() {
+        let entries = [
+            r#"{"itemIdentifier": ""}"#,
+            r#"{"itemIdentifier": null}"#,
+            r#"{"id": "10"}"#,
+            r#"{"itemIdentifier": "10"}, {"itemIdentifier": "12"}"#,
+        ];
+        let bodies = entries.map(|entry| format!(r#"{{"batchItemFailures": [{entry}]}}"#));
+        for body in bodies.iter().map(String::as_str).chain(["{", "ok"]) {
+            assert!(matches!(outcome(body, PARTIAL), Outcome::Rejected(_)), "{body}");
+        }
+    }
+
+    #[test]
+    fn a_window_needs_a_state_and_keeps_its_digits() {
+        let done = |state: &str| Outcome::Done { state: Some(state.to_owned()) };
+        let state = r#"{"sum": 123456789012345678901234567890}"#;
+        assert_eq!(outcome(&format!(r#"{{"state": {state}}}"#), WINDOW), done(state));
+        assert_eq!(outcome(r#"{"state": null}"#, WINDOW), done("{}"));
+        assert!(matches!(outcome("{}", WINDOW), Outcome::Rejected(_)));
+    }
+}

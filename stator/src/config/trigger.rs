@@ -1,0 +1,127 @@
+//! The flags of the commands for triggers.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use clap::{ArgAction, Args, Subcommand};
+use jiff::Timestamp;
+use stator_consumer::state::DEFAULT_TABLE;
+use stator_kit::telemetry::TelemetryArgs;
+
+use super::Output;
+
+const RUN_EXAMPLES: &str = r#"Examples:
+  stator trigger run mail --table orders --url http://localhost:8080/
+  stator trigger run mail --table orders --url http://localhost:8080/ --filter '{"eventName": ["INSERT"]}'
+  stator trigger run mail --config mail.json"#;
+
+#[derive(Debug, Subcommand)]
+pub enum TriggerCommand {
+    /// Run a worker until SIGTERM or Ctrl-C. Workers with the same name share the shards.
+    Run(Box<TriggerRunOptions>),
+    /// Show lag, counts, blocked records and the last error.
+    Status {
+        #[command(flatten)]
+        trigger: TriggerName,
+        /// The output format.
+        #[arg(long, short, value_enum, default_value = "table")]
+        output: Output,
+    },
+    /// List the triggers.
+    List {
+        /// The table that holds the checkpoints.
+        #[arg(long, value_name = "TABLE", default_value = DEFAULT_TABLE)]
+        state_table: String,
+        /// The output format.
+        #[arg(long, short, value_enum, default_value = "table")]
+        output: Output,
+    },
+    /// Stop delivering. Records still expire from the stream.
+    Pause(TriggerName),
+    /// Continue after a pause.
+    Resume(TriggerName),
+    /// Deliver the stream's records again, from a time on.
+    Replay {
+        #[command(flatten)]
+        trigger: TriggerName,
+        /// The time, such as 2026-05-01T12:00:00Z.
+        #[arg(long, value_name = "TIME")]
+        from: Timestamp,
+    },
+    /// Delete the checkpoints and counts of a trigger whose workers have stopped.
+    Delete {
+        #[command(flatten)]
+        trigger: TriggerName,
+        /// Do not ask for confirmation.
+        #[arg(long, short)]
+        yes: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct TriggerName {
+    /// The trigger.
+    #[arg(value_parser = name)]
+    pub name: String,
+    /// The table that holds the checkpoints. A worker creates it if it is missing.
+    #[arg(long, value_name = "TABLE", default_value = DEFAULT_TABLE)]
+    pub state_table: String,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = RUN_EXAMPLES)]
+pub struct TriggerRunOptions {
+    #[command(flatten)]
+    pub trigger: TriggerName,
+    #[command(flatten)]
+    pub settings: TriggerSettingsOptions,
+    /// Pause or resume all workers of the trigger at the start.
+    #[arg(long, action = ArgAction::Set)]
+    pub paused: Option<bool>,
+    /// Replay from this time. A restart with the same value does not replay again.
+    #[arg(long, value_name = "TIME")]
+    pub replay_from: Option<Timestamp>,
+    /// The URL of DynamoDB Streams, if it is not at --endpoint.
+    #[arg(long, value_name = "URL")]
+    pub streams_endpoint: Option<String>,
+    /// Serve liveness, readiness and metrics at this address.
+    #[arg(long, value_name = "ADDRESS")]
+    pub ops_listen: Option<SocketAddr>,
+    #[command(flatten)]
+    pub telemetry: TelemetryArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct TriggerSettingsOptions {
+    /// The settings, as the JSON of Lambda's CreateEventSourceMapping. Flags override its members.
+    #[arg(long, value_name = "FILE")]
+    pub config: Option<PathBuf>,
+    /// The JSON itself. --config takes precedence.
+    #[arg(long, value_name = "JSON", env = "STATOR_TRIGGER_JSON", hide_env_values = true)]
+    pub config_json: Option<String>,
+    /// The table whose changes are delivered.
+    #[arg(long, short, required_unless_present_any = ["config", "config_json"])]
+    pub table: Option<String>,
+    /// The handler's URL, or an s3://, gs://, az:// or file:// URL for files.
+    #[arg(long, required_unless_present_any = ["config", "config_json"])]
+    pub url: Option<String>,
+    /// The most records in a batch. Default: 100, and 10000 for files.
+    #[arg(long, value_name = "RECORDS")]
+    pub batch_size: Option<u32>,
+    /// Where a new trigger begins: LATEST, TRIM_HORIZON, or a time. Default: LATEST.
+    #[arg(long, value_name = "POSITION")]
+    pub starting_position: Option<String>,
+    /// Deliver only the records that match this pattern. With several, one must match.
+    #[arg(long, value_name = "JSON")]
+    pub filter: Vec<String>,
+}
+
+/// The name becomes part of metric labels, object keys and ARNs.
+fn name(text: &str) -> Result<String, &'static str> {
+    let is_valid = text.len() <= 253
+        && text.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c));
+    is_valid.then(|| text.to_owned()).ok_or(
+        "a name has up to 253 letters, digits, underscores, dots or hyphens, and begins with a letter or digit",
+    )
+}

@@ -1,0 +1,190 @@
+//! `stator trigger run`: one worker, from its start to its signal.
+
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use jiff::Timestamp;
+use serde_json::Value;
+use stator_client::{Client, Patience};
+use stator_consumer::reader::{self, Ended, OnExpiry, Reader, Status};
+use stator_consumer::state::StateTable;
+use stator_consumer::target::Source;
+use stator_consumer::trigger::{Trigger, metrics};
+use stator_kit::ops::{self, Readiness};
+use stator_kit::shutdown::Signals;
+use stator_kit::task::TaskOwner;
+use stator_kit::telemetry::{self, LogFilterHandle};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::{now, replay, settings, state_table};
+use crate::config::TriggerRunOptions;
+use crate::output::{say, shell_word};
+use crate::table::describe_or_explain;
+use crate::target::{Route, Target, address};
+
+/// The entry of the state table that has the last value of `--replay-from`. The reader remembers only the last replay, which may
+/// have come from `stator trigger replay`.
+const REPLAY_FLAG: &str = "replayFlag";
+/// Below the 30 seconds after which Kubernetes kills a pod.
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+
+struct Worker {
+    name: String,
+    reader: Reader,
+    trigger: Trigger,
+    route: Route,
+    readiness: Option<Readiness>,
+}
+
+pub(super) async fn run(target: &Target, options: TriggerRunOptions) -> Result<ExitCode> {
+    let mut signals = Signals::install()?;
+    let Worker { name, reader, trigger, mut route, readiness } = tokio::select! {
+        biased;
+        _ = signals.next() => return Ok(ExitCode::SUCCESS),
+        worker = Box::pin(prepare(target, options)) => worker?,
+    };
+    let (tasks, table) = (&target.tasks, reader.table.clone());
+    tasks.spawn_background("announce", announce(name, reader.status.subscribe(), readiness));
+    let stop = tasks.token().child_token();
+    let work = Box::pin(reader.run(Arc::new(trigger), stop.clone()));
+    let mut work = pin!(route.as_long_as_open(work));
+    let ended = tokio::select! {
+        biased;
+        _ = signals.next() => {
+            signals.exit_on_next(tasks);
+            stop.cancel();
+            timeout(STOP_TIMEOUT, work).await.context("cannot save the checkpoints in time")??
+        }
+        failure = tasks.failed() => return Err(failure.into()),
+        ended = &mut work => ended?,
+    };
+    match ended {
+        Ended::Stopped => Ok(ExitCode::SUCCESS),
+        Ended::StreamEnded => bail!(
+            "the stream of the table {table} is disabled, and all its records are done. \
+             To go on with a new stream, run `stator trigger replay`"
+        ),
+    }
+}
+
+/// A wrong setting or endpoint fails here at once. Only the running worker waits out outages.
+async fn prepare(target: &Target, options: TriggerRunOptions) -> Result<Worker> {
+    let TriggerRunOptions {
+        trigger: named,
+        settings,
+        paused,
+        replay_from,
+        streams_endpoint,
+        ops_listen,
+        telemetry,
+    } = options;
+    let tasks = &target.tasks;
+    let settings = settings::read(settings, tasks).await?;
+    let streams_address = streams_endpoint.as_deref().map(address).transpose()?;
+    let log_filter = telemetry::init(&telemetry)?;
+    let status = watch::Sender::new(None);
+    let readiness = match ops_listen {
+        Some(at) => Some(serve_ops(at, &named.name, status.subscribe(), log_filter, tasks).await?),
+        None => None,
+    };
+
+    let link = Box::pin(target.link(Patience::Short)).await?;
+    let (api, state) = (&link.api, state_table(&link.api, &named));
+    let (table, start) = (settings.table.clone(), settings.start);
+    let stream_arn = match settings.stream_arn.clone() {
+        Some(arn) => arn,
+        None => latest_stream(target, api, &table, &state).await?,
+    };
+    let paused = paused.or_else(|| settings.enabled.map(|enabled| !enabled));
+    let source = Source {
+        trigger: named.name.clone(),
+        table: table.clone(),
+        stream_arn: stream_arn.clone(),
+        region: api.region.clone(),
+    };
+    let trigger = Box::pin(Trigger::open(settings, source, Arc::clone(&api.clock), tasks)).await?;
+    state.create_if_missing().await?;
+    if let Some(paused) = paused {
+        reader::set_paused(&state, paused).await?;
+    }
+    if let Some(from) = replay_from
+        && state.get::<Timestamp>(REPLAY_FLAG).await?.is_none_or(|last| last.value != from)
+    {
+        replay(&state, from, now(api)).await?;
+        state.put(REPLAY_FLAG, &from).await?;
+    }
+
+    let patient = Client { patience: Patience::Long, ..Client::clone(api) };
+    let streams = match streams_address {
+        Some(at) => Client { endpoint: at.url, name: at.name, ..patient.clone() },
+        None => patient.clone(),
+    };
+    let reader = Reader {
+        streams: Arc::new(streams),
+        table,
+        stream_arn,
+        state: state_table(&Arc::new(patient), &named),
+        start,
+        on_expiry: OnExpiry::Report,
+        tasks: tasks.clone(),
+        status,
+    };
+    Ok(Worker { name: named.name, reader, trigger, route: link.route, readiness })
+}
+
+async fn latest_stream(
+    target: &Target,
+    client: &Client,
+    table: &str,
+    state: &StateTable,
+) -> Result<String> {
+    let described = describe_or_explain(client, table).await?;
+    if let Some(arn) = described.get("LatestStreamArn").and_then(Value::as_str) {
+        if described.pointer("/StreamSpecification/StreamEnabled") == Some(&Value::Bool(true)) {
+            return Ok(arn.to_owned());
+        }
+        // A trigger that has begun a stream finishes it.
+        let last = reader::status(state).await.ok().flatten();
+        if last.is_some_and(|last| last.stream_arn == arn && last.shards > 0) {
+            return Ok(arn.to_owned());
+        }
+    }
+    bail!(
+        "the table {table} has no stream; enable it with `{} update-table {} --stream new-and-old-images`",
+        target.commands().stator,
+        shell_word(table)
+    )
+}
+
+async fn serve_ops(
+    at: SocketAddr,
+    name: &str,
+    status: watch::Receiver<Option<Status>>,
+    log_filter: LogFilterHandle,
+    tasks: &TaskOwner,
+) -> Result<Readiness> {
+    let listener = TcpListener::bind(at).await.with_context(|| format!("cannot listen on {at}"))?;
+    let (registry, readiness) = (Arc::new(metrics::registry(name, status)), Readiness::new());
+    ops::serve(listener, registry, readiness.clone(), log_filter, tasks);
+    Ok(readiness)
+}
+
+async fn announce(
+    name: String,
+    mut status: watch::Receiver<Option<Status>>,
+    readiness: Option<Readiness>,
+) {
+    let first = status.wait_for(Option::is_some).await.ok().and_then(|first| first.clone());
+    let Some(Status { table, paused, .. }) = first else { return };
+    let state = if paused { "is ready and paused on" } else { "is ready and follows" };
+    say(&format!("the trigger {name} {state} the table {table}"));
+    if let Some(readiness) = readiness {
+        readiness.set_ready();
+    }
+}
