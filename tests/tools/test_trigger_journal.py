@@ -1,6 +1,7 @@
 """Under kills of workers and nodes, splits and a failing handler, every change arrives, in order for each item.
 
-By default one node and one worker are killed once. With `STATOR_TRIGGER_SECONDS`, the kills go on for so long, on three nodes.
+By default one node and one worker are killed once.
+With `STATOR_TRIGGER_SECONDS`, the kills go on for so long, on three nodes.
 """
 
 import collections
@@ -24,6 +25,7 @@ from trigger_support import STREAM, Answer, Json, answer, failed_from, numbers, 
 
 SECONDS = int(os.environ.get("STATOR_TRIGGER_SECONDS", "0"))
 SMALL = ("--partition-size-bytes=65536", "--partition-window-seconds=1")
+FAILURES = {"status": Answer(500), "error": answer({"errorType": "Error"}), "outage": Answer(503), "hang-up": Answer(0)}
 WRITERS = 3
 ITEMS_OF_A_WRITER = 100 if SECONDS else 40
 
@@ -61,7 +63,7 @@ class Journal:
         self.acknowledged: dict[str, int] = {}
         self.first_deliveries: dict[str, list[int]] = collections.defaultdict(list)
         self.lock, self.ended = threading.Lock(), threading.Event()
-        self.faults = itertools.cycle(["status", "error", "outage", "hang-up", "partial"])
+        self.faults = itertools.cycle([*FAILURES, "partial"])
         self.calls = self.repeated = 0
 
     def write(self, url: str, table: str, writer: int) -> None:
@@ -104,8 +106,7 @@ class Journal:
                     seen.append(n)
         if fault == "partial":
             return failed_from(event, done)
-        failures = {"status": Answer(500), "outage": Answer(503), "hang-up": Answer(0)}
-        return {**failures, "error": answer({"errorType": "Error"}), None: Answer()}[fault]
+        return FAILURES[fault] if fault else Answer()
 
     def has_last_changes(self) -> bool:
         with self.lock:
