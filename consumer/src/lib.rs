@@ -2,6 +2,8 @@
 //!
 //! - [`state`]: the table in which the workers of a consumer keep checkpoints and status.
 //! - [`reader`]: shares the shards of a stream among workers, and reads them in order.
+//! - [`target`]: where a trigger delivers records.
 
 pub mod reader;
 pub mod state;
+pub mod target;

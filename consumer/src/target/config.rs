@@ -1,0 +1,118 @@
+//! The JSON that describes a target. [`super::Target::open`] checks the values.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use anyhow::{Result, bail};
+use serde::Deserialize;
+
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+pub enum TargetConfig {
+    Http(HttpConfig),
+    CloudEvents(HttpConfig),
+    Kafka(KafkaConfig),
+    Files(FilesConfig),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "PascalCase")]
+pub struct HttpConfig {
+    pub(super) url: Url,
+    pub(super) timeout_in_seconds: Option<u64>,
+    pub(super) headers_dir: Option<PathBuf>,
+    pub(super) tls_dir: Option<PathBuf>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "PascalCase")]
+pub struct KafkaConfig {
+    pub(super) brokers: Vec<String>,
+    pub(super) topic: String,
+    /// `tls_dir` implies it.
+    pub(super) tls: Option<bool>,
+    pub(super) tls_dir: Option<PathBuf>,
+    pub(super) credentials_dir: Option<PathBuf>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "PascalCase")]
+pub struct FilesConfig {
+    pub(super) url: Url,
+    pub(super) endpoint: Option<Url>,
+    pub(super) region: Option<String>,
+    pub(super) credentials_dir: Option<PathBuf>,
+    pub(super) tls_dir: Option<PathBuf>,
+}
+
+/// `Debug` hides it, because the path or the query of a webhook may be its secret.
+#[derive(Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(transparent)]
+pub(super) struct Url(pub(super) String);
+
+impl TargetConfig {
+    /// The target with default settings for a URL, or for the ARN of a bucket.
+    ///
+    /// # Errors
+    /// The text is neither.
+    pub fn of_url(url: &str) -> Result<Self> {
+        let bucket = url.strip_prefix("arn:aws:s3:::");
+        let url = Url(bucket.map_or_else(|| url.to_owned(), |bucket| format!("s3://{bucket}")));
+        match url.0.split_once("://").map(|(scheme, _)| scheme) {
+            Some("http" | "https") => Ok(Self::Http(HttpConfig { url, ..HttpConfig::default() })),
+            Some("s3" | "gs" | "az" | "file") => {
+                Ok(Self::Files(FilesConfig { url, ..FilesConfig::default() }))
+            }
+            _ => bail!(
+                "a target begins with http://, https://, s3://, gs://, az://, file:// or arn:aws:s3:::"
+            ),
+        }
+    }
+
+    /// Whether the target's answer is that of a Lambda function.
+    #[must_use]
+    pub fn is_function(&self) -> bool {
+        matches!(self, Self::Http(_))
+    }
+}
+
+impl fmt::Debug for Url {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("<hidden>")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn a_url_is_a_target_with_default_settings() {
+        let check = |url: &str, expected: Value| {
+            assert_eq!(TargetConfig::of_url(url).unwrap(), from_value(expected).unwrap(), "{url}");
+        };
+        check("https://a/b", json!({"Http": {"Url": "https://a/b"}}));
+        check("file:///a", json!({"Files": {"Url": "file:///a"}}));
+        check("arn:aws:s3:::bucket", json!({"Files": {"Url": "s3://bucket"}}));
+        assert!(TargetConfig::of_url("arn:aws:sqs:eu-west-1:1:queue").is_err());
+    }
+
+    #[test]
+    fn unknown_members_are_refused() {
+        for target in [
+            json!({"Http": {"Url": "http://a", "Timeout": 1}}),
+            json!({"Kafka": {"Brokers": [], "Topic": "a", "Acks": 1}}),
+            json!({"Files": {"Url": "s3://a", "Format": "csv"}}),
+            json!({"Queue": {"Url": "http://a"}}),
+        ] {
+            assert!(from_value::<TargetConfig>(target.clone()).is_err(), "{target}");
+        }
+    }
+
+    #[test]
+    fn debug_hides_urls() {
+        let config = TargetConfig::of_url("https://a/?code=sesame").unwrap();
+        assert!(!format!("{config:?}").contains("sesame"));
+    }
+}

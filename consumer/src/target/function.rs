@@ -1,0 +1,109 @@
+//! A Lambda function behind HTTP.
+//!
+//! Amazon's runtime interface emulator differs from Lambda. It reports a failed or timed-out handler with the status 200 and
+//! without `X-Amz-Function-Error`, and it cannot take a second invocation while one runs.
+
+use anyhow::Result;
+use bytes::Bytes;
+use http::{Response, StatusCode};
+use serde_json::{Map, Value};
+use stator_kit::task::TaskOwner;
+use tokio::sync::Semaphore;
+
+use super::endpoint::Endpoint;
+use super::{Failure, HttpConfig};
+
+const EMULATOR_PATH: &str = "/2015-03-31/functions/function/invocations";
+
+pub(super) struct Function {
+    endpoint: Endpoint,
+    is_emulator: bool,
+    invocations: Semaphore,
+}
+
+impl Function {
+    pub(super) async fn open(config: &HttpConfig, tasks: &TaskOwner) -> Result<Self> {
+        let endpoint = Endpoint::open(config, tasks).await?;
+        let is_emulator = endpoint.path().ends_with(EMULATOR_PATH);
+        let invocations = Semaphore::new(if is_emulator { 1 } else { Semaphore::MAX_PERMITS });
+        Ok(Self { endpoint, is_emulator, invocations })
+    }
+
+    pub(super) async fn invoke(&self, event: Bytes) -> Result<Bytes, Failure> {
+        let _permit = self.invocations.acquire().await;
+        let answer = self.endpoint.post("application/json", event).await?;
+        let (status, host) = (answer.status(), self.endpoint.host());
+        if let Some(kind) = function_error(&answer) {
+            return Err(Failure::Rejected(format!("the function at {host} failed: {kind}")));
+        }
+        if self.is_emulator && status == StatusCode::BAD_REQUEST && answer.body().is_empty() {
+            return Err(Failure::Unavailable(format!("{host} is busy with another invocation")));
+        }
+        self.endpoint.check(status)?;
+        Ok(answer.into_body())
+    }
+}
+
+/// The type of the handler's error. Its message is left out, because it may quote an item.
+fn function_error(answer: &Response<Bytes>) -> Option<String> {
+    let is_marked = answer.headers().contains_key("x-amz-function-error");
+    // The emulator answers 502 when the runtime has crashed.
+    if !is_marked && !matches!(answer.status(), StatusCode::OK | StatusCode::BAD_GATEWAY) {
+        return None;
+    }
+    if answer.body().starts_with(b"Task timed out after ") {
+        return Some("timeout".to_owned());
+    }
+    let body: Map<String, Value> = serde_json::from_slice(answer.body()).unwrap_or_default();
+    let kind = body.get("errorType").and_then(Value::as_str).filter(|kind| !kind.is_empty());
+    let is_name = |kind: &&str| {
+        kind.len() <= 100 && kind.chars().all(|c| c.is_ascii_alphanumeric() || "._:$".contains(c))
+    };
+    (is_marked || kind.is_some()).then(|| kind.filter(is_name).unwrap_or("Unhandled").to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::testing::{Receiver, deliver, open};
+    use super::*;
+
+    #[track_caller]
+    fn check(status: u16, is_marked: bool, body: &'static str, expected: Option<&str>) {
+        let mut answer = Response::builder().status(status);
+        if is_marked {
+            answer = answer.header("X-Amz-Function-Error", "Unhandled");
+        }
+        assert_eq!(function_error(&answer.body(body.into()).unwrap()).as_deref(), expected);
+    }
+
+    #[test]
+    fn errors_are_recognised_as_lambda_and_its_emulator_report_them() {
+        check(200, true, "", Some("Unhandled"));
+        check(200, false, r#"{"errorMessage":"x","errorType":"KeyError"}"#, Some("KeyError"));
+        check(200, false, r#"{"errorType":"item \"a\" is bad"}"#, Some("Unhandled"));
+        check(200, false, "Task timed out after 3.00 seconds", Some("timeout"));
+        check(502, false, r#"{"errorType":"Runtime.ExitError"}"#, Some("Runtime.ExitError"));
+        check(502, false, "<html>", None);
+        check(429, false, r#"{"errorType":"TooManyRequests"}"#, None);
+        for success in ["", "null", "ok", r#"{"batchItemFailures":[]}"#, r#"{"errorType":null}"#] {
+            check(200, false, success, None);
+        }
+    }
+
+    #[tokio::test]
+    async fn the_answer_of_a_function_is_returned() {
+        let receiver = Receiver::start(&[]).await;
+        let target = open(json!({"Http": {"Url": receiver.url}})).await.unwrap();
+        assert_eq!(deliver(&target, &[]).await.unwrap(), Receiver::ANSWER);
+    }
+
+    #[tokio::test]
+    async fn a_busy_emulator_does_not_count_as_an_attempt() {
+        let receiver = Receiver::start(&[400]).await;
+        let url = format!("{}{EMULATOR_PATH}", receiver.url);
+        let target = open(json!({"Http": {"Url": url}})).await.unwrap();
+        assert!(matches!(deliver(&target, &[]).await, Err(Failure::Unavailable(_))));
+    }
+}
