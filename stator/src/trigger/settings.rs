@@ -3,6 +3,7 @@
 use anyhow::{Context as _, Result, anyhow};
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
+use stator_consumer::target::TargetConfig;
 use stator_consumer::trigger::Settings;
 use stator_kit::task::TaskOwner;
 use stator_kit::text;
@@ -39,7 +40,8 @@ pub(super) async fn read(options: TriggerSettingsOptions, tasks: &TaskOwner) -> 
         set("EventSourceArn", Value::Null);
     }
     if let Some(url) = url {
-        let kind = if url.to_ascii_lowercase().starts_with("http") { "Http" } else { "Files" };
+        let is_function = TargetConfig::of_url(&url).context("invalid --url")?.is_function();
+        let kind = if is_function { "Http" } else { "Files" };
         set("Target", json!({kind: {"Url": url}}));
     }
     if let Some(batch_size) = batch_size {
