@@ -145,6 +145,14 @@ fn go(sources: &Path, cache: &Path) -> Result<Command> {
 
 /// Downloads and builds a Maven project, and returns the command that runs its class `main`.
 pub(crate) fn java(sources: &Path, cache: &Path, main: &str) -> Result<Command> {
+    let mut command = Command::new("java");
+    // These programs end before the optimising compiler pays off.
+    command.args(["-XX:TieredStopAtLevel=1", "-cp", &maven(sources, cache)?, main]);
+    Ok(command)
+}
+
+/// Downloads and builds a Maven project, and returns its class path.
+pub(crate) fn maven(sources: &Path, cache: &Path) -> Result<String> {
     std::fs::create_dir_all(cache).context("cannot create the cache folder")?;
     let classes = cache.join("dependencies");
     run_command(
@@ -155,13 +163,7 @@ pub(crate) fn java(sources: &Path, cache: &Path, main: &str) -> Result<Command> 
             .args(["package", "dependency:copy-dependencies"])
             .arg(format!("-DoutputDirectory={}", classes.display())),
     )?;
-    let mut command = Command::new("java");
-    command
-        // These programs end before the optimising compiler pays off.
-        .args(["-XX:TieredStopAtLevel=1", "-cp"])
-        .arg(format!("{}:{}/*", cache.join("classes").display(), classes.display()))
-        .arg(main);
-    Ok(command)
+    Ok(format!("{}:{}/*", cache.join("classes").display(), classes.display()))
 }
 
 /// Builds the program with the SDK for Rust, which takes minutes, and returns the command that runs it.

@@ -7,9 +7,10 @@ use anyhow::{Context, Result, anyhow};
 use super::junit;
 use super::suites::pytest;
 use crate::process::{
-    AS_IN_TESTS, cache_directory, cargo, on_path, path_with, run, target_directory, workspace_root,
+    AS_IN_TESTS, cache_directory, cached, cargo, on_path, path_with, program_path, run,
+    target_directory, workspace_root,
 };
-use crate::{conda, dependency_cache, nextest, sdks, setup, upgrade};
+use crate::{conda, dependency_cache, nextest, python, sdks, setup, upgrade};
 
 /// The variables that make seeded tests longer.
 const SEEDS: &[(&str, &str)] = &[
@@ -58,6 +59,9 @@ const SEAWEEDFS: &str = "seaweedfs=4.18";
 const VAULT: &str = "vault=2.0.1";
 const TERRAFORM: &str = "terraform=1.15.5";
 const TERRAFORM_PROVIDER: &str = "terraform-provider-aws=6.46.0";
+const LAMBDA_EMULATOR: &str =
+    "github.com/aws/aws-lambda-runtime-interface-emulator/cmd/aws-lambda-rie";
+const LAMBDA_EMULATOR_VERSION: &str = "v0.0.0-20261030222936-bef5c4ba774d";
 
 /// `cargo deny check advisories` is left out: it needs a database from the internet, and its result changes without a commit.
 pub(super) fn deny() -> Result<()> {
@@ -169,6 +173,22 @@ fn terraform() -> Result<()> {
         .arg("test_terraform.py")
         .env("STATOR_TERRAFORM", program)
         .env("STATOR_TERRAFORM_PLUGINS", plugins))
+}
+
+pub(super) fn trigger_targets() -> Result<()> {
+    let kafka = cache_directory()?.join("kafka");
+    let class_path = sdks::maven(&workspace_root().join("tests/tools/kafka"), &kafka)?;
+    let emulator = cached(&format!("aws-lambda-rie-{LAMBDA_EMULATOR_VERSION}"), |folder| {
+        let package = format!("{LAMBDA_EMULATOR}@{LAMBDA_EMULATOR_VERSION}");
+        run(Command::new("go").args(["install", &package]).env("GOBIN", folder))
+    })?;
+    let runtime = python::environment("tests/tools/lambda-requirements.txt")?;
+    run(pytest("tools", "trigger-targets")?
+        .arg("test_trigger_services.py")
+        .env("STATOR_CLI", program_path("dev", "stator"))
+        .env("STATOR_KAFKA_CLASSPATH", class_path)
+        .env("STATOR_LAMBDA_EMULATOR", emulator.join("aws-lambda-rie"))
+        .env("STATOR_LAMBDA_PYTHON", runtime.join("python")))
 }
 
 /// Each file has a test that mostly waits, so they run side by side.

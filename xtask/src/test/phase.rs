@@ -47,6 +47,8 @@ pub(super) enum Phase {
     Unrest,
     /// Long: backups, exports and imports on servers for S3 and Azure Blob Storage; Vault and KMS; Terraform.
     Stores,
+    /// Long: triggers with a Kafka broker, and with Amazon's emulator of Lambda.
+    TriggerTargets,
     /// Long: incremental exports, which have to wait for 15 minutes.
     IncrementalExports,
     /// Long: two Regions of three nodes, through a cut of ten minutes under load.
@@ -86,6 +88,7 @@ impl Phase {
             Self::Unrest => suites::conformance("unrest", &["--cluster", "--unrest"]),
             Self::Regions => long::regions(),
             Self::Stores => long::stores(),
+            Self::TriggerTargets => long::trigger_targets(),
             Self::IncrementalExports => long::incremental_exports(),
             Self::Sdks => sdks::run(&sdks::Options::default()).and_then(|()| dax_clients::run()),
             Self::LocalKubernetes => {

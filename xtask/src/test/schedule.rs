@@ -28,7 +28,7 @@ const DEFAULT: &[&[Phase]] =
 /// pods, because they have control groups of their own.
 const LONG: &[&[Phase]] = &[
     COMPUTING,
-    &[Soaks, Stores, Sdks],
+    &[Soaks, Stores, TriggerTargets, Sdks],
     &[Unrest, LocalKubernetes, Endurance, Upgrade, KubernetesSoak],
     &[IncrementalExports, Regions],
 ];
