@@ -226,19 +226,22 @@ impl GroupHandle {
         (applied.term == term).then_some(Leadership { term })
     }
 
-    /// Waits until [`GroupHandle::leader`] or [`GroupHandle::leadership`] may have changed.
+    /// Waits until [`GroupHandle::leader`] or [`GroupHandle::leadership`] may have changed since this call. Call it before
+    /// checking them and await it afterwards, or a change in between is missed.
     ///
     /// # Cancel safety
     /// Nothing is lost by dropping the future.
-    pub async fn leadership_changed(&self) {
+    pub fn leadership_changed(&self) -> impl Future<Output = ()> + use<> {
         let mut servers = self.inner.raft.server_metrics();
         let mut term = self.inner.progress.applied_term();
         drop(servers.borrow_and_update());
         term.mark_unchanged();
-        tokio::select! {
-            biased;
-            _ = servers.changed() => {}
-            _ = term.changed() => {}
+        async move {
+            tokio::select! {
+                biased;
+                _ = servers.changed() => {}
+                _ = term.changed() => {}
+            }
         }
     }
 

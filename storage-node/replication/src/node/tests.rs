@@ -54,13 +54,13 @@ async fn start(
     replication.group(GROUP).unwrap()
 }
 
-async fn start_replication(
+fn options(
     log: &Path,
     engine: Arc<dyn Engine>,
     metrics: ReplicationMetrics,
     owner: &TaskOwner,
-) -> Replication {
-    let replication = Replication::start(ReplicationOptions {
+) -> ReplicationOptions {
+    ReplicationOptions {
         node_id: NodeId(1),
         groups: vec![GroupConfig { id: GROUP, voters: vec![NodeId(1)], learners: Vec::new() }],
         engine,
@@ -73,14 +73,44 @@ async fn start_replication(
         metrics,
         timing: Timing::default(),
         execution: Execution::Threads,
-    });
-    let replication = replication.await.unwrap();
-    replication.initialize_group(GROUP).await.unwrap();
-    let group = replication.group(GROUP).unwrap();
-    while group.leadership().is_none() {
-        tokio::time::timeout(Duration::from_secs(30), group.leadership_changed()).await.unwrap();
     }
+}
+
+async fn start_replication(
+    log: &Path,
+    engine: Arc<dyn Engine>,
+    metrics: ReplicationMetrics,
+    owner: &TaskOwner,
+) -> Replication {
+    let replication = Replication::start(options(log, engine, metrics, owner)).await.unwrap();
+    replication.initialize_group(GROUP).await.unwrap();
+    leadership_of(&replication.group(GROUP).unwrap()).await;
     replication
+}
+
+/// Waits until the node leads, and returns the term.
+pub(super) async fn leadership_of(group: &GroupHandle) -> u64 {
+    loop {
+        let changed = group.leadership_changed();
+        if let Some(leadership) = group.leadership() {
+            return leadership.term;
+        }
+        tokio::time::timeout(Duration::from_secs(60), changed).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_of_leadership_before_the_first_poll_is_not_missed() {
+    let directory = tempfile::tempdir().unwrap();
+    let owner = TaskOwner::new("test");
+    let engine = Arc::new(MemoryEngine::new());
+    let options = options(directory.path(), engine, ReplicationMetrics::default(), &owner);
+    let replication = Replication::start(options).await.unwrap();
+    let group = replication.group(GROUP).unwrap();
+    let changed = group.leadership_changed();
+    replication.initialize_group(GROUP).await.unwrap();
+    leadership_of(&group).await;
+    assert!(changed.now_or_never().is_some());
 }
 
 fn command(group: &GroupHandle, request: u128, term: u64) -> LogCommand {
@@ -243,11 +273,7 @@ async fn start_three_groups(log: &Path, engine: Arc<dyn Engine>, owner: &TaskOwn
         replication.initialize_group(group).await.unwrap();
     }
     for group in [GROUP, QUIET] {
-        let group = replication.group(group).unwrap();
-        while group.leadership().is_none() {
-            let changed = tokio::time::timeout(Duration::from_secs(30), group.leadership_changed());
-            changed.await.unwrap();
-        }
+        leadership_of(&replication.group(group).unwrap()).await;
     }
     replication
 }

@@ -154,8 +154,12 @@ impl Leader {
     /// # Cancel safety
     /// Nothing is lost by dropping the future.
     pub(in crate::cluster) async fn lost(&self) {
-        while self.still_leads() {
-            self.local.replica.leadership_changed().await;
+        loop {
+            let changed = self.local.replica.leadership_changed();
+            if !self.still_leads() {
+                return;
+            }
+            changed.await;
         }
     }
 

@@ -38,8 +38,8 @@ impl Replica {
         self.handle.leadership().is_some()
     }
 
-    pub(in crate::cluster) async fn leadership_changed(&self) {
-        self.handle.leadership_changed().await;
+    pub(in crate::cluster) fn leadership_changed(&self) -> impl Future<Output = ()> + use<> {
+        self.handle.leadership_changed()
     }
 
     pub(in crate::cluster) fn is_voter(&self) -> bool {

@@ -15,6 +15,7 @@ use stator_kit::task::TaskOwner;
 
 use super::*;
 use crate::entry::Vote;
+use crate::node::tests::leadership_of;
 use crate::peers::wire::{self, Answer, Ask, Request};
 use crate::raft::to_vote;
 use crate::rpc::{Service, Transport, TransportError};
@@ -111,15 +112,6 @@ fn live<T>(life: impl Future<Output = T>) -> T {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_time().start_paused(true);
     runtime.build().unwrap().block_on(life)
-}
-
-async fn leadership_of(group: &GroupHandle) -> u64 {
-    loop {
-        if let Some(leadership) = group.leadership() {
-            return leadership.term;
-        }
-        tokio::time::timeout(Duration::from_secs(60), group.leadership_changed()).await.unwrap();
-    }
 }
 
 fn command(group: &GroupHandle, number: u128, term: u64) -> LogCommand {
