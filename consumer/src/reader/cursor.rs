@@ -24,6 +24,8 @@ const LONG_POLL_EVERY: Duration = Duration::from_millis(20);
 const LARGE_PAGE: (usize, usize) = (500, 500_000);
 /// Amazon also answers with empty pages before the tip of a shard.
 const EMPTY_PAGES_AT_TIP: u32 = 4;
+/// An iterator expires after 15 minutes.
+const ANCHOR_EVERY: Duration = Duration::from_secs(60);
 /// How far the endpoint's clock may be behind ours when a time has to stand in for LATEST.
 const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(60);
 
@@ -42,6 +44,7 @@ pub(super) struct Cursor {
     may_wait: bool,
     empty_pages: u32,
     next_call: Instant,
+    anchored: Option<Instant>,
 }
 
 impl Cursor {
@@ -67,6 +70,7 @@ impl Cursor {
             may_wait: false,
             empty_pages: 0,
             next_call: Instant::now(),
+            anchored: None,
         }
     }
 
@@ -138,14 +142,12 @@ impl Cursor {
         let has_begun = matches!(self.lease.position, Position::After(_));
         // The shards that were open at the starting time may be gone altogether.
         let may_lack_ancestors = !self.may_wait
-            && !has_begun
+            && self.lease.position == Position::Beginning
             && self.lease.parent_shard_id.is_none()
             && matches!(self.origin.start, Start::At(_));
         let is_late = is_past_retention(&self.origin, self.stream.retention(), now);
         let is_trimmed = std::mem::take(&mut self.is_trimmed);
-        if !(is_trimmed && (has_begun || is_late)
-            || may_lack_ancestors && is_late && self.is_unread())
-        {
+        if !(is_trimmed && (has_begun || is_late) || may_lack_ancestors && is_late) {
             return Ok(());
         }
         let expired = RecordsExpired { shard_id: self.lease.shard_id.clone() };
@@ -155,10 +157,6 @@ impl Cursor {
         tracing::error!("{expired}");
         self.progress.change_lease(|lease| lease.note_expiry(now));
         Ok(())
-    }
-
-    fn is_unread(&self) -> bool {
-        self.lease.position == Position::Beginning
     }
 
     fn pace(&mut self, page: &Page, asked: Timestamp, began: Instant) {
@@ -179,9 +177,12 @@ impl Cursor {
         }
     }
 
-    /// Saves once that an empty shard has been read, so that its next owner does not doubt that.
+    /// Saves the position in a shard that has had no record, so that its next owner can tell whether one has expired.
     fn anchor(&mut self, page: &Page) {
-        if let Some(iterator) = page.next_iterator.as_ref().filter(|_| self.is_unread()) {
+        let is_due = !matches!(self.lease.position, Position::After(_))
+            && self.anchored.is_none_or(|at| at.elapsed() >= ANCHOR_EVERY);
+        if let Some(iterator) = page.next_iterator.as_ref().filter(|_| is_due) {
+            self.anchored = Some(Instant::now());
             self.lease.position = Position::Iterator(iterator.clone());
             let position = self.lease.position.clone();
             self.progress.change_lease(|lease| lease.position = position);

@@ -3,6 +3,7 @@
 //! A handler receives a [`Gate`], which hides the cluster. Only a successful permission check yields the [`Call`], which has it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -32,6 +33,8 @@ pub(super) struct Checks {
     pub(super) resources: Vec<String>,
     /// A denial, if there was one. BatchExecuteStatement succeeds despite it.
     pub(super) refusal: Option<ApiError>,
+    /// How long the request has waited at the caller's wish. This is not latency.
+    pub(super) waited: Duration,
 }
 
 /// A request that has passed at least one permission check.
@@ -72,6 +75,10 @@ impl<'a> Gate<'a> {
 
     pub(super) fn into_checks(self) -> Checks {
         self.checks.into_inner()
+    }
+
+    pub(super) fn note_wait(&self, waited: Duration) {
+        self.checks.lock().waited = waited;
     }
 
     pub(super) fn body(&self) -> &'a Bytes {

@@ -1,6 +1,9 @@
 //! GetRecords.
 
+use std::time::Duration;
+
 use bytes::Bytes;
+use serde::Deserialize;
 use stator_access::Facts;
 use stator_model::error::ApiError;
 use stator_model::operations::{
@@ -19,6 +22,28 @@ use crate::table::keys::StorageId;
 use crate::table::shards::sequence_number;
 use crate::types::Hlc;
 
+/// A stopping node waits for the calls in flight.
+const WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// Stator's extension of GetRecords: the call waits for a record, and its answer tells the retention (ADR 0045).
+#[derive(Deserialize)]
+struct LongPoll {
+    #[serde(rename = "StatorWaitMillis")]
+    wait_millis: Option<serde_json::Value>,
+}
+
+impl LongPoll {
+    fn of(body: &[u8]) -> Result<Option<Duration>, ApiError> {
+        let Ok(Self { wait_millis: Some(millis) }) = serde_json::from_slice(body) else {
+            return Ok(None);
+        };
+        let millis = millis.as_u64().ok_or_else(|| {
+            ApiError::validation("StatorWaitMillis must be a whole number, at least 0")
+        })?;
+        Ok(Some(Duration::from_millis(millis).min(WAIT_MAX)))
+    }
+}
+
 pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = GetRecordsRequest::parse(gate.body())?;
     let cluster_id = gate.cluster_id();
@@ -33,11 +58,20 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     }
     let shard = (place.start_millis, place.partition_id);
     let limit = u32::try_from(request.page_length()).unwrap_or(u32::MAX);
-    let page = call
-        .database
-        .streams
-        .stream_records(&source, shard, place.from, place.since_millis, limit, call.deadline)
-        .await?;
+    let streams = &call.database.streams;
+    let wait = LongPoll::of(gate.body())?;
+    let mut changes = streams.changes(&source, place.partition_id, wait.unwrap_or_default());
+    let page = loop {
+        let deadline = call.deadline + changes.waited();
+        let since = place.since_millis;
+        let page =
+            streams.stream_records(&source, shard, place.from, since, limit, deadline).await?;
+        let has_news = !page.records.is_empty() || page.at_end || page.next > place.from;
+        if has_news || !changes.wait().await {
+            break page;
+        }
+    };
+    gate.note_wait(changes.waited());
     let records = page
         .records
         .iter()
@@ -58,7 +92,14 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
         records,
         next_shard_iterator: (!page.at_end).then(|| next.to_iterator(arn, cluster_id)),
     };
-    let answer = Bytes::from(response.to_json());
+    let mut answer = response.to_json();
+    if wait.is_some() {
+        // Replaces the closing brace.
+        answer.pop();
+        let seconds = streams.retention().as_secs();
+        answer.extend(format!(r#","StatorRetentionSeconds":{seconds}}}"#).bytes());
+    }
+    let answer = Bytes::from(answer);
     call.database.throughput.count_returned_records(
         &source.table_name,
         response.records.len(),

@@ -273,7 +273,11 @@ impl Api {
             Ok(call) => trace.scope(pin!(self.run(call, parts, &memory, &mut trail))).await,
             Err(refusal) => Err(refusal),
         };
-        self.metrics.answered(operation, result.as_ref().map(|_| ()), started);
+        self.metrics.answered(
+            operation,
+            result.as_ref().map(|_| ()),
+            started + trail.checks.waited,
+        );
         let audited = audited.map(|operation| (operation, trail, result.clone()));
         let mut answer = stator_front::ApiAnswer::from(result);
         trace.record_answer(answer.status, &mut answer.request_id);

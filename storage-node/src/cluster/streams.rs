@@ -6,11 +6,13 @@ mod mark;
 mod read;
 mod retention;
 pub(super) mod view;
+mod wait;
 
 pub(in crate::cluster) use self::mark::mark_append;
 pub(crate) use self::view::no_such_shard;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use stator_model::key::KeySchema;
 use stator_model::operations::{StreamStatus, stream_label};
@@ -119,6 +121,11 @@ impl Room for Streams {
 impl Streams {
     pub(super) fn new(cluster: &Arc<Cluster>, upkeep: Upkeep) -> Arc<Self> {
         Arc::new(Self { cluster: Arc::clone(cluster), upkeep })
+    }
+
+    #[must_use]
+    pub fn retention(&self) -> Duration {
+        self.upkeep.stream_retention
     }
 
     /// The streams whose records can be read, of one table or of all tables, in no order. This node's catalog may be old.
