@@ -34,7 +34,7 @@ use self::schedule::{Job, Now, Schedule, Work};
 use self::settings::Rules;
 pub use self::settings::Settings;
 use crate::reader::{Processor, Record, Shard};
-use crate::target::{Batch, Failure, Source, Target, TargetConfig};
+use crate::target::{Batch, Failure, Source, Target};
 
 /// The keys of a trigger's [`crate::reader::Status::counts`].
 pub const DELIVERED: &str = "delivered";
@@ -46,15 +46,10 @@ pub struct Trigger {
     rules: Rules,
     filter: Filter,
     events: Events,
-    target: Receiver,
-    on_failure: Option<Receiver>,
-    clock: SharedClock,
-}
-
-/// A target whose answers are read by Lambda's rules.
-struct Receiver {
     target: Target,
     is_function: bool,
+    on_failure: Option<Target>,
+    clock: SharedClock,
 }
 
 impl Trigger {
@@ -67,17 +62,18 @@ impl Trigger {
         tasks: &TaskOwner,
     ) -> Result<Self> {
         let events = Events::new(&source, settings.function_name.as_deref());
-        let target = Receiver::open(&settings.target, source.clone(), tasks).await;
+        let target = Box::pin(Target::open(&settings.target, source.clone(), tasks)).await;
         let target = target.context("cannot open the target")?;
         let on_failure = match &settings.on_failure {
             Some(config) => {
-                let opened = Receiver::open(config, source, tasks).await;
+                let opened = Box::pin(Target::open(config, source, tasks)).await;
                 Some(opened.context("cannot open the failure destination")?)
             }
             None => None,
         };
+        let is_function = settings.target.is_function();
         let Settings { rules, filter, .. } = settings;
-        Ok(Self { rules, filter, events, target, on_failure, clock })
+        Ok(Self { rules, filter, events, target, is_function, on_failure, clock })
     }
 
     fn time(&self) -> Timestamp {
@@ -99,18 +95,18 @@ impl Trigger {
                 let records = part.records.as_slice();
                 let event = match window {
                     Some(window) => self.events.in_window(shard_id, records, window, false),
-                    None if self.target.is_function => self.events.batch(records),
+                    None if self.is_function => self.events.batch(records),
                     None => String::new(),
                 };
                 let expected = Expected {
                     item_failures: self.rules.reports_item_failures,
                     state: window.is_some(),
                 };
-                self.target.deliver(shard_id, records, event, expected).await
+                self.deliver(shard_id, records, event, expected).await
             }
             Work::Close(window) => {
                 let event = self.events.in_window(shard_id, &[], window, true);
-                self.target.deliver(shard_id, &[], event, Expected::default()).await
+                self.deliver(shard_id, &[], event, Expected::default()).await
             }
             Work::GiveUp { part, condition } => self.give_up(shard_id, part, *condition).await,
         };
@@ -125,10 +121,25 @@ impl Trigger {
         (job, outcome)
     }
 
+    async fn deliver(
+        &self,
+        shard_id: &str,
+        records: &[Record],
+        event: String,
+        expected: Expected,
+    ) -> Outcome {
+        let batch = Batch { shard_id, records, event: Bytes::from(event) };
+        match Box::pin(self.target.deliver(batch)).await {
+            Ok(body) => answer::interpret(&body, records, expected),
+            Err(Failure::Rejected(message)) => Outcome::Rejected(message),
+            Err(Failure::Unavailable(message)) => Outcome::Unavailable(message),
+        }
+    }
+
     async fn give_up(&self, shard_id: &str, part: &Part, condition: Condition) -> Outcome {
         if let Some(destination) = &self.on_failure {
             let message = self.events.failure(shard_id, part, condition, self.time());
-            if let Some(error) = destination.take_failure(shard_id, message).await.error() {
+            if let Err(error) = Box::pin(destination.deliver_failure(shard_id, message.into())).await {
                 return Outcome::Unavailable(format!("the failure destination: {error}"));
             }
         }
@@ -192,39 +203,6 @@ impl Processor for Trigger {
                 }
                 () = sleep_or_wait(began, wake) => {}
             }
-        }
-    }
-}
-
-impl Receiver {
-    async fn open(config: &TargetConfig, source: Source, tasks: &TaskOwner) -> Result<Self> {
-        let target = Box::pin(Target::open(config, source, tasks)).await?;
-        Ok(Self { target, is_function: config.is_function() })
-    }
-
-    async fn deliver(
-        &self,
-        shard_id: &str,
-        records: &[Record],
-        event: String,
-        expected: Expected,
-    ) -> Outcome {
-        let batch = Batch { shard_id, records, event: Bytes::from(event) };
-        match Box::pin(self.target.deliver(batch)).await {
-            Ok(body) => answer::interpret(&body, records, expected),
-            Err(Failure::Rejected(message)) => Outcome::Rejected(message),
-            Err(Failure::Unavailable(message)) => Outcome::Unavailable(message),
-        }
-    }
-
-    async fn take_failure(&self, shard_id: &str, message: String) -> Outcome {
-        // A function can report an error in an answer with the status 200.
-        if self.is_function {
-            return self.deliver(shard_id, &[], message, Expected::default()).await;
-        }
-        match Box::pin(self.target.deliver_failure(shard_id, message.into())).await {
-            Ok(()) => Outcome::Done { state: None },
-            Err(error) => Outcome::Unavailable(error.to_string()),
         }
     }
 }

@@ -178,7 +178,7 @@ def test_every_kind_of_failure_brings_the_identical_batch_again(case: Case) -> N
     case.start(BatchSize=2)
     assert case.batches(6) == [[1, 2]] * 5 + [[3]]
     assert case.events[0] == case.events[4]
-    assert "the handler failed with KeyError" in case.log.read_text()
+    assert "failed: KeyError" in case.log.read_text()
     assert "secret" not in case.log.read_text()
 
 

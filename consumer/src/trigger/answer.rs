@@ -7,8 +7,6 @@ use serde_json::value::RawValue;
 
 use crate::reader::Record;
 
-const ERROR_TYPE_CHARS_MAX: usize = 100;
-
 /// The members that the settings ask of an answer.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Expected {
@@ -38,34 +36,23 @@ impl Outcome {
     }
 }
 
-/// Reads the body of an answer with a status of success.
+/// Reads the body of a call that has succeeded.
 pub(super) fn interpret(body: &[u8], records: &[Record], expected: Expected) -> Outcome {
-    read(body.trim_ascii(), records, expected).unwrap_or_else(Outcome::Rejected)
+    read(body.trim_ascii(), records, expected)
+        .unwrap_or_else(|problem| Outcome::Rejected(problem.to_owned()))
 }
 
-fn read(body: &[u8], records: &[Record], expected: Expected) -> Result<Outcome, String> {
+fn read(body: &[u8], records: &[Record], expected: Expected) -> Result<Outcome, &'static str> {
     let members: BTreeMap<String, &RawValue> = match serde_json::from_slice(body) {
         Ok(members) => members,
-        // Amazon's runtime interface emulator sends timeouts and errors with the status 200.
-        Err(_) if body.starts_with(b"Task timed out after") => {
-            return Err("the handler timed out".to_owned());
-        }
         Err(_) if expected.item_failures && !matches!(body, b"" | b"null") => {
-            return Err("the handler's answer is not a JSON object".to_owned());
+            return Err("the handler's answer is not a JSON object");
         }
         Err(_) => BTreeMap::new(),
     };
     let member = |name: &str| members.get(name).map(|raw| raw.get()).filter(|json| *json != "null");
-    // The handler's message may quote an item, so only the type is passed on.
-    if let Some(kind) = member("errorType") {
-        let kind: String = kind.trim_matches('"').chars().take(ERROR_TYPE_CHARS_MAX).collect();
-        return Err(format!("the handler failed with {kind}"));
-    }
-    if member("errorMessage").is_some() {
-        return Err("the handler failed".to_owned());
-    }
     if expected.state && !members.contains_key("state") {
-        return Err("the handler's answer has no `state`, which tumbling windows need".to_owned());
+        return Err("the handler's answer has no `state`, which tumbling windows need");
     }
     let state = expected.state.then(|| member("state").unwrap_or("{}").to_owned());
     let failed = match member("batchItemFailures").filter(|_| expected.item_failures) {
@@ -115,24 +102,11 @@ mod tests {
     }
 
     #[test]
-    fn without_a_setting_any_answer_but_an_error_is_a_success() {
+    fn without_a_setting_any_answer_is_a_success() {
         let unasked = r#"{"batchItemFailures": [{"itemIdentifier": "9"}], "state": 1}"#;
-        for body in ["", "null", "ok", "[1]", r#"{"errorMessage": null}"#, unasked] {
+        for body in ["", "null", "ok", "[1]", unasked] {
             assert_eq!(outcome(body, PLAIN), Outcome::Done { state: None }, "{body}");
         }
-    }
-
-    #[test]
-    fn errors_of_the_emulator_are_failures_and_keep_their_message_to_themselves() {
-        let check = |body, message: &str| {
-            assert_eq!(outcome(body, PLAIN), Outcome::Rejected(message.to_owned()));
-        };
-        check(
-            r#"{"errorMessage": "card 4711", "errorType": "KeyError"}"#,
-            "the handler failed with KeyError",
-        );
-        check(r#"{"errorMessage": "card 4711"}"#, "the handler failed");
-        check("Task timed out after 3.00 seconds", "the handler timed out");
     }
 
     #[test]
