@@ -139,7 +139,9 @@ impl Trigger {
     async fn give_up(&self, shard_id: &str, part: &Part, condition: Condition) -> Outcome {
         if let Some(destination) = &self.on_failure {
             let message = self.events.failure(shard_id, part, condition, self.time());
-            if let Err(error) = Box::pin(destination.deliver_failure(shard_id, message.into())).await {
+            if let Err(error) =
+                Box::pin(destination.deliver_failure(shard_id, message.into())).await
+            {
                 return Outcome::Unavailable(format!("the failure destination: {error}"));
             }
         }

@@ -59,7 +59,9 @@ fn function_error(answer: &Response<Bytes>) -> Option<String> {
     let is_name = |kind: &&str| {
         kind.len() <= 100 && kind.chars().all(|c| c.is_ascii_alphanumeric() || "._:$".contains(c))
     };
-    (is_marked || kind.is_some()).then(|| kind.filter(is_name).unwrap_or("Unhandled").to_owned())
+    let has_message = body.get("errorMessage").is_some_and(Value::is_string);
+    (is_marked || kind.is_some() || has_message)
+        .then(|| kind.filter(is_name).unwrap_or("Unhandled").to_owned())
 }
 
 #[cfg(test)]
@@ -83,6 +85,7 @@ mod tests {
         check(200, true, "", Some("Unhandled"));
         check(200, false, r#"{"errorMessage":"x","errorType":"KeyError"}"#, Some("KeyError"));
         check(200, false, r#"{"errorType":"item \"a\" is bad"}"#, Some("Unhandled"));
+        check(200, false, r#"{"errorMessage":"x"}"#, Some("Unhandled"));
         check(200, false, "Task timed out after 3.00 seconds", Some("timeout"));
         check(502, false, r#"{"errorType":"Runtime.ExitError"}"#, Some("Runtime.ExitError"));
         check(502, false, "<html>", None);
