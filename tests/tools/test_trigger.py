@@ -281,6 +281,7 @@ def test_pause_resume_and_replay(case: Case) -> None:
     case.put(2)
     worker = case.start("--replay-from", between)
     assert case.batches(1) == [[2]]
+    eventually(lambda: case.status()["counts"] == {"delivered": 1})
     case.stator("trigger", "replay", case.name, "--from", "2020-01-01T00:00:00Z")
     assert case.batches(2) == [[2], [1, 2]]
     eventually(lambda: case.status()["counts"] == {"delivered": 3})

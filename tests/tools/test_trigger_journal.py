@@ -1,7 +1,7 @@
 """Under kills of workers and nodes, splits and a failing handler, every change arrives, in order for each item.
 
 By default one node and one worker are killed once.
-With `STATOR_TRIGGER_SECONDS`, the kills go on for so long, on three nodes.
+With `STATOR_TRIGGER_KILLS`, each happens so many times, on three nodes.
 """
 
 import collections
@@ -23,16 +23,16 @@ from cli_support import Stator, dev_node, eventually
 from conftest import conformance
 from trigger_support import STREAM, Answer, Json, answer, failed_from, numbers, serving
 
-SECONDS = int(os.environ.get("STATOR_TRIGGER_SECONDS", "0"))
+KILLS = int(os.environ.get("STATOR_TRIGGER_KILLS", "0"))
 SMALL = ("--partition-size-bytes=65536", "--partition-window-seconds=1")
 FAILURES = {"status": Answer(500), "error": answer({"errorType": "Error"}), "outage": Answer(503), "hang-up": Answer(0)}
 WRITERS = 3
-ITEMS_OF_A_WRITER = 100 if SECONDS else 40
+ITEMS_OF_A_WRITER = 100 if KILLS else 40
 
 
 class Nodes:
     def __init__(self, folder: pathlib.Path) -> None:
-        self.folder, self.cluster = folder, conformance.Cluster(folder, *SMALL) if SECONDS else None
+        self.folder, self.cluster = folder, conformance.Cluster(folder, *SMALL) if KILLS else None
         self.ports = self.cluster.ports if self.cluster else [conformance.free_ports(2)]
         self.urls = [f"http://127.0.0.1:{own[0]}" for own in self.ports]
         self.running = self.cluster.nodes if self.cluster else [self.start(0)]
@@ -96,7 +96,7 @@ class Journal:
         event = json.loads(body)
         with self.lock:
             self.calls += 1
-            fault = None if self.calls % 10 else next(self.faults)
+            fault = None if self.calls % 5 else next(self.faults)
             done = {None: len(event["Records"]), "partial": len(event["Records"]) // 2}.get(fault, 0)
             for record, n in zip(event["Records"][:done], numbers(event), strict=False):
                 seen = self.first_deliveries[record["dynamodb"]["Keys"]["pk"]["S"]]
@@ -165,8 +165,9 @@ def test_every_acknowledged_change_is_delivered_in_the_order_of_its_item(nodes: 
         stack.callback(journal.ended.set)
         urls = zip(range(WRITERS), itertools.cycle(nodes.urls))
         writers = [pool.submit(journal.write, url, table, number) for number, url in urls]
-        deadline = time.monotonic() + SECONDS
-        for turn in itertools.count():
+        for turn in range(KILLS or 1):
+            # Else the shards would wait for a takeover all the time.
+            time.sleep(8 if turn else 0)
             journal.wait_for_writes(100)
             # The oldest worker is sure to have shards.
             workers.pop(0).kill()
@@ -174,10 +175,6 @@ def test_every_acknowledged_change_is_delivered_in_the_order_of_its_item(nodes: 
             journal.wait_for_writes(100)
             nodes.restart(turn % len(nodes.urls))
             journal.wait_for_writes(100)
-            if time.monotonic() > deadline:
-                break
-            # Else the shards would wait for a takeover all the time.
-            time.sleep(8)
         eventually(has_split)
         journal.wait_for_writes(50)
         journal.ended.set()
@@ -186,11 +183,11 @@ def test_every_acknowledged_change_is_delivered_in_the_order_of_its_item(nodes: 
         eventually(journal.has_last_changes)
         assert [process.poll() for process in workers] == [None, None]
     assert journal.first_deliveries == {key: list(range(1, n + 1)) for key, n in journal.acknowledged.items()}
-    assert journal.calls >= 50, "the handler has not failed in every way"
-    print(f"{sum(journal.acknowledged.values())} changes, {journal.repeated} repeated, {turn + 1} rounds of kills")
+    assert journal.calls >= 25, "the handler has not failed in every way"
+    print(f"{sum(journal.acknowledged.values())} changes, {journal.repeated} repeated")
 
 
-@pytest.mark.skipif(not SECONDS, reason="the least MaximumRecordAgeInSeconds is a minute")
+@pytest.mark.skipif(not KILLS, reason="the least MaximumRecordAgeInSeconds is a minute")
 def test_old_records_go_to_the_failure_destination_without_a_call(tmp_path: pathlib.Path) -> None:
     received: list[Json] = []
 

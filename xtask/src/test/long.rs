@@ -97,7 +97,7 @@ pub(super) fn endurance() -> Result<()> {
     let mut away = pytest("dax", "api-server-away")?;
     run(away.args(["-k", "without_the_api_server"]).env("STATOR_API_AWAY_SECONDS", "60"))?;
     let mut journal = pytest("tools", "trigger-journal")?;
-    run(journal.arg("test_trigger_journal.py").env("STATOR_TRIGGER_SECONDS", "70"))
+    run(journal.arg("test_trigger_journal.py").env("STATOR_TRIGGER_KILLS", "4"))
 }
 
 pub(super) fn releases() -> Result<()> {
