@@ -37,6 +37,10 @@ class Case:
             key = {"pk": {"S": pk}, "sk": {"N": str(n if item is None else item)}}
             self.client.put_item(TableName=self.name, Item={**key, "n": {"N": str(n)}, **more})
 
+    def set_stream(self, specification: Json) -> None:
+        self.client.update_table(TableName=self.name, StreamSpecification=specification)
+        eventually(lambda: self.client.describe_table(TableName=self.name)["Table"]["TableStatus"] == "ACTIVE")
+
     def start(self, *flags: str, **settings: object) -> subprocess.Popen[str]:
         defaults = {"TableName": self.name, "Target": {"Http": {"Url": self.url}}, "StartingPosition": "TRIM_HORIZON"}
         return self.start_with(*flags, STATOR_TRIGGER_JSON=json.dumps(defaults | settings))
@@ -273,6 +277,18 @@ def test_a_tumbling_window_counts_its_records(case: Case) -> None:
         assert event["shardId"].startswith("shardId-") and not event["isWindowTerminatedEarly"]
 
 
+def test_the_state_of_a_window_survives_a_restart(case: Case) -> None:
+    case.respond = lambda event: Answer(500) if event["state"] else answer({"state": {"seen": numbers(event)}})
+    case.put(1, 2)
+    worker = case.start(BatchSize=1, TumblingWindowInSeconds=900)
+    case.batches(2)
+    stop(worker)
+    case.events.clear()
+    case.start(BatchSize=1, TumblingWindowInSeconds=900)
+    assert case.batches(1)[0] != [1]
+    assert case.events[0]["state"] == {"seen": [1]}
+
+
 def test_pause_resume_and_replay(case: Case) -> None:
     case.put(1)
     second = int(time.time())
@@ -296,10 +312,16 @@ def test_pause_resume_and_replay(case: Case) -> None:
     assert case.batches(3)[2] == [3]
 
 
-def test_a_disabled_stream_is_read_to_its_end(case: Case) -> None:
+def test_a_disabled_stream_is_read_to_its_end_and_a_new_one_needs_a_replay(case: Case) -> None:
     stop(case.start(Enabled=False))
     case.put(1)
-    case.client.update_table(TableName=case.name, StreamSpecification={"StreamEnabled": False})
+    case.set_stream({"StreamEnabled": False})
     done = case.stator("trigger", "run", case.name, "-t", case.name, "--url", case.url, "--paused", "false", code=1)
     assert "is disabled, and all its records are done" in done.err
     assert case.delivered() == [1]
+    case.set_stream(STREAM)
+    case.put(2)
+    refused = case.stator("trigger", "run", case.name, "-t", case.name, "--url", case.url, code=1)
+    assert "replay" in refused.err and "is ready" not in refused.err
+    case.start("--replay-from", "2020-01-01T00:00:00Z")
+    assert case.batches(2) == [[1], [2]]

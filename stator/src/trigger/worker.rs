@@ -180,7 +180,9 @@ async fn announce(
     mut status: watch::Receiver<Option<Status>>,
     readiness: Option<Readiness>,
 ) {
-    let first = status.wait_for(Option::is_some).await.ok().and_then(|first| first.clone());
+    // A worker that cannot start publishes a last status, without workers.
+    let is_running = |status: &Option<Status>| status.as_ref().is_some_and(|own| own.workers > 0);
+    let first = status.wait_for(is_running).await.ok().and_then(|first| first.clone());
     let Some(Status { table, paused, .. }) = first else { return };
     let state = if paused { "is ready and paused on" } else { "is ready and follows" };
     say(&format!("the trigger {name} {state} the table {table}"));

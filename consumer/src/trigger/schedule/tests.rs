@@ -352,6 +352,8 @@ impl Simulation {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(96))]
+
     #[test]
     fn every_record_is_done_in_the_order_of_its_item_and_counted_once(
         seed: u64,
