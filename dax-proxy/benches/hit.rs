@@ -1,5 +1,5 @@
 //! What a hit costs inside the process, from the key's bytes to the finished answer. It must stay below 2 µs;
-//! docs/explanation/performance.md has measured times.
+//! docs/internals/benchmarks.md has measured times.
 //!
 //! The cache holds a hundred thousand items of 1 KB, and the order of the reads defeats the caches of the processor.
 

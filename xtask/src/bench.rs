@@ -1,4 +1,4 @@
-//! `cargo xtask bench`: measures Stator and Redis in the same run, and writes docs/explanation/performance.md.
+//! `cargo xtask bench`: measures Stator and Redis in the same run, and writes docs/internals/benchmarks.md.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -12,7 +12,7 @@ use crate::process::{
 use crate::python;
 use crate::setup::{Needed, packages};
 
-const PAGE: &str = "docs/explanation/performance.md";
+const PAGE: &str = "docs/internals/benchmarks.md";
 
 /// Flags of `cargo xtask bench`.
 #[derive(Args)]

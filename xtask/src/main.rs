@@ -61,7 +61,7 @@ enum Command {
     Publish(package::publish::Options),
     /// Run a real Kubernetes on this machine, with three nodes in three zones (`cargo xtask local-kubernetes help`).
     LocalKubernetes(local_kubernetes::Options),
-    /// Measure Stator and Redis in the same run, and write docs/explanation/performance.md.
+    /// Measure Stator and Redis in the same run, and write docs/internals/benchmarks.md.
     Bench(bench::Options),
     /// Run the DAX clients for JavaScript and Java against a cache, and compare each answer with that of the storage node.
     DaxClients,

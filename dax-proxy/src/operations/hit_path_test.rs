@@ -1,5 +1,5 @@
 //! Shows what a hit costs inside the process, from the request's body to the finished answer. It must stay below 2 µs
-//! (docs/explanation/performance.md).
+//! (docs/internals/benchmarks.md).
 
 use std::path::PathBuf;
 use std::time::Duration;

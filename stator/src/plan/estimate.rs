@@ -7,7 +7,7 @@ use stator_model::limits::{ITEM_SIZE_BYTES_MAX, PROVISIONED_UNITS_MAX};
 
 use crate::config::PlanOptions;
 
-/// The rates at 32 connections in docs/explanation/performance.md, "Three nodes", rounded down. A test compares them.
+/// The rates at 32 connections in docs/internals/benchmarks.md, "Three nodes", rounded down. A test compares them.
 const MEASURED: Measured =
     Measured { processors: 2.0, writes: 4_000.0, eventual_reads: 31_000.0, strong_reads: 24_000.0 };
 /// At the peak, nodes are this busy.
@@ -15,14 +15,14 @@ const BUSY_SHARE: f64 = 0.5;
 const COPIES: f64 = 3.0;
 const MIB: f64 = 1024.0 * 1024.0;
 const GIB: f64 = 1024.0 * MIB;
-/// With [`REWRITE_FACTOR`] this gives the disk space of small items in docs/explanation/performance.md, "Sizing".
+/// With [`REWRITE_FACTOR`] this gives the disk space of small items in docs/internals/benchmarks.md, "Sizing".
 const ITEM_OVERHEAD_BYTES: f64 = 100.0;
 /// The engine rewrites its files in the background, by compaction.
 const REWRITE_FACTOR: f64 = 2.0;
 /// The log, the engine's journals and the reserve at their largest (docs/reference/limits.md, docs/explanation/guarantees.md).
 const FIXED_DISK_BYTES: f64 = 3.0 * GIB;
 const FIXED_MEMORY_BYTES: f64 = 512.0 * MIB;
-/// Ten million items took 328 MiB more than ten thousand (docs/explanation/performance.md, "Sizing").
+/// Ten million items took 328 MiB more than ten thousand (docs/internals/benchmarks.md, "Sizing").
 const ITEM_MEMORY_BYTES: f64 = 35.0;
 
 #[derive(Debug, Serialize)]

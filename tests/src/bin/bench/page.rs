@@ -1,4 +1,4 @@
-//! The page docs/explanation/performance.md: the figures of one run, then fixed notes.
+//! The page docs/internals/benchmarks.md: the figures of one run, then fixed notes.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -38,7 +38,7 @@ pub(crate) fn page(
 ) -> Result<String> {
     let (rounds, seconds) = (options.rounds, options.seconds.as_secs_f64());
     Ok(format!(
-        "# Performance\n\n\
+        "# Benchmarks\n\n\
          `cargo xtask bench --rounds {rounds} --seconds {seconds}` measured everything down to \"One node, idle\" in one run, \
          and wrote this page.\n\
          The load generator and all servers shared one machine: {hardware}.\n\
