@@ -149,7 +149,10 @@ impl Kafka {
                     | InvalidTimestamp),
                 ) => outcome = Err(Failure::Rejected(describe(error))),
                 // A missing permission is among them: giving up records would not mend it.
-                Some(error) => outcome = outcome.and(Err(Failure::Unavailable(describe(error)))),
+                Some(error) if outcome.is_ok() => {
+                    outcome = Err(Failure::Unavailable(describe(error)))
+                }
+                Some(_) => {}
             }
         }
         outcome
