@@ -9,6 +9,7 @@ mod messages;
 mod response;
 mod sasl;
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -17,8 +18,10 @@ use bytes::Bytes;
 use futures::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::records::NO_TIMESTAMP;
+use serde_json::value::RawValue;
 use stator_kit::task::TaskOwner;
 use tokio::sync::Semaphore;
+use tracing::warn;
 
 use self::cluster::Cluster;
 use self::messages::{Message, Request};
@@ -69,12 +72,22 @@ impl Kafka {
         self.send(messages).await
     }
 
+    /// A message that is too large loses its records, or it would block the shard for good. It still has their sequence numbers.
     pub(super) async fn deliver_failure(
         &self,
         shard_id: &str,
         message: Bytes,
     ) -> Result<(), Failure> {
-        self.send(vec![Message::new(shard_id.to_owned().into(), message, NO_TIMESTAMP)]).await
+        let send =
+            |value| self.send(vec![Message::new(shard_id.to_owned().into(), value, NO_TIMESTAMP)]);
+        let outcome = send(message.clone()).await;
+        if let Err(Failure::Rejected(error)) = &outcome
+            && let Some(summary) = without_payload(&message)
+        {
+            warn!(shard = shard_id, error, "sending a failure message without its payload");
+            return send(summary).await;
+        }
+        outcome
     }
 
     async fn send(&self, mut pending: Vec<Message>) -> Result<(), Failure> {
@@ -157,6 +170,12 @@ impl Kafka {
         }
         outcome
     }
+}
+
+fn without_payload(message: &[u8]) -> Option<Bytes> {
+    let mut members: BTreeMap<String, &RawValue> = serde_json::from_slice(message).ok()?;
+    members.remove("payload")?;
+    serde_json::to_vec(&members).ok().map(Bytes::from)
 }
 
 fn unavailable(error: &anyhow::Error) -> Failure {

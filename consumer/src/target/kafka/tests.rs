@@ -1,8 +1,6 @@
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use parking_lot::Mutex;
-use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::super::Target;
@@ -107,6 +105,20 @@ async fn a_failure_has_its_shard_as_the_key() {
     let messages = brokers.lock().partitions.concat();
     assert_eq!(messages.len(), 1);
     assert_eq!((&messages[0].key, &messages[0].value), (&Some("shard".into()), &Some("{}".into())));
+}
+
+#[tokio::test]
+async fn a_failure_loses_its_payload_only_if_it_is_too_large() {
+    let brokers = Brokers::start().await;
+    brokers.lock().batch_bytes_max = 2_000;
+    let target = open(config(&brokers)).await.unwrap();
+    for size in [1, 2_000] {
+        let message = json!({"payload": "x".repeat(size), "version": "1.0"}).to_string();
+        target.deliver_failure("shard", message.into()).await.unwrap();
+    }
+    let messages = brokers.lock().partitions.concat();
+    let values: Vec<_> = messages.into_iter().filter_map(|message| message.value).collect();
+    assert_eq!(values, [r#"{"payload":"x","version":"1.0"}"#, r#"{"version":"1.0"}"#]);
 }
 
 #[test]
