@@ -2,6 +2,8 @@
 //!
 //! - [`state`]: the table in which the workers of a consumer keep checkpoints and status.
 //! - [`reader`]: shares the shards of a stream among workers, and reads them in order.
+//! - [`migration`]: moves a table to another endpoint while it is written.
 
+pub mod migration;
 pub mod reader;
 pub mod state;

@@ -5,6 +5,7 @@ mod backups;
 mod cluster;
 mod connection;
 mod items;
+mod migrate;
 mod plan;
 mod regions;
 mod tables;
@@ -27,6 +28,7 @@ pub use self::items::{
     DeleteOptions, GetOptions, ItemOutput, ListOptions, PutOptions, QueryOptions, ScanOptions,
     SortKeyOptions, SqlOptions, UpdateOptions,
 };
+pub use self::migrate::{MigrateCommand, MigrateOptions, MigrationName, SourceOptions};
 pub use self::plan::PlanOptions;
 pub use self::regions::{OwnAddress, PeerCommand, ReplicaCommand, TableAndRegion};
 pub use self::tables::{
@@ -94,6 +96,9 @@ pub enum Command {
     Import(ImportOptions),
     /// Export a table to a file.
     Export(ExportOptions),
+    /// Move a table here from another endpoint while the application writes to it.
+    #[command(subcommand)]
+    Migrate(MigrateCommand),
     /// Back up a table, and print the backup's ARN.
     Backup(BackupOptions),
     /// List the backups.

@@ -13,11 +13,11 @@ use stator_kit::tls;
 use tokio::runtime::Runtime;
 
 use crate::advice::{advice, denial_advice};
-use crate::config::{AccessCommand, Cli, Command, Invocation};
+use crate::config::{AccessCommand, Cli, Command, Invocation, MigrateCommand};
 use crate::output::say;
 use crate::target::Target;
 use crate::{
-    access, backups, choose_state, console, drain, export, import, items, logs, peer, plan,
+    access, backups, choose_state, console, drain, export, import, items, logs, migrate, peer, plan,
     recover, replica, report, status, tables,
 };
 
@@ -47,6 +47,9 @@ pub fn run(cli: Cli, invocation: Invocation) -> ExitCode {
 
 async fn until_signal(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
     let mut signals = Signals::install()?;
+    if let Command::Migrate(MigrateCommand::Run(options)) = &cli.command {
+        return Box::pin(migrate::run(cli.connection, invocation, options, signals)).await;
+    }
     // Dropping the command kills its child processes.
     tokio::select! {
         biased;
@@ -120,6 +123,7 @@ async fn command(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
             let work = export::run(Arc::clone(&link.api), options, &tasks);
             link.route.as_long_as_open(work).await
         }
+        Command::Migrate(command) => Box::pin(migrate::manage(&target, command)).await,
         Command::Peer(command) => {
             peer::run(&link(Patience::Short).await?.admin, command, &tasks).await
         }

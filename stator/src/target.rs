@@ -219,7 +219,7 @@ async fn pod_tls(
     Ok(Some(tls.with_server_name(server_name)))
 }
 
-fn address(url: &str) -> Result<Address> {
+pub(crate) fn address(url: &str) -> Result<Address> {
     let uri: Uri = url
         .parse()
         .with_context(|| format!("{url:?} is not a URL; the form is http://host:port"))?;

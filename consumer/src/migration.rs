@@ -1,0 +1,286 @@
+//! Live migration: moves a table to another endpoint while the application writes to it.
+//!
+//! 1. `prepare` creates the target, and records in a plan which tables and which stream are meant.
+//! 2. `replay` notes the stream's position, `copy` scans the source, and `replay` applies the changes since that position. A change
+//!    that the scan has already seen does no harm: the last record of each item decides.
+//! 3. After the user has said that the writers have stopped, `switch` drains the stream and compares all items.
+//!
+//! One process at a time holds the `lease`, and only it writes. The plan says Done before anybody hears of it, and no process
+//! touches the tables of such a plan. So nothing undoes what the application writes to the target afterwards.
+
+mod compare;
+mod copy;
+mod description;
+mod entries;
+mod item;
+mod lease;
+mod metrics;
+mod pace;
+mod prepare;
+mod replay;
+mod switch;
+mod table;
+mod writer;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use jiff::Timestamp;
+use stator_client::Client;
+use stator_kit::task::TaskOwner;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+pub use self::entries::{Finish, Phase, Progress, delete, finish, progress, request_finish};
+use self::entries::{PLAN, PROGRESS, Plan, Stage};
+use self::lease::Lease;
+pub use self::metrics::Metrics;
+pub use self::pace::ReadRate;
+use self::table::Table;
+use self::writer::Writer;
+use crate::reader::RecordsExpired;
+use crate::state::{Entry, StateTable};
+
+/// For the reader's checkpoints, and again for the last progress. Together they fit Kubernetes' grace period of 30 seconds.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+const TABLE_CHECK_PERIOD: Duration = Duration::from_secs(5);
+
+pub struct Migration {
+    pub source: Arc<Client>,
+    pub source_streams: Arc<Client>,
+    pub source_table: String,
+    pub target: Arc<Client>,
+    pub table: String,
+    /// At the target's endpoint.
+    pub state: StateTable,
+    pub enable_stream: bool,
+    pub read_rate: ReadRate,
+    /// A resumed migration keeps the number that it began with.
+    pub segments: u16,
+    /// How long the source keeps records. No API reveals it.
+    pub stream_retention: Duration,
+    /// The source's writers have stopped.
+    pub finish: bool,
+    pub tasks: TaskOwner,
+    pub progress: watch::Sender<Progress>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ended {
+    Done,
+    Stopped,
+}
+
+/// An error that another attempt would meet again. It sets the phase to Failed.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Failure(String);
+
+#[derive(Debug, thiserror::Error)]
+#[error("the process was stopped")]
+struct Stopped;
+
+/// A migration with its plan, in the process that holds the lease.
+struct Job<'m> {
+    migration: &'m Migration,
+    plan: Entry<Plan>,
+    source: Table,
+    target: Table,
+    writer: Arc<Writer>,
+    lease: Arc<Lease>,
+    stop: &'m CancellationToken,
+}
+
+impl Migration {
+    /// Begins or resumes the migration. While another process runs it, waits to take over.
+    ///
+    /// # Errors
+    /// If the published phase is [`Phase::Failed`], a person must act. After any other error, another run continues.
+    pub async fn run(self, stop: CancellationToken) -> Result<Ended> {
+        let Some(lease) = stop.run_until_cancelled(Box::pin(self.take_over())).await else {
+            return Ok(Ended::Stopped);
+        };
+        let (lease, plan) = lease?;
+        let is_over = CancellationToken::new();
+        let mut heartbeat = Box::pin(self.heartbeat(&lease, &is_over));
+        let overdue = async {
+            stop.cancelled().await;
+            sleep(STOP_TIMEOUT).await;
+        };
+        let outcome = tokio::select! {
+            biased;
+            ended = &mut heartbeat => return ended.map(|()| Ended::Stopped),
+            outcome = Box::pin(self.work(plan, &lease, &stop)) => outcome,
+            () = overdue => Err(Stopped.into()),
+        };
+        self.progress.send_modify(|progress| progress.end(&outcome));
+        is_over.cancel();
+        let saved = timeout(STOP_TIMEOUT, heartbeat).await.context("the state table is too slow");
+        if let Err(error) = saved.and_then(|saved| saved) {
+            tracing::warn!(error = format!("{error:#}"), "the last progress was not saved");
+        }
+        match outcome {
+            Ok(()) => Ok(Ended::Done),
+            Err(error) if error.is::<Stopped>() => Ok(Ended::Stopped),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn take_over(&self) -> Result<(Arc<Lease>, Option<Entry<Plan>>)> {
+        self.state.create_if_missing().await?;
+        let is_under_way = self.plan().await?.is_some_and(|plan| plan.value.stage != Stage::Done);
+        // Before the lease, so that its holder can act on the request.
+        if self.finish && is_under_way {
+            request_finish(&self.state).await?;
+        }
+        let waiting = |_| {
+            let message = "another process holds the lease; waiting until it ends or expires";
+            self.progress.send_modify(|progress| progress.message = Some(message.to_owned()));
+            Ok(())
+        };
+        let lease = Lease::acquire(&self.state, &self.target.clock, waiting).await?;
+        let (plan, last) = (self.plan().await?, progress(&self.state).await?);
+        let new = || Progress::new(&self.source_table, &self.table);
+        self.progress.send_replace(match &plan {
+            Some(plan) => last.unwrap_or_else(new).resumed(&plan.value),
+            None => new(),
+        });
+        Ok((Arc::new(lease), plan))
+    }
+
+    async fn plan(&self) -> Result<Option<Entry<Plan>>> {
+        let plan = self.state.get::<Plan>(PLAN).await?;
+        if let Some(Entry { value: Plan { source_table, table, .. }, .. }) = &plan {
+            ensure!(
+                *source_table == self.source_table && *table == self.table,
+                "a migration with this name moves {source_table} to {table}: choose another name"
+            );
+        }
+        Ok(plan)
+    }
+
+    /// Renews the lease and saves the progress. Releases the lease after `is_over`.
+    async fn heartbeat(&self, lease: &Lease, is_over: &CancellationToken) -> Result<()> {
+        loop {
+            let is_last = is_over.is_cancelled();
+            lease.renew().await?;
+            let progress = Progress { updated_at: self.now(), ..self.progress.borrow().clone() };
+            self.state.put(PROGRESS, &progress).await?;
+            if is_last {
+                return lease.release().await;
+            }
+            is_over.run_until_cancelled(sleep(lease::RENEWAL_PERIOD)).await;
+        }
+    }
+
+    async fn work(
+        &self,
+        plan: Option<Entry<Plan>>,
+        lease: &Arc<Lease>,
+        stop: &CancellationToken,
+    ) -> Result<()> {
+        match plan.as_ref().map(|plan| &plan.value.stage) {
+            Some(Stage::Done) => return Ok(()),
+            Some(Stage::Expired) => return Err(expired()),
+            _ => {}
+        }
+        let (plan, source, target) = until(stop, Box::pin(prepare::run(self, plan))).await?;
+        let writer = Arc::new(Writer::new(target.clone(), Arc::clone(lease)));
+        let lease = Arc::clone(lease);
+        let mut job = Job { migration: self, plan, source, target, writer, lease, stop };
+        let Err(error) = Box::pin(job.run()).await else { return Ok(()) };
+        if error.is::<Stopped>() || error.is::<Failure>() {
+            return Err(error);
+        }
+        // A table that is gone explains any other error.
+        if let Ok(Err(failure)) = timeout(STOP_TIMEOUT, Box::pin(job.check_tables())).await
+            && failure.is::<Failure>()
+        {
+            return Err(failure);
+        }
+        if error.is::<RecordsExpired>() {
+            job.advance(Stage::Expired).await?;
+            return Err(expired());
+        }
+        Err(error)
+    }
+
+    fn now(&self) -> Timestamp {
+        Timestamp::try_from(self.target.clock.now()).unwrap_or_default()
+    }
+
+    fn report(&self, phase: Phase, message: Option<String>) {
+        self.progress.send_modify(|progress| (progress.phase, progress.message) = (phase, message));
+    }
+}
+
+impl Job<'_> {
+    async fn run(&mut self) -> Result<()> {
+        if self.plan.value.stage == Stage::Noting {
+            Box::pin(replay::note_position(self)).await?;
+            self.plan.value.noted_at = self.migration.now();
+            self.advance(Stage::Copying).await?;
+        }
+        if self.plan.value.stage == Stage::Copying {
+            self.watching(Box::pin(copy::run(self))).await?;
+            self.advance(Stage::Replaying).await?;
+        }
+        let settings = Box::pin(switch::run(self)).await?;
+        let notes = self.watching(Box::pin(switch::apply(self, &settings))).await?;
+        self.plan.value.notes.extend(notes);
+        self.advance(Stage::Done).await?;
+        self.migration.report(Phase::Done, self.plan.value.message());
+        Ok(())
+    }
+
+    async fn advance(&mut self, stage: Stage) -> Result<()> {
+        self.lease.held().await;
+        let Entry { version, value, .. } = &mut self.plan;
+        value.stage = stage;
+        let written = self.migration.state.swap(PLAN, Some(version), value).await?;
+        *version = written.context("another process has changed the migration")?;
+        Ok(())
+    }
+
+    /// Ends `work` early if the process stops, or a table or the stream is no longer that of the plan.
+    async fn watching<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let replaced = async {
+            loop {
+                sleep(TABLE_CHECK_PERIOD).await;
+                match Box::pin(self.check_tables()).await {
+                    Err(error) if error.is::<Failure>() => return error,
+                    Err(error) => tracing::warn!(error = format!("{error:#}"), "will check again"),
+                    Ok(()) => {}
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            error = replaced => Err(error),
+            outcome = until(self.stop, work) => outcome,
+        }
+    }
+
+    async fn check_tables(&self) -> Result<()> {
+        let (source, target) = (self.source.describe().await?, self.target.describe().await?);
+        Ok(self.plan.value.check(source.as_ref(), target.as_ref())?)
+    }
+}
+
+async fn until<T>(stop: &CancellationToken, work: impl Future<Output = Result<T>>) -> Result<T> {
+    stop.run_until_cancelled(work).await.unwrap_or_else(|| Err(Stopped.into()))
+}
+
+fn expired() -> anyhow::Error {
+    anyhow!(Failure::beyond_repair(
+        "records of the source's stream expired before they were replayed, so the target lacks changes"
+    ))
+}
+
+impl Failure {
+    fn beyond_repair(reason: &str) -> Self {
+        Self(format!("{reason}. Delete the migration and the target table, and begin again"))
+    }
+}

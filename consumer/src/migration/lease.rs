@@ -1,0 +1,118 @@
+//! The right to run a migration. It needs no synchronized clocks: a successor waits until the entry has not changed for a while,
+//! and the holder stops writing sooner than that.
+
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context as _, Result};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use stator_kit::clock::SharedClock;
+use tokio::time::{Instant, sleep};
+
+use crate::state::{StateTable, Version};
+
+const LEASE: &str = "lease";
+pub(super) const RENEWAL_PERIOD: Duration = Duration::from_secs(1);
+/// How long after it has sent a renewal the holder may send writes.
+const VALIDITY: Duration = Duration::from_secs(5);
+/// Longer than [`VALIDITY`] by the time that a node takes for a request at most.
+const TAKEOVER: Duration = Duration::from_secs(10);
+const POLL_PERIOD: Duration = Duration::from_millis(250);
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Claim {
+    is_held: bool,
+}
+
+pub(super) struct Lease {
+    state: StateTable,
+    clock: SharedClock,
+    last: Mutex<(Version, Moment)>,
+}
+
+/// On both clocks, because the monotonic one stands still while a laptop sleeps.
+#[derive(Clone, Copy)]
+struct Moment(Instant, SystemTime);
+
+impl Lease {
+    /// Calls `on_held` while another process has the lease, with whether that one was seen to renew it. An error ends the wait.
+    pub(super) async fn acquire(
+        state: &StateTable,
+        clock: &SharedClock,
+        on_held: impl Fn(bool) -> Result<()>,
+    ) -> Result<Self> {
+        let mut seen: Option<(Version, Instant)> = None;
+        loop {
+            let entry = state.get::<Claim>(LEASE).await?;
+            if let Some(held) = entry.as_ref().filter(|entry| entry.value.is_held) {
+                let unchanged = seen.as_ref().filter(|(version, _)| *version == held.version);
+                let since = unchanged.map_or_else(Instant::now, |(_, since)| *since);
+                on_held(seen.is_some() && unchanged.is_none())?;
+                seen = Some((held.version.clone(), since));
+                if since.elapsed() < TAKEOVER {
+                    sleep(POLL_PERIOD).await;
+                    continue;
+                }
+            }
+            let (sent, expected) = (Moment::now(clock), entry.map(|entry| entry.version));
+            let claim = Claim { is_held: true };
+            if let Some(version) = state.swap(LEASE, expected.as_ref(), &claim).await? {
+                let last = Mutex::new((version, sent));
+                return Ok(Self { state: state.clone(), clock: clock.clone(), last });
+            }
+        }
+    }
+
+    pub(super) async fn renew(&self) -> Result<()> {
+        let sent = Moment::now(&self.clock);
+        let version = self.write(true).await?;
+        *self.last.lock() = (version, sent);
+        Ok(())
+    }
+
+    /// The caller must have stopped writing.
+    pub(super) async fn release(&self) -> Result<()> {
+        self.write(false).await.map(drop)
+    }
+
+    /// Waits until this process may send a write. The wait has no deadline of its own: a renewal that fails ends the whole run.
+    pub(super) async fn held(&self) {
+        while !self.is_valid() {
+            sleep(POLL_PERIOD).await;
+        }
+    }
+
+    fn is_valid(&self) -> bool {
+        self.last.lock().1.until(Moment::now(&self.clock)) < VALIDITY
+    }
+
+    async fn write(&self, is_held: bool) -> Result<Version> {
+        let version = self.last.lock().0.clone();
+        let written = self.state.swap(LEASE, Some(&version), &Claim { is_held }).await?;
+        written.context("another process has taken over the migration, or has deleted it")
+    }
+}
+
+impl Moment {
+    fn now(clock: &SharedClock) -> Self {
+        Self(Instant::now(), clock.now())
+    }
+
+    fn until(self, later: Self) -> Duration {
+        (later.0 - self.0).max(later.1.duration_since(self.1).unwrap_or_default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_clock_that_has_advanced_more_counts() {
+        let (second, hour) = (Duration::from_secs(1), Duration::from_secs(3600));
+        let sent = Moment(Instant::now(), SystemTime::UNIX_EPOCH + hour);
+        assert_eq!(sent.until(Moment(sent.0 + second, sent.1 + hour)), hour);
+        assert_eq!(sent.until(Moment(sent.0 + second, sent.1 - hour)), second);
+    }
+}

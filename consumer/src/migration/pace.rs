@@ -1,0 +1,85 @@
+//! Keeps the reads of a migration within a share of a table's capacity.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep_until};
+
+pub(super) const READ_UNIT_BYTES: u64 = 4096;
+/// Capacity that was not used is kept this long.
+const BURST: Duration = Duration::from_secs(1);
+
+/// How fast the source may be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadRate {
+    PercentOfCapacity(u8),
+    UnitsPerSecond(u64),
+}
+
+/// A read costs what its answer reports, so later reads wait for the cost of earlier ones.
+pub(super) struct Pacer {
+    units_per_second: f64,
+    paid_at: Mutex<Instant>,
+}
+
+impl Pacer {
+    pub(super) fn new(rate: ReadRate, capacity_units: u64) -> Self {
+        let units_per_second = match rate {
+            ReadRate::PercentOfCapacity(percent) => {
+                capacity_units.max(1) as f64 * f64::from(percent.max(1)) / 100.0
+            }
+            ReadRate::UnitsPerSecond(units) => units.max(1) as f64,
+        };
+        Self { units_per_second, paid_at: Mutex::new(Instant::now()) }
+    }
+
+    pub(super) async fn wait(&self) {
+        let paid_at = *self.paid_at.lock();
+        if paid_at > Instant::now() {
+            sleep_until(paid_at).await;
+        }
+    }
+
+    pub(super) fn charge(&self, units: f64) {
+        let cost = Duration::try_from_secs_f64(units / self.units_per_second).unwrap_or_default();
+        let (now, mut paid_at) = (Instant::now(), self.paid_at.lock());
+        *paid_at = (*paid_at).max(now.checked_sub(BURST).unwrap_or(now)) + cost;
+    }
+
+    /// The `Limit` with which one page of each segment uses about a second's capacity.
+    #[expect(clippy::cast_possible_truncation, reason = "the cast saturates, and is an estimate")]
+    pub(super) fn page_items(&self, segments: u16, item_bytes: u64) -> u64 {
+        let units = (self.units_per_second / f64::from(segments)).max(1.0) as u64;
+        (units.saturating_mul(READ_UNIT_BYTES) / item_bytes.max(1)).clamp(1, 1_000_000)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn seconds_for(pacer: &Pacer, reads: u32) -> u64 {
+        let began = Instant::now();
+        for _ in 0..reads {
+            pacer.charge(50.0);
+            pacer.wait().await;
+        }
+        began.elapsed().as_secs()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn reads_keep_to_the_share_and_a_pause_earns_one_second() {
+        let pacer = Pacer::new(ReadRate::PercentOfCapacity(25), 400);
+        assert_eq!(seconds_for(&pacer, 20).await, 10);
+        tokio::time::sleep(Duration::from_secs(3600)).await;
+        assert_eq!(seconds_for(&pacer, 20).await, 9);
+    }
+
+    #[test]
+    fn a_low_rate_makes_small_pages() {
+        let items = |units, bytes| Pacer::new(ReadRate::UnitsPerSecond(units), 1).page_items(4, bytes);
+        assert_eq!(items(40, 1024), 40);
+        assert_eq!(items(1, 1024), 4);
+        assert_eq!(items(1, 400_000), 1);
+    }
+}

@@ -1,0 +1,194 @@
+//! Reads the source or the target. Items stay the JSON that the endpoint sent.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+use stator_client::{CallError, Client, Pause};
+use stator_model::ErrorCode;
+use tokio::time::Instant;
+
+use super::description::Description;
+use super::item::{Key, KeyNames, parse};
+use super::pace::{Pacer, READ_UNIT_BYTES};
+
+/// A quarter of what BatchGetItem takes, so that the largest items fit into one answer.
+pub(super) const GET_KEYS_MAX: usize = 25;
+/// How long a table may process nothing of a batch.
+pub(super) const THROTTLING_TIMEOUT: Duration = Duration::from_secs(300);
+/// Assumed until a page shows better. Too much costs only one short page.
+const ITEM_BYTES_FIRST: u64 = 16 * 1024;
+
+#[derive(Clone)]
+pub(super) struct Table {
+    pub(super) client: Arc<Client>,
+    pub(super) name: String,
+    pub(super) side: Side,
+    pub(super) pacer: Option<Arc<Pacer>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Side {
+    Source,
+    Target,
+}
+
+/// A strongly consistent scan of one segment.
+pub(super) struct Scan<'t> {
+    table: &'t Table,
+    segment: u16,
+    segments: u16,
+    after: Option<Value>,
+    item_bytes: u64,
+    is_done: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Page {
+    pub(super) items: Vec<Box<RawValue>>,
+    pub(super) last_evaluated_key: Option<Value>,
+    consumed_capacity: Option<Consumed>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Consumed {
+    capacity_units: Option<f64>,
+}
+
+impl Table {
+    pub(super) async fn call<T: DeserializeOwned>(
+        &self,
+        operation: &str,
+        request: &Value,
+    ) -> Result<T> {
+        self.client.read(operation, request).await.map_err(|error| self.failure(operation, error))
+    }
+
+    pub(super) fn failure(&self, operation: &str, error: CallError) -> anyhow::Error {
+        let name = &self.name;
+        match self.side {
+            // Only as text: the command line's advice for a `CallError` names the flags of the target.
+            Side::Source => anyhow!("{operation} on the source table {name} failed: {error}"),
+            Side::Target => anyhow::Error::new(error)
+                .context(format!("{operation} on the target table {name} failed")),
+        }
+    }
+
+    pub(super) async fn describe(&self) -> Result<Option<Description>> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "PascalCase")]
+        struct Answer {
+            table: Description,
+        }
+        match self.client.read::<Answer>("DescribeTable", &json!({"TableName": self.name})).await {
+            Ok(answer) => Ok(Some(answer.table)),
+            Err(error) if error.has_code(ErrorCode::ResourceNotFoundException) => Ok(None),
+            Err(error) => Err(self.failure("DescribeTable", error)),
+        }
+    }
+
+    /// `None` if TTL is off.
+    pub(super) async fn ttl_attribute(&self) -> Result<Option<String>> {
+        let answer: Value = self.call("DescribeTimeToLive", &json!({"TableName": self.name})).await?;
+        let text = |name| answer.get("TimeToLiveDescription")?.get(name)?.as_str();
+        let is_on = matches!(text("TimeToLiveStatus"), Some("ENABLED" | "ENABLING"));
+        Ok(text("AttributeName").filter(|_| is_on).map(str::to_owned))
+    }
+
+    pub(super) fn scan(&self, segment: u16, segments: u16, after: Option<Value>) -> Scan<'_> {
+        Scan { table: self, segment, segments, after, item_bytes: ITEM_BYTES_FIRST, is_done: false }
+    }
+
+    /// The items that exist among at most [`GET_KEYS_MAX`] keys, read with strong consistency.
+    pub(super) async fn get(
+        &self,
+        keys: &[Key],
+        names: &KeyNames,
+    ) -> Result<BTreeMap<Key, Box<RawValue>>> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "PascalCase")]
+        struct Answer {
+            responses: BTreeMap<String, Vec<Box<RawValue>>>,
+            #[serde(default)]
+            unprocessed_keys: BTreeMap<String, Value>,
+        }
+        let keys: Result<Vec<Value>, _> =
+            keys.iter().map(|key| serde_json::from_slice(&key.0)).collect();
+        let (mut keys, mut found) = (keys?, BTreeMap::new());
+        let (mut pause, mut deadline) = (Pause::default(), Instant::now() + THROTTLING_TIMEOUT);
+        loop {
+            let asked = keys.len();
+            let wanted = json!({"Keys": keys, "ConsistentRead": true});
+            self.wait().await;
+            let request = json!({"RequestItems": {&self.name: wanted}});
+            let answer: Answer = self.call("BatchGetItem", &request).await?;
+            let items: Vec<_> = answer.responses.into_values().flatten().collect();
+            // An item costs a unit even if it is missing.
+            self.charge((asked as u64 + bytes(&items) / READ_UNIT_BYTES) as f64);
+            for item in items {
+                found.insert(names.key_of(&parse(&item)?), item);
+            }
+            let Some(left) = answer.unprocessed_keys.into_values().next() else { return Ok(found) };
+            let left = left.get("Keys").and_then(Value::as_array);
+            keys = left.context("the answer to BatchGetItem is invalid")?.clone();
+            if keys.len() < asked {
+                deadline = Instant::now() + THROTTLING_TIMEOUT;
+            }
+            ensure!(Instant::now() < deadline, "{} has throttled reads for five minutes", self.name);
+            pause.wait().await;
+        }
+    }
+
+    async fn wait(&self) {
+        if let Some(pacer) = &self.pacer {
+            pacer.wait().await;
+        }
+    }
+
+    fn charge(&self, units: f64) {
+        if let Some(pacer) = &self.pacer {
+            pacer.charge(units);
+        }
+    }
+}
+
+impl Scan<'_> {
+    pub(super) async fn next(&mut self) -> Result<Option<Page>> {
+        if self.is_done {
+            return Ok(None);
+        }
+        let Self { table, segment, segments, .. } = *self;
+        let mut request = json!({
+            "TableName": table.name,
+            "Segment": segment,
+            "TotalSegments": segments,
+            "ConsistentRead": true,
+            "ReturnConsumedCapacity": "TOTAL",
+        });
+        let limit = table.pacer.as_ref().map(|pacer| pacer.page_items(segments, self.item_bytes));
+        let optional = [("Limit", limit.map(Value::from)), ("ExclusiveStartKey", self.after.clone())];
+        if let Some(request) = request.as_object_mut() {
+            request.extend(optional.into_iter().filter_map(|(name, set)| Some((name.into(), set?))));
+        }
+        table.wait().await;
+        let page: Page = table.call("Scan", &request).await?;
+        let page_bytes = bytes(&page.items);
+        let reported = page.consumed_capacity.as_ref().and_then(|it| it.capacity_units);
+        table.charge(reported.unwrap_or_else(|| page_bytes.div_ceil(READ_UNIT_BYTES) as f64));
+        self.item_bytes = page_bytes.checked_div(page.items.len() as u64).unwrap_or(self.item_bytes);
+        self.after.clone_from(&page.last_evaluated_key);
+        self.is_done = self.after.is_none();
+        Ok(Some(page))
+    }
+}
+
+fn bytes(items: &[Box<RawValue>]) -> u64 {
+    items.iter().map(|item| item.get().len() as u64).sum()
+}
