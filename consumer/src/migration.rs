@@ -1,8 +1,8 @@
 //! Live migration: moves a table to another endpoint while the application writes to it.
 //!
-//! 1. `prepare` creates the target, and records in a plan which tables and which stream are meant.
-//! 2. `replay` notes the stream's position, `copy` scans the source, and `replay` applies the changes since that position. A change
-//!    that the scan has already seen does no harm: the last record of each item decides.
+//! 1. `prepare` creates the target, and notes in a plan the tables, the stream and the time.
+//! 2. `copy` scans the source, and `replay` then applies the changes since well before that time. A change that the scan has
+//!    already seen does no harm: the last record of each item decides.
 //! 3. After the user has said that the writers have stopped, `switch` drains the stream and compares all items.
 //!
 //! One process at a time holds the `lease`, and only it writes. The plan says Done before anybody hears of it, and no process
@@ -163,12 +163,17 @@ impl Migration {
 
     /// Renews the lease and saves the progress. Releases the lease after `is_over`.
     async fn heartbeat(&self, lease: &Lease, is_over: &CancellationToken) -> Result<()> {
+        let mut version = None;
         loop {
             let is_last = is_over.is_cancelled();
+            // Read before the renewal, so that a process that has lost the lease cannot overwrite its successor's progress.
+            if version.is_none() {
+                version = self.state.get::<Progress>(PROGRESS).await?.map(|entry| entry.version);
+            }
             lease.renew().await?;
             let progress = Progress { updated_at: self.now(), ..self.progress.borrow().clone() };
-            self.state.put(PROGRESS, &progress).await?;
-            if is_last {
+            version = self.state.swap(PROGRESS, version.as_ref(), &progress).await?;
+            if is_last && version.is_some() {
                 return lease.release().await;
             }
             is_over.run_until_cancelled(sleep(lease::RENEWAL_PERIOD)).await;
@@ -218,11 +223,6 @@ impl Migration {
 
 impl Job<'_> {
     async fn run(&mut self) -> Result<()> {
-        if self.plan.value.stage == Stage::Noting {
-            Box::pin(replay::note_position(self)).await?;
-            self.plan.value.noted_at = self.migration.now();
-            self.advance(Stage::Copying).await?;
-        }
         if self.plan.value.stage == Stage::Copying {
             self.watching(Box::pin(copy::run(self))).await?;
             self.advance(Stage::Replaying).await?;

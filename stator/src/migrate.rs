@@ -30,7 +30,9 @@ pub(crate) async fn manage(target: &Target, asked: MigrateCommand) -> Result<Exi
     let link = Box::pin(target.link(Patience::Short)).await?;
     let client = &link.api;
     match asked {
-        MigrateCommand::Run(_) => bail!("`migrate run` handles signals, and is started before this"),
+        MigrateCommand::Run(_) => {
+            bail!("`migrate run` handles signals, and is started before this")
+        }
         MigrateCommand::Finish { migration, no_wait } => {
             Box::pin(finish(client, &migration, no_wait)).await?;
         }
@@ -128,7 +130,8 @@ fn command(target: &Target, verb: &str, migration: &MigrationName) -> String {
 
 fn is_abandoned(progress: &Progress, now: Timestamp) -> bool {
     let silence = now.duration_since(progress.updated_at);
-    !matches!(progress.phase, Phase::Done | Phase::Failed) && silence > SignedDuration::from_secs(30)
+    !matches!(progress.phase, Phase::Done | Phase::Failed)
+        && silence > SignedDuration::from_secs(30)
 }
 
 fn status(progress: &Progress, now: Timestamp, finish_command: &str) -> String {

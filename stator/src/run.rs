@@ -17,8 +17,8 @@ use crate::config::{AccessCommand, Cli, Command, Invocation, MigrateCommand};
 use crate::output::say;
 use crate::target::Target;
 use crate::{
-    access, backups, choose_state, console, drain, export, import, items, logs, migrate, peer, plan,
-    recover, replica, report, status, tables,
+    access, backups, choose_state, console, drain, export, import, items, logs, migrate, peer,
+    plan, recover, replica, report, status, tables,
 };
 
 /// The exit code of a command that has worked, and whose answer is no.

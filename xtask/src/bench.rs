@@ -48,6 +48,8 @@ enum Subject {
     Backup,
     /// A global table: latency, cost and catch-up, and a new replica of `--items` items.
     Regions,
+    /// The copy of a migration beside `stator import`, with a tenth of `--items` items.
+    Migration,
     /// The cost of ten policies and encryption.
     Access,
     /// Three nodes beside etcd, and reads beside Redis, with the processor time for each request.
@@ -82,6 +84,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         (Some(_), _) => &mut bench,
         (None, Some(Subject::Latency)) => bench.args(["--latency", &options.items]),
         (None, Some(Subject::Regions)) => return regions(options),
+        (None, Some(Subject::Migration)) => return migration(options),
         (None, Some(Subject::Access)) => bench.arg("--access"),
         (None, Some(Subject::Dax)) => bench.arg("--dax"),
         (None, Some(Subject::Backup)) => bench.args(["--backup", &options.items]),
@@ -125,6 +128,18 @@ fn regions(options: &Options) -> Result<()> {
                 &options.items,
             ])
             .env("STATOR_STORAGE_NODE", program_path("release", "storage-node")),
+    )
+}
+
+fn migration(options: &Options) -> Result<()> {
+    run_command(&mut cargo(&["build", "--release", "--locked", "--package=stator"]))?;
+    run_command(
+        Command::new(python::environment(python::DEMO)?.join("python"))
+            .arg("-u")
+            .arg(workspace_root().join("tests/tools/migrate_bench.py"))
+            .args(["--rounds", &options.rounds, "--items", &options.items])
+            .env("STATOR_STORAGE_NODE", program_path("release", "storage-node"))
+            .env("STATOR_CLI", program_path("release", "stator")),
     )
 }
 

@@ -133,7 +133,8 @@ impl<'j> Comparison<'j> {
     async fn repair_items(&self, keys: &[Key]) -> Result<u64> {
         let Job { migration, source, target, writer, .. } = self.job;
         let names = &self.rules.keys;
-        let (mut wanted, found) = futures::try_join!(source.get(keys, names), target.get(keys, names))?;
+        let (mut wanted, found) =
+            futures::try_join!(source.get(keys, names), target.get(keys, names))?;
         let rules = Rules { now_seconds: migration.now().as_second(), ..self.rules.clone() };
         let mut changes = Vec::new();
         for key in keys {
@@ -210,7 +211,8 @@ mod tests {
     /// Asserts that the hashes and the exact comparison give the same answer. An empty text is no item.
     fn agree(source: &str, target: &str) -> bool {
         let keys = KeyNames(vec!["id".to_owned()]);
-        let rules = Rules { keys, ttl_attribute: Some("ttl".to_owned()), now_seconds: NOW, seed: 7 };
+        let rules =
+            Rules { keys, ttl_attribute: Some("ttl".to_owned()), now_seconds: NOW, seed: 7 };
         let [source, target] = [source, target].map(|text| RawValue::from_string(text.into()).ok());
         let hashes = |item: &Option<Box<RawValue>>| -> Vec<(usize, u128)> {
             let fingerprints = rules.fingerprints(item.as_slice()).unwrap();

@@ -64,7 +64,7 @@ async fn copy_segment(job: &Job<'_>, segment: u16, mut checkpoint: Checkpoint) -
     Ok(())
 }
 
-/// A shard that had no record when its position was noted cannot show that later ones have expired. So the time decides.
+/// The reader would notice the loss too, but only after a copy that may take days more.
 fn check_time(job: &Job<'_>) -> Result<()> {
     let retention = job.migration.stream_retention;
     if has_outlasted(job.plan.value.noted_at, job.migration.now(), retention) {

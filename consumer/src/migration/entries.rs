@@ -71,7 +71,7 @@ pub(super) struct Plan {
     pub(super) target: Identity,
     pub(super) keys: KeyNames,
     pub(super) segments: u16,
-    /// When the stream's position was noted, by this side's clock.
+    /// The stream was enabled at this time, and no item had been read. By this side's clock.
     pub(super) noted_at: Timestamp,
     /// How the target's settings differ from the source's.
     pub(super) notes: Vec<String>,
@@ -79,8 +79,6 @@ pub(super) struct Plan {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Stage {
-    /// No item has been read yet, so records may be skipped.
-    Noting,
     Copying,
     Replaying,
     Done,
@@ -106,7 +104,6 @@ impl Progress {
 
     pub(super) fn resumed(self, plan: &Plan) -> Self {
         let phase = match plan.stage {
-            Stage::Noting => Phase::Preparing,
             Stage::Copying => Phase::Copying,
             Stage::Replaying => Phase::Replaying,
             Stage::Done => Phase::Done,

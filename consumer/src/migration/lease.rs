@@ -1,5 +1,5 @@
 //! The right to run a migration. It needs no synchronized clocks: a successor waits until the entry has not changed for a while,
-//! and the holder stops writing sooner than that.
+//! and the holder stops writing sooner than that. Only a request that was on its way when the holder froze can arrive later.
 
 use std::time::{Duration, SystemTime};
 

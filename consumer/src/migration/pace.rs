@@ -77,7 +77,8 @@ mod tests {
 
     #[test]
     fn a_low_rate_makes_small_pages() {
-        let items = |units, bytes| Pacer::new(ReadRate::UnitsPerSecond(units), 1).page_items(4, bytes);
+        let items =
+            |units, bytes| Pacer::new(ReadRate::UnitsPerSecond(units), 1).page_items(4, bytes);
         assert_eq!(items(40, 1024), 40);
         assert_eq!(items(1, 1024), 4);
         assert_eq!(items(1, 400_000), 1);

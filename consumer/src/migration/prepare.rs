@@ -96,7 +96,7 @@ async fn begin(
     described.check_target(&created, &source.client.region)?;
     Box::pin(check_unused(target)).await?;
     let plan = Plan {
-        stage: Stage::Noting,
+        stage: Stage::Copying,
         source_table: name.clone(),
         source: described.identity(),
         stream_arn: Box::pin(stream(migration, source, described)).await?,

@@ -1,11 +1,12 @@
-//! Reads the source's stream: first only to note its position, and after the copy to apply its changes.
+//! Applies the changes in the source's stream to the target.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow};
-use jiff::SignedDuration;
+use jiff::{SignedDuration, Timestamp};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -14,21 +15,21 @@ use super::entries::stream_changed;
 use super::item::{Key, KeyNames, parse};
 use super::table::{GET_KEYS_MAX, Table};
 use super::writer::{Change, Writer};
-use super::{Job, Phase, STOP_TIMEOUT, Stopped};
+use super::{Job, STOP_TIMEOUT, Stopped};
 use crate::reader::{
     Checkpoint, Ended, OnExpiry, Processor, Reader, Record, RecordsExpired, Shard, Start, Status,
 };
 
 /// The source refuses signatures from a clock that differs from its own by more than 15 minutes.
 const CLOCK_MARGIN: SignedDuration = SignedDuration::from_mins(16);
-/// Up to this lag the writers may stop: their pause is then hardly longer than the comparison.
-const SMALL_LAG_MILLIS: u64 = 5_000;
 
 /// What the stream has brought since this process started.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Activity {
     /// The records that were not caused by TTL.
     pub(super) writes: u64,
+    /// When the newest of those was created, by the source's clock.
+    pub(super) written_at: Option<Timestamp>,
     /// Rises before and after each write to the target.
     pub(super) steps: u64,
 }
@@ -40,52 +41,27 @@ pub(super) struct Replayer {
     pub(super) activity: watch::Sender<Activity>,
 }
 
-/// The scan begins later, and sees what these records say.
-struct Skipper;
-
 /// The outcome of a run of records.
 #[derive(Default)]
 struct Outcome {
     /// By the last record of each item. `None` if that does not have the new image.
     changes: BTreeMap<Key, Option<Change>>,
     writes: u64,
-}
-
-/// Moves the checkpoints to the end of the stream. From there the reader notices records that expire during the copy.
-pub(super) async fn note_position(job: &Job<'_>) -> Result<()> {
-    let (status, mut statuses) = watch::channel(None);
-    let is_near = |status: &Option<Status>| {
-        status.as_ref().and_then(|status| status.lag_millis).is_some_and(is_small)
-    };
-    let near_the_end = async {
-        loop {
-            if statuses.changed().await.is_err() {
-                // The reader has ended, and says why.
-                std::future::pending::<()>().await;
-            }
-            let status = statuses.borrow_and_update();
-            if is_near(&status) {
-                return Ok(());
-            }
-            let error = status.as_ref().and_then(|status| status.last_error.clone());
-            job.migration.report(Phase::Preparing, error.map(|error| error.message));
-        }
-    };
-    reading(job, Arc::new(Skipper), status, Box::pin(near_the_end)).await
-}
-
-pub(super) fn is_small(lag_millis: u64) -> bool {
-    lag_millis <= SMALL_LAG_MILLIS
+    written_at: Option<Timestamp>,
 }
 
 /// Runs the reader for as long as `work` takes. After `Ok`, the processor has stopped.
 pub(super) async fn reading<T>(
     job: &Job<'_>,
-    processor: Arc<impl Processor>,
+    processor: Arc<Replayer>,
     status: watch::Sender<Option<Status>>,
     work: impl Future<Output = Result<T>>,
 ) -> Result<T> {
     let Job { migration, plan, .. } = job;
+    // The lease has ended any earlier worker, so the reader need not wait until that counts as dead.
+    for worker in migration.state.list::<IgnoredAny>("worker/").await? {
+        migration.state.delete(&worker.name).await?;
+    }
     let reader = Reader {
         streams: Arc::clone(&migration.source_streams),
         table: plan.value.source_table.clone(),
@@ -120,15 +96,6 @@ pub(super) async fn reading<T>(
     Ok(value)
 }
 
-impl Processor for Skipper {
-    async fn process(&self, shard: &mut Shard) -> Result<()> {
-        while let Some(records) = shard.next().await? {
-            shard.progress().checkpoint(after(&records));
-        }
-        Ok(())
-    }
-}
-
 impl Replayer {
     pub(super) fn new(job: &Job<'_>) -> Self {
         Self {
@@ -140,9 +107,10 @@ impl Replayer {
     }
 
     async fn apply(&self, records: &[Record]) -> Result<()> {
-        let Outcome { changes, writes } = outcome(records, &self.keys)?;
+        let Outcome { changes, writes, written_at } = outcome(records, &self.keys)?;
         self.activity.send_modify(|activity| {
             activity.writes += writes;
+            activity.written_at = activity.written_at.max(written_at);
             activity.steps += 1;
         });
         let (mut known, mut unknown) = (Vec::new(), Vec::new());
@@ -155,7 +123,8 @@ impl Replayer {
         self.writer.write(&known).await?;
         for keys in unknown.chunks(GET_KEYS_MAX) {
             let mut items = self.source.get(keys, &self.keys).await?;
-            let changes: Vec<_> = keys.iter().map(|key| Change::to(key, items.remove(key))).collect();
+            let changes: Vec<_> =
+                keys.iter().map(|key| Change::to(key, items.remove(key))).collect();
             self.writer.write(&changes).await?;
         }
         self.activity.send_modify(|activity| activity.steps += 1);
@@ -167,15 +136,11 @@ impl Processor for Replayer {
     async fn process(&self, shard: &mut Shard) -> Result<()> {
         while let Some(records) = shard.next().await? {
             Box::pin(self.apply(&records)).await?;
-            shard.progress().checkpoint(after(&records));
+            let sequence_number = records.last().map(|record| record.sequence_number.clone());
+            shard.progress().checkpoint(Checkpoint { sequence_number, ..Checkpoint::default() });
         }
         Ok(())
     }
-}
-
-fn after(records: &[Record]) -> Checkpoint {
-    let sequence_number = records.last().map(|record| record.sequence_number.clone());
-    Checkpoint { sequence_number, ..Checkpoint::default() }
 }
 
 fn outcome(records: &[Record], names: &KeyNames) -> Result<Outcome> {
@@ -183,7 +148,7 @@ fn outcome(records: &[Record], names: &KeyNames) -> Result<Outcome> {
     #[serde(rename_all = "camelCase")]
     struct Event {
         event_name: String,
-        user_identity: Option<serde::de::IgnoredAny>,
+        user_identity: Option<IgnoredAny>,
         dynamodb: Images,
     }
     #[derive(Deserialize)]
@@ -197,7 +162,10 @@ fn outcome(records: &[Record], names: &KeyNames) -> Result<Outcome> {
             .map_err(|_| anyhow!("the record {} is invalid", record.sequence_number))?;
         let (key, is_removal) = (names.key_of(&parse(&record.keys)?), event.event_name == "REMOVE");
         // Only the deletions of TTL have an identity.
-        outcome.writes += u64::from(!is_removal || event.user_identity.is_none());
+        if !is_removal || event.user_identity.is_none() {
+            outcome.writes += 1;
+            outcome.written_at = Some(record.created);
+        }
         let change = if is_removal {
             Some(Change::Delete(key.clone()))
         } else {
@@ -218,7 +186,7 @@ mod tests {
     fn record(id: &str, event: &Value) -> Record {
         Record {
             sequence_number: "1".to_owned(),
-            created: jiff::Timestamp::UNIX_EPOCH,
+            created: Timestamp::UNIX_EPOCH,
             keys: to_raw_value(&json!({"id": {"N": id}})).unwrap(),
             json: to_raw_value(event).unwrap(),
         }
@@ -228,7 +196,8 @@ mod tests {
     fn the_last_record_of_an_item_decides_and_ttl_is_no_writer() {
         let put = |version| json!({"eventName": "MODIFY", "dynamodb": {"NewImage": version}});
         let removed = json!({"eventName": "REMOVE", "dynamodb": {}});
-        let expired = json!({"eventName": "REMOVE", "dynamodb": {}, "userIdentity": {"Type": "Service"}});
+        let expired =
+            json!({"eventName": "REMOVE", "dynamodb": {}, "userIdentity": {"Type": "Service"}});
         let records = [
             record("1", &removed),
             record("1.0", &put(2)),
@@ -236,7 +205,8 @@ mod tests {
             record("2", &expired),
             record("3", &json!({"eventName": "INSERT", "dynamodb": {}})),
         ];
-        let Outcome { changes, writes } = outcome(&records, &KeyNames(vec!["id".into()])).unwrap();
+        let Outcome { changes, writes, .. } =
+            outcome(&records, &KeyNames(vec!["id".into()])).unwrap();
         let shown = changes.values().map(|change| match change {
             Some(Change::Put(item)) => item.get(),
             Some(Change::Delete(_)) => "delete",

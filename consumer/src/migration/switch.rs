@@ -14,11 +14,15 @@ use tokio::time::sleep;
 
 use super::compare::{Comparison, Verdict};
 use super::entries::{FINISH, Finish};
-use super::replay::{Activity, Replayer, is_small, reading};
+use super::replay::{Activity, Replayer, reading};
 use super::{Job, Phase};
 use crate::reader::Status;
 
 const POLL_PERIOD: Duration = Duration::from_millis(250);
+/// Up to this lag the writers may stop: their pause is then hardly longer than the comparison.
+const SMALL_LAG_MILLIS: u64 = 5_000;
+/// A change that is this much younger than the request to finish shows a writer, unless the source's clock is ahead.
+const CLOCK_TOLERANCE: SignedDuration = SignedDuration::from_secs(3);
 /// A record appears in Amazon's streams up to a second after its write.
 const STREAM_DELAY: SignedDuration = SignedDuration::from_secs(1);
 /// The reader publishes its status about every two seconds.
@@ -72,7 +76,8 @@ pub(super) async fn apply(job: &Job<'_>, settings: &Settings) -> Result<Vec<Stri
         let request = json!({"TableName": source.name});
         let answer: Value = source.client.read("DescribeContinuousBackups", &request).await?;
         let Some(recovery) = recovery_like(&answer) else { return Ok(()) };
-        let request = json!({"TableName": target.name, "PointInTimeRecoverySpecification": recovery});
+        let request =
+            json!({"TableName": target.name, "PointInTimeRecoverySpecification": recovery});
         target.client.read::<Value>("UpdateContinuousBackups", &request).await.map(drop)
     };
     // The writers are waiting, and the user can turn it on later.
@@ -89,7 +94,7 @@ impl Switch<'_> {
             migration.progress.send_modify(|progress| {
                 progress.lag_millis = lag_millis;
                 if matches!(progress.phase, Phase::Replaying | Phase::ReadyToSwitch) {
-                    let is_ready = lag_millis.is_some_and(is_small);
+                    let is_ready = lag_millis.is_some_and(|lag| lag <= SMALL_LAG_MILLIS);
                     progress.phase = if is_ready { Phase::ReadyToSwitch } else { Phase::Replaying };
                 }
             });
@@ -105,7 +110,8 @@ impl Switch<'_> {
                 None => None,
                 Some((Finish::Withdrawn { reason }, _)) => Some(reason.clone()),
                 Some((Finish::Requested, version)) => {
-                    let settings = Settings { ttl_attribute: self.job.source.ttl_attribute().await? };
+                    let settings =
+                        Settings { ttl_attribute: self.job.source.ttl_attribute().await? };
                     let Some(reason) = Box::pin(self.objection(&settings)).await? else {
                         return Ok(settings);
                     };
@@ -124,8 +130,15 @@ impl Switch<'_> {
 
     /// Why the application may not move yet.
     async fn objection(&self, settings: &Settings) -> Result<Option<&'static str>> {
-        self.drain().await?;
         let mut activity = self.activity.clone();
+        // While writers go on, the stream may never be drained.
+        let late = Some(self.job.migration.now().checked_add(CLOCK_TOLERANCE)?);
+        let written_late = async { activity.wait_for(|now| now.written_at > late).await.map(drop) };
+        tokio::select! {
+            biased;
+            drained = self.drain() => drained?,
+            _ = written_late => return Ok(Some(SOURCE_IS_WRITTEN)),
+        }
         let writes = activity.borrow().writes;
         let written = async { activity.wait_for(|now| now.writes != writes).await.map(drop) };
         let compared = async {
@@ -164,7 +177,8 @@ impl Switch<'_> {
     fn recent_error(&self) -> Option<String> {
         let error = self.status.borrow().as_ref()?.last_error.clone()?;
         let age = self.job.migration.now().duration_since(error.at);
-        (age < SignedDuration::from_mins(1)).then(|| format!("the replay failed: {}", error.message))
+        (age < SignedDuration::from_mins(1))
+            .then(|| format!("the replay failed: {}", error.message))
     }
 }
 
@@ -174,7 +188,8 @@ fn measured_lag(status: Option<&Status>, now: Timestamp) -> Option<u64> {
 
 /// The specification for the target, from the source's answer to DescribeContinuousBackups.
 fn recovery_like(answer: &Value) -> Option<Value> {
-    let recovery = answer.pointer("/ContinuousBackupsDescription/PointInTimeRecoveryDescription")?;
+    let recovery =
+        answer.pointer("/ContinuousBackupsDescription/PointInTimeRecoveryDescription")?;
     let is_on = recovery.get("PointInTimeRecoveryStatus")? == "ENABLED";
     is_on.then(|| match recovery.get("RecoveryPeriodInDays") {
         Some(days) => json!({"PointInTimeRecoveryEnabled": true, "RecoveryPeriodInDays": days}),

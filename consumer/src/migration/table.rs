@@ -96,7 +96,8 @@ impl Table {
 
     /// `None` if TTL is off.
     pub(super) async fn ttl_attribute(&self) -> Result<Option<String>> {
-        let answer: Value = self.call("DescribeTimeToLive", &json!({"TableName": self.name})).await?;
+        let answer: Value =
+            self.call("DescribeTimeToLive", &json!({"TableName": self.name})).await?;
         let text = |name| answer.get("TimeToLiveDescription")?.get(name)?.as_str();
         let is_on = matches!(text("TimeToLiveStatus"), Some("ENABLED" | "ENABLING"));
         Ok(text("AttributeName").filter(|_| is_on).map(str::to_owned))
@@ -141,7 +142,11 @@ impl Table {
             if keys.len() < asked {
                 deadline = Instant::now() + THROTTLING_TIMEOUT;
             }
-            ensure!(Instant::now() < deadline, "{} has throttled reads for five minutes", self.name);
+            ensure!(
+                Instant::now() < deadline,
+                "{} has throttled reads for five minutes",
+                self.name
+            );
             pause.wait().await;
         }
     }
@@ -173,16 +178,19 @@ impl Scan<'_> {
             "ReturnConsumedCapacity": "TOTAL",
         });
         let limit = table.pacer.as_ref().map(|pacer| pacer.page_items(segments, self.item_bytes));
-        let optional = [("Limit", limit.map(Value::from)), ("ExclusiveStartKey", self.after.clone())];
+        let optional =
+            [("Limit", limit.map(Value::from)), ("ExclusiveStartKey", self.after.clone())];
         if let Some(request) = request.as_object_mut() {
-            request.extend(optional.into_iter().filter_map(|(name, set)| Some((name.into(), set?))));
+            request
+                .extend(optional.into_iter().filter_map(|(name, set)| Some((name.into(), set?))));
         }
         table.wait().await;
         let page: Page = table.call("Scan", &request).await?;
         let page_bytes = bytes(&page.items);
         let reported = page.consumed_capacity.as_ref().and_then(|it| it.capacity_units);
         table.charge(reported.unwrap_or_else(|| page_bytes.div_ceil(READ_UNIT_BYTES) as f64));
-        self.item_bytes = page_bytes.checked_div(page.items.len() as u64).unwrap_or(self.item_bytes);
+        self.item_bytes =
+            page_bytes.checked_div(page.items.len() as u64).unwrap_or(self.item_bytes);
         self.after.clone_from(&page.last_evaluated_key);
         self.is_done = self.after.is_none();
         Ok(Some(page))

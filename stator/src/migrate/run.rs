@@ -78,7 +78,9 @@ pub(crate) async fn run(
             ExitCode::FAILURE
         }
         Err(error) if last.phase == Phase::Failed => return Err(error),
-        Err(error) => return Err(error.context("the migration was interrupted, and can be resumed")),
+        Err(error) => {
+            return Err(error.context("the migration was interrupted, and can be resumed"));
+        }
     };
     if options.stay && signal.is_none() {
         signals.next().await;

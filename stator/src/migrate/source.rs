@@ -57,7 +57,8 @@ fn credentials(options: &SourceOptions, endpoint: &Uri) -> Result<Credentials> {
         return Ok(Credentials::Role(Arc::new(role)));
     }
     if let Some(profile) = options.source_profile.as_deref() {
-        return access_key(None, &Profiles::of_home()?, Some(profile), endpoint).map(Credentials::Key);
+        return access_key(None, &Profiles::of_home()?, Some(profile), endpoint)
+            .map(Credentials::Key);
     }
     let variable = |name| env::var(format!("STATOR_SOURCE_{name}")).ok();
     let given = AccessKeyArgs {
@@ -76,8 +77,11 @@ fn credentials(options: &SourceOptions, endpoint: &Uri) -> Result<Credentials> {
 /// Only Amazon serves streams at another host.
 fn streams_endpoint(api: &str) -> Result<String> {
     let host = api.parse::<Uri>()?.host().unwrap_or_default().to_ascii_lowercase();
-    let domains =
-        [(".amazonaws.com", "streams."), (".amazonaws.com.cn", "streams."), (".api.aws", "streams-")];
+    let domains = [
+        (".amazonaws.com", "streams."),
+        (".amazonaws.com.cn", "streams."),
+        (".api.aws", "streams-"),
+    ];
     for (domain, prefix) in domains {
         let Some(service) = host.strip_suffix(domain) else { continue };
         match service.split_once('.') {
@@ -85,7 +89,9 @@ fn streams_endpoint(api: &str) -> Result<String> {
                 return Ok(format!("https://{prefix}{host}"));
             }
             _ if service.split('.').any(|part| part.starts_with("dynamodb") || part == "ddb") => {
-                bail!("Amazon serves the streams of {host} at another host: add --source-streams-endpoint");
+                bail!(
+                    "Amazon serves the streams of {host} at another host: add --source-streams-endpoint"
+                );
             }
             // A load balancer, for example.
             _ => {}

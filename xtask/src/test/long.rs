@@ -7,7 +7,8 @@ use anyhow::{Context, Result, anyhow};
 use super::junit;
 use super::suites::pytest;
 use crate::process::{
-    AS_IN_TESTS, cache_directory, cargo, on_path, path_with, run, target_directory, workspace_root,
+    AS_IN_TESTS, cache_directory, cargo, on_path, path_with, program_path, run, target_directory,
+    workspace_root,
 };
 use crate::{conda, dependency_cache, nextest, sdks, setup, upgrade};
 
@@ -145,7 +146,15 @@ pub(super) fn stores() -> Result<()> {
         run(tests.args(["--object-store", store]).args(STORE_TESTS))?;
     }
     key_services()?;
+    migrations()?;
     terraform()
+}
+
+fn migrations() -> Result<()> {
+    run(pytest("tools", "migrations")?
+        .args(["test_migrate.py", "-k", "moto or second_stator"])
+        .env("STATOR_CLI", program_path("dev", "stator"))
+        .env("STATOR_TEST_MIGRATION_KILLS", "1"))
 }
 
 fn key_services() -> Result<()> {
