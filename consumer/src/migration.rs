@@ -133,7 +133,7 @@ impl Migration {
         let is_under_way = self.plan().await?.is_some_and(|plan| plan.value.stage != Stage::Done);
         // Before the lease, so that its holder can act on the request.
         if self.finish && is_under_way {
-            request_finish(&self.state).await?;
+            request_finish(&self.state, self.now()).await?;
         }
         let waiting = |_| {
             let message = "another process holds the lease; waiting until it ends or expires";

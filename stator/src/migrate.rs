@@ -68,7 +68,7 @@ async fn finish(client: &Arc<Client>, name: &MigrationName, no_wait: bool) -> Re
     let state = state(client, name);
     let mut last = saved_progress(client, name).await?;
     if !matches!(last.phase, Phase::Done | Phase::Failed) {
-        migration::request_finish(&state).await?;
+        migration::request_finish(&state, client.clock.now().try_into()?).await?;
         if no_wait {
             say("requested; do not write to the target until the migration is done");
             return Ok(());

@@ -93,6 +93,42 @@ def under_writes_and_kills(source_name: str, target_name: str, phase: str, world
     assert target.items(name) == before and moved.items.items() <= before.items()
 
 
+def a_provisioned_table_moves_while_ttl_deletes(world: World) -> None:
+    migration = world.migration()
+    source, target, name = migration.source, migration.target, migration.name
+    types, units = {"id": "N", "at": "B", "rank": "S"}, {"ReadCapacityUnits": 400, "WriteCapacityUnits": 300}
+    keys, ranked = (
+        [{"AttributeName": "id", "KeyType": "HASH"}, {"AttributeName": key, "KeyType": "RANGE"}]
+        for key in ("at", "rank")
+    )
+    source.create(
+        name,
+        KeySchema=keys,
+        AttributeDefinitions=[{"AttributeName": key, "AttributeType": kind} for key, kind in types.items()],
+        LocalSecondaryIndexes=[{"IndexName": "by-rank", "KeySchema": ranked, "Projection": {"ProjectionType": "ALL"}}],
+        BillingMode="PROVISIONED",
+        ProvisionedThroughput=units,
+        TableClass="STANDARD_INFREQUENT_ACCESS",
+    )
+    source.client.update_time_to_live(TableName=name, TimeToLiveSpecification={"Enabled": True, "AttributeName": "t"})
+    recovery = {"PointInTimeRecoveryEnabled": True, "RecoveryPeriodInDays": 3}
+    source.client.update_continuous_backups(TableName=name, PointInTimeRecoverySpecification=recovery)
+    kept = {"id": {"N": "1.5"}, "at": {"B": b"\xff"}, "rank": {"S": "a"}}
+    source.client.put_item(TableName=name, Item=kept)
+    # One expires each second, for longer than the migration may take.
+    for second in range(100):
+        expiring = {"id": {"N": "2"}, "at": {"B": bytes([second])}, "t": {"N": str(int(time.time()) + second)}}
+        source.client.put_item(TableName=name, Item=expiring)
+
+    assert "0 repaired" in migration.stator(*migration.arguments, "--finish").err
+    assert target.client.scan(TableName=name, IndexName="by-rank", ConsistentRead=True)["Items"] == [kept]
+    table = target.describe(name)
+    assert units.items() <= table["ProvisionedThroughput"].items()
+    assert table["TableClassSummary"]["TableClass"] == "STANDARD_INFREQUENT_ACCESS"
+    backups = target.client.describe_continuous_backups(TableName=name)["ContinuousBackupsDescription"]
+    assert backups["PointInTimeRecoveryDescription"]["RecoveryPeriodInDays"] == 3
+
+
 def differences_are_repaired(world: World) -> None:
     migration, journal = world.filled(view=None)
     target, name = migration.target, migration.name
@@ -252,6 +288,7 @@ SCENARIOS: dict[str, Callable[[World], None]] = {
 } | {
     scenario.__name__: scenario
     for scenario in (
+        a_provisioned_table_moves_while_ttl_deletes,
         differences_are_repaired,
         writers_that_go_on_are_reported,
         an_application_that_moved_too_early_keeps_its_writes,
@@ -272,7 +309,7 @@ def outcomes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFa
     selected = [test.callspec.params["scenario"] for test in request.session.items if test.module is request.module]
     with (
         dev_node(folder / "stator") as stator,
-        dev_node(folder / "second") as second,
+        dev_node(folder / "second", "--ttl-scan-seconds=1") as second,
         dev_node(folder / "forgetful", "--stream-retention-seconds=1") as forgetful,
         moto_server(folder / "moto.log") as moto,
         concurrent.futures.ThreadPoolExecutor(len(SCENARIOS)) as pool,

@@ -54,7 +54,7 @@ pub enum Phase {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Finish {
     /// The user says that the source's writers have stopped.
-    Requested,
+    Requested { at: Timestamp },
     /// A table has changed since then. A pause of a writer proves nothing, so the user has to say it again.
     Withdrawn { reason: String },
 }
@@ -183,8 +183,8 @@ pub async fn finish(state: &StateTable) -> Result<Option<Finish>> {
 ///
 /// # Errors
 /// The state table cannot be used.
-pub async fn request_finish(state: &StateTable) -> Result<()> {
-    state.put(FINISH, &Finish::Requested).await
+pub async fn request_finish(state: &StateTable, now: Timestamp) -> Result<()> {
+    state.put(FINISH, &Finish::Requested { at: now }).await
 }
 
 /// Deletes the migration's entries. Both tables stay.

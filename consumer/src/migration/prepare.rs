@@ -110,7 +110,7 @@ async fn begin(
     let version = migration.state.swap(PLAN, None, &plan).await?;
     let version = version.context("another process has begun the migration")?;
     if migration.finish {
-        request_finish(&migration.state).await?;
+        request_finish(&migration.state, migration.now()).await?;
     }
     Ok(Entry { name: PLAN.to_owned(), version, value: plan })
 }

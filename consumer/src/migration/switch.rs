@@ -109,10 +109,10 @@ impl Switch<'_> {
             let message = match entry.as_ref().map(|entry| (&entry.value, &entry.version)) {
                 None => None,
                 Some((Finish::Withdrawn { reason }, _)) => Some(reason.clone()),
-                Some((Finish::Requested, version)) => {
+                Some((Finish::Requested { at }, version)) => {
                     let settings =
                         Settings { ttl_attribute: self.job.source.ttl_attribute().await? };
-                    let Some(reason) = Box::pin(self.objection(&settings)).await? else {
+                    let Some(reason) = Box::pin(self.objection(&settings, *at)).await? else {
                         return Ok(settings);
                     };
                     let withdrawn = Finish::Withdrawn { reason: reason.to_owned() };
@@ -129,15 +129,19 @@ impl Switch<'_> {
     }
 
     /// Why the application may not move yet.
-    async fn objection(&self, settings: &Settings) -> Result<Option<&'static str>> {
+    async fn objection(
+        &self,
+        settings: &Settings,
+        requested_at: Timestamp,
+    ) -> Result<Option<&'static str>> {
         let mut activity = self.activity.clone();
         // While writers go on, the stream may never be drained.
-        let late = Some(self.job.migration.now().checked_add(CLOCK_TOLERANCE)?);
+        let late = Some(requested_at.checked_add(CLOCK_TOLERANCE)?);
         let written_late = async { activity.wait_for(|now| now.written_at > late).await.map(drop) };
         tokio::select! {
             biased;
-            drained = self.drain() => drained?,
             _ = written_late => return Ok(Some(SOURCE_IS_WRITTEN)),
+            drained = self.drain() => drained?,
         }
         let writes = activity.borrow().writes;
         let written = async { activity.wait_for(|now| now.writes != writes).await.map(drop) };
