@@ -141,6 +141,10 @@ impl<P: Processor> Worker<P> {
         let pause = if moves.take.is_empty() { ROUND } else { SHORT_ROUND };
         for lease in moves.take {
             self.take(lease, &origin).await?;
+            // The next heartbeat must come before the fence, or the worker loses all that it has taken.
+            if sent.elapsed() >= ROUND {
+                break;
+            }
         }
         self.disown(&entries).await?;
 
