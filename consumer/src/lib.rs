@@ -4,7 +4,9 @@
 //! - [`reader`]: shares the shards of a stream among workers, and reads them in order.
 //! - [`target`]: where a trigger delivers records.
 //! - [`trigger`]: delivers the records to a target, as Lambda's event source mapping does.
+//! - [`migration`]: moves a table to another endpoint while it is written.
 
+pub mod migration;
 pub mod reader;
 pub mod state;
 pub mod target;

@@ -13,12 +13,12 @@ use stator_kit::tls;
 use tokio::runtime::Runtime;
 
 use crate::advice::{advice, denial_advice};
-use crate::config::{AccessCommand, Cli, Command, Invocation, TriggerCommand};
+use crate::config::{AccessCommand, Cli, Command, Invocation, MigrateCommand, TriggerCommand};
 use crate::output::say;
 use crate::target::Target;
 use crate::{
-    access, backups, choose_state, console, drain, export, import, items, logs, peer, plan,
-    recover, replica, report, status, tables, trigger,
+    access, backups, choose_state, console, drain, export, import, items, logs, migrate, peer,
+    plan, recover, replica, report, status, tables, trigger,
 };
 
 /// The exit code of a command that has worked, and whose answer is no.
@@ -51,6 +51,9 @@ async fn until_signal(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
         return Box::pin(command(cli, invocation)).await;
     }
     let mut signals = Signals::install()?;
+    if let Command::Migrate(MigrateCommand::Run(options)) = &cli.command {
+        return Box::pin(migrate::run(cli.connection, invocation, options, signals)).await;
+    }
     // Dropping the command kills its child processes.
     tokio::select! {
         biased;
@@ -125,6 +128,7 @@ async fn command(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
             link.route.as_long_as_open(work).await
         }
         Command::Trigger(command) => Box::pin(trigger::run(&target, command)).await,
+        Command::Migrate(command) => Box::pin(migrate::manage(&target, command)).await,
         Command::Peer(command) => {
             peer::run(&link(Patience::Short).await?.admin, command, &tasks).await
         }

@@ -151,7 +151,15 @@ pub(super) fn stores() -> Result<()> {
         run(tests.args(["--object-store", store]).args(STORE_TESTS))?;
     }
     key_services()?;
+    migrations()?;
     terraform()
+}
+
+fn migrations() -> Result<()> {
+    run(pytest("tools", "migrations")?
+        .args(["test_migrate.py", "-k", "moto or second_stator"])
+        .env("STATOR_CLI", program_path("dev", "stator"))
+        .env("STATOR_TEST_MIGRATION_KILLS", "1"))
 }
 
 fn key_services() -> Result<()> {
