@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::entries::{Lease, Origin, Position};
 use super::plan::is_past_retention;
-use super::streams::{Page, Place, Stream};
+use super::streams::{IteratorType, Page, Stream};
 use super::{OnExpiry, Progress, Record, RecordsExpired, Start};
 
 /// Between two calls to an endpoint that does not wait for records. Lambda polls as often.
@@ -112,13 +112,13 @@ impl Cursor {
             Some(iterator) => iterator,
             None => {
                 // TRIM_HORIZON would hide that the shard has lost records.
-                let place = match (position, starting_sequence_number) {
-                    _ if self.is_trimmed => Place::TrimHorizon,
-                    (Position::After(number), _) => Place::After(number),
-                    (_, Some(first)) => Place::At(first),
-                    (_, None) => Place::TrimHorizon,
+                let start = match (position, starting_sequence_number) {
+                    _ if self.is_trimmed => IteratorType::TrimHorizon,
+                    (Position::After(number), _) => IteratorType::After(number),
+                    (_, Some(first)) => IteratorType::At(first),
+                    (_, None) => IteratorType::TrimHorizon,
                 };
-                self.iterator.insert(self.stream.iterator(shard_id, place).await?)
+                self.iterator.insert(self.stream.iterator(shard_id, start).await?)
             }
         };
         self.stream.records(iterator, self.may_wait && !self.is_trimmed).await

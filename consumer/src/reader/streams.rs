@@ -47,7 +47,7 @@ pub(super) struct Range {
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum Place<'a> {
+pub(super) enum IteratorType<'a> {
     TrimHorizon,
     Latest,
     At(&'a str),
@@ -109,18 +109,18 @@ impl Stream {
     pub(super) async fn iterator(
         &self,
         shard_id: &str,
-        place: Place<'_>,
+        start: IteratorType<'_>,
     ) -> Result<String, CallError> {
         #[derive(Deserialize)]
         #[serde(rename_all = "PascalCase")]
         struct Answer {
             shard_iterator: String,
         }
-        let (kind, number) = match place {
-            Place::TrimHorizon => ("TRIM_HORIZON", None),
-            Place::Latest => ("LATEST", None),
-            Place::At(number) => ("AT_SEQUENCE_NUMBER", Some(number)),
-            Place::After(number) => ("AFTER_SEQUENCE_NUMBER", Some(number)),
+        let (kind, number) = match start {
+            IteratorType::TrimHorizon => ("TRIM_HORIZON", None),
+            IteratorType::Latest => ("LATEST", None),
+            IteratorType::At(number) => ("AT_SEQUENCE_NUMBER", Some(number)),
+            IteratorType::After(number) => ("AFTER_SEQUENCE_NUMBER", Some(number)),
         };
         let mut request =
             json!({"StreamArn": self.arn, "ShardId": shard_id, "ShardIteratorType": kind});

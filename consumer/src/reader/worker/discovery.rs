@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::Fatal;
 use crate::reader::entries::{CONTROL, Control, Entries, Lease, Origin, Position, lease_name};
 use crate::reader::plan::is_past_retention;
-use crate::reader::streams::{Description, Place, ShardDescription, Stream};
+use crate::reader::streams::{Description, IteratorType, ShardDescription, Stream};
 use crate::reader::{OnExpiry, Reader, RecordsExpired, Start};
 use crate::state::{Entry, StateTable};
 
@@ -136,7 +136,7 @@ async fn begin(reader: &Reader, stream: &Stream, entries: &mut Entries) -> Resul
         if start == Start::Latest {
             lease.is_finished = shard.sequence_number_range.ending_sequence_number.is_some();
             if !lease.is_finished {
-                let iterator = stream.iterator(&shard.shard_id, Place::Latest).await;
+                let iterator = stream.iterator(&shard.shard_id, IteratorType::Latest).await;
                 lease.position = Position::Iterator(iterator.context("cannot read the stream")?);
             }
         }
@@ -167,7 +167,7 @@ async fn close_missing(
         .filter(|lease| !lease.value.is_finished && !is_listed(description, &lease.value));
     for Entry { name, version, value: mut lease } in missing.cloned().collect::<Vec<_>>() {
         // A description can miss a shard that is new. Only the shard itself says that it is gone.
-        match stream.iterator(&lease.shard_id, Place::TrimHorizon).await {
+        match stream.iterator(&lease.shard_id, IteratorType::TrimHorizon).await {
             Ok(_) => continue,
             Err(error)
                 if error.has_code(ErrorCode::TrimmedDataAccessException)
