@@ -26,6 +26,7 @@ pub enum Service {
     DynamoDb,
     Iam,
     Sts,
+    AutoScaling,
     Admin,
 }
 
@@ -50,6 +51,7 @@ impl Service {
             Self::DynamoDb => "dynamodb",
             Self::Iam => "iam",
             Self::Sts => "sts",
+            Self::AutoScaling => "application-autoscaling",
             Self::Admin => stator_model::admin::ADMIN_SERVICE_NAME,
         }
     }
@@ -84,7 +86,7 @@ impl Authenticator {
             (Some(_), Service::Iam | Service::Sts) => {
                 claimed_region(parts)?.filter(|region| GLOBAL_REGIONS.contains(&&**region))
             }
-            (Some(_), Service::DynamoDb | Service::Admin) => None,
+            (Some(_), Service::DynamoDb | Service::AutoScaling | Service::Admin) => None,
         };
         let mut requester = Requester::unverified(parts);
         let mut secret = None;

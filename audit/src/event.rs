@@ -77,6 +77,7 @@ pub enum Source {
     DynamoDb,
     Iam,
     Sts,
+    AutoScaling,
     Admin,
 }
 

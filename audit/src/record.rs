@@ -20,6 +20,7 @@ pub(crate) fn event(event: &Event, time: SystemTime, process: &Process) -> Value
         Source::DynamoDb => "dynamodb.amazonaws.com",
         Source::Iam => "iam.amazonaws.com",
         Source::Sts => "sts.amazonaws.com",
+        Source::AutoScaling => "autoscaling.amazonaws.com",
         Source::Admin => "stator-admin",
     };
     let cache = event.cache.map(|role| match role {

@@ -8,6 +8,7 @@
 //!    and verifies the caller.
 //! 4. [`crate::operations`] authorises the caller and looks into a cache.
 
+mod auto_scaling;
 mod http;
 mod iam;
 mod native;

@@ -1,6 +1,6 @@
 //! Calls of other AWS services, which arrive here when a client has one endpoint for all services.
 //!
-//! The services answer those of IAM and STS. Every other call gets an error in its own protocol, so that its SDK can parse it.
+//! The services answer those of IAM, STS and Application Auto Scaling. Every other call gets an error in its own protocol, so that its SDK can parse it.
 
 use std::error::Error;
 
@@ -21,6 +21,7 @@ use crate::response::status;
 
 const FORM: &str = "application/x-www-form-urlencoded";
 const JSON_1_1: &str = "application/x-amz-json-1.1";
+const AUTO_SCALING_PREFIX: &str = "AnyScaleFrontendService.";
 
 /// An error repeats the name of the operation, so the name is bounded.
 const NAME_LENGTH_MAX: usize = 128;
@@ -48,6 +49,8 @@ impl OtherProtocol {
 pub enum OtherCall {
     /// The form of a call that may be one of IAM or STS. The signature is not verified yet.
     Query(Bytes),
+    /// The name of an operation of Application Auto Scaling, and its body. The signature is not verified yet.
+    AutoScaling(String, Bytes),
     Refused(Response<Full<Bytes>>),
 }
 
@@ -74,19 +77,32 @@ impl Front {
         };
         match (name.filter(|name| is_operation_name(name)), protocol) {
             (Some(_), OtherProtocol::Query) => OtherCall::Query(body),
-            (Some(name), OtherProtocol::Json) => {
-                let text = format!(
-                    "Stator does not support {name}. This endpoint serves DynamoDB, DynamoDB Streams, IAM and STS."
-                );
-                OtherCall::Refused(self.error(
-                    protocol,
-                    StatusCode::BAD_REQUEST,
-                    "UnknownOperationException",
-                    &text,
-                ))
-            }
+            (Some(name), OtherProtocol::Json) => match name.strip_prefix(AUTO_SCALING_PREFIX) {
+                Some(operation) => OtherCall::AutoScaling(operation.to_owned(), body),
+                None => OtherCall::Refused(self.unknown_operation(name)),
+            },
             (None, _) => OtherCall::Refused(self.not_found()),
         }
+    }
+
+    /// Refuses a call in JSON 1.1.
+    pub fn unknown_operation(&self, name: &str) -> Response<Full<Bytes>> {
+        let text = format!(
+            "Stator does not support {name}. This endpoint serves DynamoDB, DynamoDB Streams, Application Auto Scaling, IAM and STS."
+        );
+        self.error(OtherProtocol::Json, StatusCode::BAD_REQUEST, "UnknownOperationException", &text)
+    }
+
+    /// A response in JSON 1.1.
+    pub fn json(
+        &self,
+        status: StatusCode,
+        body: Bytes,
+        request_id: Option<HeaderValue>,
+    ) -> Response<Full<Bytes>> {
+        let mut response = self.response(status, body, None, request_id);
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(JSON_1_1));
+        response
     }
 
     /// Writes an error such as throttling in another protocol.

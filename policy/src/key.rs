@@ -102,7 +102,7 @@ pub const CLAIMS: [&str; 8] = ["amr", "app_id", "aud", "email", "id", "oaud", "s
 
 /// Whether actions and keys with this prefix can occur in requests to Stator.
 pub(crate) fn is_own_service(prefix: &str) -> bool {
-    ["aws", "dax", "dynamodb", "iam", "stator-admin", "sts"]
+    ["application-autoscaling", "aws", "dax", "dynamodb", "iam", "stator-admin", "sts"]
         .iter()
         .any(|own| own.eq_ignore_ascii_case(prefix))
 }

@@ -48,6 +48,7 @@ mod list_streams;
 mod list_tables;
 mod put_item;
 mod query;
+mod replica_auto_scaling;
 mod resource_policy;
 mod restores;
 mod scan;

@@ -9,6 +9,7 @@
 //! Invariant: an item changes only by a command in its group's log, which the group's leader evaluated under the item's latch.
 
 pub mod archive;
+mod auto_scaling;
 mod backups;
 pub mod catalog;
 mod control;

@@ -226,6 +226,9 @@ pub struct UpkeepArgs {
     /// Seconds between two scans for expired items (TTL).
     #[arg(long, env = "STATOR_TTL_SCAN_SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub ttl_scan_seconds: u64,
+    /// Seconds between two measurements for auto scaling. Capacity rises after two high ones, and falls after 15 low ones.
+    #[arg(long, env = "STATOR_AUTO_SCALING_SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=3_600))]
+    pub auto_scaling_seconds: u64,
     /// Seconds for which a stream keeps its records.
     #[arg(long, env = "STATOR_STREAM_RETENTION_SECONDS", default_value_t = 86_400, value_parser = clap::value_parser!(u64).range(1..=604_800))]
     pub stream_retention_seconds: u64,
@@ -266,6 +269,7 @@ impl UpkeepArgs {
             stream_retention: Duration::from_secs(self.stream_retention_seconds),
             stream_shard: Duration::from_secs(self.stream_shard_seconds),
             expiry_scan: Duration::from_secs(self.ttl_scan_seconds),
+            auto_scaling: Duration::from_secs(self.auto_scaling_seconds),
             table_sizes: Duration::from_secs(self.table_size_seconds),
             rebuild_after: Duration::from_secs(self.rebuild_after_seconds),
             archive_every: Duration::from_secs(self.archive_seconds),

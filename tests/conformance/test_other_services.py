@@ -30,12 +30,11 @@ def test_the_caller_has_the_account_of_the_tables(endpoint: str, client: BaseCli
 
 def test_other_calls_are_refused_in_their_protocol(endpoint: str, refused: Callable[..., Refused]) -> None:
     service = partial(client_of, endpoint, REGION)
-    targets = partial(service("application-autoscaling").describe_scalable_targets, ServiceNamespace="dynamodb")
     for call, code, name in (
         (service("sts").get_session_token, "InvalidAction", "GetSessionToken"),
         (service("iam").list_saml_providers, "InvalidAction", "ListSAMLProviders"),
         (service("dax").describe_clusters, "UnknownOperationException", "AmazonDAXV3.DescribeClusters"),
-        (targets, "UnknownOperationException", "AnyScaleFrontendService.DescribeScalableTargets"),
+        (service("kms").list_keys, "UnknownOperationException", "TrentService.ListKeys"),
     ):
         answer = refused(call)
         assert (answer.status, answer.code) == (400, code)
@@ -87,3 +86,16 @@ def test_the_signature_names_the_caller(
     ):
         answer = refused(caller.get_caller_identity)
         assert (answer.status, answer.code) == (403, code)
+
+
+@pytest.mark.parametrize("program", ["node", "serve", "dev", "sidecar"])
+def test_auto_scaling_never_runs_with_the_key_of_a_cache(
+    verifying: dict[str, str], program: str, refused: Callable[..., Refused]
+) -> None:
+    def targets(key: str) -> list[object]:
+        keys = {"aws_access_key_id": key, "aws_secret_access_key": SECRET_KEY}
+        scaling = boto3.client("application-autoscaling", REGION, endpoint_url=verifying[program], **keys)
+        return scaling.describe_scalable_targets(ServiceNamespace="dynamodb")["ScalableTargets"]
+
+    assert targets(ACCESS_KEY) == []
+    assert refused(targets, "unknown").code == "UnrecognizedClientException"

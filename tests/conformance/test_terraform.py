@@ -71,8 +71,13 @@ def test_tables(endpoint: str, client: BaseClient, tmp_path: Path) -> None:
     assert tags == {"account": orders["TableArn"].split(":")[4], "stage": "second"}
     [item] = client.scan(TableName="terraform-settings", ConsistentRead=True)["Items"]
     assert item["names"] == {"SS": ["apple", "fig"]}
+    scaling = client_of(endpoint, REGION, "application-autoscaling")
+    settings = {"ServiceNamespace": "dynamodb", "ResourceIds": ["table/terraform-settings"]}
+    [target] = scaling.describe_scalable_targets(**settings)["ScalableTargets"]
+    assert target["MaxCapacity"] == 200
 
     terraform.destroy()
+    assert scaling.describe_scalable_targets(**settings)["ScalableTargets"] == []
     assert not managed_tables(client) & {"terraform-orders", "terraform-settings"}
 
 

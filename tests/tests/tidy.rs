@@ -71,6 +71,7 @@ fn services_share_libraries_and_never_depend_on_each_other() {
     check("exchange", &["stator-kit", "stator-model"]);
     check("policy", &[]);
     check("iam", &["stator-policy"]);
+    check("scaling", &["stator-model"]);
     check("audit", &["stator-kit"]);
     check("access", &["stator-audit", "stator-iam", "stator-kit", "stator-model", "stator-policy"]);
     check("storage-node/keys", &["stator-kit"]);
@@ -95,7 +96,7 @@ fn services_share_libraries_and_never_depend_on_each_other() {
         "stator-types",
     ];
     let access = ["stator-access", "stator-audit", "stator-iam", "stator-keys", "stator-policy"];
-    check("storage-node", &[shared, own, access].concat());
+    check("storage-node", &[&shared[..], &own, &access, &["stator-scaling"]].concat());
     check(
         "dax-proxy",
         &[

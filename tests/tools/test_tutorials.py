@@ -114,6 +114,11 @@ def test_three_machines_lose_everything_and_get_it_back(
         *manual.without(tutorial, "Stop"),
         manual.Step("STS is local, too", 'test -n "$AWS_ENDPOINT_URL_STS"\naws sts get-caller-identity'),
         manual.Step("So is IAM", 'test -n "$AWS_ENDPOINT_URL_IAM"\naws iam list-users'),
+        manual.Step(
+            "And auto scaling",
+            'test -n "$AWS_ENDPOINT_URL_APPLICATION_AUTO_SCALING"\n'
+            "aws application-autoscaling describe-scalable-targets --service-namespace dynamodb",
+        ),
         renew,
         *manual.under(tutorial, "Lose everything"),
         *manual.under(how_to, "Without Kubernetes"),

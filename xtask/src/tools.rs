@@ -35,6 +35,7 @@ const PYTHON: [&str; 3] = ["examples", "tests/src", "tests/tools"];
 const TYPED_PYTHON: [&[&str]; 2] = [
     &["tests/tools", "tests/tests/kube/access.py", "tests/tests/kube/tutorial.py"],
     &[
+        "tests/conformance/test_auto_scaling.py",
         "tests/conformance/test_console_routes.py",
         "tests/conformance/test_dev.py",
         "tests/conformance/test_global_tables.py",

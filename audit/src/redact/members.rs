@@ -48,6 +48,18 @@ const IAM_AND_STS: &str = "\
     roleName roleSessionName scope setAsDefault sourceIdentity subjectFromWebIdentityToken \
     thumbprintList transitiveTagKeys url user userId userName version versionId";
 
+/// Application Auto Scaling, and the auto scaling of replicas.
+const AUTO_SCALING: &str = "\
+    autoScalingDisabled disableScaleIn dynamicScalingInSuspended dynamicScalingOutSuspended \
+    endTime maxCapacity maximumUnits minCapacity minimumUnits policyARN policyNames policyType \
+    predefinedMetricSpecification predefinedMetricType provisionedReadCapacityAutoScalingUpdate \
+    provisionedWriteCapacityAutoScalingUpdate replicaGlobalSecondaryIndexUpdates \
+    replicaProvisionedReadCapacityAutoScalingUpdate resourceARN resourceId resourceIds roleARN \
+    scalableDimension scalableTargetARN scalableTargetAction scaleInCooldown scaleOutCooldown \
+    scalingPolicyUpdate schedule scheduledActionName scheduledActionNames \
+    scheduledScalingSuspended serviceNamespace startTime suspendedState \
+    targetTrackingScalingPolicyConfiguration targetValue timezone";
+
 /// Certificates and free text, such as warnings, are absent.
 const ADMIN: &str = "\
     address compare demandedFormatLevel discard discarded formatLevel incarnation isLeaving \
@@ -70,7 +82,7 @@ pub(super) const DATA: [&str; 10] = [
 
 /// Members at any depth of a management call.
 pub(super) static MANAGEMENT: LazyLock<BTreeSet<&str>> = LazyLock::new(|| {
-    [DYNAMODB_REQUESTS, DYNAMODB_RESPONSES, IAM_AND_STS, ADMIN]
+    [DYNAMODB_REQUESTS, DYNAMODB_RESPONSES, IAM_AND_STS, AUTO_SCALING, ADMIN]
         .into_iter()
         .flat_map(str::split_whitespace)
         .collect()

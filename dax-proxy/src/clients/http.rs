@@ -95,6 +95,9 @@ impl HttpService {
         let memory = memory.reservation();
         match front.read_other_call(protocol, &parts.headers, body, &memory).await {
             OtherCall::Query(form) => self.clients.answer_iam(parts, form, memory).await,
+            OtherCall::AutoScaling(name, body) => {
+                self.clients.answer_auto_scaling(&name, parts, body, memory).await
+            }
             OtherCall::Refused(response) => response,
         }
     }

@@ -222,7 +222,32 @@ impl Upstream {
         form: Bytes,
         memory: AnswerMemory<'_>,
     ) -> Result<StoreAnswer, UpstreamError> {
-        let mut request = self.form_request(form)?;
+        self.call_as(requester, service, self.form_request(form)?, memory).await
+    }
+
+    /// Sends a call of Application Auto Scaling for a requester with an issued key. `original` names the operation.
+    pub(crate) async fn call_auto_scaling(
+        &self,
+        requester: &Requester,
+        original: &http::HeaderMap,
+        body: Bytes,
+        memory: AnswerMemory<'_>,
+    ) -> Result<StoreAnswer, UpstreamError> {
+        let mut request = Request::post(self.endpoint.clone());
+        for name in ["content-type", "x-amz-target"] {
+            request = request.header(name, original.get(name).ok_or(UpstreamError::NotSent)?);
+        }
+        let request = request.body(body).map_err(|_| UpstreamError::NotSent)?;
+        self.call_as(requester, Service::AutoScaling, request, memory).await
+    }
+
+    async fn call_as(
+        &self,
+        requester: &Requester,
+        service: Service,
+        mut request: Request<Bytes>,
+        memory: AnswerMemory<'_>,
+    ) -> Result<StoreAnswer, UpstreamError> {
         request.headers_mut().insert(CALLER_HEADER, requester.to_header());
         request.extensions_mut().insert(memory.intake());
         let key = self.key.current().ok_or(UpstreamError::NotSent)?;

@@ -6,10 +6,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use stator_access::{Authorizer, Facts, NeedsPermission, Permission, Requester, TableRules};
+use stator_access::{
+    Authorizer, Facts, NeedsPermission, Permission, Requester, ResourceRules, TableRules,
+};
 use stator_kit::memory::Reservation;
 use stator_model::error::{ApiError, ErrorCode};
 use stator_model::operations::Authorized;
+use stator_scaling::Account;
 use tokio::time::Instant;
 
 use super::guard::Guard;
@@ -145,6 +148,26 @@ impl<'a> Gate<'a> {
         facts: Facts<'_>,
     ) -> Result<Call<'a>, ApiError> {
         self.check(Permission { action, table: name, index: None, facts })
+    }
+
+    /// `resource` is the ARN of a scalable target, or `*`.
+    pub(super) fn authorize_target(
+        &self,
+        action: &str,
+        resource: &str,
+        facts: Facts<'_>,
+    ) -> Result<Call<'a>, ApiError> {
+        let state = self.call.database.cluster.catalog().current();
+        let id = Account { region: self.region(), id: self.account_id() }.target_in(resource);
+        let rules = id.and_then(|id| state.scalable_targets.get(&id)).map(|target| TableRules {
+            arn: resource.to_owned(),
+            own: ResourceRules { policy: None, tags: target.tags.clone() },
+            ..TableRules::default()
+        });
+        if self.call.guard.audit.is_on() && resource != "*" {
+            self.checks.lock().resources.push(resource.to_owned());
+        }
+        self.pass(self.authorizer.on_resource(action, resource, facts, rules.as_ref()))
     }
 
     /// The node reaches the object store with its own credentials, so it checks the caller's right to the files itself.

@@ -4,6 +4,7 @@
 //! to `GET /`, CORS for browsers, a database for each Region, and the ways to the admin API and the console.
 
 mod audit;
+mod auto_scaling;
 mod iam;
 mod snapshot;
 
@@ -253,6 +254,9 @@ impl Api {
         let memory = self.memory.reservation();
         match self.front.read_other_call(protocol, &parts.headers, body, &memory).await {
             OtherCall::Query(form) => self.answer_iam(parts, &form).await,
+            OtherCall::AutoScaling(name, body) => {
+                self.answer_auto_scaling(&name, parts, &body, &memory).await
+            }
             OtherCall::Refused(response) => response,
         }
     }
@@ -422,18 +426,21 @@ async fn dispatch(operation: Operation, gate: &Gate<'_>, port: &Port) -> Result<
         Operation::DescribeStream => super::describe_stream::run(gate).await,
         Operation::GetShardIterator => super::get_shard_iterator::run(gate).await,
         Operation::GetRecords => super::get_records::run(gate).await,
+        Operation::DescribeTableReplicaAutoScaling | Operation::UpdateTableReplicaAutoScaling => {
+            Box::pin(super::replica_auto_scaling::run(operation, gate)).await
+        }
         Operation::CreateGlobalTable
         | Operation::DescribeGlobalTable
         | Operation::DescribeGlobalTableSettings
         | Operation::DescribeKinesisStreamingDestination
-        | Operation::DescribeTableReplicaAutoScaling
         | Operation::DisableKinesisStreamingDestination
         | Operation::EnableKinesisStreamingDestination
         | Operation::ListGlobalTables
         | Operation::SearchVectors
         | Operation::UpdateGlobalTable
         | Operation::UpdateGlobalTableSettings
-        | Operation::UpdateKinesisStreamingDestination
-        | Operation::UpdateTableReplicaAutoScaling => super::unbuilt::run(operation, gate).await,
+        | Operation::UpdateKinesisStreamingDestination => {
+            super::unbuilt::run(operation, gate).await
+        }
     }
 }

@@ -21,8 +21,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
+use stator_scaling::{Target, Targets};
 use tokio::sync::watch;
 
+use self::rows::auto_scaling::{TARGET_PREFIX, target_key};
 use self::rows::global::{PEERS_KEY, PeersRow};
 use self::rows::identities::{IDENTITY_PREFIX, IdentityRow, IdentityRows};
 use self::rows::keys::{DATA_KEY_PREFIX, DataKeyRow, data_key_key};
@@ -62,6 +64,7 @@ pub struct CatalogState {
     pub formats: FormatsRow,
     /// The same `Arc` for as long as no identity changes.
     pub identities: Arc<IdentityRows>,
+    pub scalable_targets: Arc<Targets>,
     /// Empty in an unencrypted cluster.
     pub keys: Arc<BTreeMap<StorageId, Arc<DataKeyRow>>>,
     /// By id.
@@ -273,6 +276,9 @@ fn with_rows(
             DATA_KEY_PREFIX => {
                 take_row(&mut next.keys, state, key, |row| row.storage_id, data_key_key)?;
             }
+            TARGET_PREFIX => {
+                take_row(&mut next.scalable_targets, state, key, Target::id, target_key)?;
+            }
             JOB_PREFIX => take_row(&mut next.jobs, state, key, |row| row.id, job_key)?,
             TRANSFER_PREFIX => {
                 take_row(&mut next.transfers, state, key, |row| row.id, transfer_key)?;
@@ -338,6 +344,7 @@ fn whole(
         cluster,
         formats: read(state, FORMATS_KEY)?.unwrap_or_default(),
         identities: identities(held, state)?,
+        scalable_targets: by_id(state, TARGET_PREFIX, Target::id)?,
         keys: by_id(state, DATA_KEY_PREFIX, |row: &DataKeyRow| row.storage_id)?,
         forming: read(state, FORMING_KEY)?,
         ending: Arc::new(ending.into_iter().map(|row| row.group_id).collect()),

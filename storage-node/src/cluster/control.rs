@@ -19,7 +19,7 @@ use crate::cluster::membership::{join_plan, leave_plan, node_plan, replace_plan}
 use crate::cluster::message::{ControlMessage, ControlOperation, Refusal};
 use crate::cluster::tables::plan::Planner;
 use crate::cluster::tables::unsupported::UnsupportedSettings;
-use crate::cluster::{expiry, identities};
+use crate::cluster::{auto_scaling, expiry, identities};
 use crate::formats::FormatLevel;
 use crate::replication::GroupId;
 
@@ -135,6 +135,9 @@ impl Planner<'_> {
             ControlOperation::JoinNode => join_plan::plan(body, state, cluster, counters),
             ControlOperation::SetLeaving => leave_plan::plan(body, state),
             ControlOperation::Identities => identities::plan::plan(body, state),
+            ControlOperation::AutoScaling => {
+                auto_scaling::plan::command(body, state, cluster, self.now_millis)
+            }
             ControlOperation::Global => self.global(body, state, cluster, counters),
             ControlOperation::UpdateNode => node_plan::plan(body, state),
         }

@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 pub use self::options::{DatabaseMetrics, DatabaseOptions};
 use super::global::GlobalTables;
 use crate::cluster::archive::Archive;
+use crate::cluster::auto_scaling::AutoScaler;
 use crate::cluster::backups::{Backups, BackupsOptions};
 use crate::cluster::catalog::keyring::Keyring;
 use crate::cluster::catalog::{Catalog, CatalogError};
@@ -47,6 +48,7 @@ pub struct Database {
     pub streams: Arc<Streams>,
     pub archive: Arc<Archive>,
     pub tables: Arc<Tables>,
+    pub auto_scaler: Arc<AutoScaler>,
     pub indexes: Arc<Indexes>,
     pub global: Arc<GlobalTables>,
     pub backups: Arc<Backups>,
@@ -103,6 +105,7 @@ impl Database {
         let archive = rooms.add(Archive::new(core, upkeep, store, problem, metrics.archive));
         let tables = rooms.add(Tables::new(core, &streams));
         rooms.add(Expiry::new(core, &items, upkeep));
+        let auto_scaler = rooms.add(AutoScaler::new(core, upkeep, options.unsupported_settings));
         let wait = options.index_wait;
         let indexes = rooms.add(Indexes::new(core, &throughput, &tables, wait, metrics.indexes));
         let global = rooms.add(GlobalTables::new(
@@ -159,6 +162,7 @@ impl Database {
             streams,
             archive,
             tables,
+            auto_scaler,
             indexes,
             global,
             backups,

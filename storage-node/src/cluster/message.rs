@@ -140,6 +140,8 @@ pub enum DataRequest {
     Sweep(SweepMessage),
     /// Share a data key that a key service has unwrapped for you. Since format level 3.
     DataKey(StorageId),
+    /// Report the units that each scalable target has consumed on your node. Since format level 3.
+    Consumption,
 }
 
 /// The answer of another node.
@@ -204,6 +206,8 @@ pub enum DataAnswer {
     Swept(Option<Bytes>),
     /// To `DataKey`: wrapped by the master key.
     DataKey(crate::keys::WrappedKey),
+    /// To `Consumption`.
+    Consumption(stator_scaling::Reading),
 }
 
 /// Why a node did not do what it was asked.
@@ -274,6 +278,8 @@ pub enum ControlOperation {
     Global,
     /// With an `Order` (`identities/plan.rs`) as its body. Since format level 3.
     Identities,
+    /// With a `stator_scaling::Command` as its body. Since format level 3.
+    AutoScaling,
 }
 
 impl ControlOperation {

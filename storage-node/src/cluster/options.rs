@@ -13,6 +13,8 @@ pub struct Upkeep {
     pub stream_shard: Duration,
     /// Pause between two searches for expired items.
     pub expiry_scan: Duration,
+    /// Pause between two measurements for auto scaling.
+    pub auto_scaling: Duration,
     /// Pause between two counts of the items of all tables.
     pub table_sizes: Duration,
     /// After a node has been away for this long, other nodes get its replicas.
@@ -34,6 +36,7 @@ impl Default for Upkeep {
             stream_retention: Duration::from_secs(24 * 60 * 60),
             stream_shard: Duration::from_secs(4 * 60 * 60),
             expiry_scan: Duration::from_secs(60),
+            auto_scaling: Duration::from_secs(60),
             table_sizes: Duration::from_secs(6 * 60 * 60),
             rebuild_after: Duration::from_secs(15 * 60),
             archive_every: Duration::from_secs(10),

@@ -88,7 +88,7 @@ fn create(
          unset AWS_SESSION_TOKEN\n\
          export AWS_REGION={region} AWS_DEFAULT_REGION={region}\n\
          export AWS_ENDPOINT_URL_DYNAMODB_STREAMS='http://{api}' AWS_ENDPOINT_URL_STS='http://{api}'\n\
-         export AWS_ENDPOINT_URL_IAM='http://{api}'\n\
+         export AWS_ENDPOINT_URL_IAM='http://{api}' AWS_ENDPOINT_URL_APPLICATION_AUTO_SCALING='http://{api}'\n\
          export AWS_ENDPOINT_URL_DYNAMODB='http://{api}' STATOR_ADMIN='http://{admin}'\n"
     );
     let mut files = Files::default();

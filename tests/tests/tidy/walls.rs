@@ -37,6 +37,7 @@ const ROOMS: &[(&str, &str)] = &[
     ("archive", ""),
     ("tables", "streams archive::store_state"),
     ("expiry", "items tables"),
+    ("auto_scaling", "tables"),
     ("indexes", "throughput tables"),
     ("global", "throughput streams tables"),
     ("backups", "identities items archive tables"),
@@ -48,7 +49,10 @@ const ROOMS: &[(&str, &str)] = &[
     ("scrub", "membership health"),
     ("rollback", "health scrub"),
     ("encryption", "tables"),
-    ("control", "encryption identities archive tables expiry backups membership global"),
+    (
+        "control",
+        "encryption identities archive tables expiry auto_scaling backups membership global",
+    ),
     ("status", "archive indexes backups membership health scrub rollback"),
 ];
 

@@ -1,4 +1,4 @@
-//! Keeps the cluster's identities and table policies in the backup stores, and restores those of a lost cluster.
+//! Keeps the cluster's identities, table policies and scalable targets in the backup stores, and restores those of a lost cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +8,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use stator_iam::{Change, is_secret_row, is_token_key_row};
 use stator_model::error::ApiError;
-use tokio::time::timeout;
+use stator_scaling::{Command, Target};
+use tokio::time::{Instant, timeout};
 
 use super::Backups;
 use super::describe::table_uuid;
@@ -20,6 +21,9 @@ use crate::backup_files::{BackupStore, identities};
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::TableId;
 use crate::cluster::catalog::rows::identities::IdentityRows;
+use crate::cluster::core::routing::REQUEST_TIMEOUT;
+use crate::cluster::message::ControlOperation;
+use crate::formats::FormatLevel;
 use crate::types::Hlc;
 
 /// Gathers a burst of changes into one file.
@@ -27,12 +31,15 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// With a TableId, the key of a row that has a [`TablePolicy`] as JSON.
 const TABLE_POLICY: &str = "table-policy/";
+/// With the id of a scalable target, the key of a row that has its settings as JSON.
+const SCALABLE_TARGET: &str = "scalable-target/";
 
-/// The identities and table policies of one version of the catalog.
+/// The identities, table policies and scalable targets of one version of the catalog.
 #[derive(PartialEq)]
 pub(super) struct Rights {
     identities: Arc<IdentityRows>,
     table_policies: BTreeMap<TableId, TablePolicy>,
+    targets: Vec<Target>,
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -46,6 +53,8 @@ pub(super) struct TablePolicy {
 pub(super) struct RestoredRights {
     /// By TableId. `None` if the lost cluster never enforced a policy.
     table_policies: Option<BTreeMap<String, TablePolicy>>,
+    /// By table name.
+    targets: BTreeMap<String, Vec<Target>>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -77,6 +86,7 @@ impl RestoredRights {
 impl Rights {
     pub(super) fn exist_in(state: &CatalogState) -> bool {
         !state.identities.is_empty()
+            || !state.scalable_targets.is_empty()
             || state.tables.values().any(|table| table.row.settings.enforced_policy("").is_some())
     }
 
@@ -89,7 +99,11 @@ impl Rights {
                 TablePolicy { text, is_enforced: settings.enforced_policy("").is_some() },
             )
         });
-        Self { identities: Arc::clone(&state.identities), table_policies: policies.collect() }
+        Self {
+            identities: Arc::clone(&state.identities),
+            table_policies: policies.collect(),
+            targets: state.scalable_targets.values().map(|target| target.settings()).collect(),
+        }
     }
 }
 
@@ -106,8 +120,13 @@ impl Backups {
                 serde_json::json!(policy).to_string().into(),
             )
         });
+        let targets = rights.targets.iter().map(|target| {
+            let key = format!("{SCALABLE_TARGET}{:032x}", target.id().0);
+            (key, serde_json::json!(target).to_string().into())
+        });
         Ok(identities
             .chain(policies)
+            .chain(targets)
             .map(|(key, value)| IdentityRow { is_secret: is_secret_row(&key), key, value })
             .collect())
     }
@@ -141,6 +160,31 @@ impl Backups {
         Ok(Done::for_now(PAUSE))
     }
 
+    /// Runs before the table is ordered. So an interrupted restore loses no target, and a repeated one revives none.
+    pub(super) async fn restore_targets_of(&self, table: &str, rights: &mut RestoredRights) {
+        let Some(targets) = rights.targets.remove(table) else { return };
+        let restored = async {
+            let (needed, level) = (FormatLevel::AUTO_SCALING, self.cluster.format_level());
+            if level < needed {
+                return Err(crate::formats::needs_level("auto scaling", needed, level));
+            }
+            let body = serde_json::json!(Command::restore(targets)).to_string().into();
+            let deadline = Instant::now() + REQUEST_TIMEOUT;
+            let answer =
+                self.cluster.control(ControlOperation::AutoScaling, body, deadline).await?;
+            match serde_json::from_slice::<Result<serde_json::Value, stator_scaling::Error>>(
+                &answer,
+            ) {
+                Ok(Ok(_)) => Ok(()),
+                Ok(Err(error)) => Err(ApiError::validation(error.message)),
+                Err(problem) => Err(ApiError::internal(problem.to_string())),
+            }
+        };
+        if let Err(error) = Box::pin(restored).await {
+            rights.warnings.push(format!("The auto scaling of {table} was not restored: {error}"));
+        }
+    }
+
     /// A damaged file does not keep the tables from being restored.
     pub(super) async fn restore_identities_from(
         &self,
@@ -161,6 +205,7 @@ impl Backups {
                 return Ok(RestoredRights {
                     table_policies: Some(BTreeMap::new()),
                     warnings: vec![skipped(reason)],
+                    ..RestoredRights::default()
                 });
             }
             Err(problem) => return Err(into_api_error(problem)),
@@ -168,10 +213,21 @@ impl Backups {
         let plain = "The identities come from an unencrypted file, which has no secrets. Review them, and create new access keys";
         let (mut table_policies, mut rows, mut warnings) =
             (BTreeMap::new(), Vec::new(), Vec::new());
+        let mut targets = BTreeMap::<String, Vec<Target>>::new();
         for IdentityRow { key, value, .. } in found.rows {
             if let Some(id) = key.strip_prefix(TABLE_POLICY) {
                 table_policies
                     .extend(serde_json::from_slice(&value).map(|policy| (id.to_owned(), policy)));
+            } else if key.starts_with(SCALABLE_TARGET) {
+                match serde_json::from_slice::<Target>(&value) {
+                    Ok(target) => {
+                        targets
+                            .entry(target.dimension.resource.table.clone())
+                            .or_default()
+                            .push(target);
+                    }
+                    Err(_) => warnings.push(format!("The saved {key} cannot be read")),
+                }
             } else {
                 rows.push(Change { key, value: Some(value.into()) });
             }
@@ -200,6 +256,6 @@ impl Backups {
             Err(error) if error.code.is_retryable() => return Err(error),
             Err(error) => warnings.push(skipped(error.to_string())),
         }
-        Ok(RestoredRights { table_policies: Some(table_policies), warnings })
+        Ok(RestoredRights { table_policies: Some(table_policies), targets, warnings })
     }
 }

@@ -205,6 +205,7 @@ impl Backups {
         let ordered = match record.request() {
             Err(reason) => Err(ApiError::validation(reason)),
             Ok(mut request) => {
+                self.restore_targets_of(name, rights).await;
                 let policy = rights.policy_of(table_id, name, request.resource_policy.take());
                 let (enforced, stored) =
                     if policy.is_enforced { (policy.text, None) } else { (None, policy.text) };

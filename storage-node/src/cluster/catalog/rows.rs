@@ -17,12 +17,14 @@
 //! 0x11                          FormingRow     a new group, see `layout.rs`
 //! 0x12 | group id 4             EndingRow      a group that is being emptied, or has ended
 //! 0x18, 0x19                    the backup store, see `store.rs`
+//! 0x1d | target id 16           Target         a scalable target, see `auto_scaling.rs`
 //! ```
 //! Numbers in keys are big endian. A row is a format version byte and postcard. A newer version is refused. An older version is
 //! read, with the values that the older release assumed for missing fields (`older.rs`). What format level 2 has added stands
 //! behind the fields of level 1 (`extras.rs`). Every change of the catalog is one log entry that also raises
 //! `CountersRow::version`. `table_parts.rs` has the parts of a table's row for indexes, streams and settings.
 
+pub mod auto_scaling;
 mod backups;
 mod contents;
 mod extras;

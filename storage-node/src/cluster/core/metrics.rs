@@ -162,6 +162,22 @@ impl TableMetrics {
         of(&self.consumed, usage).get_or_create(&label).inc_by(units);
     }
 
+    /// The units that a table or one of its global indexes has consumed on this node.
+    pub(in crate::cluster) fn consumed_so_far(
+        &self,
+        table: &Table,
+        index: Option<&str>,
+        usage: Usage,
+    ) -> f64 {
+        match (index, table.counters.get()) {
+            (None, Some(counters)) => of(&counters.consumed, usage).get(),
+            (index, _) => {
+                let label = OfIndex::named(&table.row.name, index.unwrap_or_default());
+                of(&self.consumed, usage).get(&label).map_or(0.0, |units| units.get())
+            }
+        }
+    }
+
     /// Counts a throttled request. `index` is empty for the table's own.
     pub(in crate::cluster) fn throttled(
         &self,

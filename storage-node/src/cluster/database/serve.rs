@@ -77,6 +77,7 @@ impl Database {
                 .await
                 .map(done),
             DataRequest::TableSizes => Ok(DataAnswer::TableSizes(self.sizes.table_sizes())),
+            DataRequest::Consumption => Ok(DataAnswer::Consumption(self.auto_scaler.reading())),
             DataRequest::Load(ask) => {
                 let deadline = deadline_in(ask.deadline_millis);
                 backups.load_as_leader(&ask, deadline).await.map(DataAnswer::Loaded)

@@ -79,3 +79,45 @@ resource "aws_dynamodb_table_item" "fruit" {
 resource "aws_dynamodb_contributor_insights" "settings" {
   table_name = aws_dynamodb_table.settings.name
 }
+
+resource "aws_appautoscaling_target" "writes" {
+  service_namespace  = "dynamodb"
+  resource_id        = "table/${aws_dynamodb_table.settings.name}"
+  scalable_dimension = "dynamodb:table:WriteCapacityUnits"
+  min_capacity       = 10
+  max_capacity       = var.changed ? 200 : 100
+
+  tags = {
+    stage = var.changed ? "second" : "first"
+  }
+}
+
+resource "aws_appautoscaling_policy" "writes" {
+  name               = "writes"
+  policy_type        = "TargetTrackingScaling"
+  service_namespace  = "dynamodb"
+  resource_id        = aws_appautoscaling_target.writes.resource_id
+  scalable_dimension = aws_appautoscaling_target.writes.scalable_dimension
+
+  target_tracking_scaling_policy_configuration {
+    target_value = var.changed ? 50 : 70
+
+    predefined_metric_specification {
+      predefined_metric_type = "DynamoDBWriteCapacityUtilization"
+    }
+  }
+}
+
+resource "aws_appautoscaling_scheduled_action" "morning" {
+  name               = "morning"
+  service_namespace  = "dynamodb"
+  resource_id        = aws_appautoscaling_target.writes.resource_id
+  scalable_dimension = aws_appautoscaling_target.writes.scalable_dimension
+  schedule           = "cron(0 8 ? * MON-FRI *)"
+  timezone           = "Europe/Berlin"
+  start_time         = "2100-01-01T00:00:00Z"
+
+  scalable_target_action {
+    min_capacity = var.changed ? 60 : 50
+  }
+}
