@@ -1,5 +1,6 @@
 """Who may use Application Auto Scaling, what the audit log says of it, and what a restore brings back."""
 
+import base64
 import json
 import re
 from pathlib import Path
@@ -108,9 +109,10 @@ def test_calls_are_audited_and_a_restore_brings_their_settings_back(tmp_path: Pa
 
     def is_saved() -> bool:
         try:
-            return any(b"at(2100" in file.read_bytes() for file in store.glob("*/identities/*.json"))
+            files = [json.loads(file.read_bytes()) for file in store.glob("*/identities/*.json")]
         except FileNotFoundError:
             return False
+        return any(b"at(2100" in base64.b64decode(row["value"]) for file in files for row in file["rows"])
 
     with started(tmp_path / "lost", has_key=False, audit_log="stdout") as lost:
         admin, store = Caller(lost.url("api")), lost.folder / "backups"
