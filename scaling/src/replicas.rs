@@ -129,7 +129,7 @@ pub fn describe_replicas(described: &Value, targets: &Targets, account: Account<
             "IndexName": name,
             "IndexStatus": text(index, "IndexStatus"),
             "ProvisionedReadCapacityAutoScalingSettings": settings(Some(name.clone()), Kind::Read),
-            "ProvisionedWriteCapacityAutoScalingSettings": settings(Some(name.clone()), Kind::Write),
+            "ProvisionedWriteCapacityAutoScalingSettings": settings(Some(name), Kind::Write),
         })
     });
     let mut replicas = vec![json!({

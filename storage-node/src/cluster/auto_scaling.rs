@@ -146,8 +146,9 @@ impl AutoScaler {
     }
 
     async fn measure(&self, meter: &mut Meter, at: Duration, state: &CatalogState) {
-        let asked = state.nodes.keys().map(|node| self.reading_of(*node));
-        let readings = state.nodes.keys().map(|node| node.0).zip(join_all(asked).await).collect();
+        let asked: Vec<_> = state.nodes.keys().map(|node| self.reading_of(*node)).collect();
+        let answers = join_all(asked).await;
+        let readings = state.nodes.keys().map(|node| node.0).zip(answers).collect();
         let provisioned = state.scalable_targets.iter().filter_map(|(id, target)| {
             let capacity = provisioning(state, &target.dimension.resource).capacity()?;
             Some((*id, capacity.of(target.dimension.kind)))
