@@ -20,8 +20,16 @@ QUERIES = [
     for panel in dashboard["panels"]
     for target in panel.get("targets", [])
 ]
-# Nothing here makes these appear: they need a cluster of caches, Kubernetes, a second Region, or a rare event.
+# Nothing here makes these appear: they need a cluster of caches, Kubernetes, a second Region, a worker, or a rare
+# event.
 UNSEEN = {
+    "consumer/src": {
+        "stator_migration_failed",
+        "stator_trigger_blocked_shards",
+        "stator_trigger_expired",
+        "stator_trigger_lag_seconds",
+        "stator_trigger_paused",
+    },
     "dax-proxy/src": {"stator_dax_cluster_serves_hits"},
     "operator/src": {
         "degraded_objects",

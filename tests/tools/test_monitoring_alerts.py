@@ -50,6 +50,11 @@ LAST_GOOD = f'last_good_backup_timestamp_seconds{{{OPERATOR},namespace="shop",sc
 NIGHTLY = {"namespace": "shop", "schedule": "nightly"}
 LINK = {"table": "t", "source_region": "paris"}
 LAG, STALLED = (f'stator_global_table_{name}{{table="t",source_region="paris"}}' for name in ("lag_seconds", "stalled"))
+TRIGGER = {"trigger": "mail"}
+BEHIND, PAUSED, BLOCKED = (
+    f'stator_trigger_{name}{{trigger="mail",instance="a-0"}}' for name in ("lag_seconds", "paused", "blocked_shards")
+)
+GROWING = {BEHIND: "0+30x20", PAUSED: "0x20", BLOCKED: "0x20"}
 
 # fmt: off
 CASES = [
@@ -125,6 +130,18 @@ CASES = [
     Case("StatorGlobalTableLag", "Table t is 2m 0s behind paris", {LAG: "120x20"}, {LAG: "1x20"}, LINK),
     Case("StatorGlobalTableLag", "Table t is 2m 0s behind paris",
          {LAG: "120x20", STALLED: "0x20"}, {STALLED: "1x20"}, LINK),
+    gauge("StatorTriggerRecordsExpired", "Records expired before trigger mail read them",
+          "stator_trigger_expired", TRIGGER, 1, 0),
+    Case("StatorTriggerBlocked", "Blocked shards of trigger mail: 2",
+         {BLOCKED: "2x20", BLOCKED.replace("a-0", "b-0"): "2x5 stale"}, {BLOCKED: "0x15 2x5"}, TRIGGER),
+    # It is small, it shrinks, the trigger is paused, or it has been blocked all the time.
+    *(Case("StatorTriggerLag", "Trigger mail is 10m 0s behind, and its lag grows", GROWING, sound, TRIGGER)
+      for sound in [{BEHIND: "0+1x20"}, {BEHIND: "9000-30x20"}, {PAUSED: "1x20"}, {BLOCKED: "1x20"}]),
+    # A batch that fails now and then does not hide the lag.
+    Case("StatorTriggerLag", "Trigger mail is 10m 0s behind, and its lag grows",
+         GROWING | {BLOCKED: "0x16 1 0 1 0"}, {BEHIND: "0x20"}, TRIGGER),
+    gauge("StatorMigrationFailed", "Migration orders has failed",
+          "stator_migration_failed", {"migration": "orders"}, 1, 0),
     gauge("StatorCacheDown", "Prometheus cannot reach cache node a-0", "up", {**NODE, "job": "stator-cache"}, 0, 1),
     Case("StatorCacheFaults", "5% of the requests to the cache fail with a server error",
          {'stator_dax_requests_total{operation="GetItem"}': "0+1000x20", "stator_dax_faults_total": "0+50x20"},

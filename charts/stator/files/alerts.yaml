@@ -274,6 +274,47 @@ groups:
             If that Region is lost now, so are the writes that have not arrived.
             Check the bandwidth between the Regions, and the load of both clusters.
 
+  # Each worker reports the gauges of its whole trigger or migration.
+  - name: stator-consumers
+    rules:
+      - alert: StatorTriggerRecordsExpired
+        expr: max by (namespace, stator_cluster, trigger) (stator_trigger_expired) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Records expired before trigger {{ $labels.trigger }} read them"
+          description: >-
+            The target lacks these changes. Repair it from the table. The alert ends with the next replay of the trigger.
+      - alert: StatorTriggerBlocked
+        expr: max by (namespace, stator_cluster, trigger) (stator_trigger_blocked_shards) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Blocked shards of trigger {{ $labels.trigger }}: {{ $value }}"
+          description: >-
+            A batch keeps failing, and later records of its shard wait until they expire.
+            `stator trigger status {{ $labels.trigger }}` names the record and the error. Repair the target, or limit the retries.
+      # A trigger that catches up needs nobody, and a blocked one has an alert of its own.
+      - alert: StatorTriggerLag
+        expr: |
+          max by (namespace, stator_cluster, trigger) (stator_trigger_lag_seconds) > 300
+            and max by (namespace, stator_cluster, trigger) (stator_trigger_lag_seconds)
+              > max by (namespace, stator_cluster, trigger) (stator_trigger_lag_seconds offset 10m)
+            unless on (namespace, stator_cluster, trigger) stator_trigger_paused == 1
+            unless on (namespace, stator_cluster, trigger) min_over_time(stator_trigger_blocked_shards[10m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Trigger {{ $labels.trigger }} is {{ $value | humanizeDuration }} behind, and its lag grows"
+          description: >-
+            Records expire after 24 hours. Speed up the target, raise the batch size or the parallelization factor, or add workers.
+      - alert: StatorMigrationFailed
+        expr: max by (namespace, stator_cluster, migration) (stator_migration_failed) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "Migration {{ $labels.migration }} has failed"
+          description: >-
+            Keep the writers on the source. `stator migrate status {{ $labels.migration }}` names the cause.
+
   - name: stator-cache
     rules:
       - alert: StatorCacheDown
