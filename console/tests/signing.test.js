@@ -4,7 +4,7 @@ import { test } from "node:test";
 
 import { toHex } from "../assets/js/core/bytes.js";
 import { hmac, sha256 } from "../assets/js/core/sha256.js";
-import { signedHeaders } from "../assets/js/core/sigv4.js";
+import { queryString, signedHeaders } from "../assets/js/core/sigv4.js";
 
 const bytes = (length) => Uint8Array.from({ length }, (_, position) => position * 131 + length);
 
@@ -19,6 +19,10 @@ test("HMACs agree with node's, also for keys longer than a block", () => {
     const expected = createHmac("sha256", bytes(length)).update(bytes(150)).digest("hex");
     assert.equal(toHex(hmac(bytes(length), bytes(150))), expected, `${length}`);
   }
+});
+
+test("a query is sorted, and escapes all that SigV4 does", () => {
+  assert.equal(queryString({ table: "a b*(ß)~", days: 7 }), "days=7&table=a%20b%2A%28%C3%9F%29~");
 });
 
 test("a signature with a session token is the one that botocore makes", () => {

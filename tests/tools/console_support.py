@@ -30,6 +30,13 @@ def visit(page, url, path):
     page.goto(f"{url}/console/#/{path}")
 
 
+def sign_in_as(page, caller):
+    labelled(page, "Access key ID").fill(caller.key)
+    labelled(page, "Secret access key").fill(caller.secret)
+    labelled(page, "Session token").fill(caller.token or "")
+    press(page, "Sign in")
+
+
 def dialog(page):
     """The one on top."""
     return page.locator("dialog[open]").last

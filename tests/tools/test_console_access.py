@@ -1,27 +1,11 @@
 """The console for callers with few rights, on a node that requires TLS."""
 
-from collections.abc import Iterator
-
-import pytest
-from access_support import Caller, allow
-from console_support import HOSTILE, column, dialog, labelled, press, screenshot, visit
+from access_support import allow
+from console_support import HOSTILE, column, dialog, labelled, press, screenshot, sign_in_as, visit
 from playwright.sync_api import Page, Route, expect
 from tls_only import TlsNode, own_items
 
 pytest_plugins = ["console_fixtures", "tls_only"]
-
-
-@pytest.fixture(scope="module")
-def relay(tls_node: TlsNode) -> Iterator[str]:
-    with tls_node.stator().started("console", "--no-browser") as console:
-        yield console.stdout.readline().removesuffix("/console/\n")
-
-
-def sign_in(page: Page, caller: Caller) -> None:
-    labelled(page, "Access key ID").fill(caller.key)
-    labelled(page, "Secret access key").fill(caller.secret)
-    labelled(page, "Session token").fill(caller.token or "")
-    press(page, "Sign in")
 
 
 def follow(page: Page, name: str) -> None:
@@ -33,7 +17,7 @@ def test_a_reader_of_one_table_works_and_repeats_no_refused_call(page: Page, tls
     reader = tls_node.session(allow(["dynamodb:DescribeTable", "dynamodb:Scan"], arn))
     page.clock.install()
     visit(page, relay, "overview")
-    sign_in(page, reader)
+    sign_in_as(page, reader)
     expect(page.locator(".who")).to_contain_text(f"{reader.name}/visit")
     expect(page.locator("main")).to_contain_text(tls_node.root.url)
     expect(page.locator(".charts, [role=alert]")).to_have_count(0)
@@ -71,7 +55,7 @@ def test_a_denial_leads_to_its_explanation_over_https(page: Page, tls_node: TlsN
     # The browser does not know the CA of the test.
     page.context.new_cdp_session(page).send("Security.setIgnoreCertificateErrors", {"ignore": True})
     visit(page, f"https://127.0.0.1:{tls_node.admin_port}", f"tables/{table}/items")
-    sign_in(page, reader)
+    sign_in_as(page, reader)
     press(page, "Why?")
     expect(dialog(page).get_by_role("row").filter(has_text="Decides")).to_contain_text("2 (NoScans)")
     screenshot(page, "denial")
@@ -86,7 +70,7 @@ def test_a_denial_leads_to_its_explanation_over_https(page: Page, tls_node: TlsN
         expect(main).to_contain_text(text)
 
     press(page, "Sign out")
-    sign_in(page, tls_node.root)
+    sign_in_as(page, tls_node.root)
     expect(main).to_contain_text("This explains the role")
     expect(main).to_contain_text('the request has ["a=b"]')
     screenshot(page, "access")
@@ -103,7 +87,7 @@ def test_encryption_and_a_closed_table_are_shown(page: Page, tls_node: TlsNode, 
     page.route(f"{relay}/v1/cluster", lambda route: route.fulfill(json=status))
     page.route(f"{relay}/", close_table)
     visit(page, relay, f"tables/{table}/settings")
-    sign_in(page, tls_node.root)
+    sign_in_as(page, tls_node.root)
     expect(page.get_by_text("This table is closed")).to_be_visible()
     visit(page, relay, "cluster")
     expect(page.get_by_role("group", name="Encryption at rest")).to_contain_text("On")

@@ -74,3 +74,10 @@ def tls_node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TlsNode]:
     flags += [f"--{name}-listen=127.0.0.1:{port}" for name, port in [("api", api), ("rpc", rpc), ("admin", admin)]]
     with running("STATOR_STORAGE_NODE", "serve", folder / "node", *flags, f"--api-tls-dir={tls}", "--require-tls"):
         yield TlsNode(api, admin, tls / "ca.crt")
+
+
+@pytest.fixture(scope="module")
+def relay(tls_node: TlsNode) -> Iterator[str]:
+    """The URL of a `stator console` for the node."""
+    with tls_node.stator().started("console", "--no-browser") as console:
+        yield console.stdout.readline().removesuffix("/console/\n")

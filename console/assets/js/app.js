@@ -7,6 +7,7 @@ import { link, parseRoute } from "./core/routes.js";
 import { accessPage, explainDenial } from "./pages/access.js";
 import { backupsPage } from "./pages/backups.js";
 import { clusterPage } from "./pages/cluster.js";
+import { consumersPage } from "./pages/consumers.js";
 import { createTablePage } from "./pages/create-table.js";
 import { livePage } from "./pages/live.js";
 import { overviewPage } from "./pages/overview.js";
@@ -42,6 +43,7 @@ const PAGES = new Map([
   ["cluster", clusterPage],
   ["backups", backupsPage],
   ["transfers", transfersPage],
+  ["triggers", consumersPage],
   ["access", accessPage],
 ]);
 

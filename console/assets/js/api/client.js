@@ -1,7 +1,8 @@
 // Signed calls to the page's own origin. The key lives in this object and nowhere else.
 
 import { THROTTLES } from "../core/metrics.js";
-import { signedHeaders } from "../core/sigv4.js";
+import { isScalingOperation } from "../core/scaling.js";
+import { queryString, signedHeaders } from "../core/sigv4.js";
 
 const DEADLINE_MS = 30_000;
 const ATTEMPTS_MAX = 5;
@@ -54,12 +55,12 @@ export class Client {
 
   /** Retries what was throttled, which had no effect. Nothing else: a write without an answer may have happened. */
   async call(operation, input, signal) {
-    const api = STREAM_OPERATIONS.includes(operation) ? "DynamoDBStreams_20120810" : "DynamoDB_20120810";
-    const headers = { "content-type": "application/x-amz-json-1.0", "x-amz-target": `${api}.${operation}` };
+    const { service, api, version } = protocolOf(operation);
+    const headers = { "content-type": `application/x-amz-json-${version}`, "x-amz-target": `${api}.${operation}` };
     const request = { method: "POST", path: "/", headers, body: JSON.stringify(input) };
     for (let attempt = 1; ; attempt += 1) {
       try {
-        return await this.#send(request, "dynamodb", signal);
+        return await this.#send(request, service, signal);
       } catch (error) {
         const isUnknown = error instanceof ApiError && (error.status === 0 || error.status >= 500);
         if (isUnknown && mayWrite(operation, input)) error.message += " The change may or may not have been made.";
@@ -82,8 +83,9 @@ export class Client {
     }
   }
 
-  admin(path, signal) {
-    return this.#send({ method: "GET", path, headers: {}, body: "" }, "stator-admin", signal);
+  admin(path, signal, parameters = {}) {
+    const request = { method: "GET", path, query: queryString(parameters), headers: {}, body: "" };
+    return this.#send(request, "stator-admin", signal);
   }
 
   /**
@@ -116,7 +118,7 @@ export class Client {
     const deadline = AbortSignal.timeout(DEADLINE_MS);
     let response, text;
     try {
-      response = await fetch(request.path, {
+      response = await fetch(request.query ? `${request.path}?${request.query}` : request.path, {
         method: request.method,
         headers,
         body: request.body || undefined,
@@ -137,6 +139,13 @@ export class Client {
   }
 }
 
+function protocolOf(operation) {
+  if (isScalingOperation(operation))
+    return { service: "application-autoscaling", api: "AnyScaleFrontendService", version: "1.1" };
+  const api = STREAM_OPERATIONS.includes(operation) ? "DynamoDBStreams_20120810" : "DynamoDB_20120810";
+  return { service: "dynamodb", api, version: "1.0" };
+}
+
 const mayWrite = (operation, { Statement = "" }) =>
   !/^(Get|List|Describe|Query|Scan)/.test(operation) && !/^select/i.test(Statement);
 
@@ -154,6 +163,6 @@ function readAnswer({ ok, status }, text) {
     throw new ApiError(`HTTP ${status}`, text.slice(0, 300), { status });
   }
   if (ok) return body;
-  const code = body.__type?.split("#").at(-1) ?? `HTTP ${status}`;
+  const code = body.__type?.split("#").at(-1) ?? (status === 403 ? "AccessDeniedException" : `HTTP ${status}`);
   throw new ApiError(code, body.message ?? body.Message ?? "The server gave no reason.", { status, body });
 }

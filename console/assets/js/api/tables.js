@@ -1,6 +1,7 @@
 // Calls about tables that take more than one request.
 
 import { isRefused } from "../core/access.js";
+import { addScaling, changedTable, resourceIds } from "../core/scaling.js";
 import { tableFromDescription } from "../core/table.js";
 import { sleep } from "./client.js";
 
@@ -37,7 +38,7 @@ export const listBackups = (client, TableName, signal) =>
     signal,
   );
 
-/** Returns DescribeTable's `description`, and the `table` without TTL, recovery and tags. */
+/** Returns DescribeTable's `description`, and the `table` without TTL, recovery, tags and auto scaling. */
 export async function describeTable(client, TableName, signal) {
   const { Table } = await client.call("DescribeTable", { TableName }, signal);
   return { description: Table, table: tableFromDescription(Table) };
@@ -60,9 +61,23 @@ export function tableCache({ client, signal }) {
   };
 }
 
-/** With TTL, recovery and tags. A key may be allowed only some of these: `unknown` has the error for each of the others. */
+async function readScaling(client, table, signal) {
+  const list = (operation, input, member) => {
+    const paging = { list: member, start: "NextToken", next: "NextToken" };
+    return listAll(client, operation, { ServiceNamespace: "dynamodb", ...input }, paging, signal);
+  };
+  const targets = await list("DescribeScalableTargets", { ResourceIds: resourceIds(table) }, "ScalableTargets");
+  const scaled = [...new Set(targets.map(({ ResourceId }) => ResourceId))];
+  const policies = scaled.map((ResourceId) => list("DescribeScalingPolicies", { ResourceId }, "ScalingPolicies"));
+  return { targets, policies: (await Promise.all(policies)).flat() };
+}
+
+/**
+ * With TTL, recovery, tags and auto scaling. A key may be allowed only some of these: `unknown` has the error for each of
+ * the others.
+ */
 export async function describeFully(client, TableName, signal) {
-  const { description } = await describeTable(client, TableName, signal);
+  const { description, table: plain } = await describeTable(client, TableName, signal);
   const unknown = {};
   const optional = (part, promise) =>
     promise.catch((error) => {
@@ -70,13 +85,16 @@ export async function describeFully(client, TableName, signal) {
       unknown[part] = error;
     });
   const tagPages = { list: "Tags", start: "NextToken", next: "NextToken" };
-  const [expiry, backups, tags] = await Promise.all([
+  const [expiry, backups, tags, scaling] = await Promise.all([
     optional("timeToLive", client.call("DescribeTimeToLive", { TableName }, signal)),
     optional("recovery", client.call("DescribeContinuousBackups", { TableName }, signal)),
     optional("tags", listAll(client, "ListTagsOfResource", { ResourceArn: description.TableArn }, tagPages, signal)),
+    optional("scaling", readScaling(client, plain, signal)),
   ]);
   const recovery = backups?.ContinuousBackupsDescription.PointInTimeRecoveryDescription;
   const table = tableFromDescription(description, { timeToLive: expiry?.TimeToLiveDescription, recovery, tags });
+  if (scaling) addScaling(table, scaling.targets, scaling.policies);
+  else table.scalingProblem = unknown.scaling.message;
   return { description, table, recovery, unknown };
 }
 
@@ -90,7 +108,7 @@ export async function runCalls(client, calls, signal) {
   const done = [];
   try {
     for (const { operation, input } of calls) {
-      if (done.length > 0 && input.TableName) await waitUntilActive(client, input.TableName, signal);
+      if (done.length > 0 && changedTable(input)) await waitUntilActive(client, changedTable(input), signal);
       await client.call(operation, input);
       done.push(operation);
     }

@@ -1,10 +1,20 @@
-// AWS Signature Version 4, for requests whose path needs no escaping and that have no query.
+// AWS Signature Version 4, for requests whose path needs no escaping.
 
 import { toHex, utf8 } from "./bytes.js";
 import { hmac, sha256 } from "./sha256.js";
 
+/** In the form that is signed, which a server reads like any other. */
+export function queryString(parameters) {
+  const escaped = (text) =>
+    encodeURIComponent(text).replace(/[!'()*]/g, (mark) => `%${mark.charCodeAt(0).toString(16).toUpperCase()}`);
+  return Object.keys(parameters)
+    .sort()
+    .map((name) => `${name}=${escaped(parameters[name])}`)
+    .join("&");
+}
+
 /** The headers to send. `host` is signed and not returned, because the browser sets it. Names are in lower case. */
-export function signedHeaders({ method, path, host, headers, body }, { key, region, service, time }) {
+export function signedHeaders({ method, path, query = "", host, headers, body }, { key, region, service, time }) {
   const stamp = time.toISOString().replace(/[-:]|\.\d+/g, "");
   const sent = { ...headers, "x-amz-date": stamp };
   if (key.sessionToken) sent["x-amz-security-token"] = key.sessionToken;
@@ -12,7 +22,7 @@ export function signedHeaders({ method, path, host, headers, body }, { key, regi
   const signed = { ...sent, host };
   const names = Object.keys(signed).sort();
   const lines = names.map((name) => `${name}:${signed[name]}\n`).join("");
-  const canonical = [method, path, "", lines, names.join(";"), digest(body)].join("\n");
+  const canonical = [method, path, query, lines, names.join(";"), digest(body)].join("\n");
 
   const scope = [stamp.slice(0, 8), region, service, "aws4_request"];
   const text = ["AWS4-HMAC-SHA256", stamp, scope.join("/"), digest(canonical)].join("\n");

@@ -1,18 +1,21 @@
 // Calls as text to copy: for the AWS CLI in a POSIX shell, for boto3, and for the AWS SDK for JavaScript.
 // `target` is `{endpoint, region}`.
 
+import { isScalingOperation } from "./scaling.js";
+
 const joinWords = (name, separator) => name.replace(/(?<=.)[A-Z]/g, (letter) => separator + letter).toLowerCase();
 
 const shellWord = (text) => (/^[\w.:/@,+-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);
 
 export function cliCommands(calls, { endpoint, region }) {
   const where = `--endpoint-url ${shellWord(endpoint)} --region ${shellWord(region)}`;
-  const command = (words, input) =>
-    [`aws dynamodb ${words}`, ...Object.entries(input).map(option), where].join(" \\\n  ");
+  const command = (words, input, service = "dynamodb") =>
+    [`aws ${service} ${words}`, ...Object.entries(input).map(option), where].join(" \\\n  ");
   const commands = calls.flatMap(({ operation, input }, position) => {
     const mustWait = position < calls.length - 1 && ["CreateTable", "UpdateTable"].includes(operation);
     const wait = mustWait ? [command("wait table-exists", { TableName: input.TableName })] : [];
-    return [command(joinWords(operation, "-"), input), ...wait];
+    const service = isScalingOperation(operation) ? "application-autoscaling" : "dynamodb";
+    return [command(joinWords(operation, "-"), input, service), ...wait];
   });
   const note = hasBinary(calls) ? "# Binary values are in base64, as version 2 of the AWS CLI reads them.\n" : "";
   return `${note}${commands.join("\n\n")}\n`;

@@ -1,5 +1,6 @@
 // The calls that create a table, and those that turn one state of it into another.
 
+import { scalingCalls } from "./scaling.js";
 import { globalIndexes, indexKeysOf, isProvisioned, keysOf } from "./table.js";
 
 const same = (left, right) => JSON.stringify(left) === JSON.stringify(right);
@@ -26,6 +27,7 @@ export function createTableInput(table) {
 export const createCalls = (table) => [
   { operation: "CreateTable", input: createTableInput(table) },
   ...changeCalls({ ...table, ttlAttribute: "", recoveryDays: null }, table),
+  ...scalingCalls(undefined, table).last,
 ];
 
 /** DynamoDB takes one kind of change a call, and the table must be active before the next one. */
@@ -50,7 +52,8 @@ export function changeCalls(before, after, arn) {
   }
   if (differs("recoveryDays"))
     call("UpdateContinuousBackups", { PointInTimeRecoverySpecification: recoveryInput(after) });
-  return [...calls, ...tagCalls(before, after, arn)];
+  const { first, last } = scalingCalls(before, after);
+  return [...first, ...calls, ...tagCalls(before, after, arn), ...last];
 }
 
 export const recoveryInput = ({ recoveryDays }) =>

@@ -2,13 +2,20 @@
 
 import { FieldError } from "./field-error.js";
 import { quoted } from "./format.js";
+import { checkScaling } from "./scaling.js";
 
 export const STREAM_VIEWS = ["NEW_AND_OLD_IMAGES", "NEW_IMAGE", "OLD_IMAGE", "KEYS_ONLY"];
 
 export const emptyKey = () => ({ name: "", type: "S" });
 
-/** `read` and `write` count for provisioned tables. The maxima count on demand, where null means no limit. */
-const defaultCapacity = () => ({ read: 5, write: 5, readMax: null, writeMax: null });
+/** `read`, `write` and `scaling` count for provisioned tables. The maxima count on demand, where null means no limit. */
+const defaultCapacity = () => ({
+  read: 5,
+  write: 5,
+  scaling: { read: null, write: null },
+  readMax: null,
+  writeMax: null,
+});
 
 export const emptyTable = () => ({
   name: "",
@@ -57,6 +64,7 @@ export function tableFromDescription(description, { timeToLive, recovery, tags =
     const capacity = {
       read: ProvisionedThroughput?.ReadCapacityUnits || defaultCapacity().read,
       write: ProvisionedThroughput?.WriteCapacityUnits || defaultCapacity().write,
+      scaling: defaultCapacity().scaling,
       readMax: limit(OnDemandThroughput?.MaxReadRequestUnits),
       writeMax: limit(OnDemandThroughput?.MaxWriteRequestUnits),
     };
@@ -149,6 +157,7 @@ function checkCapacity(table, capacity) {
     ? ["read", "write"].find((member) => !isCount(capacity[member]))
     : ["readMax", "writeMax"].find((member) => !isCount(capacity[member] ?? 1));
   if (invalid) throw new FieldError(capacity, invalid, "Capacity units must be positive integers.");
+  if (isProvisioned(table)) Object.values(capacity.scaling).filter(Boolean).forEach(checkScaling);
 }
 
 function checkUnique(parts, member, what) {

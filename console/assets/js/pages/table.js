@@ -5,11 +5,13 @@ import { isDenied } from "../core/access.js";
 import { link, tableLink } from "../core/routes.js";
 import { backupsTab } from "../tables/backups-tab.js";
 import { globalTab } from "../tables/global-tab.js";
+import { hotKeysTab } from "../tables/hot-keys-tab.js";
 import { indexesTab } from "../tables/indexes-tab.js";
 import { itemsTab } from "../tables/items-tab.js";
 import { metricsTab } from "../tables/metrics-tab.js";
 import { settingsTab } from "../tables/settings-tab.js";
 import { streamTab } from "../tables/stream-tab.js";
+import { usageTab } from "../tables/usage-tab.js";
 import { fill, h } from "../ui/dom.js";
 import { CLOSED, keyLabel, pageHeader, statusBadge } from "../ui/parts.js";
 import { emptyState, errorNotice, loaded, notice, poll } from "../ui/states.js";
@@ -19,6 +21,8 @@ const TABS = new Map([
   ["indexes", ["Indexes", indexesTab]],
   ["stream", ["Stream", streamTab]],
   ["metrics", ["Metrics", metricsTab]],
+  ["hot-keys", ["Hot keys", hotKeysTab]],
+  ["usage", ["Usage", usageTab]],
   ["backups", ["Backups", backupsTab]],
   ["global", ["Global table", globalTab]],
   ["settings", ["Settings", settingsTab]],

@@ -3,7 +3,7 @@
 import { runCalls } from "../api/tables.js";
 import { FieldError } from "../core/field-error.js";
 import { tableManifest } from "../core/manifest.js";
-import { checkTable } from "../core/table.js";
+import { checkTable, isProvisioned } from "../core/table.js";
 import { changeCalls } from "../core/table-calls.js";
 import { cliKind, codeView } from "../ui/code.js";
 import { field, textInput } from "../ui/controls.js";
@@ -61,7 +61,7 @@ export function changeTable(page, { title, edit, action = "Save", isDangerous, c
 }
 
 /** A comment on what the table has and its manifest lacks. */
-export function manifestNote({ description, unknown }) {
+export function manifestNote({ table, description, unknown }) {
   const missing = [
     description.SSEDescription && "encryption",
     description.Replicas?.length > 0 && "replicas",
@@ -71,6 +71,7 @@ export function manifestNote({ description, unknown }) {
     unknown.timeToLive && "TTL",
     unknown.recovery && "recovery",
     unknown.tags && "tags",
+    unknown.scaling && isProvisioned(table) && "auto scaling",
   ].filter(Boolean);
   return missing.length > 0 ? `# Not included: ${missing.join(", ")}.\n` : "";
 }

@@ -1,6 +1,7 @@
 // The fields of a table's settings, for creating it and for changing it. They change the table that they are given.
 
 import { words } from "../core/format.js";
+import { defaultScaling, DIRECTIONS } from "../core/scaling.js";
 import { emptyKey, globalIndexes, isProvisioned, STREAM_VIEWS } from "../core/table.js";
 import { TYPE_NAMES } from "../core/values.js";
 import { addButton, checkbox, choice, countInput, field, iconButton, select, textInput } from "../ui/controls.js";
@@ -87,12 +88,39 @@ export function capacityFields(table, { listsIndexes, onModeChange }) {
 function unitFields(table, capacity) {
   if (isProvisioned(table))
     return h(
-      "div.fields",
-      field("Read units", countInput(capacity, "read")),
-      field("Write units", countInput(capacity, "write")),
+      "div.stack",
+      h(
+        "div.fields",
+        field("Read units", countInput(capacity, "read")),
+        field("Write units", countInput(capacity, "write")),
+      ),
+      table.scalingProblem
+        ? h("small.muted", `Auto scaling is unknown: ${table.scalingProblem}`)
+        : DIRECTIONS.map((direction) => scalingFields(capacity, direction)),
     );
   const limit = (label, member) => field(label, countInput(capacity, member, { placeholder: "No limit" }));
   return h("div.fields", limit("Maximum read units", "readMax"), limit("Maximum write units", "writeMax"));
+}
+
+function scalingFields(capacity, direction) {
+  let kept = capacity.scaling[direction];
+  const model = { isOn: kept !== null };
+  const numbers = region("div.fields.thirds", () => {
+    const scaling = capacity.scaling[direction];
+    return (
+      scaling && [
+        field(`Minimum ${direction} units`, countInput(scaling, "min")),
+        field(`Maximum ${direction} units`, countInput(scaling, "max")),
+        field(`Target ${direction} percent`, countInput(scaling, "percent", { placeholder: "No tracking" })),
+      ]
+    );
+  });
+  const toggle = () => {
+    kept ??= defaultScaling(capacity[direction]);
+    capacity.scaling[direction] = model.isOn ? kept : null;
+    numbers.redraw();
+  };
+  return h("div.stack.tight", checkbox(`Auto scaling of ${direction}s`, model, "isOn", toggle), numbers);
 }
 
 export const streamField = (table) =>

@@ -2,7 +2,8 @@ import { isDenied } from "../core/access.js";
 import { count, dateTime, plural, size, words } from "../core/format.js";
 import { objectName, tableManifest } from "../core/manifest.js";
 import { link } from "../core/routes.js";
-import { isProvisioned } from "../core/table.js";
+import { DIRECTIONS } from "../core/scaling.js";
+import { globalIndexes, isProvisioned } from "../core/table.js";
 import { createCalls } from "../core/table-calls.js";
 import { countItems, deleteAllItems } from "../items/bulk.js";
 import { cliKind, codeView } from "../ui/code.js";
@@ -33,6 +34,7 @@ export function settingsTab(page) {
     streamField(draft),
     table.streamView && notice("warn", "A change ends the current stream. Its readers must move to the new one."),
   ];
+  const capacity = (draft) => capacityFields(draft, { listsIndexes: true });
   const tags = table.tags.map(({ key, value }) => badge(value ? `${key}: ${value}` : key));
 
   const general = facts([
@@ -53,7 +55,8 @@ export function settingsTab(page) {
     table.streamView && ["Stream ARN", h("code", description.LatestStreamArn)],
   ]);
   const settings = facts([
-    setting("Capacity", capacityText(table, table.capacity), (draft) => capacityFields(draft, { listsIndexes: true })),
+    setting("Capacity", capacityText(table, table.capacity), capacity),
+    isProvisioned(table) && setting("Auto scaling", scalingLines(table) ?? off(), capacity, unknown.scaling),
     setting("Stream", table.streamView ? words(table.streamView) : off(), streamFields),
     setting("Time to live", table.ttlAttribute ? h("code", table.ttlAttribute) : off(), ttlField, unknown.timeToLive),
     setting("Deletion protection", table.isProtected ? "On" : off(), protectionField),
@@ -71,6 +74,22 @@ export function capacityText(table, { read, write, readMax, writeMax }) {
   if (isProvisioned(table)) return `${count(read)} read, ${plural(write, "write unit")}`;
   const limits = [readMax && `${count(readMax)} read`, writeMax && `${count(writeMax)} write`].filter(Boolean);
   return limits.length > 0 ? `On-demand, at most ${limits.join(" and ")} units` : "On-demand";
+}
+
+/** Undefined if nothing scales. */
+function scalingLines(table) {
+  const lines = [table, ...globalIndexes(table)].flatMap((part) =>
+    DIRECTIONS.filter((direction) => part.capacity.scaling[direction]).map((direction) => {
+      const { min, max, percent } = part.capacity.scaling[direction];
+      const target = percent === null ? "no tracking" : `target ${percent}%`;
+      return h(
+        "div",
+        part !== table && `${part.name}: `,
+        `${count(min)} to ${count(max)} ${direction} units, ${target}`,
+      );
+    }),
+  );
+  return lines.length > 0 ? lines : undefined;
 }
 
 export function confirmEmptying({ client, table, description }, onEnd) {

@@ -9,6 +9,7 @@ const PATHS = {
   pulse: "M1.5 8.5h3l2-5.5 3 10 2-4.5h3",
   nodes: "M2 2.5h12V7H2zM2 9h12v4.5H2zM4.5 4.75h.5M4.5 11.25h.5",
   archive: "M2 3h12v3H2zM3 6v7h10V6M6.5 8.5h3",
+  bolt: "M9 1.5L3 9h4.5L7 14.5 13 7H8.5z",
   lock: "M3.5 7h9v6.5h-9zM5.5 7V5a2.5 2.5 0 015 0v2",
   plus: "M8 3v10M3 8h10",
   close: "M4 4l8 8M12 4l-8 8",

@@ -1,0 +1,36 @@
+// @ts-check
+// A table's units and size for each day.
+
+import { count, size } from "../core/format.js";
+import { noAdminApi, otherRegion } from "../pages/live-charts.js";
+import { choice } from "../ui/controls.js";
+import { h } from "../ui/dom.js";
+import { card, dataTable, muted } from "../ui/parts.js";
+import { emptyState, polled } from "../ui/states.js";
+
+const POLL_SECONDS = 15;
+const SPANS = [7, 30].map((days) => [days, `${days} days`]);
+
+/** @param {import("../app.js").Page & {table: {name: string}, setActions: Function}} page */
+export function usageTab({ client, table, signal: pageSignal, setActions }) {
+  if (!client.settings.hasAdminApi) return noAdminApi("usage");
+  if (client.region !== client.settings.region) return otherRegion(client, "usage");
+  const view = { days: 7 };
+  const list = polled(pageSignal, POLL_SECONDS, async (signal) => {
+    const { days } = await client.admin("/v1/usage", signal, { table: table.name, days: view.days });
+    return { content: days.length > 0 ? usageTable(days) : emptyState("No usage is recorded yet") };
+  });
+  setActions(choice("Time span", view, "days", SPANS, list.reload));
+  return card("Daily usage", muted("Days are in UTC"), list);
+}
+
+function usageTable(days) {
+  const total = (member) => h("strong", count(days.reduce((sum, day) => sum + day[member], 0)));
+  const rows = days
+    .toSorted((left, right) => right.day.localeCompare(left.day))
+    .map(({ day, readUnits, writeUnits, bytes }) => [day, count(readUnits), count(writeUnits), size(bytes)]);
+  return dataTable(
+    ["Day", "Read units#", "Write units#", "Size#"],
+    [...rows, [h("strong", "Total"), total("readUnits"), total("writeUnits"), ""]],
+  );
+}
