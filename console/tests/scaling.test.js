@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { tableManifest } from "../assets/js/core/manifest.js";
 import { addScaling } from "../assets/js/core/scaling.js";
 import { checkTable, emptyIndex, emptyTable } from "../assets/js/core/table.js";
 import { changeCalls, createCalls } from "../assets/js/core/table-calls.js";
@@ -45,6 +46,16 @@ test("a new table gets its targets last, and an on-demand table none", () => {
   const onDemand = { ...scaled(), billingMode: "PAY_PER_REQUEST" };
   assert.deepEqual(operations(createCalls(onDemand)), ["CreateTable"]);
   assert.deepEqual(changeCalls(onDemand, onDemand), []);
+});
+
+test("a manifest names what the operator cannot do", () => {
+  const table = scaled();
+  assert.match(tableManifest(table), /^# Not included: auto scaling/);
+  assert.doesNotMatch(tableManifest(table), /autoScaling/);
+  table.capacity.scaling.read.percent = table.indexes[0].capacity.scaling.write.percent = 50;
+  assert.match(tableManifest(table), /^# The operator does not take over/);
+  table.capacity.scaling.read.policy.name = "stator-operator";
+  assert.match(tableManifest(table), /^apiVersion[^]*- indexName: index\n +writes:\n +minimum: 2\n/);
 });
 
 test("a wrong number is named", () => {

@@ -1,9 +1,12 @@
 """Auto scaling, hot keys and usage in the console, through `stator console`."""
 
+import os
 import re
+import shlex
+from pathlib import Path
 from typing import Any
 
-from access_support import Json, allow, strings
+from access_support import Caller, Json, allow, strings
 from conftest import conformance
 from console_support import (
     HOSTILE,
@@ -16,7 +19,6 @@ from console_support import (
     shell,
     sign_in_as,
     submit,
-    until,
     visit,
 )
 from playwright.sync_api import Locator, Page, expect
@@ -110,16 +112,25 @@ def test_the_forms_set_change_and_end_auto_scaling(page: Page, tls_node: TlsNode
     assert scaling(client, name) == {}
 
 
-def test_the_command_for_auto_scaling_does_what_the_form_says(page: Page, node: str) -> None:
-    name = conformance.create_table(
-        conformance.make_client(node), BillingMode="PROVISIONED", ProvisionedThroughput=UNITS
-    )
-    visit(page, node, f"tables/{name}/settings")
-    press(page, "Change Auto scaling")
-    set_scaling(dialog(page), "read", 3, 30, 45)
-    shell(code(dialog(page), "AWS CLI"))
-    page.reload()
-    expect(page.get_by_text("3 to 30 read units, target 45%")).to_be_visible()
+def test_the_command_and_the_manifest_scale_as_the_form_says(page: Page, node: str, tmp_path: Path) -> None:
+    name, twin = new_name(), new_name()
+    visit(page, node, "create")
+    labelled(page, "Partition key").fill("pk")
+    page.get_by_role("radio", name="Provisioned").check()
+    set_scaling(page, "read", 3, 30, 45)
+    labelled(page, "Table name").fill(name)
+    shell(code(page, "AWS CLI"))
+    press(page, "Add index")
+    index = page.get_by_role("group", name="Index 1")
+    labelled(index, "Partition key").fill("owner")
+    set_scaling(index, "write", 2, 20, 50)
+    labelled(page, "Table name").fill(twin)
+    manifest = tmp_path / "table.yaml"
+    manifest.write_text(code(page, "Manifest"))
+    shell(shlex.join([os.environ["STATOR_OPERATOR"], "apply", "-f", str(manifest), "--endpoint", node]))
+    client = Caller(node).client("application-autoscaling")
+    assert scaling(client, name) == {"table:Read": [3, 30, 45]}
+    assert scaling(client, twin) == {"table:Read": [3, 30, 45], "index:Write": [2, 20, 50]}
 
 
 def test_hot_keys_and_usage_are_shown(page: Page, tls_node: TlsNode, relay: str) -> None:
@@ -142,22 +153,25 @@ def test_hot_keys_and_usage_are_shown(page: Page, tls_node: TlsNode, relay: str)
                 KeyConditions={"owner": {"ComparisonOperator": "EQ", "AttributeValueList": [{"S": "ann"}]}},
             )
 
-    def shows(title: str, *keys: str) -> bool:
-        use()
-        return page.get_by_role("region", name=title).locator("bdi").all_text_contents() == list(keys)
+    def keys(title: str) -> Locator:
+        return page.get_by_role("region", name=title).locator("bdi")
 
     expect(page.get_by_text("Contributor insights are off")).to_be_visible()
     switch("Turn on")
     expect(page.get_by_role("button", name="Turn off")).to_be_focused()
-    until(page, lambda: shows("Most used partition keys", HOSTILE, "quiet"))
-    until(page, lambda: shows("Most used keys", HOSTILE, "1", "quiet", "1"))
+    use()
+    page.get_by_role("radio", name="15 min").check()
+    expect(keys("Most used partition keys")).to_have_text([HOSTILE, "quiet"])
+    expect(keys("Most used keys")).to_have_text([HOSTILE, "1", "quiet", "1"])
     expect(page.get_by_role("region", name="Most throttled partition keys")).to_contain_text("None")
     screenshot(page, "hot-keys")
 
     labelled(page, "Keys of").select_option("by-owner")
     expect(page.locator(".empty")).to_contain_text("Contributor insights are off")
     switch("Turn on")
-    until(page, lambda: shows("Most used partition keys", "ann"))
+    use()
+    page.get_by_role("radio", name="5 min", exact=True).check()
+    expect(keys("Most used partition keys")).to_have_text(["ann"])
     switch("Turn off")
     expect(page.locator(".empty")).to_contain_text("Contributor insights are off")
     assert client.describe_contributor_insights(TableName=name)["ContributorInsightsStatus"] == "ENABLED"

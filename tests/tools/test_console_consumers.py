@@ -11,6 +11,7 @@ from tls_only import TlsNode, own_items
 
 pytest_plugins = ["console_fixtures", "tls_only"]
 
+POLL_MILLIS = 5000
 SEQUENCE_NUMBER = "4200000000000000000000000017"
 
 
@@ -76,6 +77,7 @@ def test_the_page_says_how_to_begin_and_then_shows_each_report(page: Page, tls_n
     state.migration("stock", "Replaying", age=300, lagMillis=0)
     state.migration("prices", "Done", age=9000, comparedItems=260, repairedItems=1)
     state.migration("reviews", "Failed", age=9000, message=HOSTILE)
+    page.clock.run_for(POLL_MILLIS)
 
     expect(cells(page, "Migrations", "reviews")).to_contain_text(["Failed", HOSTILE])
     screenshot(page, "triggers")
@@ -114,5 +116,6 @@ def test_a_reader_of_one_trigger_opens_it_by_keyboard(page: Page, tls_node: TlsN
     # What the page last read grows old while it cannot read again.
     page.route(f"{relay}/", lambda route: route.abort())
     page.clock.set_fixed_time(state.now + timedelta(seconds=61))
+    page.clock.run_for(POLL_MILLIS)
     expect(page.get_by_role("alert")).to_contain_text("cannot be reached")
     expect(cells(page, "Triggers", "mail")).to_contain_text(["UnknownLast report"])

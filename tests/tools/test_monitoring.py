@@ -193,9 +193,9 @@ def test_every_metric_of_alerts_and_dashboards_exists(prometheus, table):
     for folder, names in UNSEEN.items():
         sources = "".join(path.read_text() for path in (ROOT / folder).rglob("*.rs") if "metrics" in str(path))
         for name in names:
-            # The registry adds the prefix, the unit and the suffix.
+            # A registry may add the prefix, the unit and the suffix.
             stem = re.sub(r"^stator_(dax_)?|(_seconds)?(_total|_bucket)?$", "", name)
-            assert f'"{stem}"' in sources, name
+            assert f'"{stem}"' in sources or f'"{name}"' in sources, name
 
 
 def test_promtool_finds_no_fault_in_what_the_programs_serve(cluster, cache, table):

@@ -20,7 +20,7 @@ const PAGES = [
   ["cluster", "Cluster", "nodes"],
   ["backups", "Backups", "archive"],
   ["transfers", "Exports and imports", "transfer"],
-  ["triggers", "Triggers and migrations", "bolt"],
+  ["triggers", "Triggers, migrations", "bolt"],
   ["access", "Access", "lock"],
 ];
 const LISTED_TABLES_MAX = 300;

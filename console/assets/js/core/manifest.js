@@ -2,8 +2,11 @@
 
 import { toHex, utf8 } from "./bytes.js";
 import { sha256 } from "./sha256.js";
-import { isProvisioned } from "./table.js";
+import { globalIndexes, isProvisioned } from "./table.js";
 import { createTableInput, recoveryInput } from "./table-calls.js";
+
+/** The name of the scaling policies that the operator makes. */
+const OPERATOR_POLICY = "stator-operator";
 
 /** What `before` had and `table` lacks is turned off in words: the operator leaves alone what a manifest does not mention. */
 export function tableManifest(table, before = table) {
@@ -23,7 +26,31 @@ export function tableManifest(table, before = table) {
       liftLimits(input, before.indexes.find(isIt), table.indexes.find(isIt));
     }
   }
-  return manifest("Table", table.name, spec);
+  const { AutoScaling, notes } = isProvisioned(table) ? autoScaling(table) : { notes: "" };
+  return notes + manifest("Table", table.name, { ...spec, ...(AutoScaling && { AutoScaling }) });
+}
+
+/** `notes` are comments on what the operator cannot do. */
+function autoScaling(table) {
+  const notes = new Set();
+  const range = (name, scaling) => {
+    if (!scaling) return [];
+    const { min, max, percent, policy } = scaling;
+    if (!(Number.isInteger(percent) && percent >= 20 && percent <= 90)) {
+      notes.add("# Not included: auto scaling without a whole target percent of 20 to 90.\n");
+      return [];
+    }
+    if (policy && policy.name !== OPERATOR_POLICY)
+      notes.add("# The operator does not take over auto scaling that others have set up. Turn that off first.\n");
+    return [[name, { Minimum: min, Maximum: max, TargetPercent: percent }]];
+  };
+  const ranges = ({ capacity: { scaling } }) => [...range("Reads", scaling.read), ...range("Writes", scaling.write)];
+  const members = ranges(table);
+  const indexes = globalIndexes(table)
+    .map((index) => Object.fromEntries([["IndexName", index.name], ...ranges(index)]))
+    .filter(({ Reads, Writes }) => Reads || Writes);
+  if (indexes.length > 0) members.push(["GlobalSecondaryIndexes", indexes]);
+  return { AutoScaling: members.length > 0 && Object.fromEntries(members), notes: [...notes].join("") };
 }
 
 /** Of a table or an index. */

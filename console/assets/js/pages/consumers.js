@@ -124,6 +124,8 @@ function expiryNotice({ id, name, expired }) {
 
 const moment = (seconds) => (seconds === undefined ? "an unknown time" : dateTime(seconds));
 
+const nameCell = (name) => h("strong.name", name);
+
 const amount = (number) => (number === undefined ? muted("–") : count(number));
 
 const reason = (text) => text && h("small.reason", shorten(text, MESSAGE_LENGTH_MAX));
@@ -137,14 +139,14 @@ function lagCell(seconds) {
 
 function stateCell({ state, isKnown, updatedAt, expired }) {
   return [
-    h("span.badges", badge(state[0], state[1]), expired && badge("Records expired", "bad")),
+    h("div.row.snug", badge(state[0], state[1]), expired && badge("Records expired", "bad")),
     !isKnown && reason(updatedAt === undefined ? "No valid report" : `Last report: ${dateTime(updatedAt)}`),
   ];
 }
 
 const triggerRow = (trigger) => [
-  h("strong", trigger.name),
-  trigger.table,
+  nameCell(trigger.name),
+  h("span.name", trigger.table),
   stateCell(trigger),
   lagCell(trigger.lag),
   amount(trigger.workers),
@@ -157,9 +159,9 @@ function migrationRow(migration) {
   const hasEstimate = phase === "Copying" && copied !== undefined && estimated > 0;
   const isReplaying = !["Preparing", "Copying"].includes(phase) && !hasEnded;
   return [
-    h("strong", name),
-    migration.sourceTable,
-    migration.table,
+    nameCell(name),
+    h("span.name", migration.sourceTable),
+    h("span.name", migration.table),
     [stateCell(migration), phase === "ReadyToSwitch" && reason("Stop the writers, then finish the migration.")],
     [
       copied === undefined ? muted("–") : `${count(copied)} copied`,
@@ -172,7 +174,7 @@ function migrationRow(migration) {
 }
 
 const blockedRow = ({ name, isKnown }, { shard, sequenceNumber, attempts, since, message }) => [
-  [h("strong", name), !isKnown && reason("At the last report")],
+  [nameCell(name), !isKnown && reason("At the last report")],
   [h("code.location", sequenceNumber), reason(shard)],
   amount(attempts),
   moment(since),

@@ -21,10 +21,6 @@ export const noAdminApi = (what) =>
     ),
   );
 
-/** `dev` serves several Regions on one port. */
-export const otherRegion = ({ settings }, what) =>
-  h("div.card", emptyState(`This endpoint reports ${what} only for the Region ${settings.region}`));
-
 /** `onDraw` is called after each reading. Returns the elements to place. */
 export function liveCharts({ client, metrics, signal }, charts, onDraw) {
   const view = { seconds: recall("span", 60) };

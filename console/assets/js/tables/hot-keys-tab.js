@@ -4,7 +4,7 @@
 import { count, timeOfDay } from "../core/format.js";
 import { globalIndexes, keysOf } from "../core/table.js";
 import { valueCell } from "../items/value.js";
-import { noAdminApi, otherRegion } from "../pages/live-charts.js";
+import { noAdminApi } from "../pages/live-charts.js";
 import { button, choice, field, select } from "../ui/controls.js";
 import { h } from "../ui/dom.js";
 import { card, dataTable, meter, muted } from "../ui/parts.js";
@@ -28,7 +28,6 @@ const MODES = [
 /** @param {import("../app.js").Page & {table: any, setActions: Function}} page */
 export function hotKeysTab({ client, table, parameters, signal: pageSignal, setActions }) {
   if (!client.settings.hasAdminApi) return noAdminApi("hot keys");
-  if (client.region !== client.settings.region) return otherRegion(client, "hot keys");
   const indexes = globalIndexes(table);
   const view = { index: indexes.find(({ name }) => name === parameters.get("index"))?.name ?? "", minutes: 5 };
   // One button for both directions, so that it keeps the focus.
@@ -94,7 +93,12 @@ function ruleCard({ kind, keys }, part) {
   );
   const row = ({ key, sum, error }) => [
     ...names.map((name) => valueCell(key[name])),
-    h("span.usage", count(sum), error > 0 && muted(`±${count(error)}`), meter("Share of the first", sum / keys[0].sum)),
+    h(
+      "span.usage",
+      count(sum),
+      error > 0 && muted(`to ${count(sum + error)}`),
+      meter("Share of the first", sum / keys[0].sum),
+    ),
   ];
   // The space keeps a name that ends in # from making a column of numbers.
   return card(title, null, dataTable([...names.map((name) => `${name} `), `${unit}#`], keys.map(row)));

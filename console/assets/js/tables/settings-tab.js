@@ -126,7 +126,11 @@ function deleteTable({ client, table, tableList }) {
     `# For a table that was made from a manifest. Without the annotation its data would stay.\nkubectl annotate ${object} services.k8s.aws/deletion-policy=delete --overwrite\nkubectl delete ${object}\n`;
   return callDialog(client, {
     title,
-    fields: [h("p", "All items and indexes are deleted with it. Its backups stay."), field],
+    fields: [
+      h("p", "All items and indexes are deleted with it. Its backups stay."),
+      scalingLines(table) && h("p", "Its auto scaling stays too, and applies to a new table of this name."),
+      field,
+    ],
     calls: () => [{ operation: "DeleteTable", input: { TableName: table.name } }],
     manifest: { kubectl },
     check,

@@ -2,11 +2,11 @@
 // A table's units and size for each day.
 
 import { count, size } from "../core/format.js";
-import { noAdminApi, otherRegion } from "../pages/live-charts.js";
+import { noAdminApi } from "../pages/live-charts.js";
 import { choice } from "../ui/controls.js";
 import { h } from "../ui/dom.js";
 import { card, dataTable, muted } from "../ui/parts.js";
-import { emptyState, polled } from "../ui/states.js";
+import { emptyState, notice, polled } from "../ui/states.js";
 
 const POLL_SECONDS = 15;
 const SPANS = [7, 30].map((days) => [days, `${days} days`]);
@@ -14,11 +14,15 @@ const SPANS = [7, 30].map((days) => [days, `${days} days`]);
 /** @param {import("../app.js").Page & {table: {name: string}, setActions: Function}} page */
 export function usageTab({ client, table, signal: pageSignal, setActions }) {
   if (!client.settings.hasAdminApi) return noAdminApi("usage");
-  if (client.region !== client.settings.region) return otherRegion(client, "usage");
   const view = { days: 7 };
   const list = polled(pageSignal, POLL_SECONDS, async (signal) => {
-    const { days } = await client.admin("/v1/usage", signal, { table: table.name, days: view.days });
-    return { content: days.length > 0 ? usageTable(days) : emptyState("No usage is recorded yet") };
+    const { days, missingNodes = [] } = await client.admin("/v1/usage", signal, { table: table.name, days: view.days });
+    const content = [
+      missingNodes.length > 0 &&
+        h("div.slot", notice("warn", `These figures lack the latest requests of ${missingNodes.join(", ")}.`)),
+      days.length > 0 ? usageTable(days) : emptyState("No usage is recorded yet"),
+    ];
+    return { content };
   });
   setActions(choice("Time span", view, "days", SPANS, list.reload));
   return card("Daily usage", muted("Days are in UTC"), list);
