@@ -113,24 +113,29 @@ def test_the_forms_set_change_and_end_auto_scaling(page: Page, tls_node: TlsNode
 
 
 def test_the_command_and_the_manifest_scale_as_the_form_says(page: Page, node: str, tmp_path: Path) -> None:
-    name, twin = new_name(), new_name()
+    name = new_name()
     visit(page, node, "create")
     labelled(page, "Partition key").fill("pk")
     page.get_by_role("radio", name="Provisioned").check()
     set_scaling(page, "read", 3, 30, 45)
-    labelled(page, "Table name").fill(name)
-    shell(code(page, "AWS CLI"))
     press(page, "Add index")
     index = page.get_by_role("group", name="Index 1")
     labelled(index, "Partition key").fill("owner")
     set_scaling(index, "write", 2, 20, 50)
-    labelled(page, "Table name").fill(twin)
+    labelled(page, "Table name").fill(name)
     manifest = tmp_path / "table.yaml"
     manifest.write_text(code(page, "Manifest"))
     shell(shlex.join([os.environ["STATOR_OPERATOR"], "apply", "-f", str(manifest), "--endpoint", node]))
     client = Caller(node).client("application-autoscaling")
-    assert scaling(client, name) == {"table:Read": [3, 30, 45]}
-    assert scaling(client, twin) == {"table:Read": [3, 30, 45], "index:Write": [2, 20, 50]}
+    assert scaling(client, name) == {"table:Read": [3, 30, 45], "index:Write": [2, 20, 50]}
+
+    visit(page, node, f"tables/{name}/settings")
+    press(page, "Change Auto scaling")
+    assert code(dialog(page), "AWS CLI") == "Nothing has been changed."
+    set_scaling(dialog(page), "read", 4, 30, 55)
+    assert code(dialog(page), "Manifest").startswith("apiVersion")
+    shell(code(dialog(page), "AWS CLI"))
+    assert scaling(client, name) == {"table:Read": [4, 30, 55], "index:Write": [2, 20, 50]}
 
 
 def test_hot_keys_and_usage_are_shown(page: Page, tls_node: TlsNode, relay: str) -> None:
@@ -182,11 +187,23 @@ def test_hot_keys_and_usage_are_shown(page: Page, tls_node: TlsNode, relay: str)
     screenshot(page, "usage")
 
 
-def test_a_reader_sees_what_is_refused_and_repeats_no_refused_call(page: Page, tls_node: TlsNode, relay: str) -> None:
-    client = tls_node.client("dynamodb")
-    name = conformance.create_table(client, BillingMode="PROVISIONED", ProvisionedThroughput=UNITS)
-    client.update_contributor_insights(TableName=name, ContributorInsightsAction="ENABLE")
+def test_a_reader_sees_usage_but_no_keys_and_repeats_no_refused_call(page: Page, tls_node: TlsNode, relay: str) -> None:
+    name, arn = tls_node.table()
     page.clock.install()
+    visit(page, relay, f"tables/{name}/usage")
+    sign_in_as(page, tls_node.session(allow(["dynamodb:DescribeTable", "dynamodb:DescribeContributorInsights"], arn)))
+    expect(page.get_by_role("row", name="Total")).to_be_visible()
+    page.get_by_role("link", name="Hot keys").click()
+    expect(page.get_by_role("alert")).to_contain_text("dynamodb:Query")
+    expect(page.get_by_role("alert").get_by_role("button", name="Why?")).to_be_visible()
+
+    page.evaluate("() => { const real = fetch; window.calls = 0; fetch = (...all) => (calls++, real(...all)); }")
+    page.clock.fast_forward("05:00")
+    assert page.evaluate("calls") == 0
+
+
+def test_auto_scaling_that_a_reader_may_not_see_is_not_called_off(page: Page, tls_node: TlsNode, relay: str) -> None:
+    name = conformance.create_table(tls_node.client("dynamodb"), BillingMode="PROVISIONED", ProvisionedThroughput=UNITS)
     visit(page, relay, f"tables/{name}/settings")
     sign_in_as(page, tls_node.session(allow("dynamodb:DescribeTable")))
     expect(page.locator("dt:text('Auto scaling') + dd")).to_contain_text("No access")
@@ -194,12 +211,3 @@ def test_a_reader_sees_what_is_refused_and_repeats_no_refused_call(page: Page, t
     press(page, "Change Capacity")
     expect(dialog(page)).to_contain_text("Auto scaling is unknown")
     expect(dialog(page).get_by_role("checkbox")).to_have_count(0)
-    submit(page, "Cancel")
-    for tab in ("Usage", "Hot keys"):
-        page.get_by_role("link", name=tab).click()
-        expect(page.get_by_role("link", name=tab)).to_have_attribute("aria-current", "page")
-        expect(page.get_by_role("alert")).to_contain_text("AccessDeniedException")
-
-    page.evaluate("() => { const real = fetch; window.calls = 0; fetch = (...all) => (calls++, real(...all)); }")
-    page.clock.fast_forward("05:00")
-    assert page.evaluate("calls") == 0
