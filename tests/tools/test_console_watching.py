@@ -91,9 +91,21 @@ def test_every_page_fits_a_narrow_screen_and_has_two_themes(page, dev):
     page.set_viewport_size({"width": 360, "height": 740})
     page.emulate_media(color_scheme="dark")
     tabs = [
-        f"tables/{name}/{tab}" for tab in ["indexes", "stream", "metrics", "backups", "global", "settings", "items"]
+        f"tables/{name}/{tab}"
+        for tab in ["indexes", "stream", "metrics", "hot-keys", "usage", "backups", "global", "settings", "items"]
     ]
-    for path in ["overview", "transfers", "tables", "create", "partiql", "live", "cluster", "backups", *tabs]:
+    for path in [
+        "overview",
+        "transfers",
+        "triggers",
+        "tables",
+        "create",
+        "partiql",
+        "live",
+        "cluster",
+        "backups",
+        *tabs,
+    ]:
         shown = page.query_selector("main > *")
         visit(page, dev.url, path)
         if shown:
