@@ -106,6 +106,143 @@ spec:
                         x-kubernetes-list-map-keys:
                         - attributeName
                         x-kubernetes-list-type: map
+                      autoScaling:
+                        description: |-
+                          Lets provisioned capacity follow the load; ACK does not have this field. `provisionedThroughput` then gives only the initial
+                          values. Removing an entry ends its scaling.
+                        properties:
+                          globalSecondaryIndexes:
+                            description: The same for global secondary indexes.
+                            items:
+                              description: Auto scaling of a global secondary index.
+                              properties:
+                                indexName:
+                                  description: Name of the index.
+                                  maxLength: 255
+                                  minLength: 3
+                                  pattern: ^[a-zA-Z0-9_.-]+$
+                                  type: string
+                                reads:
+                                  description: Read capacity of the index.
+                                  properties:
+                                    maximum:
+                                      description: The highest capacity, in units.
+                                      format: int32
+                                      minimum: 1.0
+                                      type: integer
+                                    minimum:
+                                      description: The lowest capacity, in units.
+                                      format: int32
+                                      minimum: 1.0
+                                      type: integer
+                                    targetPercent:
+                                      description: The target utilization, 20 to 90.
+                                      format: int32
+                                      maximum: 90.0
+                                      minimum: 20.0
+                                      type: integer
+                                  required:
+                                  - maximum
+                                  - minimum
+                                  - targetPercent
+                                  type: object
+                                  x-kubernetes-validations:
+                                  - fieldPath: .maximum
+                                    message: 'maximum: must not be less than minimum'
+                                    rule: self.minimum <= self.maximum
+                                writes:
+                                  description: Write capacity of the index.
+                                  properties:
+                                    maximum:
+                                      description: The highest capacity, in units.
+                                      format: int32
+                                      minimum: 1.0
+                                      type: integer
+                                    minimum:
+                                      description: The lowest capacity, in units.
+                                      format: int32
+                                      minimum: 1.0
+                                      type: integer
+                                    targetPercent:
+                                      description: The target utilization, 20 to 90.
+                                      format: int32
+                                      maximum: 90.0
+                                      minimum: 20.0
+                                      type: integer
+                                  required:
+                                  - maximum
+                                  - minimum
+                                  - targetPercent
+                                  type: object
+                                  x-kubernetes-validations:
+                                  - fieldPath: .maximum
+                                    message: 'maximum: must not be less than minimum'
+                                    rule: self.minimum <= self.maximum
+                              required:
+                              - indexName
+                              type: object
+                            maxItems: 20
+                            type: array
+                            x-kubernetes-list-map-keys:
+                            - indexName
+                            x-kubernetes-list-type: map
+                          reads:
+                            description: Read capacity of the table.
+                            properties:
+                              maximum:
+                                description: The highest capacity, in units.
+                                format: int32
+                                minimum: 1.0
+                                type: integer
+                              minimum:
+                                description: The lowest capacity, in units.
+                                format: int32
+                                minimum: 1.0
+                                type: integer
+                              targetPercent:
+                                description: The target utilization, 20 to 90.
+                                format: int32
+                                maximum: 90.0
+                                minimum: 20.0
+                                type: integer
+                            required:
+                            - maximum
+                            - minimum
+                            - targetPercent
+                            type: object
+                            x-kubernetes-validations:
+                            - fieldPath: .maximum
+                              message: 'maximum: must not be less than minimum'
+                              rule: self.minimum <= self.maximum
+                          writes:
+                            description: Write capacity of the table.
+                            properties:
+                              maximum:
+                                description: The highest capacity, in units.
+                                format: int32
+                                minimum: 1.0
+                                type: integer
+                              minimum:
+                                description: The lowest capacity, in units.
+                                format: int32
+                                minimum: 1.0
+                                type: integer
+                              targetPercent:
+                                description: The target utilization, 20 to 90.
+                                format: int32
+                                maximum: 90.0
+                                minimum: 20.0
+                                type: integer
+                            required:
+                            - maximum
+                            - minimum
+                            - targetPercent
+                            type: object
+                            x-kubernetes-validations:
+                            - fieldPath: .maximum
+                              message: 'maximum: must not be less than minimum'
+                              rule: self.minimum <= self.maximum
+                        type: object
                       billingMode:
                         description: '`PROVISIONED` (the default) or `PAY_PER_REQUEST`.'
                         enum:
@@ -623,6 +760,9 @@ spec:
                     - fieldPath: .onDemandThroughput
                       message: 'onDemandThroughput: only with billingMode PAY_PER_REQUEST'
                       rule: '!(has(self.onDemandThroughput) && has(self.billingMode) && self.billingMode == ''PROVISIONED'')'
+                    - fieldPath: .autoScaling
+                      message: 'autoScaling: must be absent when billingMode is PAY_PER_REQUEST'
+                      rule: '!(has(self.autoScaling) && has(self.billingMode) && self.billingMode == ''PAY_PER_REQUEST'')'
                     - fieldPath: .localSecondaryIndexes
                       message: 'localSecondaryIndexes: the table needs a sort key (keyType RANGE)'
                       rule: '!has(self.localSecondaryIndexes) || self.localSecondaryIndexes.size() == 0 || self.keySchema.size() == 2'

@@ -24,7 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const PERIOD: Duration = Duration::from_millis(100);
 
 const API_VERSION: &str = "stator.dev/v1alpha1";
-const OTHER_KINDS: [&str; 8] = [
+const OTHER_KINDS: [&str; 10] = [
     "AccessKey",
     "Policy",
     "Role",
@@ -33,6 +33,8 @@ const OTHER_KINDS: [&str; 8] = [
     "GlobalTable",
     "Backup",
     "ScheduledBackup",
+    "Trigger",
+    "Migration",
 ];
 
 /// Why a manifest could not be applied.

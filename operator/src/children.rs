@@ -12,6 +12,7 @@ pub mod security;
 pub mod sidecar;
 pub mod storage;
 pub mod table;
+pub mod worker;
 
 use serde_json::{Map, Value, json};
 
@@ -196,7 +197,7 @@ fn append(object: &mut Value, pointer: &str, items: Vec<Value>) {
 #[cfg(test)]
 pub(crate) mod tests {
     use k8s_openapi::api::{
-        apps::v1::StatefulSet,
+        apps::v1::{Deployment, StatefulSet},
         coordination::v1::Lease,
         core::v1::{ConfigMap, Service, ServiceAccount},
         networking::v1::NetworkPolicy,
@@ -238,6 +239,7 @@ pub(crate) mod tests {
     pub(crate) fn check_fields(child: &Child) {
         let again = match child.kind {
             "StatefulSet" => again::<StatefulSet>(&child.body),
+            "Deployment" => again::<Deployment>(&child.body),
             "ConfigMap" => again::<ConfigMap>(&child.body),
             "Service" => again::<Service>(&child.body),
             "PodDisruptionBudget" => again::<PodDisruptionBudget>(&child.body),

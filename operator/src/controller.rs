@@ -14,6 +14,7 @@ mod deletions;
 mod disruption;
 mod encryption;
 pub mod global_table;
+pub mod migration;
 mod replacement;
 mod replication;
 mod report;
@@ -24,12 +25,14 @@ pub mod storage_cluster;
 pub mod table;
 mod table_restore;
 mod tls;
+pub mod trigger;
 mod volume_growth;
+mod worker;
 
 use std::{sync::Arc, time::Duration};
 
 use futures::{FutureExt as _, StreamExt as _};
-use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use kube::{
     Api, Resource,
     core::{DeserializeGuard, ObjectMeta},
@@ -45,7 +48,9 @@ use thiserror::Error;
 use crate::{
     apply::ConvergeError,
     client::watch_config,
-    crd::{Backup, DaxCluster, GlobalTable, ScheduledBackup, StorageCluster, Table},
+    crd::{
+        Backup, DaxCluster, GlobalTable, Migration, ScheduledBackup, StorageCluster, Table, Trigger,
+    },
     names::{PAUSED_ANNOTATION, SCHEDULE_LABEL},
     plan::{self, Health},
 };
@@ -187,6 +192,53 @@ pub fn start(context: &Arc<Context>, tasks: &TaskOwner) {
     run(global_tables, context, tasks, global_table::reconcile);
     start_backups(context, tasks);
     access::start(context, tasks);
+    start_workers::<Trigger, _>(context, tasks, trigger::reconcile);
+    start_workers::<Migration, _>(context, tasks, migration::reconcile);
+}
+
+/// Starts the controller of a kind with workers, once its CRD is installed.
+fn start_workers<K, F>(
+    context: &Arc<Context>,
+    tasks: &TaskOwner,
+    reconcile: fn(Arc<DeserializeGuard<K>>, Arc<Context>) -> F,
+) where
+    K: Reported + Send + Sync + 'static,
+    F: Future<Output = Result<Action, ReconcileError>> + Send + 'static,
+{
+    let (context, owner) = (Arc::clone(context), tasks.clone());
+    tasks.spawn("definitions", async move {
+        let plural = K::plural(&()).into_owned();
+        let is_installed = async {
+            while !access::discovery::installed(&context)
+                .await
+                .is_ok_and(|all| all.contains(&plural))
+            {
+                tokio::time::sleep(plan::table::LATER).await;
+            }
+        };
+        if owner.token().run_until_cancelled(is_installed).await.is_none() {
+            return;
+        }
+        let client = context.kubernetes.client();
+        let objects =
+            Controller::new(Api::<DeserializeGuard<K>>::all(client.clone()), watch_config());
+        let (of_table, of_cluster) = (objects.store(), objects.store());
+        let workers = watch_config().labels("app.kubernetes.io/managed-by=stator-operator");
+        let objects = objects
+            .with_config(kube::runtime::controller::Config::default().concurrency(CONCURRENCY))
+            .owns(Api::<Deployment>::all(client.clone()), workers)
+            .watches(
+                Api::<DeserializeGuard<Table>>::all(client.clone()),
+                watch_config(),
+                move |table| neighbours(&of_table, table.meta()),
+            )
+            .watches(
+                Api::<DeserializeGuard<StorageCluster>>::all(client),
+                watch_config(),
+                move |cluster| neighbours(&of_cluster, cluster.meta()),
+            );
+        run(objects, &context, &owner, reconcile);
+    });
 }
 
 /// The objects in the namespace of another one.

@@ -7,12 +7,16 @@ pub mod backup_store;
 pub mod condition;
 pub mod dax_cluster;
 pub mod global_table;
+pub mod migration;
 pub mod replication;
 pub mod scheduled_backup;
 pub mod security;
 pub mod storage_cluster;
 pub mod table;
+pub mod table_scaling;
 mod table_status;
+pub mod trigger;
+pub mod trigger_target;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::{CustomResourceExt as _, ResourceExt as _};
@@ -21,9 +25,11 @@ use serde_json::Value;
 pub use backup::Backup;
 pub use dax_cluster::{DaxCluster, DaxClusterSpec};
 pub use global_table::GlobalTable;
+pub use migration::Migration;
 pub use scheduled_backup::ScheduledBackup;
 pub use storage_cluster::{StorageCluster, StorageClusterSpec};
 pub use table::{Table, TableSpec};
+pub use trigger::Trigger;
 
 /// The first lines of every generated file.
 const HEADER: &str =
@@ -84,11 +90,13 @@ fn definitions() -> Vec<CustomResourceDefinition> {
         Backup::crd(),
         DaxCluster::crd(),
         GlobalTable::crd(),
+        Migration::crd(),
         access::Policy::crd(),
         access::Role::crd(),
         ScheduledBackup::crd(),
         StorageCluster::crd(),
         Table::crd(),
+        Trigger::crd(),
     ]
 }
 

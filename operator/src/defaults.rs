@@ -19,6 +19,9 @@ pub struct Defaults {
     pub storage_node_image: String,
     /// Image of the cache nodes of a cluster that names none.
     pub dax_proxy_image: String,
+    /// Image of workers. It comes from `--worker-image`, because an older operator would refuse the key.
+    #[serde(skip)]
+    pub worker_image: String,
     /// Pull policy of these images.
     pub image_pull_policy: String,
     /// Secrets with which kubelets pull these images.
@@ -92,6 +95,7 @@ impl Default for Defaults {
         Self {
             storage_node_image: image("storage-node"),
             dax_proxy_image: image("dax-proxy"),
+            worker_image: image("operator"),
             image_pull_policy: "IfNotPresent".to_owned(),
             image_pull_secrets: Vec::new(),
             network_policies: true,

@@ -1,6 +1,8 @@
 //! The names of all objects that the operator creates. Users find Services and Secrets by them, so they never change.
 
-use crate::crd::{DaxCluster, StorageCluster, table::DEFAULT_STORAGE_CLUSTER};
+use kube::api::ObjectMeta;
+
+use crate::crd::{DaxCluster, Migration, StorageCluster, Trigger, table::DEFAULT_STORAGE_CLUSTER};
 
 /// The pods' label with the name of their `StorageCluster`.
 pub const STORAGE_CLUSTER_LABEL: &str = "stator.dev/storage-cluster";
@@ -13,6 +15,10 @@ pub const DAX_CLUSTER_LABEL: &str = "stator.dev/dax-cluster";
 pub const RACK_LABEL: &str = "stator.dev/rack";
 /// The label of a `Backup` with the name of the `ScheduledBackup` that has made it.
 pub const SCHEDULE_LABEL: &str = "stator.dev/scheduled-backup";
+/// The workers' label with the name of their `StorageCluster`. With [`STORAGE_CLUSTER_LABEL`], its Services would select them.
+pub const WORKER_CLUSTER_LABEL: &str = "stator.dev/worker-of";
+/// Workers get only Secrets on which this label is `true`.
+pub const WORKER_SECRET_LABEL: &str = "stator.dev/worker-secret";
 /// While it is `true`, the operator does nothing about the StorageCluster or DaxCluster.
 pub const PAUSED_ANNOTATION: &str = "stator.dev/paused";
 /// While it is `on`, a StorageCluster and the caches in front of it have no pods.
@@ -30,6 +36,12 @@ pub const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 
 pub const STORAGE_CONTAINER: &str = "storage-node";
 pub const CACHE_CONTAINER: &str = "dax-proxy";
+pub const WORKER_CONTAINER: &str = "worker";
+
+/// The table with the checkpoints and the status of all workers.
+pub const STATE_TABLE: &str = "stator-consumers";
+/// The public CAs, in the operator's image.
+pub const PUBLIC_ROOTS_FILE: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 /// DynamoDB API of a storage node.
 pub const API_PORT: u16 = 8000;
@@ -47,6 +59,8 @@ pub const DAX_TLS_PORT: u16 = 9111;
 pub const DAX_PEER_PORT: u16 = 8112;
 /// Ops port of a cache node.
 pub const DAX_OPS_PORT: u16 = 9091;
+/// Ops port of a worker.
+pub const WORKER_OPS_PORT: u16 = 9093;
 
 /// The names that belong to a `StorageCluster`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -313,6 +327,50 @@ impl DaxNames {
         }
         all.push("localhost".to_owned());
         all
+    }
+}
+
+/// The names that belong to a `Trigger` or `Migration`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WorkerNames {
+    /// `trigger` or `migration`.
+    pub kind: &'static str,
+    pub name: String,
+    pub namespace: String,
+}
+
+impl WorkerNames {
+    pub fn of_trigger(trigger: &Trigger) -> Self {
+        Self::new("trigger", &trigger.metadata)
+    }
+
+    pub fn of_migration(migration: &Migration) -> Self {
+        Self::new("migration", &migration.metadata)
+    }
+
+    fn new(kind: &'static str, object: &ObjectMeta) -> Self {
+        let text = |part: &Option<String>| part.clone().unwrap_or_default();
+        Self { kind, name: text(&object.name), namespace: text(&object.namespace) }
+    }
+
+    /// The Deployment, its service account and its network policy.
+    pub fn deployment(&self) -> String {
+        format!("{}-{}", self.name, self.kind)
+    }
+
+    /// The pods' label with the name of their object.
+    pub fn label(&self) -> String {
+        format!("stator.dev/{}", self.kind)
+    }
+
+    /// The name for the command line. No two objects share it, because a namespace has no dot.
+    pub fn qualified(&self) -> String {
+        format!("{}.{}", self.namespace, self.name)
+    }
+
+    /// In the state table.
+    pub fn partition_key(&self) -> String {
+        format!("{}/{}", self.kind, self.qualified())
     }
 }
 

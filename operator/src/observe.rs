@@ -14,7 +14,7 @@ use kube::{Api, api::ListParams};
 
 use crate::{
     apply::Kubernetes,
-    names::{CACHE_CONTAINER, FENCE_GATE, RACK_LABEL, STORAGE_CONTAINER},
+    names::{CACHE_CONTAINER, FENCE_GATE, RACK_LABEL, STORAGE_CONTAINER, WORKER_CONTAINER},
     plan::{
         storage_cluster::{PodView, StatefulSetView},
         volumes::StorageClassView,
@@ -88,7 +88,10 @@ fn pod_view(pod: Pod) -> PodView {
     // A service mesh may add containers, and the kubelet sorts the statuses by name.
     let mut containers = status.container_statuses.unwrap_or_default().into_iter();
     let container = containers
-        .find(|container| [STORAGE_CONTAINER, CACHE_CONTAINER].contains(&container.name.as_str()))
+        .find(|container| {
+            [STORAGE_CONTAINER, CACHE_CONTAINER, WORKER_CONTAINER]
+                .contains(&container.name.as_str())
+        })
         .unwrap_or_default();
     let state = container.state.unwrap_or_default();
     let unscheduled = conditions

@@ -28,10 +28,12 @@ pub mod storage_cluster;
 pub mod table;
 pub mod table_changes;
 pub mod table_rules;
+pub mod table_scaling;
 pub mod timetable;
 pub mod tls;
 pub mod volume_growth;
 pub mod volumes;
+pub mod worker;
 
 use jiff::Timestamp;
 use kube::api::ObjectMeta;

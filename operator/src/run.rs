@@ -52,6 +52,9 @@ pub struct RunArgs {
     /// ConfigMap.
     #[arg(long, env = "STATOR_DEFAULTS_FILE")]
     pub defaults_file: Option<PathBuf>,
+    /// Image of the workers of Triggers and Migrations. The Helm chart passes the operator's own.
+    #[arg(long, env = "STATOR_WORKER_IMAGE")]
+    pub worker_image: Option<String>,
     /// Name of the Lease that the leading operator holds.
     #[arg(long, env = "STATOR_LEASE_NAME", default_value = "stator-operator")]
     pub lease_name: String,
@@ -91,6 +94,7 @@ pub struct RunArgs {
 pub async fn run(args: RunArgs) -> anyhow::Result<()> {
     let RunArgs {
         defaults_file,
+        worker_image,
         lease_name,
         namespace,
         pod_name,
@@ -107,6 +111,7 @@ pub async fn run(args: RunArgs) -> anyhow::Result<()> {
         None => Defaults::default(),
         Some(path) => read_defaults(path)?,
     };
+    defaults.worker_image = worker_image.unwrap_or(defaults.worker_image);
     defaults.pods.detect_ipv6(&pod_ips);
     let ops_listen = ops_listen.unwrap_or_else(|| defaults.pods.listen(OPS_PORT));
     let webhook_listen = webhook_listen.unwrap_or_else(|| defaults.pods.listen(WEBHOOK_PORT));

@@ -3,7 +3,9 @@
 mod admin;
 mod dynamodb;
 pub mod iam;
+mod scaling;
 mod signed;
+mod state;
 
 use std::sync::Arc;
 
@@ -170,6 +172,20 @@ pub trait IamService: Send + Sync {
     fn call<'a>(&'a self, call: &'a Call) -> BoxFuture<'a, Result<String, ServiceError>>;
 }
 
+/// The state table of workers at one endpoint.
+pub trait StateService: Send + Sync {
+    /// The JSON of an entry. While the table is missing or not active, the call is refused with ResourceNotFoundException.
+    fn entry<'a>(
+        &'a self,
+        consumer: &'a str,
+        entry: &'a str,
+    ) -> BoxFuture<'a, Result<Option<String>, ServiceError>>;
+    /// It is no error when the table exists.
+    fn create_table(&self) -> BoxFuture<'_, Result<(), ServiceError>>;
+    /// Deletes a page of entries. Returns whether that was the last one.
+    fn delete_some<'a>(&'a self, consumer: &'a str) -> BoxFuture<'a, Result<bool, ServiceError>>;
+}
+
 #[derive(Clone, Debug)]
 pub struct Endpoint {
     pub url: String,
@@ -201,4 +217,13 @@ pub trait Clients: Send + Sync {
 
     /// A client of IAM at `endpoint`.
     fn iam(&self, endpoint: &Endpoint, region: &str, key: AccessKey) -> Arc<dyn IamService>;
+    /// Of the state table of a storage cluster.
+    fn state(&self, endpoint: &Endpoint, region: &str, key: AccessKey) -> Arc<dyn StateService>;
+    /// Of the state table at a user's endpoint. Without an authority, it trusts the public CAs.
+    fn remote_state(
+        &self,
+        endpoint: &Endpoint,
+        region: &str,
+        key: AccessKey,
+    ) -> Arc<dyn StateService>;
 }

@@ -10,7 +10,7 @@ from monitoring import ALERTS, CHART, DASHBOARDS, helm_template, render
 
 ON = {"enabled": True}
 ADDED = {
-    "podMonitors": {("PodMonitor", f"stator-{job}") for job in ("storage", "cache", "operator")},
+    "podMonitors": {("PodMonitor", f"stator-{job}") for job in ("storage", "cache", "worker", "operator")},
     "rules": {("PrometheusRule", "stator-alerts")},
     "dashboards": {("ConfigMap", f"stator-dashboard-{name}") for name in ("cache", "cluster", "tables")},
 }
@@ -65,7 +65,7 @@ def test_the_operator_is_selected_and_its_port_is_open_to_all_namespaces(whole):
     assert any(scraped in rule["ports"] and "from" not in rule for rule in ingress)
 
 
-@pytest.mark.parametrize(("job", "builder"), [("storage", "storage.rs"), ("cache", "dax.rs")])
+@pytest.mark.parametrize(("job", "builder"), [("storage", "storage.rs"), ("cache", "dax.rs"), ("worker", "worker.rs")])
 def test_nodes_are_selected_in_all_namespaces_by_the_operators_label(whole, job, builder):
     monitor = whole["PodMonitor", f"stator-{job}"]["spec"]
     component = re.search(r'const COMPONENT: &str = "(.*)";', (ROOT / "operator/src/children" / builder).read_text())

@@ -54,6 +54,8 @@ spec:
           env:
             - name: STATOR_DEFAULTS_FILE
               value: /etc/stator/defaults.yaml
+            - name: STATOR_WORKER_IMAGE
+              value: {{ include "stator.image" (list . "operator") | quote }}
             - name: STATOR_LEASE_NAME
               value: {{ include "stator.name" . }}
             - name: STATOR_RESYNC_SECONDS

@@ -7,6 +7,7 @@
 {{- $monitors := list
   (dict "job" "storage" "component" "storage-node" "clusterLabel" "stator_dev_storage_cluster")
   (dict "job" "cache" "component" "dax-proxy" "clusterLabel" "stator_dev_dax_cluster")
+  (dict "job" "worker" "component" "worker" "clusterLabel" "stator_dev_worker_of")
   (dict "job" "operator") }}
 {{- range $monitors }}
 ---

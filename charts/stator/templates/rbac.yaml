@@ -2,6 +2,7 @@
 # - pods, one at a time during a rolling update, and those of fenced storage nodes,
 # - the StatefulSet and the volume claims of storage nodes that have left their cluster,
 # - backups that a schedule no longer keeps,
+# - the Deployments of workers that must not run,
 # - network policies, when they are switched off.
 # It reads Secrets by name and cannot list them.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -12,7 +13,7 @@ metadata:
 rules:
   # The controllers watch these.
   - apiGroups: [stator.dev]
-    resources: [tables, globaltables, backups, scheduledbackups, storageclusters, daxclusters, roles, policies, accesskeys]
+    resources: [tables, globaltables, backups, scheduledbackups, storageclusters, daxclusters, roles, policies, accesskeys, triggers, migrations]
     verbs: [get, list, watch]
   # The finalizer of a Table, and the spec of one that adopts a table.
   - apiGroups: [stator.dev]
@@ -25,13 +26,17 @@ rules:
   - apiGroups: [stator.dev]
     resources: [globaltables]
     verbs: [patch]
+  # Their finalizers.
+  - apiGroups: [stator.dev]
+    resources: [triggers, migrations]
+    verbs: [patch]
   # The backups of a schedule, and the finalizers of all.
   - apiGroups: [stator.dev]
     resources: [backups]
     verbs: [create, patch, delete]
   # Owner references that block their owner's deletion, where the API server asks for this right.
   - apiGroups: [stator.dev]
-    resources: [storageclusters/finalizers, daxclusters/finalizers, accesskeys/finalizers]
+    resources: [storageclusters/finalizers, daxclusters/finalizers, accesskeys/finalizers, triggers/finalizers, migrations/finalizers]
     verbs: [update]
   # The clusters `default`, created for the first Table of a namespace, and those of a GlobalTable's local Regions.
   - apiGroups: [stator.dev]
@@ -49,6 +54,8 @@ rules:
       - roles/status
       - policies/status
       - accesskeys/status
+      - triggers/status
+      - migrations/status
     verbs: [patch]
   # The issuer and the public keys of service account tokens.
   - nonResourceURLs: [/.well-known/openid-configuration, /openid/v1/jwks]
@@ -61,6 +68,10 @@ rules:
   # The StatefulSet of a rack is deleted when its last storage node has left, and made anew around its pods when volumes grow.
   - apiGroups: [apps]
     resources: [statefulsets]
+    verbs: [get, list, watch, create, patch, delete]
+  # The workers of Triggers and Migrations.
+  - apiGroups: [apps]
+    resources: [deployments]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
@@ -192,7 +203,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [stator.dev]
-    resources: [tables, globaltables, backups, scheduledbackups, storageclusters, daxclusters]
+    resources: [tables, globaltables, backups, scheduledbackups, storageclusters, daxclusters, triggers, migrations]
     verbs: [create, delete, deletecollection, patch, update]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -206,7 +217,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [stator.dev]
-    resources: [tables, globaltables, backups, scheduledbackups, storageclusters, daxclusters, roles, policies, accesskeys]
+    resources: [tables, globaltables, backups, scheduledbackups, storageclusters, daxclusters, roles, policies, accesskeys, triggers, migrations]
     verbs: [get, list, watch]
 ---
 # As with Kubernetes' own Roles, `admin` may write these, and `edit` may not.

@@ -28,7 +28,7 @@ pub const ROLE_ANNOTATION: &str = "stator.dev/role";
 pub const VARIABLES_ANNOTATION: &str = "stator.dev/aws-variables";
 
 const VOLUME: &str = "stator-identity";
-const FOLDER: &str = "/var/run/secrets/stator.dev";
+pub(super) const FOLDER: &str = "/var/run/secrets/stator.dev";
 /// A container with one of these has credentials of its own, which our STS endpoint and CA would break.
 const CREDENTIALS: [&str; 8] = [
     "AWS_ACCESS_KEY_ID",
@@ -108,13 +108,7 @@ impl Identity {
 
     /// `None` if the pod has it already.
     pub(super) fn volume(&self, spec: &PodSpec) -> Option<Value> {
-        let token =
-            json!({"audience": self.names.audience(), "expirationSeconds": 3600, "path": "token"});
-        // The CA alone: the Secret also holds a private key.
-        let items = json!([{"key": "ca.crt", "path": "ca.crt"}]);
-        let authority =
-            json!({"name": self.names.api_tls_secret(), "optional": true, "items": items});
-        let volume = json!({"name": VOLUME, "projected": {"sources": [{"serviceAccountToken": token}, {"secret": authority}]}});
+        let volume = token_volume(&self.names);
         spec.volumes.iter().flatten().all(|volume| volume.name != VOLUME).then_some(volume)
     }
 
@@ -219,7 +213,16 @@ pub(crate) fn service_account(pod: &Pod) -> &str {
     pod.spec.as_ref().and_then(|spec| spec.service_account_name.as_deref()).unwrap_or("default")
 }
 
-fn mount() -> Value {
+/// The token for a storage cluster, and its CA.
+pub(super) fn token_volume(names: &StorageNames) -> Value {
+    let token = json!({"audience": names.audience(), "expirationSeconds": 3600, "path": "token"});
+    // The CA alone: the Secret also holds a private key.
+    let items = json!([{"key": "ca.crt", "path": "ca.crt"}]);
+    let authority = json!({"name": names.api_tls_secret(), "optional": true, "items": items});
+    json!({"name": VOLUME, "projected": {"sources": [{"serviceAccountToken": token}, {"secret": authority}]}})
+}
+
+pub(super) fn mount() -> Value {
     json!({"name": VOLUME, "mountPath": FOLDER, "readOnly": true})
 }
 

@@ -1,6 +1,6 @@
-//! Reconciles `Role`, `Policy`, `AccessKey` and the grants of `Table`, one namespace at a time.
+//! Reconciles `Role`, `Policy`, `AccessKey` the grants of `Table` and the roles of workers, one namespace at a time.
 
-mod discovery;
+pub(super) mod discovery;
 pub(super) mod grants;
 mod keys;
 mod schedule;

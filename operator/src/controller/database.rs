@@ -9,7 +9,9 @@ use crate::{
     crd::StorageCluster,
     names::{STORAGE_CLUSTER_LABEL, StorageNames},
     observe,
-    service::{AdminService, BackupService, Endpoint, IamService, ServiceError, TableService},
+    service::{
+        AdminService, BackupService, Endpoint, IamService, ServiceError, StateService, TableService,
+    },
 };
 
 pub(super) struct Database {
@@ -45,6 +47,10 @@ impl Database {
 
     pub(super) fn iam(&self, context: &Context) -> Arc<dyn IamService> {
         context.clients.iam(&self.endpoint, &self.region, self.key.clone())
+    }
+
+    pub(super) fn state(&self, context: &Context) -> Arc<dyn StateService> {
+        context.clients.state(&self.endpoint, &self.region, self.key.clone())
     }
 
     /// Whether the storage nodes belong to the cluster that the operator knows. After the loss of all volumes they form another one,

@@ -9,15 +9,18 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::{Context, ReconcileError};
 use crate::{
     crd::{
-        Backup, DaxCluster, GlobalTable, ScheduledBackup, StorageCluster, Table,
+        Backup, DaxCluster, GlobalTable, Migration, ScheduledBackup, StorageCluster, Table,
+        Trigger,
         access::{AccessKey, AccessStatus, Policy, Role},
         backup::BackupStatus,
         condition::{self, Condition},
         dax_cluster::DaxClusterStatus,
         global_table::GlobalTableStatus,
+        migration::MigrationStatus,
         scheduled_backup::ScheduledBackupStatus,
         storage_cluster::StorageClusterStatus,
         table::TableStatus,
+        trigger::TriggerStatus,
     },
     plan::{EventDraft, Health, pause_event, paused},
 };
@@ -74,6 +77,8 @@ reported! {
     StorageCluster, StorageClusterStatus, false;
     DaxCluster, DaxClusterStatus, false;
     Role, AccessStatus, true;
+    Trigger, TriggerStatus, false;
+    Migration, MigrationStatus, false;
 }
 
 impl Reported for Policy {
@@ -108,7 +113,9 @@ pub(super) async fn report<K: Reported>(
         of_backups.map(|message| EventDraft::warning(condition::BACKUPS_DEGRADED, message));
     let event = health.transition(before).or(of_backups);
     conditions.extend(backups);
-    conditions.extend(condition::find(status.conditions(), condition::ENCRYPTED).cloned());
+    for kind in [condition::ENCRYPTED, condition::RECORDS_EXPIRED] {
+        conditions.extend(condition::find(status.conditions(), kind).cloned());
+    }
     write(object, status, conditions, event, context).await
 }
 

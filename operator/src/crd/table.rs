@@ -9,8 +9,8 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::access::Grant;
 pub use super::table_status::*;
+use super::{access::Grant, table_scaling::AutoScaling};
 
 /// Desired state of a DynamoDB table.
 #[derive(CustomResource, KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -94,6 +94,9 @@ pub use super::table_status::*;
     "!(has(self.onDemandThroughput) && has(self.billingMode) && self.billingMode == 'PROVISIONED')")
     .message("onDemandThroughput: only with billingMode PAY_PER_REQUEST").field_path(".onDemandThroughput"))]
 #[x_kube(validation = Rule::new(
+    "!(has(self.autoScaling) && has(self.billingMode) && self.billingMode == 'PAY_PER_REQUEST')")
+    .message("autoScaling: must be absent when billingMode is PAY_PER_REQUEST").field_path(".autoScaling"))]
+#[x_kube(validation = Rule::new(
     "!has(self.localSecondaryIndexes) || self.localSecondaryIndexes.size() == 0 || self.keySchema.size() == 2")
     .message("localSecondaryIndexes: the table needs a sort key (keyType RANGE)").field_path(".localSecondaryIndexes"))]
 #[serde(rename_all = "camelCase")]
@@ -121,6 +124,10 @@ pub struct TableSpec {
     /// Capacity of a table with billing mode `PROVISIONED`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub provisioned_throughput: Option<ProvisionedThroughput>,
+    /// Lets provisioned capacity follow the load; ACK does not have this field. `provisionedThroughput` then gives only the initial
+    /// values. Removing an entry ends its scaling.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub auto_scaling: Option<AutoScaling>,
     /// Upper bounds of a table with billing mode `PAY_PER_REQUEST`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on_demand_throughput: Option<OnDemandThroughput>,

@@ -6,13 +6,14 @@
 pub mod changes;
 pub mod keys;
 pub mod wanted;
+pub mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use serde_json::json;
 
-use crate::diff;
+use crate::{diff, names::WorkerNames};
 
 pub const PATH: &str = "/stator-operator/";
 /// On a user, the uid of its `AccessKey`. It also marks the operator's OIDC provider, which has no path.
@@ -54,9 +55,18 @@ impl Entity {
 
     /// The role with the grants of all Tables for a service account.
     pub fn of_service_account(account: &str) -> Self {
-        let mut name = format!("{SERVICE_ACCOUNT_PREFIX}{account}");
+        Self::prefixed_role(SERVICE_ACCOUNT_PREFIX, account)
+    }
+
+    /// The role of the workers of a `Trigger` or `Migration`.
+    pub fn of_worker(names: &WorkerNames) -> Self {
+        Self::prefixed_role(&format!("{}_", names.kind), &names.qualified())
+    }
+
+    fn prefixed_role(prefix: &str, rest: &str) -> Self {
+        let mut name = format!("{prefix}{rest}");
         if name.len() > NAME_BYTES_MAX {
-            let hash = diff::hash(&json!(account));
+            let hash = diff::hash(&json!(rest));
             let start: String = name.chars().take(NAME_BYTES_MAX - hash.len() - 1).collect();
             name = format!("{start}_{hash}");
         }

@@ -42,14 +42,14 @@ pub fn hashes(spec: &TableSpec) -> Hashes {
 }
 
 /// Changes `spec` to match the settings that must stay, and describes each difference. `applied` are the hashes of the manifest that the
-/// operator last applied completely.
+/// operator last applied completely, and `current` those of the present one.
 pub fn preserve(
     spec: &mut TableSpec,
+    current: &Hashes,
     applied: Option<&Hashes>,
     table: &ServiceTable,
     global: &GlobalTableStatus,
 ) -> Vec<String> {
-    let current = hashes(spec);
     let mut differences = Vec::new();
     for (key, region) in &global.settings_from {
         if applied.is_some_and(|applied| applied.get(key) != current.get(key)) {

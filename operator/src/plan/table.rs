@@ -21,6 +21,7 @@ use super::{
         renamed_key,
     },
     table_rules::{lacks_throughput, unsupported, violations},
+    table_scaling,
 };
 use crate::crd::{
     StorageClusterSpec,
@@ -380,19 +381,24 @@ fn change(observed: &TableObservation, table: &ServiceTable, read_only: bool) ->
     let name = &spec.table_name;
     let status = observed.table.status.as_ref().and_then(|status| status.stator.as_ref());
     let applied = status.and_then(|status| status.shared_settings.as_ref());
-    let mut wanted = spec.clone();
+    let (mut wanted, current) = (spec.clone(), shared_settings::hashes(spec));
+    table_scaling::preserve(&mut wanted, table);
     let differences = observed
         .global
         .as_ref()
-        .map(|global| shared_settings::preserve(&mut wanted, applied, table, global))
+        .map(|global| shared_settings::preserve(&mut wanted, &current, applied, table, global))
         .unwrap_or_default();
     let waits_for = busy(table);
     let next = next_policy(spec, table).or_else(|| match waits_for {
         Some(_) => None,
-        None => next_change(&wanted, table).or_else(|| {
-            let applied = status?.key_name.as_deref();
-            renamed_key(spec, table, applied).filter(|_| applied.is_some() || !read_only)
-        }),
+        None => table_scaling::next_removal(spec, table)
+            .map(TableChange::Scaling)
+            .or_else(|| next_change(&wanted, table))
+            .or_else(|| {
+                let applied = status?.key_name.as_deref();
+                renamed_key(spec, table, applied).filter(|_| applied.is_some() || !read_only)
+            })
+            .or_else(|| table_scaling::next_registration(spec, table).map(TableChange::Scaling)),
     });
     let records_settings = match applied {
         Some(_) => next.is_none() && waits_for.is_none(),
@@ -407,14 +413,7 @@ fn change(observed: &TableObservation, table: &ServiceTable, read_only: bool) ->
             };
             TablePlan::new(TableStep::Report, health).again(SOON)
         }
-        None if !differences.is_empty() => {
-            let (reason, message) = ("ManifestsDiffer", differences.join("; "));
-            TablePlan::new(
-                TableStep::Report,
-                Health::Recoverable { available: true, reason, message },
-            )
-        }
-        None => TablePlan::new(TableStep::Report, Health::Synced),
+        None => TablePlan::new(TableStep::Report, settled(spec, table, &differences)),
         Some(change) if read_only => {
             let health = Health::Recoverable {
                 available: true,
@@ -437,11 +436,21 @@ fn change(observed: &TableObservation, table: &ServiceTable, read_only: bool) ->
         }
     };
     let mut plan = plan.service(table);
-    plan.shared_settings = records_settings.then(|| shared_settings::hashes(spec));
+    plan.shared_settings = records_settings.then_some(current);
     plan.events.extend(adoption(&observed.table, table));
     plan.events.extend(unmanaged(&observed.table));
     restore::conclude(observed, &mut plan);
     plan
+}
+
+/// The health once the operator has nothing left to change. `differences` are those to other Regions.
+fn settled(spec: &TableSpec, table: &ServiceTable, differences: &[String]) -> Health {
+    let (reason, message) = match table_scaling::conflict(spec, table) {
+        _ if !differences.is_empty() => ("ManifestsDiffer", differences.join("; ")),
+        Some(conflict) => ("ScalingConflict", conflict),
+        None => return Health::Synced,
+    };
+    Health::Recoverable { available: true, reason, message }
 }
 
 /// The Event for a table that this object has not created.

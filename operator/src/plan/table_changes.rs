@@ -6,6 +6,7 @@ mod settings;
 
 use std::collections::BTreeMap;
 
+use super::table_scaling::{ScalableTarget, ScalingChange};
 use crate::crd::table::{
     AttributeDefinition, GlobalSecondaryIndex, KeySchemaElement, OnDemandThroughput,
     ProvisionedThroughput, TableSpec, WarmThroughput,
@@ -68,6 +69,8 @@ pub struct ServiceTable {
     pub policy: Option<String>,
     /// The same for the stream.
     pub stream_policy: Option<String>,
+    /// Read only for a provisioned table.
+    pub scalable_targets: Vec<ScalableTarget>,
 }
 
 /// One change that fits into one call.
@@ -127,6 +130,8 @@ pub enum TableChange {
     Policy { arn: String, policy: String },
     /// Switch to this key, or to the cluster's own.
     Key(Option<String>),
+    /// Change a scalable target or its policy.
+    Scaling(ScalingChange),
     /// Set tags.
     Tag { arn: String, tags: BTreeMap<String, String> },
     /// Remove tags.
@@ -144,6 +149,7 @@ impl TableChange {
             Self::WarmThroughput(_) => "warmThroughput",
             Self::ContributorInsights(_) => "contributorInsights",
             Self::Policy { .. } => "resourcePolicy",
+            Self::Scaling(_) => "autoScaling",
             Self::Key(_) => "sseSpecification",
             Self::TableClass(_) => "tableClass",
             Self::CreateIndex { .. }

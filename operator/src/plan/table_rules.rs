@@ -44,6 +44,7 @@ pub fn violations(spec: &TableSpec) -> Vec<String> {
     );
     check_indexes(&mut found, spec);
     check_settings(&mut found, spec);
+    found.extend(super::table_scaling::violations(spec));
     let replicas = spec.table_replicas.iter().flatten();
     if let Err(problem) = region_names(replicas.map(|replica| replica.region_name.as_deref())) {
         found.push(format!("spec.tableReplicas: {problem}"));

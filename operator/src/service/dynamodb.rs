@@ -15,7 +15,7 @@ use self::description::{
     Changed, Described, DescribedExpiry, DescribedInsights, DescribedRecovery, TagPage,
 };
 use self::requests::{change_request, create_request};
-use super::{ServiceError, TableService, signed::SignedClient};
+use super::{ServiceError, TableService, scaling::ScalingClient, signed::SignedClient};
 use crate::{
     crd::TableSpec,
     plan::table_changes::{ServiceTable, TableChange},
@@ -23,10 +23,11 @@ use crate::{
 
 pub(super) struct DynamoDbClient {
     pub(super) client: SignedClient,
+    pub(super) scaling: ScalingClient,
 }
 
 impl DynamoDbClient {
-    async fn call<T: DeserializeOwned>(
+    pub(super) async fn call<T: DeserializeOwned>(
         &self,
         operation: &str,
         request: Value,
@@ -60,6 +61,9 @@ impl DynamoDbClient {
         spec: &TableSpec,
         table: &mut ServiceTable,
     ) -> Result<(), ServiceError> {
+        if table.billing_mode == "PROVISIONED" {
+            table.scalable_targets = self.scaling.targets(&spec.table_name, table).await?;
+        }
         if spec.resource_policy.is_some() {
             table.policy = Some(self.policy(&table.arn).await?);
         }
@@ -146,6 +150,9 @@ impl TableService for DynamoDbClient {
     ) -> BoxFuture<'a, Result<(), ServiceError>> {
         Box::pin(async move {
             let (operation, request) = change_request(table, change);
+            if let TableChange::Scaling(_) = change {
+                return self.scaling.call(operation, &request).await.map(drop);
+            }
             let _: Value = self.call(operation, request).await?;
             Ok(())
         })

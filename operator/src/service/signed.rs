@@ -1,6 +1,11 @@
 //! HTTP requests signed with the operator's key.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    path::Path,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use http::{Method, Request, StatusCode};
@@ -16,11 +21,11 @@ use stator_kit::{
 use stator_model::admin::ADMIN_SERVICE_NAME;
 use tokio::time::Instant;
 
-use crate::lease::Leadership;
+use crate::{lease::Leadership, names::PUBLIC_ROOTS_FILE};
 
 use super::{
-    AdminService, BackupService, Clients, Endpoint, IamService, ServiceError, TableService,
-    admin::AdminClient, dynamodb::DynamoDbClient, iam,
+    AdminService, BackupService, Clients, Endpoint, IamService, ServiceError, StateService,
+    TableService, admin::AdminClient, dynamodb::DynamoDbClient, iam, scaling::ScalingClient,
 };
 
 /// Longer than an election and a write to the catalog take. A reconcile that has waited longer should read everything again.
@@ -33,6 +38,8 @@ const POOLS_MAX: usize = 1024;
 pub struct SignedClients {
     /// One pool for each CA bundle, so that one namespace's CA is never trusted for another.
     pools: Mutex<BTreeMap<Option<String>, HttpClient>>,
+    /// The pool that trusts the public CAs.
+    public_pool: OnceLock<Result<HttpClient, String>>,
     tasks: TaskOwner,
     clock: SharedClock,
     leadership: Option<Leadership>,
@@ -41,7 +48,13 @@ pub struct SignedClients {
 impl SignedClients {
     /// With `leadership` the clients send requests only while this operator leads, and no resource policy locks them out.
     pub fn new(tasks: &TaskOwner, clock: SharedClock, leadership: Option<Leadership>) -> Self {
-        Self { pools: Mutex::default(), tasks: tasks.clone(), clock, leadership }
+        Self {
+            pools: Mutex::default(),
+            public_pool: OnceLock::new(),
+            tasks: tasks.clone(),
+            clock,
+            leadership,
+        }
     }
 
     fn pool(&self, endpoint: &Endpoint) -> Result<HttpClient, String> {
@@ -60,6 +73,26 @@ impl SignedClients {
         Ok(pool)
     }
 
+    fn public_pool(&self) -> Result<HttpClient, String> {
+        let pool = self.public_pool.get_or_init(|| {
+            let tls = ReloadingClientConfig::trusting(Path::new(PUBLIC_ROOTS_FILE))
+                .map_err(|error| format!("cannot load the public CAs: {error}"))?;
+            Ok(HttpClient::new(
+                ClientOptions { tls: Some(tls), ..ClientOptions::default() },
+                &self.tasks,
+            ))
+        });
+        pool.clone()
+    }
+
+    fn dynamodb(&self, endpoint: &Endpoint, region: &str, key: AccessKey) -> DynamoDbClient {
+        let scaling = self.client(endpoint, region, "application-autoscaling", key.clone());
+        DynamoDbClient {
+            client: self.client(endpoint, region, "dynamodb", key),
+            scaling: ScalingClient { client: scaling },
+        }
+    }
+
     fn client(
         &self,
         endpoint: &Endpoint,
@@ -71,6 +104,7 @@ impl SignedClients {
             http: self.pool(endpoint),
             clock: Arc::clone(&self.clock),
             leadership: self.leadership.clone(),
+            is_operator: self.leadership.is_some(),
             endpoint: endpoint.url.trim_end_matches('/').to_owned(),
             signer: Signer::new(key, region, service),
         }
@@ -79,11 +113,11 @@ impl SignedClients {
 
 impl Clients for SignedClients {
     fn tables(&self, endpoint: &Endpoint, region: &str, key: AccessKey) -> Arc<dyn TableService> {
-        Arc::new(DynamoDbClient { client: self.client(endpoint, region, "dynamodb", key) })
+        Arc::new(self.dynamodb(endpoint, region, key))
     }
 
     fn backups(&self, endpoint: &Endpoint, region: &str, key: AccessKey) -> Arc<dyn BackupService> {
-        Arc::new(DynamoDbClient { client: self.client(endpoint, region, "dynamodb", key) })
+        Arc::new(self.dynamodb(endpoint, region, key))
     }
 
     fn admin(&self, endpoint: &Endpoint, region: &str, key: AccessKey) -> Arc<dyn AdminService> {
@@ -93,6 +127,24 @@ impl Clients for SignedClients {
     fn iam(&self, endpoint: &Endpoint, region: &str, key: AccessKey) -> Arc<dyn IamService> {
         Arc::new(self.client(endpoint, region, "iam", key))
     }
+
+    fn state(&self, endpoint: &Endpoint, region: &str, key: AccessKey) -> Arc<dyn StateService> {
+        Arc::new(self.dynamodb(endpoint, region, key))
+    }
+
+    fn remote_state(
+        &self,
+        endpoint: &Endpoint,
+        region: &str,
+        key: AccessKey,
+    ) -> Arc<dyn StateService> {
+        let mut dynamodb = self.dynamodb(endpoint, region, key);
+        dynamodb.client.is_operator = false;
+        if endpoint.authority.is_none() && endpoint.url.starts_with("https:") {
+            dynamodb.client.http = self.public_pool();
+        }
+        Arc::new(dynamodb)
+    }
 }
 
 /// One endpoint under one key.
@@ -100,6 +152,8 @@ pub(super) struct SignedClient {
     http: Result<HttpClient, String>,
     clock: SharedClock,
     leadership: Option<Leadership>,
+    /// Whether requests ask to be exempt from resource policies.
+    is_operator: bool,
     endpoint: String,
     signer: Signer,
 }
@@ -128,7 +182,18 @@ impl SignedClient {
         method: Method,
         path: &str,
     ) -> Result<Option<Bytes>, ServiceError> {
-        let (status, body) = self.answer(method, path, &[], Bytes::new()).await?;
+        self.send_if_known(method, path, &[], Bytes::new()).await
+    }
+
+    /// As [`Self::if_known`], with a body.
+    pub(super) async fn send_if_known(
+        &self,
+        method: Method,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: Bytes,
+    ) -> Result<Option<Bytes>, ServiceError> {
+        let (status, body) = self.answer(method, path, headers, body).await?;
         match status {
             StatusCode::NOT_FOUND => Ok(None),
             status if status.is_success() => Ok(Some(body)),
@@ -147,7 +212,7 @@ impl SignedClient {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        if self.leadership.is_some() {
+        if self.is_operator {
             request = request.header("x-amz-stator-caller", "self");
         }
         let unreachable =

@@ -16,11 +16,12 @@ use stator_operator::{
         table_changes::{ServiceTable, TableChange},
     },
     service::{
-        AdminService, BackupService, Clients, Endpoint, IamService, ServiceError, TableService,
+        AdminService, BackupService, Clients, Endpoint, IamService, ServiceError, StateService,
+        TableService,
     },
 };
 
-use crate::{fake_iam::FakeIam, fake_replication::FakeReplication};
+use crate::{fake_iam::FakeIam, fake_replication::FakeReplication, fake_state::FakeState};
 
 /// The cluster. Clones share it.
 #[derive(Clone, Default)]
@@ -28,6 +29,9 @@ pub(crate) struct FakeDatabase {
     state: Arc<Mutex<State>>,
     pub(crate) replication: FakeReplication,
     pub(crate) iam: FakeIam,
+    pub(crate) consumers: FakeState,
+    /// The state table at the other endpoint of a migration.
+    pub(crate) remote_consumers: FakeState,
     /// The URLs of all clients so far.
     pub(crate) endpoints: Arc<Mutex<Vec<String>>>,
     /// Of an admin client. Regions differ only in `replication`.
@@ -207,6 +211,15 @@ impl Clients for FakeDatabase {
     fn iam(&self, endpoint: &Endpoint, _: &str, _: AccessKey) -> Arc<dyn IamService> {
         self.endpoints.lock().push(endpoint.url.clone());
         Arc::new(self.iam.clone())
+    }
+
+    fn state(&self, _: &Endpoint, _: &str, _: AccessKey) -> Arc<dyn StateService> {
+        Arc::new(self.consumers.clone())
+    }
+
+    fn remote_state(&self, _: &Endpoint, _: &str, key: AccessKey) -> Arc<dyn StateService> {
+        assert_eq!(key.id, "a", "only the user's key may leave the cluster");
+        Arc::new(self.remote_consumers.clone())
     }
 
     fn tables(&self, endpoint: &Endpoint, _: &str, _: AccessKey) -> Arc<dyn TableService> {

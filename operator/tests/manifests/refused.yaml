@@ -714,3 +714,46 @@ metadata:
   annotations:
     stator.dev/expected: "a cache has no store"
 spec: {audit: {destination: store}}
+---
+apiVersion: stator.dev/v1alpha1
+kind: Table
+metadata:
+  name: scaled-on-demand
+  annotations:
+    stator.dev/expected: "autoScaling: must be absent"
+spec:
+  tableName: scaled
+  attributeDefinitions: [{attributeName: id, attributeType: S}]
+  keySchema: [{attributeName: id, keyType: HASH}]
+  billingMode: PAY_PER_REQUEST
+  autoScaling: {reads: {minimum: 1, maximum: 2, targetPercent: 70}}
+---
+apiVersion: stator.dev/v1alpha1
+kind: Trigger
+metadata:
+  name: two-targets
+  annotations:
+    stator.dev/expected: "exactly one of http, cloudEvents, kafka and files"
+spec:
+  table: orders
+  target: {http: {url: "http://app"}, cloudEvents: {url: "http://app"}}
+---
+apiVersion: stator.dev/v1alpha1
+kind: Trigger
+metadata:
+  name: no-time
+  annotations:
+    stator.dev/expected: "startingPositionTimestamp"
+spec:
+  table: orders
+  target: {http: {url: "http://app"}}
+  startingPosition: AT_TIMESTAMP
+---
+apiVersion: stator.dev/v1alpha1
+kind: Migration
+metadata:
+  name: nowhere
+  annotations:
+    stator.dev/expected: "exactly one of source and target"
+spec:
+  tableName: orders

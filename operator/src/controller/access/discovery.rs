@@ -2,7 +2,11 @@
 
 use serde_json::Value;
 
-use crate::{controller::Context, plan::access::wanted::Objects};
+use crate::{
+    controller::Context,
+    crd::{Migration, Trigger},
+    plan::access::{wanted::Objects, workers::WorkerAccess},
+};
 
 pub(super) struct Issuer {
     /// Its URL without `https://`.
@@ -23,7 +27,7 @@ pub(super) async fn issuer(context: &Context) -> Result<Issuer, String> {
 }
 
 /// The plurals of the installed CRDs.
-pub(super) async fn installed(context: &Context) -> kube::Result<Vec<String>> {
+pub(in crate::controller) async fn installed(context: &Context) -> kube::Result<Vec<String>> {
     let group = get("/apis/stator.dev/v1alpha1", context).await?;
     let resources = group.get("resources").and_then(Value::as_array).into_iter().flatten();
     Ok(resources.filter_map(|resource| Some(resource.get("name")?.as_str()?.to_owned())).collect())
@@ -39,11 +43,14 @@ pub(super) async fn objects(
     let mut objects =
         Objects { tables: kubernetes.list(namespace, None).await?, ..Objects::default() };
     let is_used = is_used || objects.tables.iter().any(|table| !table.spec.grants().is_empty());
+    let (mut triggers, mut migrations) = (Vec::<Trigger>::new(), Vec::<Migration>::new());
     for plural in installed(context).await? {
         let listed = match plural.as_str() {
             "roles" => kubernetes.list(namespace, None).await.map(|all| objects.roles = all),
             "policies" => kubernetes.list(namespace, None).await.map(|all| objects.policies = all),
             "accesskeys" => kubernetes.list(namespace, None).await.map(|all| objects.keys = all),
+            "triggers" => kubernetes.list(namespace, None).await.map(|all| triggers = all),
+            "migrations" => kubernetes.list(namespace, None).await.map(|all| migrations = all),
             _ => Ok(()),
         };
         match listed {
@@ -51,6 +58,9 @@ pub(super) async fn objects(
             listed => listed?,
         }
     }
+    let triggers = triggers.iter().filter_map(|it| WorkerAccess::of_trigger(it, &objects.tables));
+    objects.workers =
+        triggers.chain(migrations.iter().filter_map(WorkerAccess::of_migration)).collect();
     Ok(objects)
 }
 

@@ -1,4 +1,4 @@
-//! Hands the state of grants to the controller of Tables, which alone writes their status.
+//! Hands the state of grants to the controllers of Tables, Triggers and Migrations, which alone write their status.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,16 +21,17 @@ use crate::{
 /// What the last reconcile of a namespace has found.
 #[derive(Default)]
 pub(in crate::controller) struct Reports {
-    /// By uid and generation.
-    tables: BTreeMap<(Option<String>, Option<i64>), Health>,
+    /// Of Tables and of workers, by the uid and generation of their objects.
+    health: BTreeMap<(Option<String>, Option<i64>), Health>,
     /// Kinds and names of the other objects, to remove deleted ones from the metrics.
     others: BTreeSet<(&'static str, String)>,
 }
 
 impl Reports {
     pub(super) fn add(&mut self, objects: &Objects, health: &dyn Fn(&ObjectMeta) -> Health) {
-        for table in &objects.tables {
-            self.tables.insert((table.uid(), table.metadata.generation), health(&table.metadata));
+        let tables = objects.tables.iter().map(|table| &table.metadata);
+        for object in tables.chain(objects.workers.iter().map(|worker| &worker.object)) {
+            self.health.insert((object.uid.clone(), object.generation), health(object));
         }
         self.others.extend(objects.roles.iter().map(|role| (Role::KIND, role.name_any())));
         self.others.extend(objects.policies.iter().map(|policy| (Policy::KIND, policy.name_any())));
@@ -44,9 +45,18 @@ pub(super) fn publish(namespace: &str, reports: Reports, context: &Context) {
     {
         context.forget(kind, namespace, name);
     }
-    if !reports.tables.is_empty() || !reports.others.is_empty() {
+    if !reports.health.is_empty() || !reports.others.is_empty() {
         all.insert(namespace.to_owned(), reports);
     }
+}
+
+/// How the role of an object's workers stands. `None` until it is known for the present spec.
+pub(in crate::controller) fn role_health(object: &ObjectMeta, context: &Context) -> Option<Health> {
+    let all = context.access.lock();
+    all.get(object.namespace.as_ref()?)?
+        .health
+        .get(&(object.uid.clone(), object.generation))
+        .cloned()
 }
 
 /// A Table is ready only when its grants hold.
@@ -59,7 +69,7 @@ pub(in crate::controller) fn await_grants(table: &Table, plan: &mut TablePlan, c
     let reports = all.get(&table.namespace().unwrap_or_default());
     let ready = table.status.as_ref().and_then(|status| find(&status.conditions, READY));
     (plan.health, plan.again) = match reports
-        .and_then(|reports| reports.tables.get(&(table.uid(), generation)))
+        .and_then(|reports| reports.health.get(&(table.uid(), generation)))
     {
         Some(Health::Synced) => return,
         // The operator has just started.

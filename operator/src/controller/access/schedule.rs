@@ -21,7 +21,7 @@ use crate::{
     client::watch_config,
     controller::{CONCURRENCY, Context, ReconcileError},
     crd::{
-        StorageCluster, Table,
+        Migration, StorageCluster, Table, Trigger,
         access::{AccessKey, Policy, Role},
     },
     metrics::ReconcileLabels,
@@ -44,6 +44,8 @@ pub(in crate::controller) fn start(context: &Arc<Context>, tasks: &TaskOwner) {
             ApiResource::erase::<Role>(&()),
             ApiResource::erase::<Policy>(&()),
             ApiResource::erase::<AccessKey>(&()),
+            ApiResource::erase::<Trigger>(&()),
+            ApiResource::erase::<Migration>(&()),
         ];
         let mut loops = FuturesUnordered::new();
         for kind in kinds {

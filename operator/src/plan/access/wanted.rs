@@ -1,11 +1,11 @@
-//! Translates `Table`, `Role`, `Policy` and `AccessKey` objects into IAM entities.
+//! Translates `Table`, `Role`, `Policy` and `AccessKey` objects, and the needs of workers, into IAM entities.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use kube::{ResourceExt as _, api::ObjectMeta};
 use serde_json::{Value, json};
 
-use super::{Entities, Entity, Kind, Settings};
+use super::{Entities, Entity, Kind, Settings, workers::WorkerAccess};
 use crate::{
     apply::FIELD_MANAGER,
     crd::{
@@ -51,6 +51,8 @@ pub struct Objects {
     pub roles: Vec<Role>,
     pub policies: Vec<Policy>,
     pub keys: Vec<AccessKey>,
+    /// Also those whose objects are being deleted: a worker needs its role to stop.
+    pub workers: Vec<WorkerAccess>,
 }
 
 impl Objects {
@@ -82,6 +84,9 @@ impl Objects {
         for key in self.keys.into_iter().filter(|key| stays(&key.metadata)) {
             all.entry(cluster(&key.spec.stator.storage_cluster)).or_default().keys.push(key);
         }
+        for worker in self.workers {
+            all.entry(worker.cluster.clone()).or_default().workers.push(worker);
+        }
         all
     }
 
@@ -90,6 +95,7 @@ impl Objects {
             && self.roles.is_empty()
             && self.policies.is_empty()
             && self.keys.is_empty()
+            && self.workers.is_empty()
     }
 }
 
@@ -124,6 +130,9 @@ impl Wanted {
             }
         }
         builder.add_grants(&objects.tables);
+        for worker in &objects.workers {
+            builder.add_worker(worker);
+        }
         for role in &objects.roles {
             builder.add_role(role);
         }
@@ -262,6 +271,19 @@ impl Builder<'_> {
             }
             self.wanted.entities.insert(Entity::of_service_account(account), settings);
         }
+    }
+
+    fn add_worker(&mut self, worker: &WorkerAccess) {
+        let entity = Entity::of_worker(&worker.names);
+        self.need(&worker.object, self.provider());
+        self.need(&worker.object, entity.clone());
+        let settings = Settings {
+            document: self.trust(&[worker.names.deployment()]),
+            session_seconds: Some(SESSION_SECONDS.to_string()),
+            inline: [("worker".to_owned(), worker.document(&self.cluster.spec))].into(),
+            ..Settings::default()
+        };
+        self.wanted.entities.insert(entity, settings);
     }
 
     fn add_role(&mut self, role: &Role) {

@@ -300,6 +300,7 @@ impl From<Description> for ServiceTable {
             key_arn: table.sse_description.and_then(|sse| sse.key_arn),
             policy: None,
             stream_policy: None,
+            scalable_targets: Vec::new(),
             time_to_live: None,
             tags: None,
             contributor_insights: None,

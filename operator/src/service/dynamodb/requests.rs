@@ -64,6 +64,7 @@ pub(super) fn create_request(spec: &TableSpec) -> Value {
 /// The operation and the request of a change.
 pub(super) fn change_request(table: &str, change: &TableChange) -> (&'static str, Value) {
     match change {
+        TableChange::Scaling(change) => crate::service::scaling::change_request(table, change),
         TableChange::TimeToLive { attribute_name, enabled } => (
             "UpdateTimeToLive",
             json!({"TableName": table, "TimeToLiveSpecification": {
@@ -158,6 +159,7 @@ fn update_request(change: &TableChange) -> Value {
         | TableChange::Tag { .. }
         | TableChange::Untag { .. }
         | TableChange::Recovery { .. }
+        | TableChange::Scaling(_)
         | TableChange::ContributorInsights(_) => json!({}),
     }
 }

@@ -1,0 +1,564 @@
+# Generated from operator/src/crd by `cargo run --bin crdgen`. Do not edit.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    helm.sh/resource-policy: keep
+    kustomize.toolkit.fluxcd.io/prune: disabled
+  name: triggers.stator.dev
+spec:
+  group: stator.dev
+  names:
+    categories:
+    - stator
+    kind: Trigger
+    plural: triggers
+    singular: trigger
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.table
+      name: Table
+      type: string
+    - jsonPath: .status.state
+      name: State
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
+      type: string
+    - jsonPath: .status.lagSeconds
+      name: Lag
+      type: integer
+    - jsonPath: .status.counts.delivered
+      name: Delivered
+      type: integer
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: Delivers the changes of a table to an HTTP service, Kafka or an object store. For kubectl, its name is trigger.stator.dev.
+        properties:
+          spec:
+            description: Delivers the changes of a table to a target.
+            properties:
+              batchSize:
+                description: 'The most records in a batch. Absent: 100, and 10000 for `files`.'
+                format: int32
+                maximum: 10000.0
+                minimum: 1.0
+                type: integer
+              bisectBatchOnFunctionError:
+                description: Splits a failed batch in two before the retry.
+                type: boolean
+              destinationConfig:
+                description: Where batches go that are given up.
+                properties:
+                  onFailure:
+                    description: Gets the batches that are given up.
+                    properties:
+                      cloudEvents:
+                        description: Posts the records as CloudEvents.
+                        properties:
+                          headersSecretName:
+                            description: A Secret whose members become headers, such as `Authorization`.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          timeoutInSeconds:
+                            description: How long a worker waits for an answer.
+                            format: int32
+                            maximum: 900.0
+                            minimum: 1.0
+                            type: integer
+                          tlsSecretName:
+                            description: A Secret with `ca.crt`, and optionally `tls.crt` and `tls.key`.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          url:
+                            description: Its URL.
+                            maxLength: 2048
+                            pattern: ^https?://[^\s]+$
+                            type: string
+                        required:
+                        - url
+                        type: object
+                      files:
+                        description: Writes the records to an object store.
+                        properties:
+                          credentialsSecretName:
+                            description: A Secret like that of a backup store. It is required, so that a worker does not use the identity of its Kubernetes node.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          endpoint:
+                            description: URL of the service, if it is not Amazon's, Google's or Azure's own.
+                            maxLength: 1024
+                            pattern: ^https?://[^\s]+$
+                            type: string
+                          region:
+                            description: Region of the bucket.
+                            maxLength: 64
+                            minLength: 1
+                            type: string
+                          tlsSecretName:
+                            description: A Secret with `ca.crt`.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          url:
+                            description: '`s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`.'
+                            maxLength: 1024
+                            pattern: ^(s3|gs|az)://[^/?#\s]+(/[^?#\s]*)?$
+                            type: string
+                        required:
+                        - credentialsSecretName
+                        - url
+                        type: object
+                      http:
+                        description: Posts each batch as Lambda's event.
+                        properties:
+                          headersSecretName:
+                            description: A Secret whose members become headers, such as `Authorization`.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          timeoutInSeconds:
+                            description: How long a worker waits for an answer.
+                            format: int32
+                            maximum: 900.0
+                            minimum: 1.0
+                            type: integer
+                          tlsSecretName:
+                            description: A Secret with `ca.crt`, and optionally `tls.crt` and `tls.key`.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          url:
+                            description: Its URL.
+                            maxLength: 2048
+                            pattern: ^https?://[^\s]+$
+                            type: string
+                        required:
+                        - url
+                        type: object
+                      kafka:
+                        description: Produces the records to a topic.
+                        properties:
+                          brokers:
+                            description: Bootstrap servers, as `HOST:PORT`.
+                            items:
+                              pattern: ^[^\s/]+:[0-9]+$
+                              type: string
+                            maxItems: 20
+                            minItems: 1
+                            type: array
+                          credentialsSecretName:
+                            description: A Secret with `username`, `password`, and optionally `mechanism`, for SASL.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          tls:
+                            description: Whether the brokers use TLS.
+                            type: boolean
+                          tlsSecretName:
+                            description: A Secret with `ca.crt`, and optionally `tls.crt` and `tls.key`.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          topic:
+                            description: Name of the topic.
+                            maxLength: 249
+                            minLength: 1
+                            pattern: ^[a-zA-Z0-9_.-]+$
+                            type: string
+                        required:
+                        - brokers
+                        - topic
+                        type: object
+                    type: object
+                    x-kubernetes-validations:
+                    - message: exactly one of http, cloudEvents, kafka and files must be given
+                      rule: '[has(self.http), has(self.cloudEvents), has(self.kafka), has(self.files)].filter(f, f).size() == 1'
+                required:
+                - onFailure
+                type: object
+              filterCriteria:
+                description: 'Which records the target gets. Absent: all.'
+                properties:
+                  filters:
+                    description: A record must match one of these.
+                    items:
+                      description: One filter.
+                      properties:
+                        pattern:
+                          description: An event pattern, as a JSON document.
+                          maxLength: 4096
+                          minLength: 2
+                          type: string
+                      required:
+                      - pattern
+                      type: object
+                    maxItems: 5
+                    type: array
+                required:
+                - filters
+                type: object
+              functionResponseTypes:
+                description: With `ReportBatchItemFailures`, the handler's answer may name the records that failed.
+                items:
+                  pattern: ^ReportBatchItemFailures$
+                  type: string
+                maxItems: 1
+                type: array
+              maximumBatchingWindowInSeconds:
+                description: 'How long a batch may wait for more records. Absent: 0, and 60 for `files`.'
+                format: int32
+                maximum: 300.0
+                minimum: 0.0
+                type: integer
+              maximumRecordAgeInSeconds:
+                description: 'The age at which a record is given up. Absent or -1: no limit.'
+                format: int32
+                maximum: 604800.0
+                minimum: -1.0
+                type: integer
+              maximumRetryAttempts:
+                description: 'Retries before a batch is given up. Absent or -1: no limit.'
+                format: int32
+                maximum: 10000.0
+                minimum: -1.0
+                type: integer
+              parallelizationFactor:
+                description: 'Concurrent batches for each shard. The changes of one item stay in order. Absent: 1.'
+                format: int32
+                maximum: 10.0
+                minimum: 1.0
+                type: integer
+              paused:
+                default: false
+                description: Stops the delivery, and keeps the checkpoints. The stream keeps its records for 24 hours.
+                type: boolean
+              replayFrom:
+                description: Reads the stream again from this time, once for each new value. It also clears `RecordsExpired`, and accepts a new stream.
+                format: date-time
+                type: string
+              resources:
+                description: Resources of each worker, as in a container.
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+              startingPosition:
+                default: LATEST
+                description: 'Where a new trigger begins: `LATEST`, `TRIM_HORIZON` or `AT_TIMESTAMP`. Later, use `replayFrom`.'
+                enum:
+                - LATEST
+                - TRIM_HORIZON
+                - AT_TIMESTAMP
+                type: string
+              startingPositionTimestamp:
+                description: The time of `AT_TIMESTAMP`.
+                format: date-time
+                type: string
+              table:
+                description: A `Table` of this namespace that has a stream. Cannot be changed.
+                maxLength: 253
+                minLength: 1
+                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                type: string
+                x-kubernetes-validations:
+                - message: Value is immutable once set
+                  rule: self == oldSelf
+              target:
+                description: Where the records go.
+                properties:
+                  cloudEvents:
+                    description: Posts the records as CloudEvents.
+                    properties:
+                      headersSecretName:
+                        description: A Secret whose members become headers, such as `Authorization`.
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                      timeoutInSeconds:
+                        description: How long a worker waits for an answer.
+                        format: int32
+                        maximum: 900.0
+                        minimum: 1.0
+                        type: integer
+                      tlsSecretName:
+                        description: A Secret with `ca.crt`, and optionally `tls.crt` and `tls.key`.
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                      url:
+                        description: Its URL.
+                        maxLength: 2048
+                        pattern: ^https?://[^\s]+$
+                        type: string
+                    required:
+                    - url
+                    type: object
+                  files:
+                    description: Writes the records to an object store.
+                    properties:
+                      credentialsSecretName:
+                        description: A Secret like that of a backup store. It is required, so that a worker does not use the identity of its Kubernetes node.
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                      endpoint:
+                        description: URL of the service, if it is not Amazon's, Google's or Azure's own.
+                        maxLength: 1024
+                        pattern: ^https?://[^\s]+$
+                        type: string
+                      region:
+                        description: Region of the bucket.
+                        maxLength: 64
+                        minLength: 1
+                        type: string
+                      tlsSecretName:
+                        description: A Secret with `ca.crt`.
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                      url:
+                        description: '`s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`.'
+                        maxLength: 1024
+                        pattern: ^(s3|gs|az)://[^/?#\s]+(/[^?#\s]*)?$
+                        type: string
+                    required:
+                    - credentialsSecretName
+                    - url
+                    type: object
+                  http:
+                    description: Posts each batch as Lambda's event.
+                    properties:
+                      headersSecretName:
+                        description: A Secret whose members become headers, such as `Authorization`.
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                      timeoutInSeconds:
+                        description: How long a worker waits for an answer.
+                        format: int32
+                        maximum: 900.0
+                        minimum: 1.0
+                        type: integer
+                      tlsSecretName:
+                        description: A Secret with `ca.crt`, and optionally `tls.crt` and `tls.key`.
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                      url:
+                        description: Its URL.
+                        maxLength: 2048
+                        pattern: ^https?://[^\s]+$
+                        type: string
+                    required:
+                    - url
+                    type: object
+                  kafka:
+                    description: Produces the records to a topic.
+                    properties:
+                      brokers:
+                        description: Bootstrap servers, as `HOST:PORT`.
+                        items:
+                          pattern: ^[^\s/]+:[0-9]+$
+                          type: string
+                        maxItems: 20
+                        minItems: 1
+                        type: array
+                      credentialsSecretName:
+                        description: A Secret with `username`, `password`, and optionally `mechanism`, for SASL.
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                      tls:
+                        description: Whether the brokers use TLS.
+                        type: boolean
+                      tlsSecretName:
+                        description: A Secret with `ca.crt`, and optionally `tls.crt` and `tls.key`.
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                      topic:
+                        description: Name of the topic.
+                        maxLength: 249
+                        minLength: 1
+                        pattern: ^[a-zA-Z0-9_.-]+$
+                        type: string
+                    required:
+                    - brokers
+                    - topic
+                    type: object
+                type: object
+                x-kubernetes-validations:
+                - message: exactly one of http, cloudEvents, kafka and files must be given
+                  rule: '[has(self.http), has(self.cloudEvents), has(self.kafka), has(self.files)].filter(f, f).size() == 1'
+              tumblingWindowInSeconds:
+                description: 'The length of the windows over which the handler keeps a state. Absent: none.'
+                format: int32
+                maximum: 900.0
+                minimum: 0.0
+                type: integer
+              workers:
+                default: 1
+                description: Number of pods. They share the shards.
+                format: int32
+                maximum: 32.0
+                minimum: 1.0
+                type: integer
+            required:
+            - table
+            - target
+            type: object
+            x-kubernetes-validations:
+            - fieldPath: .startingPositionTimestamp
+              message: 'startingPositionTimestamp: is needed for startingPosition AT_TIMESTAMP, and only for that'
+              rule: (self.startingPosition == 'AT_TIMESTAMP') == has(self.startingPositionTimestamp)
+            - fieldPath: .maximumRecordAgeInSeconds
+              message: 'maximumRecordAgeInSeconds: must be -1, or 60 to 604800'
+              rule: '!has(self.maximumRecordAgeInSeconds) || self.maximumRecordAgeInSeconds == -1 || self.maximumRecordAgeInSeconds >= 60'
+            - fieldPath: .tumblingWindowInSeconds
+              message: 'tumblingWindowInSeconds: needs target.http and a parallelizationFactor of 1'
+              rule: '!has(self.tumblingWindowInSeconds) || self.tumblingWindowInSeconds == 0 || (has(self.target.http) && (!has(self.parallelizationFactor) || self.parallelizationFactor == 1))'
+            - fieldPath: .functionResponseTypes
+              message: 'functionResponseTypes: needs target.http'
+              rule: '!has(self.functionResponseTypes) || self.functionResponseTypes.size() == 0 || has(self.target.http)'
+          status:
+            description: Observed state of the trigger.
+            properties:
+              blocked:
+                description: The records that hold up their shards, up to 10 of them.
+                items:
+                  description: The first record of a batch that fails.
+                  properties:
+                    attempts:
+                      description: Failed attempts so far.
+                      format: int64
+                      type: integer
+                    message:
+                      description: Why the last one failed.
+                      type: string
+                    sequenceNumber:
+                      description: Its sequence number.
+                      type: string
+                    shardId:
+                      description: Its shard.
+                      type: string
+                    since:
+                      description: The time of the first one.
+                      format: date-time
+                      type: string
+                  required:
+                  - attempts
+                  - message
+                  - sequenceNumber
+                  - shardId
+                  - since
+                  type: object
+                type: array
+              conditions:
+                description: The state of the object. `kubectl wait --for=condition=Ready` waits for `Ready`.
+                items:
+                  description: One condition of an object, in the form that ACK and `kubectl wait` expect.
+                  properties:
+                    lastTransitionTime:
+                      description: When `status` last changed, RFC 3339.
+                      format: date-time
+                      type: string
+                    message:
+                      description: What has happened, for people.
+                      type: string
+                    observedGeneration:
+                      description: The generation of the spec that this condition was written for.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: One word for the reason, for programs.
+                      type: string
+                    status:
+                      description: '`True`, `False` or `Unknown`.'
+                      enum:
+                      - 'True'
+                      - 'False'
+                      - Unknown
+                      type: string
+                    type:
+                      description: Name of the condition, such as `Ready`, `Available` or `Degraded`.
+                      type: string
+                  required:
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              counts:
+                additionalProperties:
+                  format: int64
+                  type: integer
+                description: 'Records so far: `delivered`, `filtered` and `givenUp`.'
+                type: object
+              expired:
+                description: Set once records have left the stream unread.
+                properties:
+                  lastAt:
+                    description: When a worker last noticed it.
+                    format: date-time
+                    type: string
+                  times:
+                    description: How often a shard has lost records.
+                    format: int64
+                    type: integer
+                required:
+                - lastAt
+                - times
+                type: object
+              lagSeconds:
+                description: The age of the oldest record that is not done, rounded down to a multiple of 5. Present only while the state is `Running`.
+                format: int64
+                type: integer
+              lastError:
+                description: The last failure. It stays after the trigger has recovered.
+                properties:
+                  at:
+                    description: When it happened.
+                    format: date-time
+                    type: string
+                  message:
+                    description: What happened.
+                    type: string
+                required:
+                - at
+                - message
+                type: object
+              observedGeneration:
+                description: The generation of the spec that the operator has seen when it wrote this status.
+                format: int64
+                type: integer
+              state:
+                description: '`Running`, `Paused`, or `Unknown` if no worker has reported within a minute.'
+                type: string
+              storageCluster:
+                description: The `StorageCluster` that holds the checkpoints.
+                type: string
+            type: object
+        required:
+        - spec
+        title: Trigger
+        type: object
+        x-kubernetes-validations:
+        - message: 'metadata.name: at most 50 characters, so that the names of the workers fit'
+          rule: self.metadata.name.size() <= 50
+    served: true
+    storage: true
+    subresources:
+      status: {}

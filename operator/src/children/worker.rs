@@ -1,0 +1,207 @@
+//! The Kubernetes objects of a `Trigger` or `Migration`: a Deployment, its service account and its network policy.
+
+pub mod migration;
+pub mod trigger;
+
+use std::collections::BTreeMap;
+
+use serde_json::{Map, Value, json};
+
+use super::{
+    Child, NETWORK_POLICY, SERVICE_ACCOUNT, TERMINATION_MESSAGES, container_security_context,
+    extend, identity, labels, pod_security_context, pod_template::PodTemplate, probes,
+    with_requests,
+};
+use crate::{
+    crd::StorageCluster,
+    defaults::Defaults,
+    names::{
+        STATE_TABLE, StorageNames, WORKER_CLUSTER_LABEL, WORKER_CONTAINER, WORKER_OPS_PORT,
+        WorkerNames,
+    },
+    plan::{access::Entity, tls},
+};
+
+/// The `app.kubernetes.io/component` of workers.
+const COMPONENT: &str = "worker";
+
+const DEPLOYMENT: (&str, &str, &str) = ("apps/v1", "Deployment", "deployments");
+
+/// What distinguishes the workers of one object.
+#[derive(Debug, Default)]
+pub struct Workload {
+    pub replicas: i32,
+    pub args: Vec<String>,
+    pub variables: Vec<(&'static str, String)>,
+    pub secrets: Vec<SecretUse>,
+    pub resources: Map<String, Value>,
+}
+
+/// A Secret that the workers get.
+#[derive(Clone, Debug)]
+pub struct SecretUse {
+    /// The path of the field that names it.
+    pub field: String,
+    pub name: String,
+    /// The members that it must have.
+    pub members: &'static [&'static str],
+    pub delivery: Delivery,
+}
+
+#[derive(Clone, Debug)]
+pub enum Delivery {
+    /// A volume of this name, at [`secret_folder`].
+    Volume(String),
+    /// An access key, in variables that have this prefix in place of `AWS_`.
+    Key(&'static str),
+}
+
+/// All objects, in the order in which they are written. The Deployment is the last.
+pub fn children(
+    names: &WorkerNames,
+    owner: Option<&Value>,
+    workload: &Workload,
+    cluster: &StorageCluster,
+    defaults: &Defaults,
+) -> Vec<Child> {
+    let storage = StorageNames::of(cluster);
+    let labels = labels(
+        COMPONENT,
+        &[(&names.label(), &names.name), (WORKER_CLUSTER_LABEL, &storage.cluster)],
+    );
+    let child = |kind, content| {
+        Child::new(kind, &names.namespace, names.deployment(), owner, &labels, content)
+    };
+    let selector = json!({"matchLabels": {names.label(): names.name}});
+    let policy = json!({"spec": {
+        "podSelector": selector,
+        "policyTypes": ["Ingress"],
+        "ingress": [{"ports": [{"port": WORKER_OPS_PORT, "protocol": "TCP"}]}],
+    }});
+    let mut pod_defaults = defaults.pods.clone();
+    // A key that is meant for the storage nodes would take precedence over the workers' role.
+    pod_defaults.env.retain(|variable| {
+        !variable.get("name").and_then(Value::as_str).is_some_and(|name| name.starts_with("AWS_"))
+    });
+    let template = PodTemplate {
+        defaults: &pod_defaults,
+        labels: &BTreeMap::new(),
+        annotations: &BTreeMap::new(),
+        priority_class_name: None,
+        env: &[],
+        disposable_volumes: None,
+    };
+    let deployment = json!({"spec": {
+        "replicas": workload.replicas,
+        // A worker sets the shared state by its flags when it starts, so old and new ones must not overlap.
+        "strategy": {"type": "Recreate"},
+        "revisionHistoryLimit": 1,
+        "selector": selector,
+        "template": template.build(labels.clone(), pod(names, workload, cluster, defaults)),
+    }});
+    vec![
+        child(SERVICE_ACCOUNT, json!({"automountServiceAccountToken": false})),
+        child(NETWORK_POLICY, policy).wanted_if(defaults.network_policies),
+        child(DEPLOYMENT, deployment),
+    ]
+}
+
+/// The Deployment of workers that must not run.
+pub fn stopped(names: &WorkerNames) -> Child {
+    Child::new(DEPLOYMENT, &names.namespace, names.deployment(), None, &Map::new(), json!({}))
+        .wanted_if(false)
+}
+
+fn pod(
+    names: &WorkerNames,
+    workload: &Workload,
+    cluster: &StorageCluster,
+    defaults: &Defaults,
+) -> Value {
+    let mut args: Vec<String> = workload.args.iter().map(|text| literal(text)).collect();
+    args.push(format!("--state-table={STATE_TABLE}"));
+    args.push(format!("--ops-listen={}", defaults.pods.listen(WORKER_OPS_PORT)));
+    let role = [
+        ("AWS_ENDPOINT_URL_STS", tls::endpoint(cluster)),
+        ("AWS_ROLE_ARN", Entity::of_worker(names).arn(&cluster.spec.account_id)),
+        ("AWS_WEB_IDENTITY_TOKEN_FILE", format!("{}/token", identity::FOLDER)),
+    ];
+    let variables = role.iter().chain(&workload.variables);
+    let mut env: Vec<Value> =
+        variables.map(|(name, value)| json!({"name": name, "value": literal(value)})).collect();
+    let mut volumes = vec![identity::token_volume(&StorageNames::of(cluster))];
+    let mut mounts = vec![identity::mount()];
+    for secret in &workload.secrets {
+        match &secret.delivery {
+            Delivery::Volume(name) => {
+                let source = json!({"secretName": secret.name, "defaultMode": 0o440});
+                volumes.push(json!({"name": name, "secret": source}));
+                mounts.push(
+                    json!({"name": name, "mountPath": secret_folder(name), "readOnly": true}),
+                );
+            }
+            Delivery::Key(prefix) => env.extend(key_variables(prefix, &secret.name)),
+        }
+    }
+    let mut container = json!({
+        "name": WORKER_CONTAINER,
+        "image": defaults.worker_image,
+        "imagePullPolicy": defaults.pull_policy(&defaults.worker_image, None),
+        "command": ["/usr/local/bin/stator"],
+        "args": args,
+        "env": env,
+        "ports": [{"name": "ops", "containerPort": WORKER_OPS_PORT, "protocol": "TCP"}],
+        "securityContext": container_security_context(),
+        "terminationMessagePolicy": TERMINATION_MESSAGES,
+        "volumeMounts": mounts,
+        "resources": with_requests(&workload.resources, &json!({"cpu": "50m", "memory": "64Mi"})),
+    });
+    extend(&mut container, probes());
+    let mut pod = json!({
+        "serviceAccountName": names.deployment(),
+        "automountServiceAccountToken": false,
+        "enableServiceLinks": false,
+        "securityContext": pod_security_context(defaults),
+        "containers": [container],
+        "volumes": volumes,
+    });
+    if !defaults.image_pull_secrets.is_empty() {
+        extend(&mut pod, json!({"imagePullSecrets": defaults.image_pull_secrets}));
+    }
+    pod
+}
+
+fn key_variables(prefix: &str, secret: &str) -> [Value; 3] {
+    ["ACCESS_KEY_ID", "SECRET_ACCESS_KEY", "SESSION_TOKEN"].map(|part| {
+        let source =
+            json!({"name": secret, "key": format!("AWS_{part}"), "optional": part == "SESSION_TOKEN"});
+        json!({"name": format!("{prefix}{part}"), "valueFrom": {"secretKeyRef": source}})
+    })
+}
+
+/// Makes the storage cluster the endpoint of `stator`.
+fn cluster_variables(cluster: &StorageCluster) -> Vec<(&'static str, String)> {
+    let mut all = vec![
+        ("AWS_ENDPOINT_URL_DYNAMODB", tls::endpoint(cluster)),
+        ("AWS_ENDPOINT_URL_DYNAMODB_STREAMS", tls::endpoint(cluster)),
+        ("AWS_REGION", cluster.spec.region.clone()),
+    ];
+    all.extend(cluster_authority(cluster).map(|file| ("AWS_CA_BUNDLE", file)));
+    all
+}
+
+fn cluster_authority(cluster: &StorageCluster) -> Option<String> {
+    tls::is_preferred(cluster).then(|| format!("{}/ca.crt", identity::FOLDER))
+}
+
+fn secret_folder(volume: &str) -> String {
+    format!("/etc/stator/{volume}")
+}
+
+/// The kubelet would expand `$(NAME)` in a user's text.
+fn literal(text: &str) -> String {
+    text.replace('$', "$$")
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,104 @@
+//! What the workers of a `Trigger` or `Migration` may do.
+
+use kube::api::ObjectMeta;
+use serde_json::{Value, json};
+
+use crate::{
+    crd::{Migration, StorageClusterSpec, Table, Trigger},
+    names::{STATE_TABLE, WorkerNames},
+};
+
+const STREAM: [&str; 3] = ["DescribeStream", "GetShardIterator", "GetRecords"];
+const STATE: [&str; 4] = ["GetItem", "PutItem", "DeleteItem", "Query"];
+/// A migration reads the items and settings of both its tables.
+const READ: [&str; 7] = [
+    "DescribeTable",
+    "DescribeTimeToLive",
+    "DescribeContinuousBackups",
+    "ListTagsOfResource",
+    "Scan",
+    "GetItem",
+    "BatchGetItem",
+];
+/// Without DeleteTable: a migration never deletes a table.
+const WRITE: [&str; 7] = [
+    "CreateTable",
+    "UpdateTimeToLive",
+    "UpdateContinuousBackups",
+    "TagResource",
+    "PutItem",
+    "DeleteItem",
+    "BatchWriteItem",
+];
+
+/// The needs of one object's workers in a storage cluster.
+#[derive(Debug)]
+pub struct WorkerAccess {
+    pub object: ObjectMeta,
+    pub names: WorkerNames,
+    pub cluster: String,
+    table: String,
+    table_actions: Vec<&'static str>,
+    reads_stream: bool,
+    keeps_state: bool,
+}
+
+impl WorkerAccess {
+    /// `None` while its `Table` does not exist.
+    pub fn of_trigger(trigger: &Trigger, tables: &[Table]) -> Option<Self> {
+        let name = Some(&trigger.spec.table);
+        let table = tables.iter().find(|table| table.metadata.name.as_ref() == name)?;
+        Some(Self {
+            object: trigger.metadata.clone(),
+            names: WorkerNames::of_trigger(trigger),
+            cluster: table.spec.storage_cluster().to_owned(),
+            table: table.spec.table_name.clone(),
+            table_actions: vec!["DescribeTable"],
+            reads_stream: true,
+            keeps_state: true,
+        })
+    }
+
+    /// `None` for a migration of the state table, which would expose the entries of all other workers.
+    pub fn of_migration(migration: &Migration) -> Option<Self> {
+        let spec = &migration.spec;
+        let is_inbound = spec.source.is_some();
+        let changes: &[&'static str] = match (is_inbound, spec.enable_stream) {
+            (true, _) => &WRITE,
+            (false, true) => &["UpdateTable"],
+            (false, false) => &[],
+        };
+        (spec.table_name != STATE_TABLE).then(|| Self {
+            object: migration.metadata.clone(),
+            names: WorkerNames::of_migration(migration),
+            cluster: spec.storage_cluster.clone(),
+            table: spec.table_name.clone(),
+            table_actions: [READ.as_slice(), changes].concat(),
+            reads_stream: !is_inbound,
+            keeps_state: is_inbound,
+        })
+    }
+
+    /// The role's only policy.
+    pub(super) fn document(&self, cluster: &StorageClusterSpec) -> String {
+        let allow = |actions: &[&str], table: &str| {
+            let actions: Vec<String> = actions.iter().map(|it| format!("dynamodb:{it}")).collect();
+            let arn =
+                format!("arn:aws:dynamodb:{}:{}:table/{table}", cluster.region, cluster.account_id);
+            json!({"Effect": "Allow", "Action": actions, "Resource": arn})
+        };
+        let mut statements = vec![allow(&self.table_actions, &self.table)];
+        if self.reads_stream {
+            statements.push(allow(&STREAM, &format!("{}/stream/*", self.table)));
+        }
+        if self.keeps_state {
+            let mut entries = allow(&STATE, STATE_TABLE);
+            let own = json!({"dynamodb:LeadingKeys": [self.names.partition_key()]});
+            if let Value::Object(entries) = &mut entries {
+                entries.insert("Condition".to_owned(), json!({"ForAllValues:StringEquals": own}));
+            }
+            statements.extend([allow(&["DescribeTable"], STATE_TABLE), entries]);
+        }
+        json!({"Version": "2012-10-17", "Statement": statements}).to_string()
+    }
+}

@@ -1,0 +1,156 @@
+use serde_json::{Value, from_value, json};
+
+use super::*;
+use crate::{
+    children::extend,
+    crd::{Migration, Trigger},
+};
+
+const NOW: &str = "2026-01-01T00:10:00Z";
+const LONG_AGO: &str = "2026-01-01T00:08:00Z";
+
+pub(crate) fn trigger_with(fields: Value) -> Trigger {
+    let mut spec = json!({"table": "orders", "target": {"http": {"url": "http://app"}}});
+    extend(&mut spec, fields);
+    from_value(json!({"metadata": {"name": "audit", "namespace": "shop"}, "spec": spec})).unwrap()
+}
+
+/// `side` is `source` or `target`.
+pub(crate) fn migration_with(mut fields: Value, side: &str, table: Value) -> Migration {
+    extend(&mut fields, json!({"tableName": "orders", side: table}));
+    from_value(json!({"metadata": {"name": "move", "namespace": "shop"}, "spec": fields})).unwrap()
+}
+
+fn migration_from(endpoint: &str) -> Migration {
+    let table = json!({"endpoint": endpoint, "region": "eu", "credentialsSecretName": "key"});
+    migration_with(json!({}), "source", table)
+}
+
+fn reported(fields: Value) -> Observation {
+    let mut entry =
+        json!({"updatedAt": NOW, "paused": false, "lagMillis": 0, "counts": {"delivered": 3}});
+    extend(&mut entry, fields);
+    Observation { health: Health::Synced, entry: Some(entry.to_string()) }
+}
+
+fn trigger_plan(object: &Trigger, observed: &Observation) -> trigger::TriggerPlan {
+    trigger::plan(object, observed, NOW.parse().unwrap())
+}
+
+#[test]
+fn a_trigger_is_ready_only_by_a_recent_report() {
+    let blocked = json!([{"shardId": "s", "sequenceNumber": "17", "attempts": 2, "since": NOW, "message": "500"}]);
+    let unreadable = Observation { health: Health::Synced, entry: Some("{".to_owned()) };
+    for (paused, observed, reason, state, lag) in [
+        (false, reported(json!({"lagMillis": 12_345})), "Synced", "Running", Some(10)),
+        (false, reported(json!({"updatedAt": LONG_AGO})), "StatusUnknown", "Unknown", None),
+        (false, unreadable, "StatusUnknown", "Unknown", None),
+        (false, Health::Synced.into(), "Starting", "Unknown", None),
+        (false, reported(json!({"lagMillis": null})), "Starting", "Running", None),
+        (false, reported(json!({"blocked": blocked})), "RecordBlocked", "Running", Some(0)),
+        (true, reported(json!({})), "Pausing", "Running", Some(0)),
+        (true, reported(json!({"paused": true, "lagMillis": 99_000})), "Synced", "Paused", None),
+        (false, reported(json!({"paused": true})), "Resuming", "Paused", None),
+    ] {
+        let plan = trigger_plan(&trigger_with(json!({"paused": paused})), &observed);
+        let found = (plan.health.words().0, plan.status.state.as_deref(), plan.status.lag_seconds);
+        assert_eq!(found, (reason, Some(state), lag), "{observed:?}");
+    }
+}
+
+#[test]
+fn each_loss_of_records_is_an_event_and_stays_a_condition() {
+    let mut object = trigger_with(json!({}));
+    let mut step = |observed: Observation| {
+        let plan = trigger_plan(&object, &observed);
+        let found = (plan.health.words().0, plan.status.conditions.len(), plan.event.is_some());
+        object.status = Some(plan.status);
+        found
+    };
+    let lost = |times: i64| reported(json!({"expired": {"times": times, "lastAt": NOW}}));
+    assert_eq!(step(lost(1)), ("RecordsExpired", 1, true));
+    assert_eq!(step(lost(1)), ("RecordsExpired", 1, false));
+    assert_eq!(step(starting("").into()), ("Starting", 1, false));
+    assert_eq!(step(lost(2)), ("RecordsExpired", 1, true));
+    assert_eq!(step(reported(json!({}))), ("Synced", 0, false));
+}
+
+#[test]
+fn only_the_end_of_a_migration_needs_no_recent_report() {
+    let mut object = migration_from("https://db.example.com");
+    for (phase, time, reason, shown) in [
+        ("Copying", NOW, "Copying", "Copying"),
+        ("ReadyToSwitch", NOW, "ReadyToSwitch", "ReadyToSwitch"),
+        ("ReadyToSwitch", LONG_AGO, "StatusUnknown", "Unknown"),
+        ("Failed", LONG_AGO, "Failed", "Failed"),
+        ("Done", LONG_AGO, "Synced", "Done"),
+        ("Copying", LONG_AGO, "Synced", "Done"),
+    ] {
+        let observed = reported(json!({"phase": phase, "updatedAt": time, "copiedItems": 4}));
+        let (status, health) = migration::plan(&object, &observed, NOW.parse().unwrap());
+        assert_eq!((health.words().0, status.phase.as_deref()), (reason, Some(shown)), "{phase}");
+        assert_eq!(status.copied_items, Some(4));
+        object.status = Some(status);
+    }
+}
+
+#[test]
+fn a_finish_that_the_worker_has_withdrawn_names_its_reason() {
+    let mut object = migration_from("https://db.example.com");
+    object.spec.finish = true;
+    let observed = reported(json!({"phase": "ReadyToSwitch", "message": "the source has changed"}));
+    let (_, health) = migration::plan(&object, &observed, NOW.parse().unwrap());
+    assert!(
+        matches!(health.words(), ("NotFinished", text) if text.ends_with("has changed")),
+        "{health:?}"
+    );
+}
+
+#[test]
+fn a_migration_reaches_no_cluster_of_another_namespace() {
+    for (endpoint, objection) in [
+        ("https://dynamodb.eu-west-1.amazonaws.com", None),
+        ("http://old-dynamodb.shop.svc:8000", None),
+        ("http://moto.tools:5000", None),
+        ("http://10.1.2.3:8000", None),
+        ("http://dynamodb.bank:8000", Some("belongs to the namespace bank")),
+        ("http://DAX.bank.svc.cluster.local.:8111", Some("belongs to the namespace bank")),
+        ("http://a-storage-a-0.a-storage.bank.svc:8000", Some("belongs to the namespace bank")),
+        ("http://moto:5000", Some("write moto.shop.svc")),
+        ("http://localhost:8000", Some("link-local address")),
+        ("http://[fe80::1]", Some("link-local address")),
+    ] {
+        let found = migration::remote(&migration_from(endpoint)).err();
+        let message = found.as_ref().map(|health| health.words().1);
+        assert_eq!(message.is_some(), objection.is_some(), "{endpoint}: {message:?}");
+        assert!(
+            message.unwrap_or_default().ends_with(objection.unwrap_or_default()),
+            "{message:?}"
+        );
+    }
+    let mut object = migration_from("https://db.example.com");
+    object.spec.table_name = "stator-consumers".to_owned();
+    assert!(migration::remote(&object).is_err());
+}
+
+#[test]
+fn a_rollout_names_what_holds_it_up() {
+    let deployment = |status: Value| -> Deployment {
+        let mut all = json!({"observedGeneration": 2, "replicas": 1, "updatedReplicas": 1});
+        extend(&mut all, status);
+        let spec = json!({"replicas": 1, "selector": {}, "template": {}});
+        from_value(json!({"metadata": {"generation": 2}, "spec": spec, "status": all})).unwrap()
+    };
+    let quota =
+        json!({"conditions": [{"type": "ReplicaFailure", "status": "True", "message": "quota"}]});
+    for (status, words) in [
+        (json!({"readyReplicas": 1}), Health::Synced.words()),
+        (
+            json!({"readyReplicas": 1, "observedGeneration": 1}),
+            ("Starting", "the workers are starting"),
+        ),
+        (quota, ("WorkerNotReady", "quota")),
+    ] {
+        assert_eq!(rollout(&deployment(status), &[]).words(), words);
+    }
+}

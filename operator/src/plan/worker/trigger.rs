@@ -1,0 +1,130 @@
+//! The status of a `Trigger`.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use serde::Deserialize;
+
+use super::{Observation, Report, STARTING, UNKNOWN, lag_seconds, problem};
+use crate::{
+    crd::{
+        Table, Trigger,
+        condition::{Condition, RECORDS_EXPIRED},
+        trigger::{BlockedRecord, ExpiredRecords, LastError, TriggerStatus},
+    },
+    plan::{EventDraft, Health},
+};
+
+/// The name of the workers' status entry.
+pub const ENTRY: &str = "status";
+
+const BLOCKED_MAX: usize = 10;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Entry {
+    paused: bool,
+    lag_millis: Option<i64>,
+    #[serde(default)]
+    counts: BTreeMap<String, i64>,
+    expired: Option<ExpiredRecords>,
+    last_error: Option<LastError>,
+    #[serde(default)]
+    blocked: Vec<BlockedRecord>,
+}
+
+#[derive(Debug)]
+pub struct TriggerPlan {
+    pub status: TriggerStatus,
+    pub health: Health,
+    /// An Event besides the one about a change of the health.
+    pub event: Option<EventDraft>,
+}
+
+/// Returns the table if workers can read its stream.
+///
+/// # Errors
+///
+/// The health that says what is missing.
+pub fn readable_table<'a>(
+    trigger: &Trigger,
+    table: Option<&'a Table>,
+) -> Result<&'a Table, Health> {
+    let name = &trigger.spec.table;
+    let table = table.ok_or_else(|| {
+        problem("TableNotFound", format!("spec.table: there is no Table {name} in this namespace"))
+    })?;
+    let status = table.status.as_ref();
+    if status.is_some_and(|status| status.latest_stream_arn.is_some()) {
+        return Ok(table);
+    }
+    let stream = table.spec.stream_specification.as_ref();
+    if stream.is_some_and(|stream| stream.stream_enabled == Some(true)) {
+        let message = format!("Table {name} has no stream yet");
+        return Err(Health::Progressing { available: false, reason: "WaitingForTable", message });
+    }
+    let message =
+        format!("spec.table: Table {name} has no stream; set its spec.streamSpecification");
+    Err(problem("StreamNotEnabled", message))
+}
+
+/// Counts and losses stay as last known. State, lag and blocked records need a recent entry.
+pub fn plan(trigger: &Trigger, observed: &Observation, now: Timestamp) -> TriggerPlan {
+    let before = trigger.status.clone().unwrap_or_default();
+    let Report { entry, mut health, is_recent } = Report::<Entry>::new(observed, now);
+    let times_before = before.expired.as_ref().map(|expired| expired.times);
+    let mut status = TriggerStatus {
+        conditions: Vec::new(),
+        state: Some(UNKNOWN.to_owned()),
+        lag_seconds: None,
+        blocked: Vec::new(),
+        ..before
+    };
+    if let Some(entry) = entry {
+        if is_recent {
+            health = health.worse(delivery(trigger, &entry));
+            status.state = Some(if entry.paused { "Paused" } else { "Running" }.to_owned());
+            status.lag_seconds = entry.lag_millis.filter(|_| !entry.paused).map(lag_seconds);
+            status.blocked = entry.blocked.into_iter().take(BLOCKED_MAX).collect();
+        }
+        status.counts = entry.counts;
+        status.last_error = entry.last_error;
+        status.expired = entry.expired;
+    }
+    let mut event = None;
+    if let Some(expired) = &status.expired {
+        let message = format!(
+            "records left the stream unread, last at {}; a new spec.replayFrom clears this",
+            expired.last_at
+        );
+        if Some(expired.times) > times_before {
+            event = Some(EventDraft::warning(RECORDS_EXPIRED, &message));
+        }
+        status.conditions.push(Condition::new(RECORDS_EXPIRED, true, RECORDS_EXPIRED, &message));
+        if health == Health::Synced {
+            health = Health::Recoverable { available: true, reason: RECORDS_EXPIRED, message };
+        }
+    }
+    TriggerPlan { status, health, event }
+}
+
+fn delivery(trigger: &Trigger, entry: &Entry) -> Health {
+    let progressing = |reason, message: &str| Health::Progressing {
+        available: true,
+        reason,
+        message: message.to_owned(),
+    };
+    match (trigger.spec.paused, entry.paused, entry.blocked.first()) {
+        (true, true, _) => Health::Synced,
+        (true, false, _) => progressing("Pausing", "the workers have not paused yet"),
+        (false, true, _) => progressing("Resuming", "the workers are still paused"),
+        (false, false, Some(BlockedRecord { shard_id, sequence_number, message, .. })) => {
+            let message = format!("record {sequence_number} holds up shard {shard_id}: {message}");
+            Health::Recoverable { available: true, reason: "RecordBlocked", message }
+        }
+        (false, false, None) if entry.lag_millis.is_none() => {
+            progressing(STARTING, "not every shard is being read yet")
+        }
+        (false, false, None) => Health::Synced,
+    }
+}

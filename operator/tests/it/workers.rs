@@ -1,0 +1,206 @@
+//! Triggers and migrations, from their creation to their deletion.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use serde_json::{Value, from_value, json};
+use stator_kit::clock::WallClock as _;
+use stator_operator::controller::{
+    access::reconcile_access, migration::reconcile_migration, trigger::reconcile_trigger,
+};
+
+use crate::{
+    fake_state::FakeState,
+    world::{PODS, SECRETS, STORAGE, TABLE, World},
+};
+
+const TRIGGER: &str = "/apis/stator.dev/v1alpha1/namespaces/shop/triggers/audit";
+const MIGRATION: &str = "/apis/stator.dev/v1alpha1/namespaces/shop/migrations/move";
+const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/shop/deployments/";
+const ORDERS: &str = "arn:aws:dynamodb:us-east-1:000000000000:table/orders";
+
+async fn world() -> World {
+    let world = World::new();
+    world.bring_up().await;
+    let resources = json!([{"name": "triggers"}, {"name": "migrations"}]);
+    world.api.put("/apis/stator.dev/v1alpha1", json!({"metadata": {}, "resources": resources}));
+    world.api.put(
+        "/.well-known/openid-configuration",
+        json!({"metadata": {}, "issuer": "https://issuer"}),
+    );
+    world.api.put("/openid/v1/jwks", json!({"metadata": {}, "keys": []}));
+    let data = json!({"AWS_ACCESS_KEY_ID": "YQ==", "AWS_SECRET_ACCESS_KEY": "Yg=="});
+    let metadata = json!({"name": "key", "namespace": "shop"});
+    world.api.put(&format!("{SECRETS}key"), json!({"metadata": metadata, "data": data}));
+    world.allow_secret(true);
+    world
+}
+
+async fn world_with_trigger() -> World {
+    let world = world().await;
+    let target = json!({"http": {"url": "http://app", "headersSecretName": "key"}});
+    world.apply(TRIGGER, "Trigger", json!({"table": "orders", "target": target}));
+    assert_eq!(world.settle(TRIGGER).await, "StreamNotEnabled");
+    world.api.change(TABLE, json!({"status": {"latestStreamARN": "stream"}}));
+    assert_eq!(world.settle(TRIGGER).await, "Starting");
+    world.trigger_reports();
+    assert_eq!(world.settle(TRIGGER).await, "Synced");
+    world
+}
+
+impl World {
+    /// Runs the controllers of workers and of access, with pods that start at once. Returns the reason of the object.
+    async fn settle(&self, path: &str) -> Value {
+        for _ in 0..3 {
+            if let Some(object) = self.api.get(TRIGGER) {
+                Box::pin(reconcile_trigger(&from_value(object).unwrap(), &self.context))
+                    .await
+                    .unwrap();
+            }
+            if let Some(object) = self.api.get(MIGRATION) {
+                Box::pin(reconcile_migration(&from_value(object).unwrap(), &self.context))
+                    .await
+                    .unwrap();
+            }
+            Box::pin(reconcile_access("shop", &self.context)).await.unwrap();
+            for path in self.api.paths(DEPLOYMENTS) {
+                let generation = self.api.get(&path).unwrap()["metadata"]["generation"].clone();
+                let status = json!({"observedGeneration": generation, "replicas": 1, "updatedReplicas": 1, "readyReplicas": 1});
+                self.api.change(&path, json!({"status": status}));
+            }
+        }
+        self.api.get(path).map_or(Value::Null, |_| self.ready(path).0)
+    }
+
+    fn allow_secret(&self, is_allowed: bool) {
+        let labels = json!({"stator.dev/worker-secret": is_allowed.to_string()});
+        self.api.change(&format!("{SECRETS}key"), json!({"metadata": {"labels": labels}}));
+    }
+
+    fn write_entry(&self, state: &FakeState, (consumer, name): (&str, &str), mut entry: Value) {
+        entry["updatedAt"] = json!(Timestamp::try_from(self.clock.now()).unwrap().to_string());
+        let key = (consumer.to_owned(), name.to_owned());
+        state.0.lock().get_or_insert_default().insert(key, entry.to_string());
+    }
+
+    fn trigger_reports(&self) {
+        let entry = json!({"paused": false, "lagMillis": 0, "counts": {"delivered": 3}});
+        self.write_entry(&self.database.consumers, ("trigger/shop.audit", "status"), entry);
+    }
+
+    /// The statements of a worker's role.
+    fn statements(&self, role: &str) -> Option<Value> {
+        let role = self
+            .database
+            .iam
+            .0
+            .lock()
+            .entities
+            .get(&format!("role/stator-operator/{role}"))?
+            .clone();
+        Some(serde_json::from_str::<Value>(&role.inline["worker"]).unwrap()["Statement"].clone())
+    }
+
+    fn begin_deletion(&self, path: &str) {
+        self.api.change(path, json!({"metadata": {"deletionTimestamp": "2026-01-02T00:00:00Z"}}));
+    }
+}
+
+fn consumers(state: &FakeState) -> Vec<String> {
+    state.0.lock().iter().flatten().map(|((consumer, _), _)| consumer.clone()).collect()
+}
+
+#[tokio::test]
+async fn a_trigger_has_a_narrow_role_and_causes_no_writes_while_it_is_idle() {
+    let world = world_with_trigger().await;
+    let statements = world.statements("trigger_shop.audit").unwrap();
+    assert_eq!(
+        statements[0],
+        json!({"Effect": "Allow", "Action": ["dynamodb:DescribeTable"], "Resource": ORDERS})
+    );
+    assert_eq!(statements[1]["Resource"], format!("{ORDERS}/stream/*"));
+    let own =
+        json!({"ForAllValues:StringEquals": {"dynamodb:LeadingKeys": ["trigger/shop.audit"]}});
+    assert_eq!(statements[3]["Condition"], own);
+    assert_eq!(world.api.get(TRIGGER).unwrap()["status"]["counts"]["delivered"], 3);
+
+    world.api.take_writes();
+    world.clock.advance(Duration::from_secs(600));
+    world.trigger_reports();
+    world.settle(TRIGGER).await;
+    assert_eq!(world.api.take_writes(), [""; 0]);
+    world.clock.advance(Duration::from_secs(61));
+    assert_eq!(world.settle(TRIGGER).await, "StatusUnknown");
+}
+
+#[tokio::test]
+async fn workers_stop_when_their_secret_loses_its_label_and_while_the_cluster_hibernates() {
+    let world = world_with_trigger().await;
+    world.allow_secret(false);
+    assert_eq!(world.settle(TRIGGER).await, "SecretNotAllowed");
+    assert!(world.ready(TRIGGER).1.contains("kubectl label secret key --namespace shop"));
+    assert_eq!(world.api.paths(DEPLOYMENTS), [""; 0]);
+    world.allow_secret(true);
+    assert_eq!(world.settle(TRIGGER).await, "Synced");
+
+    world.api.change(STORAGE, json!({"status": {"hibernatingSince": "2026-01-02T00:00:00Z"}}));
+    assert_eq!(world.settle(TRIGGER).await, "Hibernated");
+    assert_eq!(world.api.paths(DEPLOYMENTS), [""; 0]);
+}
+
+#[tokio::test]
+async fn a_deleted_trigger_loses_its_workers_then_its_state_then_its_role() {
+    let world = world_with_trigger().await;
+    let state = &world.database.consumers;
+    world.write_entry(state, ("trigger/other", "status"), json!({}));
+    let pod = format!("{PODS}worker");
+    world.api.put(
+        &pod,
+        json!({"metadata": {"name": "worker", "labels": {"stator.dev/trigger": "audit"}}}),
+    );
+    world.api.remove(TABLE);
+    world.begin_deletion(TRIGGER);
+    assert_eq!(world.settle(TRIGGER).await, "Deleting");
+    assert_eq!((world.api.paths(DEPLOYMENTS).len(), consumers(state).len()), (0, 2));
+    world.api.remove(&pod);
+    assert_eq!(world.settle(TRIGGER).await, Value::Null);
+    assert_eq!(consumers(state), ["trigger/other"]);
+    assert_eq!(world.statements("trigger_shop.audit"), None);
+}
+
+#[tokio::test]
+async fn a_trigger_does_not_hold_up_a_namespace_whose_cluster_is_gone() {
+    let world = world_with_trigger().await;
+    world.api.remove(STORAGE);
+    world.begin_deletion(TRIGGER);
+    assert_eq!(world.settle(TRIGGER).await, Value::Null);
+    assert!(world.api.event_reasons().contains(&"StateNotDeleted".to_owned()));
+}
+
+#[tokio::test]
+async fn a_migration_keeps_its_state_in_its_target_and_leaves_its_table() {
+    for side in ["source", "target"] {
+        let world = world().await;
+        let remote = json!({"endpoint": "https://db.example.com", "region": "eu", "credentialsSecretName": "key"});
+        world.apply(MIGRATION, "Migration", json!({"tableName": "orders", side: remote}));
+        assert_eq!(world.settle(MIGRATION).await, "Starting");
+        let is_inbound = side == "source";
+        let policy = world.statements("migration_shop.move").unwrap().to_string();
+        for (word, expected) in
+            [("PutItem", is_inbound), ("GetRecords", !is_inbound), ("DeleteTable", false)]
+        {
+            assert_eq!(policy.contains(word), expected, "{policy}");
+        }
+        let database = &world.database;
+        assert_eq!(database.consumers.0.lock().is_some(), is_inbound);
+        let state = if is_inbound { &database.consumers } else { &database.remote_consumers };
+        for (phase, reason) in [("ReadyToSwitch", "ReadyToSwitch"), ("Done", "Synced")] {
+            world.write_entry(state, ("migration/shop.move", "progress"), json!({"phase": phase}));
+            assert_eq!(world.settle(MIGRATION).await, reason);
+        }
+        world.begin_deletion(MIGRATION);
+        assert_eq!(world.settle(MIGRATION).await, Value::Null);
+        assert_eq!((consumers(state).len(), world.statements("migration_shop.move")), (0, None));
+        assert!(database.table("orders").is_some());
+    }
+}
