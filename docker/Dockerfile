@@ -9,9 +9,9 @@ RUN apt-get update && apt-get install -y --no-install-recommends cmake && rm -rf
 WORKDIR /source
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
-    cargo build --release --locked --bin storage-node --bin dax-proxy --bin operator \
+    cargo build --release --locked --bin storage-node --bin dax-proxy --bin operator --bin stator \
     && mkdir /programs /data \
-    && cp target/release/storage-node target/release/dax-proxy target/release/operator /programs/ \
+    && cp target/release/storage-node target/release/dax-proxy target/release/operator target/release/stator /programs/ \
     && strip /programs/*
 
 FROM gcr.io/distroless/cc-debian12:nonroot AS base
@@ -34,4 +34,6 @@ ENTRYPOINT ["/usr/local/bin/dax-proxy"]
 
 FROM base AS operator
 COPY --from=build /programs/operator /usr/local/bin/operator
+# The workers of Triggers and Migrations.
+COPY --from=build /programs/stator /usr/local/bin/stator
 ENTRYPOINT ["/usr/local/bin/operator"]

@@ -6,11 +6,13 @@
 
 mod archive;
 mod libraries;
+mod python;
 mod roots;
 
 pub use self::archive::write;
+pub use self::python::session_app;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
@@ -35,12 +37,14 @@ pub struct Image {
     pub reference: String,
     /// The programs in it. Their libraries are added.
     pub programs: Vec<Program>,
+    /// Other files in it.
+    pub files: Vec<Program>,
     /// The program that is started, with its arguments.
     pub entrypoint: Vec<String>,
     /// Whether it has the public CA roots, for connections to object stores and to DynamoDB.
     pub has_roots: bool,
     /// `NAME=value`, in addition to `PATH`.
-    pub environment: &'static [&'static str],
+    pub environment: Vec<String>,
     /// Exposed TCP ports.
     pub ports: &'static [u16],
     /// Empty top-level directories that every user can write, as `/tmp`.
@@ -60,6 +64,15 @@ pub fn service(program: &str, binary: PathBuf, tag: &str) -> Image {
     }
 }
 
+/// The operator's image. It also has `stator`, which the workers of Triggers and Migrations run.
+#[must_use]
+pub fn operator(binaries: &Path, tag: &str) -> Image {
+    let mut image = service("operator", binaries.join("operator"), tag);
+    let target = "/usr/local/bin/stator".to_owned();
+    image.programs.push(Program { source: binaries.join("stator"), target });
+    image
+}
+
 /// The image for local use. It runs `storage-node dev`, and the container's arguments are further flags.
 #[must_use]
 pub fn dev(storage_node: PathBuf, tag: &str) -> Image {
@@ -68,7 +81,9 @@ pub fn dev(storage_node: PathBuf, tag: &str) -> Image {
     Image {
         reference: format!("local/stator-dev:{tag}"),
         // Variables, so that flags can override them.
-        environment: &["STATOR_LISTEN=0.0.0.0:8000", "STATOR_DATA_DIR=/data"],
+        environment: ["STATOR_LISTEN=0.0.0.0:8000", "STATOR_DATA_DIR=/data"]
+            .map(str::to_owned)
+            .into(),
         ports: &[8000],
         writable: &["data", "tmp"],
         ..image

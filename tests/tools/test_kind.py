@@ -82,7 +82,8 @@ def test_the_suite_gets_three_zones_its_images_and_a_backup_store(programs, xtas
     }
     loaded = {packed[pathlib.Path(call.words[-1])] for call in programs.calls("kind load")}
     _, service, deployment = yaml.safe_load_all(pathlib.Path(apply.value("--filename")).read_text())
-    assert len(loaded) == 5
+    assert len(loaded) == 6
+    assert "local/stator-session-app:example" in loaded
     assert deployment["spec"]["template"]["spec"]["containers"][0]["image"] in loaded
     assert suite.environment["STATOR_NEXT_STORAGE_NODE_IMAGE"] in loaded
     url = "http://{name}.{namespace}.svc:{port}".format(**service["metadata"], **service["spec"]["ports"][0])

@@ -25,12 +25,15 @@ pub(crate) struct Options {
 /// The program that packs the others.
 pub(crate) const PACKER: &str = "images";
 
+/// The operator's image also has this program, which workers run.
+pub(crate) const WORKER: &str = "stator";
+
 /// The images of a release. `dev` runs `storage-node dev`.
 pub(crate) const SHIPPED: [&str; 4] = ["storage-node", "dax-proxy", "operator", "dev"];
 
 pub(crate) fn run(options: &Options) -> Result<()> {
     check_host()?;
-    build(&options.profile, &[&PROGRAMS[..], &[PACKER]].concat())?;
+    build(&options.profile, &[&PROGRAMS[..], &[WORKER, PACKER]].concat())?;
     pack(options, &SHIPPED).map(drop)
 }
 

@@ -67,7 +67,7 @@ pub(crate) fn long_run(python: &Path, variables: &[(&str, &str)]) -> Result<()> 
     on_local_cluster("reliability", Target::Local, python, suite.envs(variables.iter().copied()))
 }
 
-fn pack_images(target: Target) -> Result<Vec<PathBuf>> {
+fn pack_images(target: Target, python: &Path) -> Result<Vec<PathBuf>> {
     let pack = |tag: &str, folder: &str, names: &[&str]| {
         let out = Some(workspace_root().join("target/images").join(folder));
         images::pack(
@@ -78,6 +78,10 @@ fn pack_images(target: Target) -> Result<Vec<PathBuf>> {
     let mut archives = pack(env!("CARGO_PKG_VERSION"), "", &PROGRAMS)?;
     // For a rolling update: the same program in an image with another name.
     archives.extend(pack(NEXT, NEXT, &["storage-node"])?);
+    let out = workspace_root().join("target/images/example");
+    let mut packer = images::packer("dev", "example", &process::target_directory(), &out);
+    process::run(packer.arg("session-app").env("STATOR_PYTHON", python))?;
+    archives.push(out.join("session-app.tar"));
     if target != Target::Local {
         archives.extend(pack("test", "test", &["s3-server"])?);
     }
@@ -86,7 +90,7 @@ fn pack_images(target: Target) -> Result<Vec<PathBuf>> {
 
 /// Runs `suite` on a new kind cluster. After a failure, the cluster's logs are in `logs`.
 fn on_kind(python: &Path, suite: &Command, logs: &Path) -> Result<()> {
-    let archives = pack_images(Target::Kind)?;
+    let archives = pack_images(Target::Kind, python)?;
     // Ctrl-C ends the running child. This process survives it, and deletes the cluster.
     ctrlc::set_handler(|| ()).context("no signal handler")?;
     let kind = Kind::new("e2e")?;
@@ -119,7 +123,7 @@ fn from_outside(command: impl Fn(&OsStr) -> Command, suite: &Command, python: &P
 
 /// Runs `suite` on a new local cluster with this name.
 fn on_local_cluster(name: &str, target: Target, python: &Path, suite: &Command) -> Result<()> {
-    let archives = pack_images(target)?;
+    let archives = pack_images(target, python)?;
     let state = cache_directory()?.join(name);
     let cluster = || {
         let mut command = local();

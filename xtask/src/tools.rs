@@ -33,7 +33,12 @@ const NEEDED: [Needed; 7] = [
 const PYTHON: [&str; 3] = ["examples", "tests/src", "tests/tools"];
 /// Each group is one run of mypy, because two folders have a `conftest` module.
 const TYPED_PYTHON: [&[&str]; 2] = [
-    &["tests/tools", "tests/tests/kube/access.py", "tests/tests/kube/tutorial.py"],
+    &[
+        "tests/tools",
+        "tests/tests/kube/access.py",
+        "tests/tests/kube/tutorial.py",
+        "examples/session-app/app.py",
+    ],
     &[
         "tests/conformance/test_console_routes.py",
         "tests/conformance/test_dev.py",

@@ -28,7 +28,10 @@ struct Arguments {
     /// Where the archives go, one `<program>.tar` each.
     #[arg(long)]
     out: PathBuf,
-    /// The programs to pack. `dev` is the image of storage-node for local use.
+    /// A Python with boto3, for `session-app`.
+    #[arg(long, env = "STATOR_PYTHON", default_value = "python3")]
+    python: PathBuf,
+    /// The programs to pack. `dev` is the image of storage-node for local use, and `session-app` that of the example.
     #[arg(required = true)]
     programs: Vec<String>,
 }
@@ -48,6 +51,8 @@ fn run(arguments: &Arguments) -> Result<()> {
     for program in &arguments.programs {
         let image = match program.as_str() {
             "dev" => images::dev(arguments.binaries.join("storage-node"), &arguments.tag),
+            "operator" => images::operator(&arguments.binaries, &arguments.tag),
+            "session-app" => images::session_app(&arguments.python, &arguments.tag)?,
             _ => images::service(program, arguments.binaries.join(program), &arguments.tag),
         };
         pack(&image, &arguments.out.join(format!("{program}.tar")))?;

@@ -46,7 +46,8 @@ fn configuration(image: &Image, layer: &[u8]) -> Result<Vec<u8>> {
         "aarch64" => "arm64",
         other => other,
     };
-    let environment = [&["PATH=/usr/local/bin:/bin"], image.environment].concat();
+    let environment =
+        [vec!["PATH=/usr/local/bin:/bin".to_owned()], image.environment.clone()].concat();
     let ports: BTreeMap<_, _> =
         image.ports.iter().map(|port| (format!("{port}/tcp"), json!({}))).collect();
     serde_json::to_vec(&json!({
@@ -69,6 +70,7 @@ fn configuration(image: &Image, layer: &[u8]) -> Result<Vec<u8>> {
 fn layer(image: &Image) -> Result<Vec<u8>> {
     // Sorted by path. A library that several programs need is added once.
     let mut files: BTreeMap<String, PathBuf> = BTreeMap::new();
+    files.extend(image.files.iter().map(|file| (file.target.clone(), file.source.clone())));
     for program in &image.programs {
         files.insert(program.target.clone(), program.source.clone());
         for library in libraries::of(&program.source)? {

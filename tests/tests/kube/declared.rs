@@ -30,6 +30,28 @@ impl Database {
         self.client.call_until_ok(operation, &request, LIMIT).await.unwrap()
     }
 
+    /// Repeats the request until its answer meets the condition.
+    pub(crate) async fn await_answer(
+        &self,
+        operation: &str,
+        request: Value,
+        condition: impl Fn(&Value) -> bool,
+    ) {
+        let until = tokio::time::Instant::now() + LIMIT;
+        loop {
+            let answer = self.ask(operation, request.clone()).await;
+            if condition(&answer) {
+                return;
+            }
+            assert!(
+                tokio::time::Instant::now() < until,
+                "{operation}: {answer}\n{}",
+                kubectl::situation()
+            );
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    }
+
     async fn table(&self) -> Value {
         self.ask("DescribeTable", json!({"TableName": TABLE})).await["Table"].clone()
     }

@@ -71,6 +71,11 @@ pub(crate) fn install_chart() {
         .args(["--namespace", OPERATOR_NAMESPACE])
         .args(["--wait", "--timeout", "180s"])
         .args(["--set", &format!("operator.resyncSeconds={}", RESYNC.as_secs())]);
+    // The example application waits for items to expire.
+    helm.args([
+        "--set-json",
+        r#"storageCluster.env=[{"name": "STATOR_TTL_SCAN_SECONDS", "value": "2"}]"#,
+    ]);
     if let Some(store) = backup_store() {
         helm.args(["--set-json", &format!("storageCluster.backup={store}")]);
     }

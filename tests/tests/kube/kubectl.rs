@@ -106,8 +106,10 @@ pub(crate) fn wait_for<T>(
 
 /// The state of the cluster, for the message of a failed test.
 pub(crate) fn situation() -> String {
-    let looks: [&[&str]; 4] = [
+    let looks: [&[&str]; 6] = [
         &["get", "tables,storageclusters,daxclusters,pods,pvc", "--output=wide"],
+        &["get", "triggers.stator.dev,migrations", "--output=jsonpath={.items[*].status}"],
+        &["logs", "--selector=stator.dev/worker-of", "--tail=20", "--prefix", "--ignore-errors"],
         &["get", "events", "--sort-by=.lastTimestamp"],
         &[
             "logs",

@@ -44,3 +44,4 @@ mod quiet;
 mod refusals;
 mod resize;
 mod sidecar;
+mod workers;

@@ -61,7 +61,10 @@ pub(super) fn demo(
     let archives = if matches!(cluster, Cluster::Context(_)) {
         Vec::new()
     } else {
-        build(profile, &[&PROGRAMS[..], &[images::PACKER, "local-kubernetes"]].concat())?;
+        build(
+            profile,
+            &[&PROGRAMS[..], &[images::WORKER, images::PACKER, "local-kubernetes"]].concat(),
+        )?;
         println!("packing images");
         let options =
             images::Options { profile: profile.to_owned(), tag: TAG.to_owned(), out: None };
