@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import pathlib
 import random
 import subprocess
@@ -19,6 +20,7 @@ from conftest import conformance
 
 Json = dict[str, Any]
 ITEMS = 60
+IS_LONG = "STATOR_TEST_ALL_MIGRATIONS" in os.environ
 
 
 class Endpoint:
@@ -142,7 +144,7 @@ class Worker:
     def wait_until_it_says(self, words: str) -> None:
         with contextlib.suppress(AssertionError):
             eventually(lambda: self.process.poll() is not None or words in self.log.read_text())
-        assert words in self.log.read_text()
+        assert words in self.log.read_text(), self.log.read_text()
 
     def ends_with(self, code: int) -> None:
         assert self.process.wait(DEADLINE_SECONDS) == code, self.log.read_text()

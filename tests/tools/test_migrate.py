@@ -4,7 +4,6 @@ import concurrent.futures
 import contextlib
 import dataclasses
 import itertools
-import os
 import pathlib
 import signal
 import time
@@ -14,10 +13,9 @@ from functools import partial
 import pytest
 from cli_support import dev_node, eventually
 from conftest import conformance
-from migrate_support import ITEMS, Endpoint, Journal, Migration, item, metrics, moto_server, repeating
+from migrate_support import IS_LONG, ITEMS, Endpoint, Journal, Migration, item, metrics, moto_server, repeating
 
-# The long run kills each migration in every phase.
-IS_LONG = "STATOR_TEST_MIGRATION_KILLS" in os.environ
+# The long run kills each migration in all of them, and the default run in one.
 PHASES = ("Copying", "ReadyToSwitch", "Comparing")
 SLOWLY = ("--read-units=1", "--segments=2")
 INDEX = {
@@ -283,8 +281,6 @@ SCENARIOS: dict[str, Callable[[World], None]] = {
     "from_moto": partial(under_writes_and_kills, "moto", "stator", "Copying"),
     "from_a_second_stator": partial(under_writes_and_kills, "second", "stator", "Comparing"),
     "out_to_moto": partial(under_writes_and_kills, "stator", "moto", "ReadyToSwitch"),
-    "a_replaced_source_fails": partial(a_replaced_table_fails, "source"),
-    "a_replaced_target_fails": partial(a_replaced_table_fails, "target"),
 } | {
     scenario.__name__: scenario
     for scenario in (
@@ -297,6 +293,15 @@ SCENARIOS: dict[str, Callable[[World], None]] = {
         a_disabled_stream_fails,
         expired_records_fail,
         unfit_tables_are_refused_and_left_alone,
+    )
+}
+SCENARIOS |= {f"a_replaced_{side}_fails": partial(a_replaced_table_fails, side) for side in ("source", "target")}
+LONG = {
+    scenario.__name__
+    for scenario in (
+        a_provisioned_table_moves_while_ttl_deletes,
+        an_application_that_moved_too_early_keeps_its_writes,
+        a_frozen_process_writes_nothing_when_it_wakes,
     )
 }
 Outcomes = dict[str, concurrent.futures.Future[None]]
@@ -312,12 +317,12 @@ def outcomes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFa
         dev_node(folder / "second", "--ttl-scan-seconds=1") as second,
         dev_node(folder / "forgetful", "--stream-retention-seconds=1") as forgetful,
         moto_server(folder / "moto.log") as moto,
-        concurrent.futures.ThreadPoolExecutor(len(SCENARIOS)) as pool,
+        concurrent.futures.ThreadPoolExecutor(6) as pool,
     ):
         world = World(Endpoint(stator), Endpoint(second), Endpoint(moto), Endpoint(forgetful), folder)
         yield {name: pool.submit(SCENARIOS[name], world) for name in selected}
 
 
-@pytest.mark.parametrize("scenario", SCENARIOS)
+@pytest.mark.parametrize("scenario", [name for name in SCENARIOS if IS_LONG or name not in LONG])
 def test_migration(scenario: str, outcomes: Outcomes) -> None:
     outcomes[scenario].result()

@@ -18,7 +18,7 @@ use super::replay::{Activity, Replayer, reading};
 use super::{Job, Phase};
 use crate::reader::Status;
 
-const POLL_PERIOD: Duration = Duration::from_millis(250);
+const POLL_PERIOD: Duration = Duration::from_millis(500);
 /// Up to this lag the writers may stop: their pause is then hardly longer than the comparison.
 const SMALL_LAG_MILLIS: u64 = 5_000;
 /// A change that is this much younger than the request to finish shows a writer, unless the source's clock is ahead.
@@ -27,6 +27,8 @@ const CLOCK_TOLERANCE: SignedDuration = SignedDuration::from_secs(3);
 const STREAM_DELAY: SignedDuration = SignedDuration::from_secs(1);
 /// The reader publishes its status about every two seconds.
 const STATUS_AGE_MAX: SignedDuration = SignedDuration::from_secs(15);
+/// How much older than its status a measurement of the lag may be.
+const LAG_AGE_MAX: SignedDuration = SignedDuration::from_secs(5);
 
 const SOURCE_IS_WRITTEN: &str =
     "the source's writers have not stopped: stop them, then finish the migration again";
@@ -168,13 +170,14 @@ impl Switch<'_> {
     async fn drain(&self) -> Result<()> {
         let migration = self.job.migration;
         let goal = migration.now().checked_add(STREAM_DELAY)?;
+        let steps = self.activity.borrow().steps;
         loop {
-            let caught_up_at = self.status.borrow().as_ref().and_then(|status| status.caught_up_at);
-            if caught_up_at.is_some_and(|at| at >= goal) {
+            let has_records = self.activity.borrow().steps != steps;
+            if self.status.borrow().as_ref().is_some_and(|it| has_passed(it, goal, has_records)) {
                 return Ok(());
             }
             migration.report(Phase::Comparing, self.recent_error());
-            sleep(POLL_PERIOD / 5).await;
+            sleep(POLL_PERIOD / 10).await;
         }
     }
 
@@ -184,6 +187,15 @@ impl Switch<'_> {
         (age < SignedDuration::from_mins(1))
             .then(|| format!("the replay failed: {}", error.message))
     }
+}
+
+/// Whether the replay has applied the records from before `goal`. While TTL deletes, the reader may never find the stream empty,
+/// and the lag has to show it. An error here costs a repair, because the comparison reads the tables themselves.
+fn has_passed(status: &Status, goal: Timestamp, has_records: bool) -> bool {
+    let passed_millis = status.updated_at.duration_since(goal).as_millis();
+    let is_ahead = |lag: u64| passed_millis >= i128::from(lag) + LAG_AGE_MAX.as_millis();
+    status.caught_up_at.is_some_and(|at| at >= goal)
+        || (has_records && status.lag_millis.is_some_and(is_ahead))
 }
 
 fn measured_lag(status: Option<&Status>, now: Timestamp) -> Option<u64> {
@@ -205,14 +217,29 @@ fn recovery_like(answer: &Value) -> Option<Value> {
 mod tests {
     use super::*;
 
-    #[test]
-    fn an_old_status_measures_no_lag() {
-        let status: Status = serde_json::from_value(json!({
+    /// With a lag of 7 ms at second 0.
+    fn status() -> Status {
+        serde_json::from_value(json!({
             "table": "t", "streamArn": "s", "updatedAt": "1970-01-01T00:00:00Z", "paused": false,
             "workers": 1, "shards": 1, "lagMillis": 7, "counts": {}, "blocked": [],
         }))
-        .unwrap();
-        let at = |second| measured_lag(Some(&status), Timestamp::from_second(second).unwrap());
+        .unwrap()
+    }
+
+    #[test]
+    fn a_stream_that_is_never_empty_is_drained_by_its_lag() {
+        let at = |second| Timestamp::from_second(second).unwrap();
+        assert!(has_passed(&status(), at(-6), true));
+        assert!(!has_passed(&status(), at(-5), true));
+        assert!(!has_passed(&status(), at(-6), false));
+        assert!(!has_passed(&Status { lag_millis: None, ..status() }, at(-6), true));
+        let caught_up = Status { caught_up_at: Some(at(-1)), ..status() };
+        assert_eq!([-1, 0].map(|goal| has_passed(&caught_up, at(goal), false)), [true, false]);
+    }
+
+    #[test]
+    fn an_old_status_measures_no_lag() {
+        let at = |second| measured_lag(Some(&status()), Timestamp::from_second(second).unwrap());
         assert_eq!([at(15), at(16)], [Some(7), None]);
     }
 

@@ -152,9 +152,9 @@ pub(super) fn stores() -> Result<()> {
 
 fn migrations() -> Result<()> {
     run(pytest("tools", "migrations")?
-        .args(["test_migrate.py", "-k", "moto or second_stator"])
+        .args(["test_migrate.py", "test_migrate_rights.py"])
         .env("STATOR_CLI", program_path("dev", "stator"))
-        .env("STATOR_TEST_MIGRATION_KILLS", "1"))
+        .env("STATOR_TEST_ALL_MIGRATIONS", "1"))
 }
 
 fn key_services() -> Result<()> {
