@@ -2,8 +2,12 @@
 //!
 //! - [`state`]: the table in which the workers of a consumer keep checkpoints and status.
 //! - [`reader`]: shares the shards of a stream among workers, and reads them in order.
+//! - [`target`]: where a trigger delivers records.
+//! - [`trigger`]: delivers the records to a target, as Lambda's event source mapping does.
 //! - [`migration`]: moves a table to another endpoint while it is written.
 
 pub mod migration;
 pub mod reader;
 pub mod state;
+pub mod target;
+pub mod trigger;

@@ -48,6 +48,8 @@ enum Subject {
     Backup,
     /// A global table: latency, cost and catch-up, and a new replica of `--items` items.
     Regions,
+    /// A trigger: latency, the cost of an idle worker, and the rate of one worker.
+    Trigger,
     /// The copy of a migration beside `stator import`, with a tenth of `--items` items.
     Migration,
     /// The cost of ten policies and encryption.
@@ -84,7 +86,12 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         (Some(_), _) => &mut bench,
         (None, Some(Subject::Latency)) => bench.args(["--latency", &options.items]),
         (None, Some(Subject::Regions)) => return regions(options),
-        (None, Some(Subject::Migration)) => return migration(options),
+        (None, Some(Subject::Trigger)) => {
+            return with_cli("trigger_bench.py", &["--seconds", &options.seconds], options);
+        }
+        (None, Some(Subject::Migration)) => {
+            return with_cli("migrate_bench.py", &["--items", &options.items], options);
+        }
         (None, Some(Subject::Access)) => bench.arg("--access"),
         (None, Some(Subject::Dax)) => bench.arg("--dax"),
         (None, Some(Subject::Backup)) => bench.args(["--backup", &options.items]),
@@ -131,13 +138,15 @@ fn regions(options: &Options) -> Result<()> {
     )
 }
 
-fn migration(options: &Options) -> Result<()> {
+/// Runs a script of `tests/tools` that measures `stator` with storage nodes.
+fn with_cli(script: &str, arguments: &[&str], options: &Options) -> Result<()> {
     run_command(&mut cargo(&["build", "--release", "--locked", "--package=stator"]))?;
     run_command(
         Command::new(python::environment(python::DEMO)?.join("python"))
             .arg("-u")
-            .arg(workspace_root().join("tests/tools/migrate_bench.py"))
-            .args(["--rounds", &options.rounds, "--items", &options.items])
+            .arg(workspace_root().join("tests/tools").join(script))
+            .args(arguments)
+            .args(["--rounds", &options.rounds])
             .env("STATOR_STORAGE_NODE", program_path("release", "storage-node"))
             .env("STATOR_CLI", program_path("release", "stator")),
     )
