@@ -68,7 +68,7 @@ def dimension(table: str, kind: str = "Write", *, of_index: bool = False) -> Jso
     }
 
 
-def policy(kind: str = "Write", **configuration: Any) -> Json:
+def policy(kind: str = "Write", **configuration: float) -> Json:
     metric = {"PredefinedMetricSpecification": {"PredefinedMetricType": f"DynamoDB{kind}CapacityUtilization"}}
     return {
         "PolicyName": "track",

@@ -105,7 +105,9 @@ def test_policies_see_the_tags_of_a_target(cluster: Any) -> None:
 def test_calls_are_audited_and_a_restore_brings_their_settings_back(tmp_path: Path) -> None:
     def settings(admin: Caller) -> list[Json]:
         lists = ("ScalableTargets", "ScalingPolicies", "ScheduledActions")
-        return [held for name in lists for held in call(admin, f"Describe{name}", {"ServiceNamespace": "dynamodb"})[name]]
+        return [
+            held for name in lists for held in call(admin, f"Describe{name}", {"ServiceNamespace": "dynamodb"})[name]
+        ]
 
     def is_saved() -> bool:
         try:
