@@ -36,6 +36,7 @@ pub mod streams;
 mod tables;
 mod throughput;
 pub mod transactions;
+pub mod usage;
 
 #[cfg(test)]
 mod testing;
@@ -59,6 +60,7 @@ pub(crate) use self::scrub::startup::Repair;
 pub use self::scrub::state::Scrub;
 pub use self::tables::plan::PARTITIONS_DEFAULT;
 pub use self::tables::unsupported::UnsupportedSettings;
+pub use self::throughput::hot_keys;
 pub use self::transactions::{
     self as transaction, TransactAction, TransactWrite, TransactionToken,
 };

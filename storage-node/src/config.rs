@@ -251,6 +251,10 @@ pub struct UpkeepArgs {
     /// Seconds over which the requests of a partition are counted. Partitions merge 288 such windows after a split at the earliest.
     #[arg(long, env = "STATOR_PARTITION_WINDOW_SECONDS", default_value_t = PartitionLimits::default().window.as_secs(), value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub partition_window_seconds: u64,
+    /// Bytes that an item collection may have with `--throttling full`. SizeEstimateRangeGB counts in tenths of it. Lower it to
+    /// test an application. Use the same on all nodes.
+    #[arg(long, env = "STATOR_ITEM_COLLECTION_BYTES", default_value_t = Upkeep::default().item_collection_bytes, value_parser = clap::value_parser!(u64).range(1_000..=1 << 50))]
+    pub item_collection_bytes: u64,
     /// Seconds within which the node reads all its data once, to find damage. With 0 it does so on request only.
     #[arg(long, env = "STATOR_SCRUB_SECONDS", default_value_t = 604_800, value_parser = clap::value_parser!(u64).range(0..=31_536_000))]
     pub scrub_seconds: u64,
@@ -269,6 +273,7 @@ impl UpkeepArgs {
             table_sizes: Duration::from_secs(self.table_size_seconds),
             rebuild_after: Duration::from_secs(self.rebuild_after_seconds),
             archive_every: Duration::from_secs(self.archive_seconds),
+            item_collection_bytes: self.item_collection_bytes,
             scrub: ScrubOptions {
                 period: Duration::from_secs(self.scrub_seconds),
                 repairs: self.scrub_repair,

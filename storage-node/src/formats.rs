@@ -50,6 +50,8 @@ impl FormatLevel {
     pub const GLOBAL_TABLES: Self = Self(3);
     pub const RPC_STREAMS: Self = Self(3);
     pub const PROBES: Self = Self(3);
+    /// Usage, and questions to other nodes about hot keys and item collections.
+    pub const FIGURES: Self = Self(3);
 
     /// The newest level that this program reads and writes. Whoever raises it describes in `docs/internals/formats.md` what the
     /// level brings.

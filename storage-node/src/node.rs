@@ -28,6 +28,7 @@ use stator_audit::AuditWriter;
 use stator_kit::http::ServerMetrics;
 use stator_kit::ops::Readiness;
 use stator_kit::task::{TaskFailure, TaskOwner};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use self::access::Access;
@@ -60,6 +61,7 @@ use crate::rpc::AddressBook;
 /// How long requests in flight may take to end after the node has stopped accepting.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 const AUDIT_FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
+const USAGE_SAVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A running node.
 pub struct Node {
@@ -232,11 +234,21 @@ impl Node {
         let is_suspect = has_failed && !disk.is_some_and(|disk| disk.is_short);
         stopping.cancel();
         readiness.set_not_ready("shutting down".to_owned());
+        let mut save_within = USAGE_SAVE_TIMEOUT;
         if let Some(database) = database.get() {
+            // Now, because all nodes may be stopping, and again after the last request.
+            if !database.usage.save(Instant::now() + save_within).await {
+                save_within /= 5;
+            }
             let moved = database.health.drain_leaders().await;
             tracing::info!(moved, "leaderships handed over");
         }
         report("clients", tasks.clients.shutdown(DRAIN_TIMEOUT).await.overdue);
+        if let Some(database) = database.get()
+            && !database.usage.save(Instant::now() + save_within).await
+        {
+            tracing::warn!("the latest usage of tables is lost, because the catalog has no leader");
+        }
         report("node", tasks.node.shutdown(DRAIN_TIMEOUT).await.overdue);
         audit.shutdown(AUDIT_FLUSH_TIMEOUT).await;
         if let Some(replication) = rpc.stop() {

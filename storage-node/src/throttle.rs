@@ -41,8 +41,8 @@ pub enum Throttling {
     /// The settings of tables: provisioned units and `OnDemandThroughput`.
     #[default]
     Configured,
-    /// Also DynamoDB's own ceilings: 3,000 read and 1,000 write units a second for one partition, and the present limit of an
-    /// on-demand table.
+    /// Also DynamoDB's own ceilings: 3,000 read and 1,000 write units a second for one partition, the present limit of an
+    /// on-demand table, and 10 GB for an item collection.
     Full,
 }
 

@@ -13,6 +13,8 @@ from conftest import ROOT
 
 UNKNOWN_KEY = "UnrecognizedClientException"
 AS_COMPONENT = {"x-amz-stator-caller": "self"}
+# These need rights on tables instead of an action of the admin API.
+ROUTES_OF_TABLES = ("/v1/tables/{name}/hot-keys", "/v1/usage")
 
 
 @pytest.fixture(scope="module")
@@ -74,11 +76,13 @@ def test_no_admin_route_serves_a_key_without_its_action(cluster: Any, admin: Cal
     routes = re.findall(r'\.route\(\s*"([^"]+)",\s*(get|post)', source)
     assert len(routes) == source.count(".route(")
     tenant, reader = (admin.new_user(allow(action)).at(port) for action in ("dynamodb:*", "stator-admin:Read"))
+    nobody = admin.new_user().at(port)
     for route, method in routes:
-        for user in (tenant, reader):
+        for user in (nobody, tenant, reader):
             status, answer = user.send("stator-admin", method.upper(), re.sub("{.*?}", "3", route), b"", {})
             is_denied = status != 200 and DENIED.encode() in answer
-            assert is_denied == (user is tenant or method == "post"), (route, answer)
+            entitled = tenant if route in ROUTES_OF_TABLES else reader
+            assert is_denied == (user is not entitled or method == "post"), (route, answer)
 
 
 def test_a_limited_key_learns_no_other_item_or_attribute(admin: Caller, table: Json, url: str) -> None:

@@ -2,12 +2,13 @@
 //!
 //! The routes are `GET /v1/cluster`, `GET /v1/node`, `GET /v1/metrics`, `POST /v1/nodes/{name}/drain-leaders`, `POST
 //! /v1/nodes/{name}/replace`, `POST /v1/nodes/{name}/remove`, `POST /v1/nodes/{name}/keep`, `POST /v1/format-level/{level}`,
-//! `POST /v1/scrub`, `POST /v1/choose-state` and those of [`restore`] and [`backup_store`]; the types of the answers are in `stator_model::admin`.
+//! `POST /v1/scrub`, `POST /v1/choose-state` and those of [`restore`], [`backup_store`] and [`figures`]; the types of most answers are in `stator_model::admin`.
 //! The API answers even before the node is part of a cluster, so that a node which does not vote can say why.
 //!
 //! `serve` has a port for it. `dev` answers it at the port of the DynamoDB API, and without a credentials file unsigned, too.
 
 mod backup_store;
+mod figures;
 mod metrics;
 mod permission;
 mod replication;
@@ -85,6 +86,8 @@ impl Admin {
             .route("/v1/choose-state", post(choose_state))
             .route("/v1/scrub", post(scrub))
             .route("/v1/tables/{name}/partitions", get(partitions))
+            .route("/v1/tables/{name}/hot-keys", get(figures::hot_keys))
+            .route("/v1/usage", get(figures::usage))
             .route("/v1/tables/{name}/replication", post(replication::change))
             .route("/v1/replication", get(replication::status))
             .route("/v1/replication/identity", post(replication::identity))

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use stator_access::Facts;
 use stator_model::capacity::write_units;
-use stator_model::error::{ApiError, ErrorCode};
+use stator_model::error::{ApiError, ErrorCode, Usage};
 use stator_model::json::{Object, write_item, write_list};
 use stator_model::operations::{
     Authorized, BatchExecuteStatementRequest, Operation, ReturnConsumedCapacity,
@@ -212,13 +212,14 @@ fn response(prepared: &[Prepared<'_>], answers: &[Answer], mode: ReturnConsumedC
         write_answer(one.statement.as_ref().ok(), answer, out);
     });
     let mut consumed = ByTable::<Consumed>::new();
-    for (one, answer) in both() {
-        if let Ok(target) = &one.target {
-            let table = consumed.of(target.statement.into_request().table());
-            table.add(answer.consumed.clone());
-        }
-    }
     if answers.iter().any(|answer| answer.item.is_ok()) {
+        for (one, answer) in both() {
+            let Ok(target) = &one.target else { continue };
+            let statement = target.statement.into_request();
+            let usage = if statement.is_read() { Usage::Read } else { Usage::Write };
+            target.call.count_usage(statement.table(), usage, answer.consumed.total());
+            consumed.of(statement.table()).add(answer.consumed.clone());
+        }
         write_reports(&mut body, mode, consumed.in_order());
     }
     body.end()

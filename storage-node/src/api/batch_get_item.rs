@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use stator_access::Facts;
 use stator_model::capacity::read_units;
-use stator_model::error::ApiError;
+use stator_model::error::{ApiError, Usage};
 use stator_model::expression::ProjectionExpression;
 use stator_model::json::Object;
 use stator_model::key::PrimaryKey;
@@ -63,6 +63,9 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
         reads.push(TableRead { given, table, asked, keys, projection });
     }
     let answers = read_tables(&mut call, &reads).await?;
+    for (read, answer) in reads.iter().zip(&answers) {
+        call.count_usage(&read.given, Usage::Read, answer.consumed.total());
+    }
     Ok(response(&reads, &answers, mode, gate.body().len()))
 }
 

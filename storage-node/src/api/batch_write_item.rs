@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use stator_model::error::{ApiError, ErrorCode};
+use stator_model::error::{ApiError, ErrorCode, Usage};
 use stator_model::json::{Object, write_list};
 use stator_model::operations::{BatchWriteItemRequest, WriteRequest};
 
@@ -77,7 +77,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     }
     match first_error {
         Some(error) if done.is_empty() => Err(error),
-        _ => Ok(response(done, &left, &request)),
+        _ => Ok(response(&call, done, &left, &request).await),
     }
 }
 
@@ -112,7 +112,8 @@ async fn checked_writes<'a>(
     Ok(writes)
 }
 
-fn response(
+async fn response(
+    call: &Call<'_>,
     mut done: BTreeMap<&str, Done<'_>>,
     left: &BTreeMap<&str, Vec<&BatchWrite<'_>>>,
     request: &BatchWriteItemRequest,
@@ -127,6 +128,7 @@ fn response(
     write_reports(&mut body, request.return_consumed_capacity, consumed);
     let mut collections = Collections::default();
     for (given, done) in &mut done {
+        call.count_usage(given, Usage::Write, done.consumed.total());
         // The answer lists the collections of a table in the order of their keys.
         done.writes.sort_by_cached_key(|write| {
             let mut key = Vec::new();
@@ -137,6 +139,6 @@ fn response(
             collections.add(request.return_item_collection_metrics, given, write);
         }
     }
-    collections.write(&mut body);
+    collections.write(call, &mut body).await;
     body.end()
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use stator_access::{Authorizer, Facts, NeedsPermission, Permission, Requester, TableRules};
 use stator_kit::memory::Reservation;
-use stator_model::error::{ApiError, ErrorCode};
+use stator_model::error::{ApiError, ErrorCode, Usage};
 use stator_model::operations::Authorized;
 use tokio::time::Instant;
 
@@ -266,6 +266,13 @@ impl Call<'_> {
     /// Runs the operation on the leader of the catalog.
     pub(super) async fn control(&self, operation: ControlOperation) -> Result<Bytes, ApiError> {
         self.database.cluster.control(operation, self.body.clone(), self.deadline).await
+    }
+
+    /// Counts the `ConsumedCapacity` of an answer as usage of the table, which the request has `given` by name or ARN.
+    pub(super) fn count_usage(&self, given: &str, usage: Usage, units: f64) {
+        if let Ok(name) = self.table_name(given) {
+            self.database.usage.count(name, usage, units);
+        }
     }
 
     /// The table's name in a `TableName` member, which may be a whole ARN.

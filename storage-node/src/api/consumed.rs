@@ -80,7 +80,7 @@ impl Consumed {
         if is_local { &mut self.local } else { &mut self.global }
     }
 
-    fn total(&self) -> f64 {
+    pub(super) fn total(&self) -> f64 {
         self.table + self.local.values().sum::<f64>() + self.global.values().sum::<f64>()
     }
 

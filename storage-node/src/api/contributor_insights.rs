@@ -1,5 +1,5 @@
-//! UpdateContributorInsights, DescribeContributorInsights and ListContributorInsights. They store and answer the setting;
-//! no keys are watched yet.
+//! UpdateContributorInsights, DescribeContributorInsights and ListContributorInsights. They store and answer the setting.
+//! The admin API reports the keys.
 
 use bytes::Bytes;
 use stator_model::error::ApiError;
@@ -10,6 +10,7 @@ use stator_model::operations::{
 
 use super::call::Gate;
 use super::request::{change_table, described_table, newest_catalog};
+use crate::cluster::hot_keys::rule_names;
 use crate::cluster::message::ControlOperation;
 
 pub(super) async fn update(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
@@ -22,7 +23,11 @@ pub(super) async fn describe(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = DescribeContributorInsightsRequest::parse(gate.body())?;
     let (operation, given) = (Operation::DescribeContributorInsights, &request.table_name);
     let (_, table) = described_table(gate, operation, given, ApiError::table_not_found).await?;
-    Ok(table.contributor_insights(request.index_name.as_deref())?.to_json().into())
+    let index_name = request.index_name.as_deref();
+    let mut insights = table.contributor_insights(index_name)?;
+    let rules = rule_names(&table, index_name.and_then(|name| table.index(name)));
+    insights.contributor_insights_rule_list = rules.into_iter().map(|(_, name)| name).collect();
+    Ok(insights.to_json().into())
 }
 
 /// The token names the table and the index after which the page begins, in the order of names.

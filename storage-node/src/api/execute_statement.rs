@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use stator_front::throttled;
-use stator_model::error::ApiError;
+use stator_model::error::{ApiError, Usage};
 use stator_model::json::{write_item, write_text};
 use stator_model::operations::ExecuteStatementRequest;
 use stator_model::partiql::{NextToken, Select, Statement, statement_digest};
@@ -34,8 +34,10 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
             let token = token.map(|token| NextToken::decode(token, digest)).transpose()?;
             let (consistent, limit) = (request.consistent_read, request.limit);
             let selected = select(&call, &table, read, consistent, limit, token).await?;
+            let units = selected.consumed.total();
             let answer = selected_response(selected, read, digest, &request)?;
             call.memory.keep(answer.len()).await.map_err(throttled)?;
+            call.count_usage(statement.table(), Usage::Read, units);
             Ok(answer)
         }
         Statement::Exists(_) => Err(ApiError::validation(EXISTS_ALONE)),
@@ -43,6 +45,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
             let on_failure = request.return_values_on_condition_check_failure;
             let plan = plan_write(authorized, &table)?;
             let outcome = run_write(&call, &table, plan, on_failure).await?;
+            call.count_usage(statement.table(), Usage::Write, Consumed::of_write(&outcome).total());
             written_response(&outcome, &statement, &request)
         }
     }

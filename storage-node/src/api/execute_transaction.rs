@@ -164,7 +164,7 @@ async fn write(
     let mut body = Body::begin(64);
     body.member("Responses").extend_from_slice(b"[]");
     let mode = request.return_consumed_capacity;
-    transact_capacity::written(&mut body, mode, &names(statements), &written);
+    transact_capacity::written(&names(statements), &written).report(call, mode, &mut body);
     Ok(body.end())
 }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use stator_model::capacity::read_units;
-use stator_model::error::ApiError;
+use stator_model::error::{ApiError, Usage};
 use stator_model::expression::ProjectionExpression;
 use stator_model::json::write_item;
 use stator_model::operations::GetItemRequest;
@@ -30,6 +30,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
         write_stored(stored, projection.as_ref(), body.member("Item"))?;
     }
     let units = read_units(size, request.consistent_read);
+    call.count_usage(&request.table_name, Usage::Read, units);
     body.capacity(request.return_consumed_capacity, &request.table_name, units);
     Ok(body.end())
 }

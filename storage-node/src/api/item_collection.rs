@@ -3,10 +3,12 @@
 
 use std::collections::BTreeMap;
 
+use futures::future::join_all;
 use stator_model::json::{Object, write_item, write_list};
 use stator_model::operations::ReturnItemCollectionMetrics;
 use stator_model::value::Item;
 
+use super::call::Call;
 use super::respond::Body;
 use crate::cluster::ItemWrite;
 
@@ -15,15 +17,19 @@ pub(super) fn applies(mode: ReturnItemCollectionMetrics, write: &ItemWrite) -> b
     mode == ReturnItemCollectionMetrics::Size && !write.table.local_indexes.is_empty()
 }
 
-/// Appends the metrics of the collection that `write` belongs to. The service estimates a range of one gigabyte; this
-/// version always reports the lowest one.
-pub(super) fn metrics(write: &ItemWrite, out: &mut Vec<u8>) {
+/// The metrics of the collection that `write` belongs to, as JSON.
+pub(super) async fn metrics(call: &Call<'_>, write: &ItemWrite) -> Vec<u8> {
+    let (least, most) = call.database.items.collection_range(write, call.deadline).await;
+    let mut out = Vec::new();
     let name = write.table.key_schema.partition_key.name.clone();
     let key: Item = [(name, write.key.partition_key().clone())].into();
-    let mut object = Object::begin(out);
+    let mut object = Object::begin(&mut out);
     write_item(&key, object.member("ItemCollectionKey"));
-    object.member("SizeEstimateRangeGB").extend_from_slice(b"[0.0,1.0]");
+    object
+        .member("SizeEstimateRangeGB")
+        .extend_from_slice(format!("[{least}.0,{most}.0]").as_bytes());
     object.end();
+    out
 }
 
 /// The collections that a batch or transaction has written to, each once, by the table's name in the request.
@@ -49,13 +55,18 @@ impl<'a> Collections<'a> {
     }
 
     /// Appends `ItemCollectionMetrics`, if there is any collection.
-    pub(super) fn write(&self, body: &mut Body) {
+    pub(super) async fn write(&self, call: &Call<'_>, body: &mut Body) {
         if self.0.is_empty() {
             return;
         }
         let mut tables = Object::begin(body.member("ItemCollectionMetrics"));
         for (name, writes) in &self.0 {
-            write_list(writes, tables.member(name), |write, out| metrics(write, out));
+            let mut asked = Vec::with_capacity(writes.len());
+            for write in writes {
+                asked.push(metrics(call, write));
+            }
+            let all = join_all(asked).await;
+            write_list(all, tables.member(name), |metrics, out| out.extend(metrics));
         }
         tables.end();
     }

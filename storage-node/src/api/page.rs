@@ -2,10 +2,12 @@
 
 use bytes::Bytes;
 use stator_model::capacity::read_units;
+use stator_model::error::Usage;
 use stator_model::expression::{ConditionExpression, ProjectionExpression};
 use stator_model::json::write_item;
 use stator_model::operations::{Expressions, PageOptions};
 
+use super::call::Call;
 use super::consumed::Consumed;
 use super::respond::Body;
 use crate::cluster::{Page, PageQuery, PageTexts};
@@ -47,6 +49,7 @@ pub(super) fn consumed(page: &Page, index: Option<&IndexDefinition>, consistent:
 
 /// The answer to a Query or Scan.
 pub(super) fn response(
+    call: &Call<'_>,
     page: &Page,
     index: Option<&IndexDefinition>,
     options: &PageOptions,
@@ -65,6 +68,7 @@ pub(super) fn response(
         write_item(last, body.member("LastEvaluatedKey"));
     }
     let consumed = consumed(page, index, options.consistent_read);
+    call.count_usage(table_name, Usage::Read, consumed.total());
     body.consumed(options.return_consumed_capacity, table_name, &consumed);
     body.end()
 }

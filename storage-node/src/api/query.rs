@@ -53,7 +53,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
         // There is at most one item, so no next page could begin after it.
         page.last_key = None;
     }
-    let answer = response(&page, index, &options, &table_name);
+    let answer = response(&call, &page, index, &options, &table_name);
     call.database.throughput.count_returned(&table.row.name, "Query", page.count, &answer);
     Ok(answer)
 }

@@ -42,7 +42,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     // The page grows while it waits for one partition after the other, and is then copied into the answer.
     call.reserve_more(2 * PAGE_SIZE_BYTES_MAX).await?;
     let page = call.database.items.scan(source, hashes, start, &query, call.deadline).await?;
-    let answer = response(&page, index, &options, &table_name);
+    let answer = response(&call, &page, index, &options, &table_name);
     call.database.throughput.count_returned(&table.row.name, "Scan", page.count, &answer);
     Ok(answer)
 }

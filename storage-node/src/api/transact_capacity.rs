@@ -4,18 +4,14 @@
 use std::collections::BTreeMap;
 
 use stator_model::capacity::{read_units, write_units};
+use stator_model::error::Usage;
 use stator_model::json::{Object, write_list};
 use stator_model::operations::ReturnConsumedCapacity;
 
+use super::call::Call;
 use super::consumed::ByTable;
 use super::respond::Body;
 use crate::cluster::TransactWritten;
-
-#[derive(Clone, Copy)]
-enum Kind {
-    Read,
-    Write,
-}
 
 /// The units that a transaction consumed on one table and its indexes.
 #[derive(Default)]
@@ -25,15 +21,16 @@ struct Units {
     local: BTreeMap<String, f64>,
 }
 
-/// Appends the capacity of a write transaction; `tables` has the table of each action as the request names it. A
+/// The capacity of a transaction, by table.
+pub(super) struct Capacity<'a> {
+    usage: Usage,
+    by_table: ByTable<'a, Units>,
+}
+
+/// The capacity of a write transaction; `tables` has the table of each action as the request names it. A
 /// repetition with the same token is charged as reads of what the first call wrote.
-pub(super) fn written(
-    body: &mut Body,
-    mode: ReturnConsumedCapacity,
-    tables: &[&str],
-    written: &TransactWritten,
-) {
-    let kind = if written.replayed { Kind::Read } else { Kind::Write };
+pub(super) fn written<'a>(tables: &[&'a str], written: &TransactWritten) -> Capacity<'a> {
+    let usage = if written.replayed { Usage::Read } else { Usage::Write };
     let mut by_table = ByTable::<Units>::new();
     for (table, charge) in tables.iter().zip(&written.charges) {
         let units = by_table.of(table);
@@ -48,37 +45,43 @@ pub(super) fn written(
             *indexes.entry(index.name.clone()).or_default() += index.units;
         }
     }
-    append(body, mode, kind, &by_table);
+    Capacity { usage, by_table }
 }
 
-/// Appends the capacity of a read transaction; `sizes` has the size of each item, 0 for a missing one.
-pub(super) fn read(
-    body: &mut Body,
-    mode: ReturnConsumedCapacity,
-    tables: &[&str],
-    sizes: impl Iterator<Item = usize>,
-) {
+/// The capacity of a read transaction; `sizes` has the size of each item, 0 for a missing one.
+pub(super) fn read<'a>(tables: &[&'a str], sizes: impl Iterator<Item = usize>) -> Capacity<'a> {
     let mut by_table = ByTable::<Units>::new();
     for (table, size) in tables.iter().zip(sizes) {
         by_table.of(table).table += 2.0 * read_units(size, true);
     }
-    append(body, mode, Kind::Read, &by_table);
+    Capacity { usage: Usage::Read, by_table }
 }
 
-fn append(
-    body: &mut Body,
-    mode: ReturnConsumedCapacity,
-    kind: Kind,
-    by_table: &ByTable<'_, Units>,
-) {
+impl Capacity<'_> {
+    /// Counts the units as usage, and appends them if the caller asked for them.
+    pub(super) fn report(&self, call: &Call<'_>, mode: ReturnConsumedCapacity, body: &mut Body) {
+        for (table, units) in self.by_table.in_order() {
+            call.count_usage(table, self.usage, units.total());
+        }
+        append(body, mode, self);
+    }
+}
+
+impl Units {
+    fn total(&self) -> f64 {
+        self.table + self.global.values().chain(self.local.values()).sum::<f64>()
+    }
+}
+
+fn append(body: &mut Body, mode: ReturnConsumedCapacity, capacity: &Capacity<'_>) {
+    let (kind, by_table) = (capacity.usage, &capacity.by_table);
     if mode == ReturnConsumedCapacity::None {
         return;
     }
     write_list(by_table.in_order(), body.member("ConsumedCapacity"), |(table, units), out| {
-        let indexes: f64 = units.global.values().chain(units.local.values()).sum();
         let mut report = Object::begin(out);
         report.text("TableName", table);
-        append_units(kind, units.table + indexes, &mut report);
+        append_units(kind, units.total(), &mut report);
         if mode == ReturnConsumedCapacity::Indexes {
             let mut object = Object::begin(report.member("Table"));
             append_units(kind, units.table, &mut object);
@@ -92,7 +95,7 @@ fn append(
 
 fn write_indexes(
     member: &str,
-    kind: Kind,
+    kind: Usage,
     indexes: &BTreeMap<String, f64>,
     report: &mut Object<'_>,
 ) {
@@ -108,10 +111,10 @@ fn write_indexes(
     object.end();
 }
 
-fn append_units(kind: Kind, units: f64, object: &mut Object<'_>) {
+fn append_units(kind: Usage, units: f64, object: &mut Object<'_>) {
     let member = match kind {
-        Kind::Read => "ReadCapacityUnits",
-        Kind::Write => "WriteCapacityUnits",
+        Usage::Read => "ReadCapacityUnits",
+        Usage::Write => "WriteCapacityUnits",
     };
     for member in ["CapacityUnits", member] {
         object.member(member).extend_from_slice(format!("{units:?}").as_bytes());
@@ -143,7 +146,7 @@ mod tests {
 
     #[test]
     fn writes_cost_twice_on_the_table_and_once_on_indexes() {
-        let report = |mode| text(|body| written(body, mode, &["T", "T"], &outcome(false)));
+        let report = |mode| text(|body| append(body, mode, &written(&["T", "T"], &outcome(false))));
         assert_eq!(report(ReturnConsumedCapacity::None), "{}");
         assert_eq!(
             report(ReturnConsumedCapacity::Total),
@@ -163,7 +166,7 @@ mod tests {
     fn a_replay_costs_reads_of_what_was_written() {
         let mode = ReturnConsumedCapacity::Total;
         assert_eq!(
-            text(|body| written(body, mode, &["U", "T"], &outcome(true))),
+            text(|body| append(body, mode, &written(&["U", "T"], &outcome(true)))),
             concat!(
                 r#"{"ConsumedCapacity":[{"TableName":"U","CapacityUnits":2.0,"ReadCapacityUnits":2.0},"#,
                 r#"{"TableName":"T","CapacityUnits":2.0,"ReadCapacityUnits":2.0}]}"#
@@ -176,7 +179,7 @@ mod tests {
         let mode = ReturnConsumedCapacity::Total;
         let sizes = [0, 4097];
         assert_eq!(
-            text(|body| read(body, mode, &["T", "T"], sizes.into_iter())),
+            text(|body| append(body, mode, &read(&["T", "T"], sizes.into_iter()))),
             r#"{"ConsumedCapacity":[{"TableName":"T","CapacityUnits":6.0,"ReadCapacityUnits":6.0}]}"#
         );
     }

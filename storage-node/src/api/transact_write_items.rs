@@ -37,14 +37,18 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let transaction = TransactWrite { actions: actions.collect(), token };
     let written = call.database.transactions.transact_write(&transaction, call.deadline).await?;
     let mut body = Body::begin(64);
-    transact_capacity::written(&mut body, request.return_consumed_capacity, &names, &written);
+    transact_capacity::written(&names, &written).report(
+        &call,
+        request.return_consumed_capacity,
+        &mut body,
+    );
     let mut collections = Collections::default();
     for (name, action) in names.iter().zip(&transaction.actions) {
         if !action.check_only {
             collections.add(request.return_item_collection_metrics, name, &action.write);
         }
     }
-    collections.write(&mut body);
+    collections.write(&call, &mut body).await;
     Ok(body.end())
 }
 

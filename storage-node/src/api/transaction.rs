@@ -156,6 +156,6 @@ pub(super) async fn read<S>(
         }
     }
     out.push(b']');
-    transact_capacity::read(&mut body, mode, names, sizes());
+    transact_capacity::read(names, sizes()).report(call, mode, &mut body);
     Ok(body.end())
 }

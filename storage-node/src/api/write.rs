@@ -4,12 +4,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use stator_model::error::ApiError;
+use stator_model::error::{ApiError, Usage};
 use stator_model::expression::ConditionExpression;
 use stator_model::key::PrimaryKey;
 use stator_model::operations::{
-    ItemAction, ReturnValues, ReturnValuesOnConditionCheckFailure, ValidatedWrite, WriteOptions,
-    check_put_size,
+    ItemAction, ReturnValues, ReturnValuesOnConditionCheckFailure, ValidatedWrite, check_put_size,
 };
 
 use super::call::Call;
@@ -51,7 +50,19 @@ pub(super) async fn run(mut call: Call<'_>, write: ValidatedWrite) -> Result<Byt
     };
     let item_write = terms.write(table, key, action);
     let outcome = call.database.items.write(&item_write, call.deadline).await?;
-    response(&outcome, &item_write, options, &write.table_name)
+    let consumed = Consumed::of_write(&outcome);
+    call.count_usage(&write.table_name, Usage::Write, consumed.total());
+    let attributes = returned(&outcome);
+    let mut body = Body::begin(attributes.map_or(0, |bytes| bytes.len() * 2));
+    if let Some(attributes) = attributes {
+        body.encoded_item("Attributes", attributes)?;
+    }
+    body.consumed(options.return_consumed_capacity, &write.table_name, &consumed);
+    if item_collection::applies(options.return_item_collection_metrics, &item_write) {
+        let metrics = Box::pin(item_collection::metrics(&call, &item_write)).await;
+        body.member("ItemCollectionMetrics").extend(metrics);
+    }
+    Ok(body.end())
 }
 
 /// Checks a write against the schema of its table, and finds the key. The three operations have different orders.
@@ -129,22 +140,4 @@ pub(super) fn returned(outcome: &WriteOutcome) -> Option<&[u8]> {
     /// An encoding of no attributes: a count of 0.
     const NO_ATTRIBUTES: &[u8] = &[0];
     outcome.attributes.as_deref().filter(|attributes| *attributes != NO_ATTRIBUTES)
-}
-
-fn response(
-    outcome: &WriteOutcome,
-    write: &ItemWrite,
-    options: WriteOptions,
-    table_name: &str,
-) -> Result<Bytes, ApiError> {
-    let attributes = returned(outcome);
-    let mut body = Body::begin(attributes.map_or(0, |bytes| bytes.len() * 2));
-    if let Some(attributes) = attributes {
-        body.encoded_item("Attributes", attributes)?;
-    }
-    body.consumed(options.return_consumed_capacity, table_name, &Consumed::of_write(outcome));
-    if item_collection::applies(options.return_item_collection_metrics, write) {
-        item_collection::metrics(write, body.member("ItemCollectionMetrics"));
-    }
-    Ok(body.end())
 }

@@ -24,6 +24,7 @@ use crate::cluster::health::Health;
 use crate::cluster::identities::Identities;
 use crate::cluster::indexes::Indexes;
 use crate::cluster::items::Items;
+use crate::cluster::items::collections::CollectionLimit;
 use crate::cluster::membership::Membership;
 use crate::cluster::message::report::NodeReport;
 use crate::cluster::message::{DataAnswer, DataRequest, Refusal};
@@ -36,12 +37,15 @@ use crate::cluster::streams::Streams;
 use crate::cluster::tables::Tables;
 use crate::cluster::throughput::Throughput;
 use crate::cluster::transactions::Transactions;
+use crate::cluster::usage::UsageMeter;
+use crate::throttle::Throttling;
 
 /// A node's handle to the database. The APIs call its rooms.
 pub struct Database {
     pub cluster: Arc<Cluster>,
     pub identities: Arc<Identities>,
     pub throughput: Arc<Throughput>,
+    pub usage: Arc<UsageMeter>,
     pub items: Arc<Items>,
     pub transactions: Arc<Transactions>,
     pub streams: Arc<Streams>,
@@ -97,7 +101,10 @@ impl Database {
 
         let identities = rooms.add(Identities::new(core));
         let throughput = rooms.add(Throughput::new(core, options.throttling, limits));
-        let items = Items::new(core, &throughput);
+        let usage = rooms.add(UsageMeter::new(core));
+        let is_enforced = options.throttling == Throttling::Full;
+        let collections = CollectionLimit { bytes: upkeep.item_collection_bytes, is_enforced };
+        let items = Items::new(core, &throughput, collections);
         let transactions = rooms.add(Transactions::new(core, &throughput, &items));
         let streams = rooms.add(Streams::new(core, upkeep));
         let archive = rooms.add(Archive::new(core, upkeep, store, problem, metrics.archive));
@@ -154,6 +161,7 @@ impl Database {
             cluster,
             identities,
             throughput,
+            usage,
             items,
             transactions,
             streams,

@@ -8,6 +8,7 @@
 //! - [`partition`] and [`changes`]: what may be written, once the leader has checked the partition.
 //! - [`guard`], [`locks`], [`latch`], [`backlog`]: what the leader holds in memory about partitions, transactions,
 //!   writes in flight and index entries that wait.
+//! - [`collections`]: the sizes of item collections.
 //! - [`close`]: until when nothing will change any more.
 //! - [`archive`], [`tasks`]: how far the group's archive is, and the background work that ends with the group.
 //! - [`state`], [`transaction_rows`], [`outcome`], [`purge`]: what the group keeps on disk beside items, and its removal.
@@ -18,6 +19,7 @@ pub(in crate::cluster) mod archive;
 pub(in crate::cluster) mod backlog;
 pub(in crate::cluster) mod changes;
 pub(in crate::cluster) mod close;
+pub(in crate::cluster) mod collections;
 pub(in crate::cluster) mod fence;
 pub(in crate::cluster) mod guard;
 pub mod latch;
@@ -43,6 +45,7 @@ use tokio::time::Instant;
 
 use self::archive::GroupArchive;
 use self::backlog::Backlog;
+use self::collections::Collections;
 use self::fence::Fenced;
 use self::guard::GroupGuard;
 use self::latch::{Latch, Latches};
@@ -69,6 +72,7 @@ pub(super) struct LocalGroup {
     pub(super) guard: GroupGuard,
     locks: Arc<GroupLocks>,
     pub(super) backlog: Backlog,
+    pub(super) collections: Collections,
     pub(super) purges: Purges,
     pub(super) archive: GroupArchive,
     pub(super) tasks: GroupTasks,
@@ -96,6 +100,7 @@ impl LocalGroup {
             guard: GroupGuard::default(),
             locks: Arc::default(),
             backlog: Backlog::default(),
+            collections: Collections::default(),
             purges: Purges::default(),
             archive: GroupArchive::default(),
             tasks: GroupTasks::default(),

@@ -14,6 +14,7 @@
 
 pub mod archive;
 pub mod count;
+pub mod figures;
 pub mod global;
 mod items;
 pub mod load;
@@ -140,6 +141,8 @@ pub enum DataRequest {
     Sweep(SweepMessage),
     /// Share a data key that a key service has unwrapped for you. Since format level 3.
     DataKey(StorageId),
+    /// Since format level 3.
+    Figures(figures::FiguresRequest),
 }
 
 /// The answer of another node.
@@ -204,6 +207,8 @@ pub enum DataAnswer {
     Swept(Option<Bytes>),
     /// To `DataKey`: wrapped by the master key.
     DataKey(crate::keys::WrappedKey),
+    /// To `Figures`.
+    Figures(figures::FiguresAnswer),
 }
 
 /// Why a node did not do what it was asked.

@@ -22,6 +22,8 @@ pub struct Upkeep {
     /// Bytes of changes that wait at most for the backup store in the groups that a node leads. Beyond it the largest are
     /// dropped.
     pub archive_waiting_bytes_max: u64,
+    /// The limit of an item collection.
+    pub item_collection_bytes: u64,
     pub store: StoreTiming,
     pub global: GlobalTiming,
     pub scrub: ScrubOptions,
@@ -39,6 +41,7 @@ impl Default for Upkeep {
             archive_every: Duration::from_secs(10),
             // An hour of one megabyte a second.
             archive_waiting_bytes_max: 4 << 30,
+            item_collection_bytes: 10 << 30,
             store: StoreTiming::default(),
             global: GlobalTiming::default(),
             scrub: ScrubOptions::default(),

@@ -4,6 +4,7 @@
 //! holds back the writes of its table. The node that the client asked admits and charges reads. [`crate::throttle`] holds
 //! the rules.
 
+pub mod hot_keys;
 mod shares;
 pub(super) mod traffic;
 
@@ -13,6 +14,7 @@ use std::time::Duration;
 use stator_model::error::{ApiError, Usage};
 use tokio::time::Instant;
 
+use self::hot_keys::HotKeys;
 use self::traffic::Traffic;
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{IndexBillingRow, TableRow, WarmRow};
@@ -29,6 +31,7 @@ pub struct Throughput {
     /// Zero of the throttle's clock.
     opened_at: Instant,
     pub(super) traffic: Traffic,
+    pub hot_keys: HotKeys,
 }
 
 impl Room for Throughput {
@@ -40,6 +43,7 @@ impl Room for Throughput {
 
     fn catalog_changed(&self) {
         self.throttle.set_nodes(self.cluster.node_count());
+        self.hot_keys.forget_disabled();
     }
 }
 
@@ -56,6 +60,7 @@ impl Throughput {
             throttle,
             opened_at: Instant::now(),
             traffic: Traffic::new(limits),
+            hot_keys: HotKeys::new(cluster),
         })
     }
 

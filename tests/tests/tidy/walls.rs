@@ -31,6 +31,7 @@ const BASE: &[(&str, &str)] = &[
 const ROOMS: &[(&str, &str)] = &[
     ("identities", ""),
     ("throughput", ""),
+    ("usage", ""),
     ("items", "throughput"),
     ("transactions", "throughput items"),
     ("streams", ""),

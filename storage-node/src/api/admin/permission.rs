@@ -15,12 +15,13 @@ use http_body_util::BodyExt as _;
 use serde_json::value::{RawValue, to_raw_value};
 use stator_access::{Authorizer, Facts, Requester, Service, audit_failure, not_verified};
 use stator_audit::{Event, Failure, Source};
-use stator_kit::sigv4::claimed_key_id;
+use stator_kit::sigv4::{claimed_key_id, claimed_region};
 use stator_model::error::{ApiError, ErrorCode};
 use tokio::time::Instant;
 
 use super::{Admin, refuse};
 use crate::api::guard::Guard;
+use crate::cluster::Database;
 
 /// The largest body; admin requests need far less.
 const BODY_SIZE_BYTES_MAX: usize = 64 * 1024;
@@ -46,6 +47,42 @@ impl<S: Send + Sync> FromRequestParts<S> for Permitted {
     }
 }
 
+/// The authenticated caller of a route that checks rights on tables itself. Such a route gets no [`Permitted`].
+#[derive(Clone)]
+pub(super) struct TableCaller {
+    admin: Arc<Admin>,
+    requester: Requester,
+    /// The Region of the signature. In `dev` it selects the database.
+    region: Option<String>,
+}
+
+impl TableCaller {
+    pub(super) async fn database(&self) -> Result<Arc<Database>, ApiError> {
+        let Admin { guard, others, .. } = &*self.admin;
+        match (self.region.as_deref().filter(|region| *region != guard.region), others) {
+            (Some(region), Some(others)) => others.database(region).await,
+            _ => guard.database().cloned(),
+        }
+    }
+
+    pub(super) fn authorizer<'a>(&'a self, database: &'a Database) -> Authorizer<'a> {
+        Authorizer {
+            requester: &self.requester,
+            region: database.cluster.region(),
+            account_id: database.cluster.account_id(),
+            now: self.admin.guard.now(),
+        }
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for TableCaller {
+    type Rejection = StatusCode;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, StatusCode> {
+        parts.extensions.remove::<Self>().ok_or(StatusCode::INTERNAL_SERVER_ERROR)
+    }
+}
+
 /// Verifies the signature, and that the caller may make the request.
 pub(super) async fn verify(
     State(admin): State<Arc<Admin>>,
@@ -61,7 +98,11 @@ pub(super) async fn verify(
     let body = body.to_bytes();
     let (guard, action) = (Arc::clone(&admin.guard), action(&parts));
     let requester = authenticate(&guard, &parts, &body).await;
+    let checks_tables = checks_tables(&parts);
     let decision = requester.as_ref().map_err(Clone::clone).and_then(|requester| {
+        if checks_tables {
+            return Ok(());
+        }
         let authorizer = Authorizer {
             requester,
             region: &guard.region,
@@ -83,14 +124,22 @@ pub(super) async fn verify(
             .record(Event { error: Some(audit_failure(&refusal, requester.is_ok())), ..event });
         return refuse(&refusal);
     }
-    parts.extensions.insert(Permitted(admin));
+    match requester {
+        Ok(requester) if checks_tables => {
+            let region = claimed_region(&parts).ok().flatten().map(String::from);
+            parts.extensions.insert(TableCaller { admin, requester, region });
+        }
+        _ => {
+            parts.extensions.insert(Permitted(admin));
+        }
+    }
     let pending = guard.pending(event);
     let response = next.run(Request::from_parts(parts, Body::from(body))).await;
     let failed = Some(response.status()).filter(|status| !status.is_success());
     pending.finish(failed.map(|status| Failure {
         code: status.to_string(),
         message: String::new(),
-        is_refusal: false,
+        is_refusal: status == StatusCode::FORBIDDEN,
     }));
     response
 }
@@ -112,6 +161,14 @@ fn parameters(parts: &Parts, body: &[u8]) -> stator_audit::Body {
     members.insert("method".to_owned(), to_raw_value(parts.method.as_str()).ok());
     members.insert("path".to_owned(), to_raw_value(parts.uri.path()).ok());
     stator_audit::Body::Json(serde_json::to_vec(&members).unwrap_or_default().into())
+}
+
+/// Whether the route takes a [`TableCaller`].
+fn checks_tables(parts: &Parts) -> bool {
+    let path = parts.uri.path();
+    let of_table = path.strip_prefix("/v1/tables/").and_then(|rest| rest.split_once('/'));
+    parts.method == http::Method::GET
+        && (path == "/v1/usage" || of_table.is_some_and(|(_, rest)| rest == "hot-keys"))
 }
 
 fn action(parts: &Parts) -> &'static str {

@@ -17,6 +17,7 @@
 //! 0x11                          FormingRow     a new group, see `layout.rs`
 //! 0x12 | group id 4             EndingRow      a group that is being emptied, or has ended
 //! 0x18, 0x19                    the backup store, see `store.rs`
+//! 0x20                          usage of tables, see `usage.rs`
 //! ```
 //! Numbers in keys are big endian. A row is a format version byte and postcard. A newer version is refused. An older version is
 //! read, with the values that the older release assumed for missing fields (`older.rs`). What format level 2 has added stands
@@ -36,6 +37,7 @@ mod store;
 mod table_parts;
 mod tables;
 mod transfers;
+pub mod usage;
 
 use std::cmp::Ordering;
 

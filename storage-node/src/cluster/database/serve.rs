@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::Database;
 use crate::cluster::core::routing::deadline_in;
 use crate::cluster::message::archive::{ArchiveAnswer, ArchiveRequest};
+use crate::cluster::message::figures::{FiguresAnswer, FiguresRequest};
 use crate::cluster::message::{DataAnswer, DataRequest, Refusal, decode, encode};
 use crate::rpc::RpcError;
 
@@ -99,6 +100,7 @@ impl Database {
                 self.encryption.sweep_as_leader(&ask).await.map(DataAnswer::Swept)
             }
             DataRequest::DataKey(id) => self.encryption.key_for_peer(id).map(DataAnswer::DataKey),
+            DataRequest::Figures(ask) => Box::pin(self.figures_for_peer(ask)).await,
             DataRequest::Scrub(ask) => scrubber.scrub_for_peer(ask).await.map(DataAnswer::Scrub),
             DataRequest::Store(ask) => Box::pin(backups.store_for_router(ask)).await.map(done),
             DataRequest::Global(ask) => {
@@ -106,6 +108,24 @@ impl Database {
             }
             DataRequest::Archive(ask) => {
                 Box::pin(self.archive_for_router(ask)).await.map(DataAnswer::Archive)
+            }
+        }
+    }
+
+    async fn figures_for_peer(&self, request: FiguresRequest) -> Result<DataAnswer, Refusal> {
+        let done = |()| DataAnswer::Done;
+        match request {
+            FiguresRequest::HotKeys(ask) => {
+                let rules = self.throughput.hot_keys.counted(ask).await;
+                Ok(DataAnswer::Figures(FiguresAnswer::HotKeys(rules)))
+            }
+            FiguresRequest::SaveUsage => self.usage.save_with_sizes().await.map(done),
+            FiguresRequest::BookUsage { booking, deadline_millis } => {
+                self.usage.book_as_leader(&booking, deadline_in(deadline_millis)).await.map(done)
+            }
+            FiguresRequest::Collection(ask) => {
+                let (bytes, is_complete) = self.items.collection_as_leader(&ask).await?;
+                Ok(DataAnswer::Figures(FiguresAnswer::Collection { bytes, is_complete }))
             }
         }
     }

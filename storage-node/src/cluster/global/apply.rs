@@ -223,6 +223,8 @@ impl GlobalTables {
             new.as_ref().map_or(0, item_size_bytes),
         );
         self.throughput.charge_write(&led.table, partition_id, units, &writes.index_units);
+        let all_units = (units, writes.index_units.as_slice());
+        self.throughput.hot_keys.count_write(&led.table, key, (old, new.as_ref()), all_units);
         self.throughput.traffic.wrote(partition_id, key, writes.changes.size_bytes());
         let stored =
             writes.changes.value_of(key).map(|value| led.key.open_item(key, value)).transpose()?;

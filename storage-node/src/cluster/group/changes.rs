@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::collections::Growth;
 use super::guard::Known;
 use super::state::is_deletion_mark;
 use crate::cluster::catalog::rows::ReadersRow;
@@ -24,6 +25,8 @@ pub(in crate::cluster) struct Changes {
     /// Partitions that the group holds from this entry on.
     pub(super) opened: Vec<Opened>,
     pub(super) written: Vec<WrittenPartition>,
+    /// What the entry adds to item collections.
+    pub(in crate::cluster) growths: Vec<Growth>,
 }
 
 /// A partition in which an entry writes items or index entries.
@@ -67,6 +70,7 @@ impl Changes {
     pub(in crate::cluster) fn extend(&mut self, other: Self) {
         self.writes.extend(other.writes);
         self.appends.extend(other.appends);
+        self.growths.extend(other.growths);
         for opened in other.opened {
             if self.opened.iter().all(|held| held.partition_id != opened.partition_id) {
                 self.opened.push(opened);

@@ -214,8 +214,10 @@ impl Leader {
         entry.changes.check_not_ended(|partition_id| self.known(partition_id))?;
         let opened = std::mem::take(&mut entry.changes.opened);
         entry.changes.writes.extend(opened.iter().map(|opened| opened.row.clone()));
-        // In this order a migration knows of the keys before their latches are free.
-        let held = (self.local.watch.noting(&entry.changes.writes), held);
+        let growths = std::mem::take(&mut entry.changes.growths);
+        let in_flight = self.local.collections.logging(&self.local.engine, self.term(), growths);
+        // In this order a migration and the item collections know the outcome before the latches are free.
+        let held = (self.local.watch.noting(&entry.changes.writes), in_flight, held);
         let command = self.command(entry, answer.0.remember());
         let applied = self.local.replica.handle.propose_holding(command, deadline, held).await?;
         for partition in opened {

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use stator_model::value::Item;
 
 use super::changes::{Changes, Opened};
+use super::collections::Growth;
 use super::guard::Known;
 use super::leader::{Leader, LogTarget};
 use super::state::{deletion_mark, partition_opened};
@@ -260,6 +261,8 @@ impl LedPartition {
             key: change.key.clone(),
             value,
         });
+        let (local, images) = (&self.table.local_indexes, (change.old, change.new));
+        out.changes.growths.extend(Growth::of(local, change.key, images, change.hlc)?);
         let readers = self.item_readers();
         if !readers.is_empty() {
             let old = change.old.filter(|_| readers.need_old_item());

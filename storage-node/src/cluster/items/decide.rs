@@ -16,6 +16,7 @@ use crate::cluster::group::locks::gives_way;
 use crate::cluster::group::partition::{DecidedChange, ItemWrites, LedPartition};
 use crate::cluster::message::Refusal;
 use crate::cluster::message::transactions::Attempt;
+use crate::cluster::throughput::hot_keys::Images;
 use crate::replication::Cause;
 use crate::table::WriteAction;
 use crate::table::codec::attributes_to_bytes;
@@ -66,7 +67,12 @@ pub(in crate::cluster) trait Knowledge {
     /// The timestamp of the change.
     fn next_hlc(&self) -> Hlc;
     /// Whether the global indexes have capacity for their part of the write.
-    fn index_capacity(&self, led: &LedPartition, units: &[IndexUnits]) -> Result<(), ApiError>;
+    fn index_capacity(
+        &self,
+        led: &LedPartition,
+        units: &[IndexUnits],
+        images: Images<'_>,
+    ) -> Result<(), ApiError>;
 }
 
 #[derive(Debug)]
@@ -208,7 +214,8 @@ fn allow<'a>(
         })?,
     };
     if asker.pays()
-        && let Err(error) = leader.index_capacity(&led, &index_units)
+        && let Err(error) =
+            leader.index_capacity(&led, &index_units, (old.as_ref(), mutation.item()))
     {
         return refuse(Why::Throttled, error);
     }

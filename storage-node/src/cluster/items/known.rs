@@ -1,5 +1,6 @@
 //! What this node knows as the leader of an item's partition, for [`decide`](super::decide::decide).
 
+use std::slice;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,6 +14,7 @@ use crate::cluster::group::leader::Leader;
 use crate::cluster::group::partition::{Checked, LedPartition};
 use crate::cluster::message::Refusal;
 use crate::cluster::message::transactions::Attempt;
+use crate::cluster::throughput::hot_keys::{Access, Images};
 use crate::table::version::Version;
 use crate::table::{IndexUnits, StoredItem};
 use crate::types::Hlc;
@@ -43,6 +45,12 @@ impl Items {
     }
 }
 
+impl Known<'_> {
+    fn count_throttled(&self, led: &LedPartition) {
+        self.items.throughput.hot_keys.count_item(&led.table, self.key, Access::Throttled);
+    }
+}
+
 impl Knowledge for Known<'_> {
     fn key_access(&self) -> Result<(), ApiError> {
         self.items.cluster.catalog.accessible_key(self.table.storage_id()).map(drop)
@@ -57,7 +65,9 @@ impl Knowledge for Known<'_> {
     }
 
     fn capacity(&self, led: &LedPartition) -> Result<(), ApiError> {
-        self.items.throughput.admit(&led.table, Usage::Write, led.partition().partition_id)
+        let partition_id = led.partition().partition_id;
+        let admitted = self.items.throughput.admit(&led.table, Usage::Write, partition_id);
+        admitted.inspect_err(|_| self.count_throttled(led))
     }
 
     fn backlog(&self, led: &LedPartition) -> Result<(), ApiError> {
@@ -66,6 +76,7 @@ impl Knowledge for Known<'_> {
             // The index that the error names.
             let index = led.table.global_indexes.first().map_or("", |index| &index.name);
             self.items.cluster.metrics.throttled(&led.table, index, Usage::Write, error);
+            self.count_throttled(led);
         })
     }
 
@@ -89,7 +100,20 @@ impl Knowledge for Known<'_> {
         self.leader.local.replica.next_hlc()
     }
 
-    fn index_capacity(&self, led: &LedPartition, units: &[IndexUnits]) -> Result<(), ApiError> {
-        self.items.throughput.admit_index_writes(&led.table, led.partition().partition_id, units)
+    fn index_capacity(
+        &self,
+        led: &LedPartition,
+        units: &[IndexUnits],
+        images: Images<'_>,
+    ) -> Result<(), ApiError> {
+        let (throughput, partition_id) = (&self.items.throughput, led.partition().partition_id);
+        units.iter().try_for_each(|arm| {
+            let admitted =
+                throughput.admit_index_writes(&led.table, partition_id, slice::from_ref(arm));
+            admitted.inspect_err(|_| {
+                self.count_throttled(led);
+                throughput.hot_keys.count_entries(&led.table, &arm.name, images, Access::Throttled);
+            })
+        })
     }
 }

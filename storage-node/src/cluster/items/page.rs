@@ -30,6 +30,7 @@ use crate::cluster::catalog::Table;
 use crate::cluster::catalog::bounds::holders_of;
 use crate::cluster::catalog::rows::PartitionRow;
 use crate::cluster::core::routing::RouteError;
+use crate::cluster::throughput::hot_keys::{Access, is_any_enabled};
 use crate::replication::PartitionId;
 use crate::table::keys::{KeyRange, beyond, common, hash_range};
 
@@ -121,7 +122,21 @@ impl Items {
         query: &PageQuery,
         deadline: Instant,
     ) -> Result<Page, ApiError> {
-        self.page(source, (hash, hash), range, query, deadline).await
+        let watched = is_any_enabled(source.table).then(|| range.clone());
+        let page = self.page(source, (hash, hash), range, query, deadline).await;
+        let access = match &page {
+            Ok(page) => Some(Access::Read(page.charged_units + page.fetched_units)),
+            Err(error) => error.is_throttled().then_some(Access::Throttled),
+        };
+        if let Some((range, access)) = watched.zip(access) {
+            self.throughput.hot_keys.count_query(
+                source.table,
+                source.index,
+                (hash, &range),
+                access,
+            );
+        }
+        page
     }
 
     /// A page of the items with a hash in `hashes` (inclusive) that come after `start` (a hash and an engine key), in hash

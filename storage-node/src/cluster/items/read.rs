@@ -4,6 +4,7 @@
 //! A strongly consistent read first confirms the leader, once for all keys of a group. A follower that has caught up then reads its
 //! own store (ADR 0044). Otherwise the leader reads.
 
+use std::slice;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -20,6 +21,7 @@ use crate::cluster::group::LocalGroup;
 use crate::cluster::group::stage::check_whole;
 use crate::cluster::group::state::is_retired;
 use crate::cluster::message::{DataAnswer, DataRequest, ReadMessage, Refusal};
+use crate::cluster::throughput::hot_keys::Access;
 use crate::engine::Keyspace;
 use crate::replication::{Epoch, GroupId, PartitionId};
 use crate::table::keys::epoch_of;
@@ -49,9 +51,9 @@ impl Items {
         deadline: Instant,
     ) -> Result<Option<StoredItem>, ApiError> {
         let partition = table.partition_for(key)?.partition_id;
-        self.throughput.admit(table, Usage::Read, partition)?;
+        self.admit_reads(table, partition, slice::from_ref(key))?;
         let item = self.get_admitted(table, key, consistent, deadline).await?;
-        self.charge_read(table, partition, item.as_ref(), consistent);
+        self.charge_read(table, partition, key, item.as_ref(), consistent);
         Ok(item)
     }
 
@@ -59,12 +61,14 @@ impl Items {
         &self,
         table: &Table,
         partition: PartitionId,
+        key: &PrimaryKey,
         item: Option<&StoredItem>,
         consistent: bool,
     ) {
         let size = item.map_or(0, |item| item.size_bytes);
         let units = read_units(size, consistent);
         self.throughput.charge(table, Usage::Read, partition, units);
+        self.throughput.hot_keys.count_key(table, key, Access::Read(units));
     }
 
     async fn get_admitted(
@@ -150,11 +154,22 @@ impl Items {
     /// A throttling error.
     pub fn admit_many(&self, table: &Table, keys: &[PrimaryKey]) -> Result<(), ApiError> {
         match keys.first() {
-            Some(first) => {
-                self.throughput.admit(table, Usage::Read, table.partition_for(first)?.partition_id)
-            }
+            Some(first) => self.admit_reads(table, table.partition_for(first)?.partition_id, keys),
             None => Ok(()),
         }
+    }
+
+    pub(in crate::cluster) fn admit_reads(
+        &self,
+        table: &Table,
+        partition: PartitionId,
+        keys: &[PrimaryKey],
+    ) -> Result<(), ApiError> {
+        self.throughput.admit(table, Usage::Read, partition).inspect_err(|_| {
+            for key in keys {
+                self.throughput.hot_keys.count_key(table, key, Access::Throttled);
+            }
+        })
     }
 
     /// Reads many items of one table. The answer has one entry for each key, in the order of `keys`.
@@ -178,7 +193,7 @@ impl Items {
         };
         for (key, item) in keys.iter().zip(&items) {
             let partition = table.partition_for(key)?.partition_id;
-            self.charge_read(table, partition, item.as_ref(), consistent);
+            self.charge_read(table, partition, key, item.as_ref(), consistent);
         }
         Ok(items)
     }

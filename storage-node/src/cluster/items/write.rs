@@ -25,8 +25,9 @@ use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::PartitionRow;
 use crate::cluster::core::Cluster;
 use crate::cluster::core::routing::{RouteError, Routed, deadline_in};
-use crate::cluster::group::leader::{Entry, Leader};
+use crate::cluster::group::leader::{Entry, Leader, Unconfirmed};
 use crate::cluster::message::{DataAnswer, DataRequest, Refusal, WriteMessage, WriteOutcome};
+use crate::cluster::throughput::hot_keys::Access;
 use crate::replication::{GroupId, RequestId};
 use crate::table::WriteOperation;
 use crate::table::keys::StorageId;
@@ -160,24 +161,35 @@ impl Items {
     ) -> Result<WriteOutcome, Refusal> {
         let LedWrite { table, partition, key, request_id, operation } = write;
         let local = self.cluster.local_group(partition.group_id)?;
+        self.await_collection(table, partition, &key, deadline).await?;
         let latch = local.latch(&key, deadline).await?;
         let leader = local.lead()?;
         if let Some(first) = leader.repeated(request_id)? {
             return self.opened(table.storage_id(), first);
         }
         let known = self.known(&leader, table, partition, &key)?;
-        let Allowed { led, entry, units, index_units, attributes, .. } =
-            match decide(Asker::Client, operation, &key, &known)? {
-                Verdict::Allowed(allowed) => allowed,
-                Verdict::Refused(refused) => {
-                    return Err(self
-                        .refuse_write(&leader, table, partition, refused, deadline)
-                        .await);
+        let verdict = decide(Asker::Client, operation, &key, &known)?;
+        let Allowed { led, old, mutation, entry, units, index_units, attributes } = match self
+            .within_collection_limit(&leader, verdict)?
+        {
+            Verdict::Allowed(allowed) => allowed,
+            Verdict::Refused(refused) => {
+                if refused.units > 0.0 {
+                    self.throughput.hot_keys.count_item(
+                        table,
+                        &key,
+                        Access::Written(refused.units),
+                    );
                 }
-            };
+                return Err(self.refuse_write(&leader, table, partition, refused, deadline).await);
+            }
+        };
         let partition_id = partition.partition_id;
         let size_bytes = entry.as_ref().map_or(0, |entry| entry.changes.size_bytes());
         self.throughput.traffic.wrote(partition_id, &key, size_bytes);
+        let images = (old.as_ref(), mutation.item());
+        self.throughput.hot_keys.count_write(&led.table, &key, images, (units, &index_units));
+        drop((old, mutation));
         if entry.is_some() {
             self.throughput.charge_write(&led.table, partition_id, units, &index_units);
         }
@@ -197,6 +209,22 @@ impl Items {
                 self.opened(table.storage_id(), leader.log(entry, outcome, latch, deadline).await?)
             }
         }
+    }
+
+    fn within_collection_limit<'a>(
+        &self,
+        leader: &Leader,
+        verdict: Verdict<'a>,
+    ) -> Result<Verdict<'a>, Refusal> {
+        if let Verdict::Allowed(Allowed { led, entry: Some(entry), .. }) = &verdict
+            && let Some(growth) = entry.changes.growths.first()
+            && let Some(error) =
+                self.check_collection(leader, &led.table, growth, [growth].into_iter())?
+        {
+            let error = Unconfirmed::new(error);
+            return Ok(Verdict::Refused(Refused { why: Why::Item, error, units: 0.0 }));
+        }
+        Ok(verdict)
     }
 
     /// Confirms a refusal. Returns it, or the reason why it cannot be confirmed.

@@ -11,6 +11,7 @@ use super::Transactions;
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::PartitionRow;
 use crate::cluster::group::changes::Changes;
+use crate::cluster::group::collections::Growth;
 use crate::cluster::group::leader::{Leader, Unconfirmed};
 use crate::cluster::group::partition::{DecidedChange, LedPartition};
 use crate::cluster::group::state::deletion_mark_of;
@@ -44,6 +45,8 @@ pub(super) struct Decided {
     pub(super) old: Option<StoredItem>,
     pub(super) change: LockedChange,
     pub(super) charge: Charge,
+    /// Only if the table's item collections are limited.
+    pub(super) growth: Option<Growth>,
 }
 
 /// Why the actions of a group may not happen.
@@ -71,13 +74,9 @@ impl Transactions {
                 self.cluster.resolve_route(&write.table, write.route, deadline).await?;
             let (key, operation) =
                 from_message(&table, write).map_err(|error| Refusal::api(&error))?;
-            ready.push(ReadyAction {
-                key: Bytes::from(table.stored_key(&partition, &key)),
-                table,
-                partition,
-                operation,
-                check_only: *check_only,
-            });
+            let key = Bytes::from(table.stored_key(&partition, &key));
+            self.items.await_collection(&table, &partition, &key, deadline).await?;
+            ready.push(ReadyAction { key, table, partition, operation, check_only: *check_only });
         }
         Ok(ready)
     }
@@ -107,8 +106,33 @@ impl Transactions {
                 reasons
             });
         }
-        let are_all = decided.len() == actions.len();
-        Ok(if are_all { Ok(decided) } else { Err(reasons.map(Denial::Cancelled)) })
+        if decided.len() < actions.len() {
+            return Ok(Err(reasons.map(Denial::Cancelled)));
+        }
+        Ok(self.check_collections(leader, &decided)?.map_or(Ok(decided), Err))
+    }
+
+    /// The actions count together, so a transaction may replace items of a full collection with others.
+    fn check_collections(
+        &self,
+        leader: &Leader,
+        decided: &[Decided],
+    ) -> Result<Option<Unconfirmed<Denial>>, Refusal> {
+        let mut errors = Vec::with_capacity(decided.len());
+        for Decided { led, growth, .. } in decided {
+            let all = decided.iter().filter_map(|one| one.growth.as_ref());
+            errors.push(match growth {
+                Some(growth) => self.items.check_collection(leader, &led.table, growth, all)?,
+                None => None,
+            });
+        }
+        if errors.iter().all(Option::is_none) {
+            return Ok(None);
+        }
+        let reasons = errors
+            .into_iter()
+            .map(|error| error.map_or_else(CancellationReason::none, CancellationReason::of));
+        Ok(Some(Unconfirmed::new(Denial::Cancelled(reasons.collect()))))
     }
 
     fn decide_action(
@@ -137,6 +161,14 @@ impl Transactions {
             units,
             &index_units,
         );
+        let (table, images) = (&allowed.led.table, (allowed.old.as_ref(), allowed.mutation.item()));
+        self.throughput.hot_keys.count_write(table, key, images, (units, &index_units));
+        let growth =
+            if self.items.limits_collections_of(table) && allowed.mutation != Mutation::Nothing {
+                Growth::of(&table.local_indexes, key, images, Hlc::ZERO)?
+            } else {
+                None
+            };
         let old_size = allowed.old.as_ref().map_or(0, |stored| stored.size_bytes);
         let new_size = allowed.mutation.item().map_or(0, item_size_bytes);
         self.throughput.traffic.wrote(partition.partition_id, key, new_size);
@@ -151,6 +183,7 @@ impl Transactions {
                 Mutation::Put(item) => LockedChange::Put(attributes_to_bytes(item)),
             },
             charge: Charge { size_bytes, index_units },
+            growth,
         }))
     }
 

@@ -192,6 +192,7 @@ impl Transactions {
             },
             led,
             charge: Default::default(),
+            growth: None,
         }))
     }
 

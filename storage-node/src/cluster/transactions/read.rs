@@ -23,6 +23,7 @@ use crate::cluster::group::state::deletion_mark_of;
 use crate::cluster::group::transaction_rows::lock_key;
 use crate::cluster::message::Refusal;
 use crate::cluster::message::transactions::{ReadVersionsMessage, Version};
+use crate::cluster::throughput::hot_keys::Access;
 use crate::engine::{EngineSnapshot, Keyspace};
 use crate::replication::{GroupId, PartitionId};
 use crate::table::keys::StorageId;
@@ -98,6 +99,7 @@ impl Transactions {
             if let Ok(partition) = table.partition_for(key) {
                 let units = 2.0 * read_units(size, true);
                 self.throughput.charge(table, Usage::Read, partition.partition_id, units);
+                self.throughput.hot_keys.count_key(table, key, Access::Read(units));
             }
         }
         Ok(items)
@@ -109,7 +111,7 @@ impl Transactions {
         let mut reasons = Vec::with_capacity(keys.len());
         for (table, key) in keys {
             let admitted = table.partition_for(key).map_or(Ok(()), |partition| {
-                self.throughput.admit(table, Usage::Read, partition.partition_id)
+                self.items.admit_reads(table, partition.partition_id, std::slice::from_ref(key))
             });
             is_throttled |= admitted.is_err();
             reasons

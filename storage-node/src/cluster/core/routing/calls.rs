@@ -11,6 +11,7 @@ use crate::cluster::message::archive::{
     ProgressMessage,
 };
 use crate::cluster::message::count::{CompareMessage, CountAnswer, CountMessage};
+use crate::cluster::message::figures::{Booking, CollectionMessage, FiguresAnswer, FiguresRequest};
 use crate::cluster::message::global::{GlobalAnswer, GlobalMessage};
 use crate::cluster::message::load::{LoadAnswer, LoadMessage};
 use crate::cluster::message::reshape::{ReshapeAnswer, ReshapeMessage};
@@ -161,6 +162,16 @@ calls! { |call, deadline_millis|
         to: call.route.group_id,
         send: DataRequest::Backfill(Self { deadline_millis, ..call.clone() }),
         take: DataAnswer::Backfilled(progress) => progress,
+    }
+    Booking -> () {
+        to: GroupId::META,
+        send: DataRequest::Figures(FiguresRequest::BookUsage { booking: call.clone(), deadline_millis }),
+        take: DataAnswer::Done => (),
+    }
+    CollectionMessage -> (u64, bool) {
+        to: call.route.group_id,
+        send: DataRequest::Figures(FiguresRequest::Collection(Self { deadline_millis, ..call.clone() })),
+        take: DataAnswer::Figures(FiguresAnswer::Collection { bytes, is_complete }) => (bytes, is_complete),
     }
     SweepMessage -> Option<Bytes> {
         to: call.route.group_id,

@@ -94,7 +94,12 @@ impl Knowledge for Leader {
         Hlc(9)
     }
 
-    fn index_capacity(&self, _: &LedPartition, units: &[IndexUnits]) -> Result<(), ApiError> {
+    fn index_capacity(
+        &self,
+        _: &LedPartition,
+        units: &[IndexUnits],
+        _: Images<'_>,
+    ) -> Result<(), ApiError> {
         if units.is_empty() { Ok(()) } else { self.ask("index") }
     }
 }

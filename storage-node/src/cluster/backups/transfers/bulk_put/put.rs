@@ -131,7 +131,10 @@ impl Backups {
                     let code = "DynamoDBResourceNotFoundException";
                     return Err(TransferFailure::new(code, "The table was deleted"));
                 }
-                ErrorCode::ValidationException => return Ok(refused(error, item)),
+                ErrorCode::ValidationException
+                | ErrorCode::ItemCollectionSizeLimitExceededException => {
+                    return Ok(refused(error, item));
+                }
                 // The table is throttled, the item is locked, or its leader is unavailable.
                 _ => retry_budget.wait(JobError::Transient(error.to_string())).await?,
             }

@@ -1,0 +1,76 @@
+//! Rows of the usage of tables. Since format level 3.
+//!
+//! ```text
+//! 0x20 | 0 | day 8 | 0 | table name    UsageRow
+//! 0x20 | 0 | day 8 | 1 | run 16        BookedRow
+//! 0x20 | 1 | table name                StoredRow
+//! ```
+//! They are not cached, and writing them does not raise the version of the catalog.
+
+use serde::{Deserialize, Serialize};
+
+use super::Row;
+
+pub const DAYS_PREFIX: &[u8] = &[0x20, 0];
+pub const STORED_PREFIX: &[u8] = &[0x20, 1];
+
+/// One table on one UTC day.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+pub struct UsageRow {
+    pub read_units: f64,
+    pub write_units: f64,
+    /// The stored bytes at the beginning of the day, if they changed on it. So a day without changes needs no row.
+    pub bytes_before: Option<u64>,
+}
+
+/// The last booking of one process for one day.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BookedRow {
+    pub sequence: u64,
+}
+
+/// The last count of a table with its indexes. An empty table has no row.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredRow {
+    pub bytes: u64,
+}
+
+impl Row for UsageRow {
+    const KIND: &'static str = "usage";
+}
+
+impl Row for BookedRow {
+    const KIND: &'static str = "booked usage";
+}
+
+impl Row for StoredRow {
+    const KIND: &'static str = "stored bytes";
+}
+
+/// With an empty name, the prefix of the day's [`UsageRow`]s.
+#[must_use]
+pub fn usage_key(day: u64, table: &str) -> Vec<u8> {
+    [DAYS_PREFIX, &day.to_be_bytes(), &[0], table.as_bytes()].concat()
+}
+
+#[must_use]
+pub fn booked_key(day: u64, run: u128) -> Vec<u8> {
+    [DAYS_PREFIX, &day.to_be_bytes(), &[1], &run.to_be_bytes()].concat()
+}
+
+#[must_use]
+pub fn stored_key(table: &str) -> Vec<u8> {
+    [STORED_PREFIX, table.as_bytes()].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rows_keep_their_formats() {
+        crate::frozen::hold_row::<UsageRow>(3);
+        crate::frozen::hold_row::<BookedRow>(3);
+        crate::frozen::hold_row::<StoredRow>(3);
+    }
+}
