@@ -4,6 +4,7 @@ mod access;
 mod backups;
 mod cluster;
 mod connection;
+mod figures;
 mod items;
 mod plan;
 mod regions;
@@ -23,6 +24,7 @@ pub use self::cluster::{
     TablesOptions,
 };
 pub use self::connection::{Connection, Invocation, KubernetesOptions};
+pub use self::figures::{TopOptions, UsageOptions};
 pub use self::items::{
     DeleteOptions, GetOptions, ItemOutput, ListOptions, PutOptions, QueryOptions, ScanOptions,
     SortKeyOptions, SqlOptions, UpdateOptions,
@@ -63,6 +65,10 @@ pub enum Command {
     UpdateTable(UpdateTableOptions),
     /// Delete a table with all its items.
     DeleteTable(DeleteTableOptions),
+    /// Show the most used and most throttled keys of a table.
+    Top(TopOptions),
+    /// Show read units, write units and size for each table and day.
+    Usage(UsageOptions),
     /// Read one item.
     Get(GetOptions),
     /// Write one or more items.

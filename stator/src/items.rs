@@ -24,6 +24,7 @@ use stator_model::{ApiError, ErrorCode, Item};
 pub(crate) use self::change::{delete, update};
 use self::file::Input;
 pub(crate) use self::list::{query, scan};
+pub(crate) use self::shown::plain;
 pub(crate) use self::sql::sql;
 use crate::config::{GetOptions, ItemOutput, PutOptions};
 use crate::output::{counted, print, say};

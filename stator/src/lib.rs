@@ -34,4 +34,6 @@ mod status;
 pub mod table;
 mod tables;
 mod target;
+mod top;
+mod usage;
 mod wait;

@@ -18,7 +18,7 @@ use crate::output::say;
 use crate::target::Target;
 use crate::{
     access, backups, choose_state, console, drain, export, import, items, logs, peer, plan,
-    recover, replica, report, status, tables,
+    recover, replica, report, status, tables, top, usage,
 };
 
 /// The exit code of a command that has worked, and whose answer is no.
@@ -84,6 +84,8 @@ async fn command(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
         Command::DeleteTable(options) => {
             tables::delete(&link(Patience::Short).await?.api, options, &tasks).await
         }
+        Command::Top(options) => top::run(&link(Patience::Short).await?, options).await,
+        Command::Usage(options) => usage::run(&link(Patience::Short).await?.admin, options).await,
         Command::Backup(options) => {
             backups::create(&link(Patience::Short).await?.api, options).await
         }

@@ -10,8 +10,16 @@ const CREATE_EXAMPLES: &str = "Examples:
   stator create-table orders customerId orderId --index byStatus=status,total:N --ttl expiresAt";
 
 const STREAMS: [&str; 5] = ["keys-only", "new-image", "old-image", "new-and-old-images", "off"];
-const CHANGES: [&str; 7] =
-    ["index", "delete_index", "capacity", "stream", "ttl", "pitr", "deletion_protection"];
+const CHANGES: [&str; 8] = [
+    "index",
+    "delete_index",
+    "capacity",
+    "stream",
+    "ttl",
+    "pitr",
+    "deletion_protection",
+    "insights",
+];
 
 #[derive(Debug, Args)]
 #[command(after_help = CREATE_EXAMPLES)]
@@ -37,6 +45,12 @@ pub struct UpdateTableOptions {
     /// Delete a global index.
     #[arg(long, value_name = "NAME")]
     pub delete_index: Vec<String>,
+    /// Contributor insights: count the keys that `top` shows, or only the throttled ones.
+    #[arg(long, value_parser = ["on", "throttled", "off"])]
+    pub insights: Option<String>,
+    /// Apply --insights to this global index instead of the table.
+    #[arg(long, value_name = "NAME", requires = "insights")]
+    pub insights_index: Option<String>,
     #[command(flatten)]
     pub settings: TableSettingsOptions,
 }

@@ -15,7 +15,7 @@ const CELL_WIDTH_MAX: usize = 40;
 /// Each item may have other names, and each name would be a column in every row.
 const COLUMNS_MAX: usize = 200;
 
-pub(super) fn plain(item: &Item) -> String {
+pub(crate) fn plain(item: &Item) -> String {
     let mut json = Vec::new();
     write_plain_item(item, &mut json);
     String::from_utf8_lossy(&json).into_owned()

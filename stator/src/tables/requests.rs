@@ -48,7 +48,7 @@ pub(super) fn update(
     described: &Value,
     ttl: Option<&str>,
 ) -> Result<Vec<Step>> {
-    let UpdateTableOptions { table, delete_index, settings } = options;
+    let UpdateTableOptions { table, delete_index, settings, .. } = options;
     let description = Description::read(described)?;
     let mut steps = Vec::new();
     let mut push =
@@ -102,6 +102,7 @@ pub(super) fn update(
         );
     }
     steps.extend(ttl_and_recovery(table, settings, ttl));
+    steps.extend(insights(options));
     Ok(steps)
 }
 
@@ -140,6 +141,21 @@ fn ttl_and_recovery(table: &str, settings: &TableSettingsOptions, ttl: Option<&s
         ));
     }
     steps
+}
+
+fn insights(options: &UpdateTableOptions) -> Option<Step> {
+    let (action, mode, done) = match options.insights.as_deref()? {
+        "off" => ("DISABLE", None, "off"),
+        "throttled" => ("ENABLE", Some("THROTTLED_KEYS"), "on for throttled keys"),
+        _ => ("ENABLE", Some("ACCESSED_AND_THROTTLED_KEYS"), "on"),
+    };
+    let request = json!({
+        "IndexName": options.insights_index,
+        "ContributorInsightsAction": action,
+        "ContributorInsightsMode": mode,
+    });
+    let done = format!("contributor insights are {done}");
+    Some(step("UpdateContributorInsights", &options.table, request, done))
 }
 
 fn switched(setting: &str, is_on: bool) -> String {
