@@ -50,6 +50,8 @@ enum Subject {
     Regions,
     /// The cost of ten policies and encryption.
     Access,
+    /// The cost of contributor insights.
+    Insights,
     /// Three nodes beside etcd, and reads beside Redis, with the processor time for each request.
     Etcd,
     /// Percentiles at half of the full rate, through a backup and a split.
@@ -83,6 +85,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         (None, Some(Subject::Latency)) => bench.args(["--latency", &options.items]),
         (None, Some(Subject::Regions)) => return regions(options),
         (None, Some(Subject::Access)) => bench.arg("--access"),
+        (None, Some(Subject::Insights)) => bench.arg("--insights"),
         (None, Some(Subject::Dax)) => bench.arg("--dax"),
         (None, Some(Subject::Backup)) => bench.args(["--backup", &options.items]),
         (None, None) if options.scale => bench.args(["--scale", &options.items]),

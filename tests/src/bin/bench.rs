@@ -18,6 +18,8 @@ mod cache;
 mod comparison;
 #[path = "bench/deletion.rs"]
 mod deletion;
+#[path = "bench/insights.rs"]
+mod insights;
 #[path = "bench/latency.rs"]
 mod latency;
 #[path = "bench/machine.rs"]
@@ -86,6 +88,9 @@ pub(crate) struct Options {
     /// Instead of all rows, measures the cost of ten policies and encryption.
     #[arg(long)]
     access: bool,
+    /// Instead of all rows, measures the cost of contributor insights.
+    #[arg(long)]
+    insights: bool,
     /// Instead of all rows, backs up, restores, exports and imports a table with this many items, and measures its clients during
     /// backups.
     #[arg(long, conflicts_with_all = ["scale", "delete", "dax"])]
@@ -185,6 +190,9 @@ fn main() -> Result<()> {
     }
     if options.access {
         return access::run(&runtime, &options.bin_dir, (options.rounds, options.seconds));
+    }
+    if options.insights {
+        return insights::run(&runtime, &options.bin_dir, (options.rounds, options.seconds));
     }
     if options.dax {
         let measured = (options.rounds, options.seconds);

@@ -53,7 +53,7 @@ pub(crate) fn run(
     Ok(())
 }
 
-fn measure(row: &mut Row, duration: Duration) -> Result<()> {
+pub(crate) fn measure(row: &mut Row, duration: Duration) -> Result<()> {
     let Row { address, parser, connections, .. } = *row;
     let measured = Load {
         address,

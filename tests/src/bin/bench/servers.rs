@@ -116,7 +116,15 @@ impl Servers {
         Ok(servers)
     }
 
-    /// The same with a folder for backups.
+    /// The same with any number of nodes.
+    pub(crate) async fn start_plain(bin: &Path, folder: &Path, nodes: usize) -> Result<Self> {
+        let mut servers = Self::none(bin, folder)?;
+        let plain = servers.cluster(if nodes == 1 { SINGLE } else { THREE }, nodes).await?;
+        servers.endpoints.push(plain);
+        Ok(servers)
+    }
+
+    /// One node with a folder for backups.
     pub(crate) async fn start_with_backups(
         bin: &Path,
         folder: &Path,
