@@ -4,6 +4,7 @@ mod access;
 mod backups;
 mod cluster;
 mod connection;
+mod figures;
 mod items;
 mod migrate;
 mod plan;
@@ -25,6 +26,7 @@ pub use self::cluster::{
     TablesOptions,
 };
 pub use self::connection::{Connection, Invocation, KubernetesOptions};
+pub use self::figures::{TopOptions, UsageOptions};
 pub use self::items::{
     DeleteOptions, GetOptions, ItemOutput, ListOptions, PutOptions, QueryOptions, ScanOptions,
     SortKeyOptions, SqlOptions, UpdateOptions,
@@ -67,6 +69,10 @@ pub enum Command {
     UpdateTable(UpdateTableOptions),
     /// Delete a table with all its items.
     DeleteTable(DeleteTableOptions),
+    /// Show the most used and most throttled keys of a table.
+    Top(TopOptions),
+    /// Show read units, write units and size for each table and day.
+    Usage(UsageOptions),
     /// Read one item.
     Get(GetOptions),
     /// Write one or more items.

@@ -35,5 +35,7 @@ mod status;
 pub mod table;
 mod tables;
 mod target;
+mod top;
 mod trigger;
+mod usage;
 mod wait;

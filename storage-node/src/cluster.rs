@@ -37,6 +37,7 @@ pub mod streams;
 mod tables;
 mod throughput;
 pub mod transactions;
+pub mod usage;
 
 #[cfg(test)]
 mod testing;
@@ -60,6 +61,7 @@ pub(crate) use self::scrub::startup::Repair;
 pub use self::scrub::state::Scrub;
 pub use self::tables::plan::PARTITIONS_DEFAULT;
 pub use self::tables::unsupported::UnsupportedSettings;
+pub use self::throughput::hot_keys;
 pub use self::transactions::{
     self as transaction, TransactAction, TransactWrite, TransactionToken,
 };

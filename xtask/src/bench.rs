@@ -54,6 +54,8 @@ enum Subject {
     Migration,
     /// The cost of ten policies and encryption.
     Access,
+    /// The cost of contributor insights.
+    Insights,
     /// Three nodes beside etcd, and reads beside Redis, with the processor time for each request.
     Etcd,
     /// Percentiles at half of the full rate, through a backup and a split.
@@ -93,6 +95,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             return with_cli("migrate_bench.py", &["--items", &options.items], options);
         }
         (None, Some(Subject::Access)) => bench.arg("--access"),
+        (None, Some(Subject::Insights)) => bench.arg("--insights"),
         (None, Some(Subject::Dax)) => bench.arg("--dax"),
         (None, Some(Subject::Backup)) => bench.args(["--backup", &options.items]),
         (None, None) if options.scale => bench.args(["--scale", &options.items]),

@@ -14,6 +14,7 @@
 
 pub mod archive;
 pub mod count;
+pub mod figures;
 pub mod global;
 mod items;
 pub mod load;
@@ -142,6 +143,8 @@ pub enum DataRequest {
     DataKey(StorageId),
     /// Report the units that each scalable target has consumed on your node. Since format level 3.
     Consumption,
+    /// Since format level 3.
+    Figures(figures::FiguresRequest),
 }
 
 /// The answer of another node.
@@ -208,6 +211,8 @@ pub enum DataAnswer {
     DataKey(crate::keys::WrappedKey),
     /// To `Consumption`.
     Consumption(stator_scaling::Reading),
+    /// To `Figures`.
+    Figures(figures::FiguresAnswer),
 }
 
 /// Why a node did not do what it was asked.
