@@ -325,3 +325,40 @@ def test_a_disabled_stream_is_read_to_its_end_and_a_new_one_needs_a_replay(case:
     assert "replay" in refused.err and "is ready" not in refused.err
     case.start("--replay-from", "2020-01-01T00:00:00Z")
     assert case.batches(2) == [[1], [2]]
+
+
+def test_only_records_that_expire_unread_are_reported(tmp_path: pathlib.Path) -> None:
+    with dev_node(tmp_path / "node", "--stream-retention-seconds=1") as url, contextlib.ExitStack() as stack:
+        case = Case(url, tmp_path, stack)
+        streams = conformance.client_of(url, conformance.REGION, "dynamodbstreams")
+        arn = case.client.describe_table(TableName=case.name)["Table"]["LatestStreamArn"]
+
+        def is_empty() -> bool:
+            for shard in streams.describe_stream(StreamArn=arn)["StreamDescription"]["Shards"]:
+                start = {"StreamArn": arn, "ShardId": shard["ShardId"], "ShardIteratorType": "TRIM_HORIZON"}
+                try:
+                    if streams.get_records(ShardIterator=streams.get_shard_iterator(**start)["ShardIterator"])[
+                        "Records"
+                    ]:
+                        return False
+                except streams.exceptions.TrimmedDataAccessException:
+                    return False
+            return True
+
+        def restart_when_empty() -> subprocess.Popen[str]:
+            eventually(is_empty)
+            worker = case.start(StartingPosition="LATEST")
+            eventually(lambda: case.status()["caughtUpAt"])
+            return worker
+
+        case.put(1)
+        stop(restart_when_empty())
+        worker = restart_when_empty()
+        assert case.status()["expired"] is None
+        stop(worker)
+
+        case.put(2)
+        restart_when_empty()
+        assert eventually(lambda: case.status()["expired"])["times"] == 1
+        assert "records expired unread" in case.stator("trigger", "status", case.name, code=3).out
+        assert case.delivered() == []
