@@ -325,7 +325,7 @@ async fn find_splices(nodes: &TestNodes, table: &Table, models: &[Versions]) -> 
 
 /// Seeds take turns in the event, then in the format level, then in whether partitions split and move.
 async fn run(seed: u64, fault: Option<Fault>) -> Vec<String> {
-    run_event(EVENTS[usize::try_from(seed).unwrap() % EVENTS.len()], seed, fault).await
+    Box::pin(run_event(EVENTS[usize::try_from(seed).unwrap() % EVENTS.len()], seed, fault)).await
 }
 
 async fn run_event(event: Event, seed: u64, fault: Option<Fault>) -> Vec<String> {
