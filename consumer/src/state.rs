@@ -24,6 +24,10 @@ pub struct StateTable {
     consumer: String,
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("the state table {0} does not exist")]
+pub(crate) struct TableMissing(String);
+
 /// Identifies one write of an entry. It is random, so a retry can recognise its own first attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Version(String);
@@ -99,6 +103,7 @@ impl StateTable {
                 {"AttributeName": "entry", "AttributeType": "S"},
             ],
             "BillingMode": "PAY_PER_REQUEST",
+            "DeletionProtectionEnabled": true,
         });
         match self.client.read::<Value>("CreateTable", &request).await {
             Err(error) if !error.has_code(ErrorCode::ResourceInUseException) => {
@@ -217,6 +222,9 @@ impl StateTable {
     }
 
     fn failure(&self, error: CallError) -> anyhow::Error {
+        if error.has_code(ErrorCode::ResourceNotFoundException) {
+            return anyhow::Error::new(error).context(TableMissing(self.table.clone()));
+        }
         anyhow::Error::new(error).context(format!("cannot use the state table {}", self.table))
     }
 

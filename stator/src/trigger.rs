@@ -66,7 +66,7 @@ async fn set_paused(client: &Arc<Client>, trigger: &TriggerName, paused: bool) -
     let (state, _) = find(client, trigger).await?;
     reader::set_paused(&state, paused).await?;
     let verb = if paused { "pause" } else { "resume" };
-    say(&format!("the workers of {} will {verb}", trigger.name));
+    say(&format!("the workers of {} will {verb} within a few seconds", trigger.name));
     Ok(())
 }
 

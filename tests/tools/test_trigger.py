@@ -327,6 +327,40 @@ def test_a_disabled_stream_is_read_to_its_end_and_a_new_one_needs_a_replay(case:
     assert case.batches(2) == [[1], [2]]
 
 
+def test_a_name_follows_one_table_and_a_mistyped_filter_is_named(case: Case) -> None:
+    stop(case.start(FilterCriteria={"Filters": [{"Pattern": '{"eventname": ["INSERT"]}'}]}))
+    assert "filter 1 names `eventname`, which no record has" in case.log.read_text()
+    other = conformance.create_table(case.client, StreamSpecification=STREAM)
+    refused = case.stator("trigger", "run", case.name, "-t", other, "--url", case.url, code=1)
+    assert f"already follows the table {case.name}: choose another name" in refused.err
+    assert case.status()["table"] == case.name
+
+
+def test_a_worker_stops_when_its_protected_state_table_is_deleted(case: Case) -> None:
+    table = f"{case.name}-state"
+    worker = case.start("--state-table", table)
+    assert case.client.describe_table(TableName=table)["Table"]["DeletionProtectionEnabled"]
+    case.client.update_table(TableName=table, DeletionProtectionEnabled=False)
+    case.client.delete_table(TableName=table)
+    assert worker.wait(DEADLINE_SECONDS) == 1
+    assert "the checkpoints were deleted" in case.log.read_text()
+
+
+def test_a_worker_resumes_at_the_stored_checkpoint_when_the_state_goes_back(case: Case) -> None:
+    """Old entries are what a running worker sees of a database that was rolled back."""
+    case.put(1)
+    case.start()
+    eventually(lambda: case.status()["counts"] == {"delivered": 1})
+    own = {"consumer": {"AttributeValueList": [{"S": f"trigger/{case.name}"}], "ComparisonOperator": "EQ"}}
+    old = case.client.query(TableName="stator-consumers", KeyConditions=own, ConsistentRead=True)["Items"]
+    case.put(2)
+    eventually(lambda: case.status()["counts"] == {"delivered": 2})
+    case.client.transact_write_items(
+        TransactItems=[{"Put": {"TableName": "stator-consumers", "Item": it}} for it in old]
+    )
+    eventually(lambda: case.delivered() == [1, 2, 2])
+
+
 def test_only_records_that_expire_unread_are_reported(tmp_path: pathlib.Path) -> None:
     with dev_node(tmp_path / "node", "--stream-retention-seconds=1") as url, contextlib.ExitStack() as stack:
         case = Case(url, tmp_path, stack)

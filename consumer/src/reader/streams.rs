@@ -167,6 +167,10 @@ impl Stream {
     }
 }
 
+pub(super) fn table_of(stream_arn: &str) -> Option<&str> {
+    stream_arn.split('/').nth(1)
+}
+
 fn record(json: Box<RawValue>) -> Option<Record> {
     #[derive(Deserialize)]
     struct Outer {

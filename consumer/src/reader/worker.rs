@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -14,15 +14,18 @@ use self::discovery::Discovery;
 use super::entries::{Entries, Heartbeat, Lease, Origin, STATUS, worker_name};
 use super::lease::Held;
 use super::plan::{self, FENCE, Liveness, TAKEOVER};
-use super::streams::Stream;
+use super::streams::{Stream, table_of};
 use super::{Ended, LastError, Processor, Progress, Reader, RecordsExpired, Status};
-use crate::state::Entry;
+use crate::state::{Entry, TableMissing, Version};
 
 mod discovery;
 
 const ROUND: Duration = Duration::from_secs(2);
 /// After a round that has taken a shard, so that the status soon has its lag.
 const SHORT_ROUND: Duration = Duration::from_millis(300);
+
+const CHECKPOINTS_LOST: &str = "the checkpoints were deleted. A new worker begins at its starting position, \
+    so start it with a time from which to replay";
 
 /// A failure that no retry cures.
 #[derive(Debug, thiserror::Error)]
@@ -45,6 +48,7 @@ struct Worker<P> {
     wake: Arc<Notify>,
     /// By the name of the lease.
     running: BTreeMap<String, Running>,
+    heartbeat_version: Option<Version>,
     liveness: Liveness,
     discovery: Discovery,
     last_error: Option<LastError>,
@@ -68,6 +72,7 @@ pub(super) async fn run(
         fence: Arc::new(Mutex::new(Instant::now())),
         wake: Arc::default(),
         running: BTreeMap::new(),
+        heartbeat_version: None,
         liveness: Liveness::default(),
         discovery: Discovery::default(),
         last_error: None,
@@ -104,6 +109,9 @@ impl<P: Processor> Worker<P> {
                 Err(error) if error.is::<Fatal>() || error.is::<RecordsExpired>() => {
                     return Err(error);
                 }
+                Err(error) if error.is::<TableMissing>() => {
+                    return Err(error.context(CHECKPOINTS_LOST));
+                }
                 Err(error) => {
                     tracing::warn!("{error:#}; will retry");
                     self.note(&error);
@@ -126,7 +134,7 @@ impl<P: Processor> Worker<P> {
     async fn round(&mut self) -> Result<Next> {
         let (sent, heartbeat) = (Instant::now(), self.heartbeat());
         self.collect_ended()?;
-        self.reader.state.put(&worker_name(&self.id), &heartbeat).await?;
+        Box::pin(self.beat(&heartbeat)).await?;
         *self.fence.lock() = sent + FENCE;
         let (mut entries, dead) = self.read_entries().await?;
         let is_first = entries.workers.keys().next() == Some(&self.id);
@@ -160,6 +168,26 @@ impl<P: Processor> Worker<P> {
         let has_ended = status.shards == 0 && self.discovery.is_disabled;
         self.reader.status.send_replace(Some(status));
         Ok(if has_ended { Next::StreamEnded } else { Next::After(pause) })
+    }
+
+    /// If the state table lacks the last heartbeat, the database may have been rolled back, and its stream with it. Then the
+    /// positions in memory are ahead of the stream, and all shards must resume at their stored checkpoints.
+    async fn beat(&mut self, heartbeat: &Heartbeat) -> Result<()> {
+        let (state, name) = (&self.reader.state, worker_name(&self.id));
+        if let Some(last) = &self.heartbeat_version {
+            self.heartbeat_version = state.swap(&name, Some(last), heartbeat).await?;
+            if self.heartbeat_version.is_some() {
+                return Ok(());
+            }
+            tracing::warn!(
+                "the last heartbeat is not in the state table; resuming at the checkpoints"
+            );
+            self.running.values().for_each(|running| running.release.cancel());
+        }
+        let stored = state.get::<Heartbeat>(&name).await?.map(|entry| entry.version);
+        self.heartbeat_version = state.swap(&name, stored.as_ref(), heartbeat).await?;
+        ensure!(self.heartbeat_version.is_some(), "another worker has removed the heartbeat");
+        Ok(())
     }
 
     /// Returns the entries without the dead workers, and the ids of those.
@@ -253,8 +281,11 @@ impl<P: Processor> Worker<P> {
         }
         self.reader.state.delete(&worker_name(&self.id)).await?;
         let (entries, _) = self.read_entries().await?;
-        if entries.workers.is_empty() && entries.control.origin.is_some() {
-            let mut status = self.status(&entries);
+        let origin = entries.control.origin.as_ref().filter(|_| entries.workers.is_empty());
+        if let Some(origin) = origin {
+            // A worker that was refused for its stream must not describe that stream as the consumer's.
+            let table = table_of(&origin.stream_arn).unwrap_or(&self.reader.table);
+            let mut status = Status::of(&entries, table, &origin.stream_arn, self.stream.now());
             let last = error.map(|error| LastError::new(status.updated_at, &format!("{error:#}")));
             status.last_error = last.or(status.last_error);
             self.reader.state.put(STATUS, &status).await.context("cannot save the status")?;

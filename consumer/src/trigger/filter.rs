@@ -4,8 +4,20 @@ mod matcher;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
+use tracing::warn;
 
 use self::matcher::Matcher;
+
+const RECORD_MEMBERS: [&str; 8] = [
+    "awsRegion",
+    "dynamodb",
+    "eventID",
+    "eventName",
+    "eventSource",
+    "eventSourceARN",
+    "eventVersion",
+    "userIdentity",
+];
 
 /// Passes a record that matches any pattern.
 #[derive(Debug)]
@@ -26,7 +38,12 @@ impl Filter {
     pub(super) fn parse<'a>(patterns: impl Iterator<Item = &'a str>) -> Result<Self> {
         let parse = |(index, text): (usize, &str)| {
             let json = serde_json::from_str(text).context("it is not JSON");
-            let pattern = json.and_then(|json: Value| Pattern::parse(&json));
+            let pattern = json.and_then(|json: Value| {
+                unknown_members(&json).for_each(|member| {
+                    warn!("filter {} names `{member}`, which no record has", index + 1);
+                });
+                Pattern::parse(&json)
+            });
             pattern.with_context(|| {
                 format!("invalid filter pattern definition in filter {}", index + 1)
             })
@@ -42,6 +59,12 @@ impl Filter {
     pub(super) fn matches(&self, record: &Value) -> bool {
         self.0.iter().any(|pattern| pattern.matches(Some(record)))
     }
+}
+
+/// Lambda accepts such a pattern too, but it is usually a typo that filters out every record.
+fn unknown_members(pattern: &Value) -> impl Iterator<Item = &String> {
+    let names = pattern.as_object().into_iter().flat_map(|members| members.keys());
+    names.filter(|name| *name != "$or" && !RECORD_MEMBERS.contains(&name.as_str()))
 }
 
 impl Pattern {

@@ -39,6 +39,7 @@ impl StateService for DynamoDbClient {
                     {"AttributeName": "entry", "AttributeType": "S"},
                 ],
                 "BillingMode": "PAY_PER_REQUEST",
+                "DeletionProtectionEnabled": true,
             });
             self.call::<Value>("CreateTable", request).await.map(drop)
         })

@@ -125,7 +125,7 @@ impl<'a> Report<'a> {
         }
         if let Some(expired) = &status.expired {
             problems.push(format!(
-                "records expired unread {}, last at {:.0}; `stator trigger replay` clears this",
+                "records expired unread {}, last at {:.0}; `stator trigger replay {name} --from TIME` clears this",
                 counted(expired.times, "time"),
                 expired.last_at
             ));

@@ -68,7 +68,7 @@ pub(super) async fn run(target: &Target, options: TriggerRunOptions) -> Result<E
         Ended::Stopped => Ok(ExitCode::SUCCESS),
         Ended::StreamEnded => bail!(
             "the stream of the table {table} is disabled, and all its records are done. \
-             To go on with a new stream, run `stator trigger replay`"
+             To go on with a new stream, run `stator trigger replay NAME --from TIME`"
         ),
     }
 }
@@ -85,9 +85,9 @@ async fn prepare(target: &Target, options: TriggerRunOptions) -> Result<Worker> 
         telemetry,
     } = options;
     let tasks = &target.tasks;
+    let log_filter = telemetry::init(&telemetry)?;
     let settings = settings::read(settings, tasks).await?;
     let streams_address = streams_endpoint.as_deref().map(address).transpose()?;
-    let log_filter = telemetry::init(&telemetry)?;
     let status = watch::Sender::new(None);
     let readiness = match ops_listen {
         Some(at) => Some(serve_ops(at, &named.name, status.subscribe(), log_filter, tasks).await?),

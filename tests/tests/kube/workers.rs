@@ -41,6 +41,8 @@ fn browse(url: &str, action: &str, argument: &str) -> Option<Value> {
 async fn clean_up(database: &Database, tables: &[&str]) {
     let request = json!({"TableName": STATE_TABLE, "ConsistentRead": true});
     assert_eq!(database.ask("Scan", request).await["Items"], json!([]));
+    let unprotect = json!({"TableName": STATE_TABLE, "DeletionProtectionEnabled": false});
+    database.ask("UpdateTable", unprotect).await;
     for table in tables.iter().chain([&STATE_TABLE]) {
         database.ask("DeleteTable", json!({"TableName": table})).await;
     }

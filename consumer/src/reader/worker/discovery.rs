@@ -7,10 +7,10 @@ use anyhow::{Context as _, Result, ensure};
 use stator_model::error::ErrorCode;
 use tokio::time::Instant;
 
-use super::Fatal;
+use super::{CHECKPOINTS_LOST, Fatal};
 use crate::reader::entries::{CONTROL, Control, Entries, Lease, Origin, Position, lease_name};
 use crate::reader::plan::is_past_retention;
-use crate::reader::streams::{Description, IteratorType, ShardDescription, Stream};
+use crate::reader::streams::{Description, IteratorType, ShardDescription, Stream, table_of};
 use crate::reader::{OnExpiry, Reader, RecordsExpired, Start};
 use crate::state::{Entry, StateTable};
 
@@ -36,10 +36,7 @@ impl Discovery {
         may_delete: bool,
     ) -> Result<Option<Origin>> {
         let has_control = entries.control_version.is_some();
-        ensure!(
-            has_control || !self.has_seen_control,
-            Fatal("the checkpoints were deleted".to_owned())
-        );
+        ensure!(has_control || !self.has_seen_control, Fatal(CHECKPOINTS_LOST.to_owned()));
         self.has_seen_control = has_control;
         let Some(origin) = entries.control.origin.clone() else {
             begin(reader, stream, entries).await?;
@@ -71,9 +68,14 @@ impl Discovery {
 }
 
 fn other_stream(origin: &Origin, stream: &Stream) -> Fatal {
+    if let Some(table) = table_of(&origin.stream_arn)
+        && Some(table) != table_of(&stream.arn)
+    {
+        return Fatal(format!("this name already follows the table {table}: choose another name"));
+    }
     Fatal(format!(
         "the checkpoints belong to the stream {}, not to {}. \
-         Changes between the two streams are in neither; request a replay to go on with the new one",
+         Changes between the two streams are in neither; replay from a time to go on with the new one",
         origin.stream_arn, stream.arn
     ))
 }
