@@ -25,10 +25,13 @@ mod writer;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use jiff::Timestamp;
+use serde::de::IgnoredAny;
+use serde_json::json;
 use stator_client::Client;
 use stator_kit::task::TaskOwner;
+use stator_model::ErrorCode;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -187,7 +190,7 @@ impl Migration {
         stop: &CancellationToken,
     ) -> Result<()> {
         match plan.as_ref().map(|plan| &plan.value.stage) {
-            Some(Stage::Done) => return Ok(()),
+            Some(Stage::Done) => return until(stop, Box::pin(self.check_target_exists())).await,
             Some(Stage::Expired) => return Err(expired()),
             _ => {}
         }
@@ -210,6 +213,17 @@ impl Migration {
             return Err(expired());
         }
         Err(error)
+    }
+
+    /// Done invites the application to the target, so that must not have been deleted since.
+    async fn check_target_exists(&self) -> Result<()> {
+        let request = json!({"TableName": self.table});
+        match self.target.read::<IgnoredAny>("DescribeTable", &request).await {
+            Err(error) if error.has_code(ErrorCode::ResourceNotFoundException) => {
+                bail!("the migration was done, but the table {} has been deleted since", self.table)
+            }
+            described => Ok(described.map(drop)?),
+        }
     }
 
     fn now(&self) -> Timestamp {

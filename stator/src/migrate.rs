@@ -73,6 +73,7 @@ async fn finish(client: &Arc<Client>, name: &MigrationName, no_wait: bool) -> Re
             say("requested; do not write to the target until the migration is done");
             return Ok(());
         }
+        say("waiting until `migrate run` has compared the tables; do not write to the target yet");
     }
     let (spinner, mut heard_at) = (progress::spinner(""), Instant::now());
     while last.phase != Phase::Done {

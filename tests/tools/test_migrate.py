@@ -212,6 +212,8 @@ def a_frozen_process_writes_nothing_when_it_wakes(world: World) -> None:
         frozen.ends_with(1)
         frozen.wait_until_it_says("another process has taken over")
     assert target.items(name) == {} and migration.progress()["phase"] == "Done"
+    target.delete(name)
+    assert "has been deleted since" in migration.stator(*migration.arguments, code=1).err
 
 
 def a_replaced_table_fails(side: str, world: World) -> None:

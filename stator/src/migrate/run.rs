@@ -79,7 +79,7 @@ pub(crate) async fn run(
         }
         Err(error) if last.phase == Phase::Failed => return Err(error),
         Err(error) => {
-            return Err(error.context("the migration was interrupted, and can be resumed"));
+            return Err(error.context("the migration has stopped, and keeps its progress"));
         }
     };
     if options.stay && signal.is_none() {
