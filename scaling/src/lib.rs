@@ -1,7 +1,7 @@
 //! Application Auto Scaling for tables and global indexes: its calls, and every decision (ADR 0046).
 //!
 //! The crate has no I/O and no clock. A [`Call`] reads or changes the [`Targets`]. A [`Meter`] turns the counters of all nodes into
-//! consumption per second, and [`step`] fires scheduled actions and chooses the capacity. Times are milliseconds since 1970.
+//! consumption per second, and [`step()`] fires scheduled actions and chooses the capacity. Times are milliseconds since 1970.
 
 mod call;
 mod command;
