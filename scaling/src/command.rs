@@ -46,7 +46,7 @@ pub(crate) enum Edit {
     DeleteAction(String),
 }
 
-/// An existing target keeps what is `None` here.
+/// A field that is `None` leaves the value of an existing target unchanged.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Register {
     pub(crate) min: Option<u64>,

@@ -127,7 +127,7 @@ fn next(cron: &Cron, zone: &TimeZone, after: u64) -> Option<u64> {
     millis(&cron.find_next_occurrence(&zoned(after, zone)?, false).ok()?)
 }
 
-/// Cron knows no fractions of a second.
+/// Rounds down to a whole second, which is the resolution of cron.
 fn zoned(millis: u64, zone: &TimeZone) -> Option<Zoned> {
     Some(Timestamp::from_second(i64::try_from(millis / 1_000).ok()?).ok()?.to_zoned(zone.clone()))
 }

@@ -104,7 +104,7 @@ impl Growth {
         Ok((bytes != 0).then(|| Self { key: key.clone(), bytes, hlc: new.map(|_| hlc) }))
     }
 
-    /// Whether the change has happened, if `stored` is under its key.
+    /// Whether the engine has applied this change. `stored` is the current value of its key.
     fn is_applied(&self, stored: Option<Bytes>) -> Result<bool, Refusal> {
         Ok(match (stored, self.hlc) {
             (Some(stored), Some(hlc)) => ItemHeader::read(&stored)?.hlc >= hlc,
