@@ -197,7 +197,9 @@ def test_a_key_without_rights_learns_and_evicts_nothing(site: Site, admin: Calle
     assert code(user.call("PutItem", {"TableName": table["TableName"], "Item": strings(no="key")})) == DENIED
     with native(user) as dax:
         assert refusal(dax.get_item, **item(table, "theirs")) == DENIED
-    eventually(lambda: site.has_event("replica", "DescribeTable", user.arn, "AccessDenied"))
+    # The DAX client sends each read to a random node of the cluster.
+    denial = ("DescribeTable", user.arn, "AccessDenied")
+    eventually(lambda: any(site.has_event(node, *denial) for node in ("primary", "replica")))
     assert read(**item(table, "theirs"))["Item"]["shown"] == {"S": SECRET}
 
 
