@@ -38,6 +38,16 @@ class Counter:
 
 
 @contextlib.contextmanager
+def clusters(folder: str, ports: Iterator[int], *names: str) -> Iterator[list[Region]]:
+    """Each has three nodes and the table `idle`."""
+    with paired(pathlib.Path(folder), ports, nodes=3, names=names) as regions:
+        for region in regions:
+            region.create_table("idle", StreamSpecification=STREAM)
+            region.db.get_waiter("table_exists").wait(TableName="idle", WaiterConfig={"Delay": 1})
+        yield regions
+
+
+@contextlib.contextmanager
 def worker(region: Region, table: str, url: str, *flags: str) -> Iterator[int]:
     """Gives its process id. Each call makes a new trigger."""
     command = [os.environ["STATOR_CLI"], "trigger", "run", os.urandom(4).hex(), "--table", table, "--url", url, *flags]
@@ -57,26 +67,30 @@ def worker_seconds(pid: int) -> float:
     return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
 
 
-def idle(region: Region, seconds: int) -> None:
+def idle(regions: list[Region], seconds: int) -> None:
+    """Two clusters run at once and take turns with the worker, because a node's idle cost drifts by more than the effect."""
+    with_worker, without, own = 0.0, 0.0, 0.0
+    percent = 100 / seconds / len(regions)
+    for region, other in (regions, regions[::-1]):
+        with serving(lambda _: Answer()) as url, worker(region, "idle", url) as pid:
+            time.sleep(5)
+            before = processor_seconds(region), processor_seconds(other), worker_seconds(pid)
+            time.sleep(seconds)
+            with_worker += (processor_seconds(region) - before[0]) * percent
+            without += (processor_seconds(other) - before[1]) * percent
+            own += (worker_seconds(pid) - before[2]) * percent
+    print(f"idle, % of a core: the worker {own:.2f}; three nodes {with_worker:.2f}, and {without:.2f} without it")
+
+
+def latency(region: Region, seconds: int) -> None:
     arrivals: queue.Queue[float] = queue.Queue(1000)
 
     def handle(_: bytes) -> Answer:
         arrivals.put(time.monotonic())
         return Answer()
 
-    def shares(pid: int | None) -> list[float]:
-        before = [processor_seconds(region), worker_seconds(pid) if pid else 0]
-        time.sleep(seconds)
-        after = [processor_seconds(region), worker_seconds(pid) if pid else 0]
-        return [(end - start) / seconds * 100 for start, end in zip(before, after, strict=True)]
-
-    region.create_table("idle", StreamSpecification=STREAM)
-    region.db.get_waiter("table_exists").wait(TableName="idle", WaiterConfig={"Delay": 1})
-    nodes_alone, _ = shares(None)
-    with serving(handle) as url, worker(region, "idle", url) as pid:
+    with serving(handle) as url, worker(region, "idle", url):
         time.sleep(2)
-        nodes, own = shares(pid)
-        print(f"idle, % of a core: the worker {own:.2f}; three nodes {nodes:.2f}, and {nodes_alone:.2f} without it")
         samples, deadline = list[float](), time.monotonic() + seconds
         while time.monotonic() < deadline:
             time.sleep(0.1 + random.random() / 5)
@@ -110,12 +124,12 @@ def main() -> None:
     for flag in ("--seconds", "--rounds"):
         parser.add_argument(flag, type=int, required=True)
     options = parser.parse_args()
-    with (
-        tempfile.TemporaryDirectory() as folder,
-        paired(pathlib.Path(folder), unused_ports(31000), nodes=3, names=("berlin-1",)) as (region,),
-    ):
-        idle(region, options.seconds * options.rounds * 2)
-        rate(region, options.seconds * options.rounds)
+    seconds, ports = options.seconds * options.rounds, unused_ports(31000)
+    with tempfile.TemporaryDirectory() as folder, clusters(folder, ports, "berlin-1", "paris-1") as regions:
+        idle(regions, seconds * 4)
+    with tempfile.TemporaryDirectory() as folder, clusters(folder, ports, "berlin-1") as (region,):
+        latency(region, seconds * 2)
+        rate(region, seconds)
 
 
 if __name__ == "__main__":

@@ -1,5 +1,5 @@
 //! The cost of contributor insights. They are switched on and off for one table, so each ratio compares adjacent periods of the
-//! same processes.
+//! same processes. A machine's speed drifts, so many short rounds give a narrower interval than a few long ones.
 
 use std::path::Path;
 use std::time::Duration;
@@ -17,7 +17,9 @@ pub(crate) fn run(
     bin: &Path,
     (rounds, duration): (usize, Duration),
 ) -> Result<()> {
-    println!("| operation | off, requests/s | on, requests/s | median ratio |\n|---|---|---|---|");
+    println!(
+        "| operation | off, requests/s | on, requests/s | ratio, with its 95 % interval |\n|---|---|---|---|"
+    );
     for nodes in [1, 3] {
         let folder = tempfile::tempdir()?;
         let servers = runtime.block_on(Servers::start_plain(bin, folder.path(), nodes))?;
@@ -33,11 +35,21 @@ pub(crate) fn run(
                 }
             }
             let pairs = off.rounds.iter().zip(&on.rounds);
-            let ratio = median(pairs.map(|(off, on)| on.rate / off.rate));
-            println!("| {} | {:.0} | {:.0} | {ratio:.3} |", off.name, off.rate(), on.rate());
+            let ratios: Vec<_> = pairs.map(|(off, on)| on.rate / off.rate).collect();
+            let (ratio, (low, high)) = (median(ratios.iter().copied()), median_interval(ratios));
+            let (name, off, on) = (&off.name, off.rate(), on.rate());
+            println!("| {name} | {off:.0} | {on:.0} | {ratio:.3} ({low:.3} to {high:.3}) |");
         }
     }
     Ok(())
+}
+
+/// The confidence interval of a median by the sign test: about √n ranks to each side.
+fn median_interval(mut values: Vec<f64>) -> (f64, f64) {
+    values.sort_by(f64::total_cmp);
+    let rank = (values.len() / 2).saturating_sub(values.len().isqrt() + 1);
+    let (low, high) = (values.get(rank), values.iter().rev().nth(rank));
+    (low.copied().unwrap_or(f64::NAN), high.copied().unwrap_or(f64::NAN))
 }
 
 async fn switch(servers: &Servers, action: &str) -> Result<()> {
