@@ -22,6 +22,6 @@ pub use self::dimension::{Account, Capacity, Dimension, Kind, Resource, TargetId
 pub use self::error::{Error, ErrorCode};
 pub use self::meter::{Meter, Reading};
 pub use self::query::Query;
-pub use self::replicas::{ReplicaUpdate, describe_replicas};
+pub use self::replicas::{ReplicaUpdate, describe_replica, describe_replicas};
 pub use self::step::step;
 pub use self::target::{Target, Targets};

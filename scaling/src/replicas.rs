@@ -1,6 +1,6 @@
 //! UpdateTableReplicaAutoScaling and DescribeTableReplicaAutoScaling: DynamoDB's view of the same targets.
 //!
-//! Each Region keeps its own targets. The replicas share their write capacity, so the write target of one Region scales all.
+//! Each Region keeps its own targets. The replicas share their write capacity, so write settings apply in all Regions.
 
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -53,48 +53,62 @@ struct PolicyUpdate {
 }
 
 impl ReplicaUpdate {
-    /// The command for the replica of `table` in `region`.
+    /// # Errors
+    /// SerializationException.
+    pub fn parse(body: &[u8]) -> Result<Self, Error> {
+        from_json(body)
+    }
+
+    /// Returns those of the table's `regions` that the update changes.
     ///
     /// # Errors
-    /// ValidationException, also for the settings of another Region.
-    pub fn command(body: &[u8], table: &str, region: &str) -> Result<Command, Error> {
-        let update: Self = from_json(body)?;
-        let mut all =
-            vec![(None, Kind::Write, update.provisioned_write_capacity_auto_scaling_update)];
-        for index in update.global_secondary_index_updates.into_iter().flatten() {
-            let settings = index.provisioned_write_capacity_auto_scaling_update;
-            all.push((Some(index.index_name), Kind::Write, settings));
+    /// ValidationException for invalid settings of any Region, for an unknown Region, and for an empty update.
+    pub fn changed<'r>(&self, table: &str, regions: &[&'r str]) -> Result<Vec<&'r str>, Error> {
+        for RegionUpdate { region_name, .. } in self.replica_updates.iter().flatten() {
+            let problem = format!("The table has no replica in {region_name}");
+            require(regions.contains(&region_name.as_str()), &problem)?;
         }
-        for replica in update.replica_updates.into_iter().flatten() {
-            require(
-                replica.region_name == region,
-                &format!(
-                    "This endpoint changes only the replica in {region}. Send the settings of each other replica to its own Region."
-                ),
-            )?;
-            all.push((
-                None,
-                Kind::Read,
-                replica.replica_provisioned_read_capacity_auto_scaling_update,
-            ));
-            for index in replica.replica_global_secondary_index_updates.into_iter().flatten() {
-                let settings = index.provisioned_read_capacity_auto_scaling_update;
-                all.push((Some(index.index_name), Kind::Read, settings));
+        let mut changed = Vec::new();
+        for region in regions {
+            changed.extend(self.command(table, region)?.map(|_| *region));
+        }
+        require(!changed.is_empty(), "At least one auto scaling update must be specified")?;
+        Ok(changed)
+    }
+
+    /// Returns the part of the replica in `region`: all write settings, and its own read settings.
+    ///
+    /// # Errors
+    /// ValidationException.
+    pub fn command(&self, table: &str, region: &str) -> Result<Option<Command>, Error> {
+        let mut all =
+            vec![(None, Kind::Write, &self.provisioned_write_capacity_auto_scaling_update)];
+        for index in self.global_secondary_index_updates.iter().flatten() {
+            let settings = &index.provisioned_write_capacity_auto_scaling_update;
+            all.push((Some(&index.index_name), Kind::Write, settings));
+        }
+        let replicas = self.replica_updates.iter().flatten();
+        for replica in replicas.filter(|replica| replica.region_name == region) {
+            let settings = &replica.replica_provisioned_read_capacity_auto_scaling_update;
+            all.push((None, Kind::Read, settings));
+            for index in replica.replica_global_secondary_index_updates.iter().flatten() {
+                let settings = &index.provisioned_read_capacity_auto_scaling_update;
+                all.push((Some(&index.index_name), Kind::Read, settings));
             }
         }
         let mut edits = Vec::new();
         for (index, kind, settings) in all {
-            let dimension = Resource { table: table.to_owned(), index }.dimension(kind);
-            let own = settings.map(Settings::edits).transpose()?.unwrap_or_default();
+            let resource = Resource { table: table.to_owned(), index: index.cloned() };
+            let dimension = resource.dimension(kind);
+            let own = settings.as_ref().map(Settings::edits).transpose()?.unwrap_or_default();
             edits.extend(own.into_iter().map(|edit| (dimension.clone(), edit)));
         }
-        require(!edits.is_empty(), "At least one auto scaling update must be specified")?;
-        Ok(Command::edits(edits))
+        Ok((!edits.is_empty()).then(|| Command::edits(edits)))
     }
 }
 
 impl Settings {
-    fn edits(self) -> Result<Vec<Edit>, Error> {
+    fn edits(&self) -> Result<Vec<Edit>, Error> {
         let (min, max) = (units(self.minimum_units)?, units(self.maximum_units)?);
         if self.auto_scaling_disabled == Some(true) {
             require(
@@ -104,46 +118,59 @@ impl Settings {
             return Ok(vec![Edit::Disable]);
         }
         let mut edits = vec![Edit::Register(Register { min, max, ..Register::default() })];
-        if let Some(policy) = self.scaling_policy_update {
+        if let Some(policy) = &self.scaling_policy_update {
             let tracking = policy.target_tracking_scaling_policy_configuration;
             check_policy(policy.policy_name.as_deref().unwrap_or("default"), tracking)?;
-            edits.push(Edit::ReplacePolicy(policy.policy_name, tracking));
+            edits.push(Edit::ReplacePolicy(policy.policy_name.clone(), tracking));
         }
         Ok(edits)
     }
 }
 
-/// The response of both calls. `described` is the table as DescribeTable has it. Other Regions appear without their settings.
-pub fn describe_replicas(described: &Value, targets: &Targets, account: Account<'_>) -> Value {
-    let text = |object: &Value, member: &str| {
-        object.get(member).and_then(Value::as_str).unwrap_or_default().to_owned()
+/// One element of `Replicas` in the response of both calls. `described` is the table as DescribeTable has it.
+pub fn describe_replica(described: &Value, targets: &Targets, account: Account<'_>) -> Value {
+    let table = text(described, "TableName");
+    let settings = |index: Option<&str>, kind| {
+        let resource = Resource { table: table.to_owned(), index: index.map(str::to_owned) };
+        describe(&resource.dimension(kind), targets, account)
     };
-    let list = |member: &str| described.get(member).and_then(Value::as_array).into_iter().flatten();
-    let (table, status) = (text(described, "TableName"), text(described, "TableStatus"));
-    let settings = |index: Option<String>, kind| {
-        describe(&Resource { table: table.clone(), index }.dimension(kind), targets, account)
-    };
-    let indexes = list("GlobalSecondaryIndexes").map(|index| {
+    let indexes = list(described, "GlobalSecondaryIndexes").map(|index| {
         let name = text(index, "IndexName");
         json!({
             "IndexName": name,
             "IndexStatus": text(index, "IndexStatus"),
-            "ProvisionedReadCapacityAutoScalingSettings": settings(Some(name.clone()), Kind::Read),
+            "ProvisionedReadCapacityAutoScalingSettings": settings(Some(name), Kind::Read),
             "ProvisionedWriteCapacityAutoScalingSettings": settings(Some(name), Kind::Write),
         })
     });
-    let mut replicas = vec![json!({
+    json!({
         "RegionName": account.region,
-        "ReplicaStatus": status,
+        "ReplicaStatus": text(described, "TableStatus"),
         "GlobalSecondaryIndexes": indexes.collect::<Vec<_>>(),
         "ReplicaProvisionedReadCapacityAutoScalingSettings": settings(None, Kind::Read),
         "ReplicaProvisionedWriteCapacityAutoScalingSettings": settings(None, Kind::Write),
-    })];
-    let others = list("Replicas").filter(|replica| text(replica, "RegionName") != account.region);
-    replicas.extend(others.map(|replica| {
-        json!({"RegionName": text(replica, "RegionName"), "ReplicaStatus": text(replica, "ReplicaStatus")})
-    }));
+    })
+}
+
+/// The response of both calls. A Region that is missing from `replicas` has not answered, and appears without settings.
+pub fn describe_replicas(described: &Value, mut replicas: Vec<Value>) -> Value {
+    for replica in list(described, "Replicas") {
+        let region = text(replica, "RegionName");
+        if replicas.iter().all(|known| text(known, "RegionName") != region) {
+            let status = text(replica, "ReplicaStatus");
+            replicas.push(json!({"RegionName": region, "ReplicaStatus": status}));
+        }
+    }
+    let (table, status) = (text(described, "TableName"), text(described, "TableStatus"));
     json!({"TableAutoScalingDescription": {"TableName": table, "TableStatus": status, "Replicas": replicas}})
+}
+
+fn text<'v>(object: &'v Value, member: &str) -> &'v str {
+    object.get(member).and_then(Value::as_str).unwrap_or_default()
+}
+
+fn list<'v>(object: &'v Value, member: &str) -> impl Iterator<Item = &'v Value> + use<'v> {
+    object.get(member).and_then(Value::as_array).into_iter().flatten()
 }
 
 fn describe(dimension: &Dimension, targets: &Targets, account: Account<'_>) -> Value {

@@ -198,19 +198,23 @@ def test_the_settings_of_a_replica(hurried: str, refused: Callable[..., Refused]
     reads = [{"RegionName": OTHER, "ReplicaProvisionedReadCapacityAutoScalingUpdate": settings}]
 
     answer = home.update_table_replica_auto_scaling(TableName=table, ProvisionedWriteCapacityAutoScalingUpdate=settings)
-    own, other = answer["TableAutoScalingDescription"]["Replicas"]
-    writes = own["ReplicaProvisionedWriteCapacityAutoScalingSettings"]
-    assert (own["RegionName"], writes["MinimumUnits"], writes["ScalingPolicies"]) == (REGION, 8, [tracking])
-    assert own["ReplicaProvisionedReadCapacityAutoScalingSettings"]["AutoScalingDisabled"]
-    assert other == {"RegionName": OTHER, "ReplicaStatus": "ACTIVE"}
+    replicas = answer["TableAutoScalingDescription"]["Replicas"]
+    assert [replica["RegionName"] for replica in replicas] == [REGION, OTHER]
+    for replica in replicas:
+        writes = replica["ReplicaProvisionedWriteCapacityAutoScalingSettings"]
+        assert (writes["MinimumUnits"], writes["ScalingPolicies"]) == (8, [tracking])
+        assert replica["ReplicaProvisionedReadCapacityAutoScalingSettings"]["AutoScalingDisabled"]
     until(lambda: throughput(away, table)["WriteCapacityUnits"] == 8)
 
-    refusal = refused(home.update_table_replica_auto_scaling, TableName=table, ReplicaUpdates=reads)
-    assert "its own Region" in refusal.message
-    away.update_table_replica_auto_scaling(TableName=table, ReplicaUpdates=reads)
+    nowhere = [{**reads[0], "RegionName": "sa-east-1"}]
+    refusal = refused(home.update_table_replica_auto_scaling, TableName=table, ReplicaUpdates=nowhere)
+    assert "no replica in sa-east-1" in refusal.message
+    home.update_table_replica_auto_scaling(TableName=table, ReplicaUpdates=reads)
     until(lambda: throughput(away, table)["ReadCapacityUnits"] == 8)
     assert throughput(home, table)["ReadCapacityUnits"] == 5
-    there, _ = away.describe_table_replica_auto_scaling(TableName=table)["TableAutoScalingDescription"]["Replicas"]
+    there, here = away.describe_table_replica_auto_scaling(TableName=table)["TableAutoScalingDescription"]["Replicas"]
     assert there["ReplicaProvisionedReadCapacityAutoScalingSettings"]["MaximumUnits"] == 40
+    assert here["ReplicaProvisionedReadCapacityAutoScalingSettings"]["AutoScalingDisabled"]
     listed = client_of(hurried, OTHER, SERVICE).describe_scalable_targets(ServiceNamespace="dynamodb")
-    assert [target["ScalableDimension"] for target in listed["ScalableTargets"]] == ["dynamodb:table:ReadCapacityUnits"]
+    dimensions = sorted(target["ScalableDimension"] for target in listed["ScalableTargets"])
+    assert dimensions == ["dynamodb:table:ReadCapacityUnits", "dynamodb:table:WriteCapacityUnits"]

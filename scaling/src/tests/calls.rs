@@ -133,8 +133,11 @@ fn an_update_of_a_replica_applies_wholly_or_not_at_all() {
             "ProvisionedWriteCapacityAutoScalingUpdate": {"MinimumUnits": 1, "MaximumUnits": 9},
             "ReplicaUpdates": [{"RegionName": region, "ReplicaProvisionedReadCapacityAutoScalingUpdate": reads}],
         });
-        let command = ReplicaUpdate::command(body.to_string().as_bytes(), "orders", ACCOUNT.region);
-        (command.and_then(|command| world.execute(&command)).is_ok(), world.targets.len())
+        let update = ReplicaUpdate::parse(body.to_string().as_bytes()).unwrap();
+        let outcome = update.changed("orders", &[ACCOUNT.region]).and_then(|_| {
+            world.execute(&update.command("orders", ACCOUNT.region).unwrap().unwrap())
+        });
+        (outcome.is_ok(), world.targets.len())
     };
     let reads = json!({"MinimumUnits": 1, "MaximumUnits": 9});
     assert_eq!(update("eu-west-1", reads.clone()), (false, 0));

@@ -2,9 +2,8 @@
 
 use bytes::Bytes;
 use serde::Deserialize;
-use stator_model::error::{ApiError, ErrorCode};
+use stator_model::error::ApiError;
 use stator_model::operations::{Operation, UnbuiltRequest};
-use stator_scaling::ReplicaUpdate;
 
 use super::call::Gate;
 use super::request::newest_catalog;
@@ -31,16 +30,9 @@ pub(super) async fn run(operation: Operation, gate: &Gate<'_>) -> Result<Bytes, 
     let Some(table) = table.filter(|table| table.row.has_replicas()) else {
         return request.answer().map(Bytes::from);
     };
-    let scaler = &call.database.auto_scaler;
+    let global = &call.database.global;
     if is_update {
-        let command = ReplicaUpdate::command(gate.body(), name, gate.region()).map_err(refusal)?;
-        scaler.execute(&command, call.deadline).await?.map_err(refusal)?;
-        newest_catalog(&call).await?;
+        Box::pin(global.update_auto_scaling(&table, gate.body())).await?;
     }
-    Ok(scaler.describe_replicas(&table).to_string().into())
-}
-
-fn refusal(error: stator_scaling::Error) -> ApiError {
-    let code = ErrorCode::from_name(error.code.into()).unwrap_or(ErrorCode::ValidationException);
-    ApiError::new(code, error.message)
+    Ok(Box::pin(global.describe_auto_scaling(&table)).await?.to_string().into())
 }

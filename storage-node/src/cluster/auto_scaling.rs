@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use serde_json::Value;
 use stator_model::error::{ApiError, Usage};
-use stator_scaling::{Account, Command, Kind, Meter, Reading, Resource, describe_replicas};
+use stator_scaling::{Account, Command, Kind, Meter, Reading, Resource, describe_replica};
 use tokio::time::{Instant, sleep};
 
 use self::plan::provisioning;
@@ -83,11 +83,11 @@ impl AutoScaler {
         serde_json::from_slice(&answer).map_err(internal)
     }
 
-    /// The response of DescribeTableReplicaAutoScaling.
-    pub fn describe_replicas(&self, table: &Table) -> Value {
+    /// This Region's settings in the response of DescribeTableReplicaAutoScaling.
+    pub(in crate::cluster) fn describe_replica(&self, table: &Table) -> Value {
         let described = table.description(self.cluster.now_millis(), &self.cluster.sizes());
         let targets = Arc::clone(&self.cluster.catalog.current().scalable_targets);
-        describe_replicas(&serde_json::json!(described), &targets, self.account())
+        describe_replica(&serde_json::json!(described), &targets, self.account())
     }
 
     /// This node's counters.

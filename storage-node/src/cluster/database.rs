@@ -119,6 +119,7 @@ impl Database {
             core,
             &throughput,
             &streams,
+            &auto_scaler,
             upkeep.global,
             metrics.global,
         ));

@@ -6,7 +6,7 @@
 //! - [`link`]: follows another Region's change log. [`compare`] repairs what the log does not have.
 //! - [`log`], [`scan`], [`apply`]: what the leaders of partitions do for them.
 //! - [`adopt`], [`settings`], [`upkeep`]: pure decisions on members, shared settings and tombstones.
-//! - [`plan`], [`replica_updates`], [`peers`]: the requests of clients and administrators.
+//! - [`plan`], [`replica_updates`], [`scaling`], [`peers`]: the requests of clients and administrators.
 //! - [`supervise`], [`report`]: which links run, and their status.
 //!
 //! Invariant: a Region takes items, members and settings only from the answers to its own calls.
@@ -22,6 +22,7 @@ mod plan;
 mod protocol;
 mod replica_updates;
 mod report;
+mod scaling;
 mod scan;
 mod settings;
 mod source;
@@ -44,6 +45,8 @@ use tokio::time::Instant;
 use self::metrics::GlobalMetrics;
 use self::plan::Order;
 use self::report::LinkHealth;
+use self::scaling::HeldUpdates;
+use super::auto_scaling::AutoScaler;
 use super::catalog::Table;
 use super::catalog::rows::global::GlobalRow;
 use super::core::Cluster;
@@ -77,6 +80,8 @@ pub struct GlobalTables {
     cluster: Arc<Cluster>,
     throughput: Arc<Throughput>,
     streams: Arc<Streams>,
+    auto_scaler: Arc<AutoScaler>,
+    pub(super) scaling_updates: HeldUpdates,
     timing: GlobalTiming,
     transport: OnceLock<Arc<dyn RegionTransport>>,
     /// By table and Region, while this node leads the meta group.
@@ -103,6 +108,7 @@ impl GlobalTables {
         cluster: &Arc<Cluster>,
         throughput: &Arc<Throughput>,
         streams: &Arc<Streams>,
+        auto_scaler: &Arc<AutoScaler>,
         timing: GlobalTiming,
         metrics: GlobalMetrics,
     ) -> Arc<Self> {
@@ -110,6 +116,8 @@ impl GlobalTables {
             cluster: Arc::clone(cluster),
             throughput: Arc::clone(throughput),
             streams: Arc::clone(streams),
+            auto_scaler: Arc::clone(auto_scaler),
+            scaling_updates: HeldUpdates::default(),
             timing,
             transport: OnceLock::new(),
             health: Mutex::default(),

@@ -145,6 +145,8 @@ pub enum DataRequest {
     Consumption,
     /// Since format level 3.
     Figures(figures::FiguresRequest),
+    /// Return the UpdateTableReplicaAutoScaling request that you hold under this id. Since format level 3.
+    ScalingUpdate(u128),
 }
 
 /// The answer of another node.
@@ -213,6 +215,8 @@ pub enum DataAnswer {
     Consumption(stator_scaling::Reading),
     /// To `Figures`.
     Figures(figures::FiguresAnswer),
+    /// To `ScalingUpdate`: the request body, JSON.
+    ScalingUpdate(Option<Bytes>),
 }
 
 /// Why a node did not do what it was asked.

@@ -40,7 +40,7 @@ const ROOMS: &[(&str, &str)] = &[
     ("expiry", "items tables"),
     ("auto_scaling", "tables"),
     ("indexes", "throughput tables"),
-    ("global", "throughput streams tables"),
+    ("global", "throughput streams tables auto_scaling"),
     ("backups", "identities items archive tables"),
     ("reshape", "throughput transactions streams tables backups"),
     ("sizes", "reshape"),

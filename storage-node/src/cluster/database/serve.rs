@@ -102,6 +102,9 @@ impl Database {
             }
             DataRequest::DataKey(id) => self.encryption.key_for_peer(id).map(DataAnswer::DataKey),
             DataRequest::Figures(ask) => Box::pin(self.figures_for_peer(ask)).await,
+            DataRequest::ScalingUpdate(id) => {
+                Ok(DataAnswer::ScalingUpdate(self.global.scaling_updates.get(id)))
+            }
             DataRequest::Scrub(ask) => scrubber.scrub_for_peer(ask).await.map(DataAnswer::Scrub),
             DataRequest::Store(ask) => Box::pin(backups.store_for_router(ask)).await.map(done),
             DataRequest::Global(ask) => {

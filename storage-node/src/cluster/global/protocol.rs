@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use super::{GlobalTables, RegionError};
 use crate::cluster::catalog::rows::global::{Cursor, MemberRow, PhaseRow, Span, StampRow};
 use crate::cluster::message::Refusal;
+use crate::replication::NodeId;
 use crate::table::replicated::VersionedItem;
 
 /// How long a source holds a request for changes while it has none.
@@ -46,6 +47,16 @@ pub(super) enum Ask {
         span: Span,
         digest: u64,
     },
+    /// Describe your auto scaling. With a ticket, first fetch that update from the caller and apply it.
+    AutoScaling(Option<Ticket>),
+    ScalingUpdate(Ticket),
+}
+
+/// Names an UpdateTableReplicaAutoScaling request, which `node` holds while it runs.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Ticket {
+    pub(super) node: NodeId,
+    pub(super) id: u128,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -81,6 +92,10 @@ pub(super) enum Reply {
     /// The source has not read and accepted the caller's state yet.
     NotAdmitted,
     Failed(String),
+    /// An element of `Replicas` in the response of DescribeTableReplicaAutoScaling.
+    AutoScaling(Result<serde_json::Value, stator_scaling::Error>),
+    /// The request body, unless the ticket is unknown.
+    ScalingUpdate(Option<String>),
 }
 
 /// What a replica tells one other replica about itself. It changes rarely.

@@ -50,6 +50,9 @@ impl GlobalTables {
             *clock_millis = self.cluster.now_millis();
         }
         self.cluster.barrier(soon()).await?;
+        if matches!(request.ask, Ask::AutoScaling(_) | Ask::ScalingUpdate(_)) {
+            return Ok((Box::pin(self.reply_on_scaling(caller, &request)).await?, Vec::new()));
+        }
         let table = match self.permitted(caller, &request).await? {
             Ok(table) => table,
             Err(reply) => return Ok((reply, Vec::new())),
@@ -70,37 +73,52 @@ impl GlobalTables {
                 }
                 Ok((Reply::Items { next: page.next }, page.items))
             }
-            Ask::State | Ask::Create(_) => {
+            Ask::State | Ask::Create(_) | Ask::AutoScaling(_) | Ask::ScalingUpdate(_) => {
                 Err(ApiError::validation("the caller has this state already"))
             }
         }
     }
 
-    /// The only way from a request to a table. The inner error is the reply to a caller that may not read items.
+    /// These requests read no items, so the caller need not know the newest state.
+    async fn reply_on_scaling(&self, caller: &str, request: &Request) -> Result<Reply, ApiError> {
+        let table = match self.shared_with(caller, &request.table) {
+            Ok(table) => table,
+            Err(reply) => return Ok(reply),
+        };
+        let is_admitted = table.row.global().is_some_and(|row| admits(row, caller, request));
+        match request.ask {
+            Ask::AutoScaling(ticket) if is_admitted => self.scale_for(caller, &table, ticket).await,
+            Ask::ScalingUpdate(ticket) if is_admitted => self.redeem(ticket).await,
+            _ => Ok(Reply::NotAdmitted),
+        }
+    }
+
+    /// The only way from a request to a table.
+    fn shared_with(&self, caller: &str, name: &str) -> Result<Arc<Table>, Reply> {
+        let table = self.cluster.catalog.table(name).filter(|table| table.is_active());
+        let table = table.ok_or(Reply::NoTable { cluster_id: self.cluster_id() })?;
+        let is_shared = table.row.global().is_some_and(|global| {
+            global.cluster_id == self.cluster_id() && global.has_replica(caller)
+        });
+        if is_shared { Ok(table) } else { Err(Reply::NotShared) }
+    }
+
+    /// The inner error is the reply to a caller that may not read items.
     async fn permitted(
         &self,
         caller: &str,
         request: &Request,
     ) -> Result<Result<Arc<Table>, Reply>, ApiError> {
-        let Some(table) =
-            self.cluster.catalog.table(&request.table).filter(|table| table.is_active())
-        else {
-            return Ok(Err(Reply::NoTable { cluster_id: self.cluster_id() }));
+        let table = match self.shared_with(caller, &request.table) {
+            Ok(table) => table,
+            Err(reply) => return Ok(Err(reply)),
         };
-        let Some(global) = table
-            .row
-            .global()
-            .filter(|global| global.cluster_id == self.cluster_id() && global.has_replica(caller))
-        else {
-            return Ok(Err(Reply::NotShared));
-        };
+        let Some(global) = table.row.global() else { return Ok(Err(Reply::NotShared)) };
         let state = self.state_for(&table, global, caller, request.incarnation).await?;
         if state.digest != request.state_digest {
             return Ok(Err(Reply::State(Box::new(state))));
         }
-        let is_served = global.phase == PhaseRow::Replicating
-            && global.has_admitted(caller, request.incarnation);
-        Ok(if is_served { Ok(table) } else { Err(Reply::NotAdmitted) })
+        Ok(if admits(global, caller, request) { Ok(table) } else { Err(Reply::NotAdmitted) })
     }
 
     pub(super) async fn state_for(
@@ -148,4 +166,8 @@ impl GlobalTables {
         };
         Ok(state.with_digest())
     }
+}
+
+fn admits(global: &GlobalRow, caller: &str, request: &Request) -> bool {
+    global.phase == PhaseRow::Replicating && global.has_admitted(caller, request.incarnation)
 }

@@ -3,4 +3,5 @@
 mod history;
 mod replication;
 mod returns;
+mod scaling;
 mod world;
