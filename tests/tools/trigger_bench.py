@@ -68,7 +68,7 @@ def worker_seconds(pid: int) -> float:
 
 
 def idle(regions: list[Region], seconds: int) -> None:
-    """Two clusters run at once and take turns with the worker, because a node's idle cost drifts by more than the effect."""
+    """Two clusters run at once and take turns with the worker, because idle cost drifts by more than the effect."""
     with_worker, without, own = 0.0, 0.0, 0.0
     percent = 100 / seconds / len(regions)
     for region, other in (regions, regions[::-1]):
