@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use serde_json::Value;
 use stator_model::error::{ApiError, Usage};
-use stator_scaling::{Account, Command, Kind, Meter, Reading, Resource, describe_replica};
+use stator_scaling::{Account, Command, Context, Kind, Meter, Reading, Resource, describe_replica};
 use tokio::time::{Instant, sleep};
 
 use self::plan::provisioning;
@@ -81,6 +81,18 @@ impl AutoScaler {
         let body = serde_json::to_vec(command).map_err(internal)?.into();
         let answer = self.cluster.control(ControlOperation::AutoScaling, body, deadline).await?;
         serde_json::from_slice(&answer).map_err(internal)
+    }
+
+    /// Returns the error that [`Self::execute`] would give on this node's catalog, and changes nothing.
+    pub(in crate::cluster) fn check(&self, command: Command) -> Result<(), stator_scaling::Error> {
+        let state = self.cluster.catalog.current();
+        let context = Context {
+            targets: &state.scalable_targets,
+            provisioning: &|resource| provisioning(&state, resource),
+            account: self.account(),
+            now_millis: self.cluster.now_millis(),
+        };
+        command.execute(context).map(drop)
     }
 
     /// This Region's settings in the response of DescribeTableReplicaAutoScaling.

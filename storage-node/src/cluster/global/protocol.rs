@@ -47,9 +47,16 @@ pub(super) enum Ask {
         span: Span,
         digest: u64,
     },
-    /// Describe your auto scaling. With a ticket, first fetch that update from the caller and apply it.
-    AutoScaling(Option<Ticket>),
+    AutoScaling(ScalingStep),
     ScalingUpdate(Ticket),
+}
+
+/// With a ticket, the Region fetches that update from the caller. Each step is answered with the Region's settings.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(super) enum ScalingStep {
+    Describe,
+    Check(Ticket),
+    Apply(Ticket),
 }
 
 /// Names an UpdateTableReplicaAutoScaling request, which `node` holds while it runs.

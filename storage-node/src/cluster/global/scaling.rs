@@ -13,7 +13,7 @@ use stator_model::error::{ApiError, ErrorCode};
 use stator_scaling::{Command, ReplicaUpdate, describe_replicas};
 use tokio::time::Instant;
 
-use super::protocol::{Ask, Problem, Reply, Request, Ticket};
+use super::protocol::{Ask, Problem, Reply, Request, ScalingStep, Ticket};
 use super::{GlobalTables, soon};
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::global::GlobalRow;
@@ -55,33 +55,38 @@ impl GlobalTables {
     /// This Region's catalog cannot be read.
     pub async fn describe_auto_scaling(&self, table: &Table) -> Result<Value, ApiError> {
         self.cluster.barrier(soon()).await?;
-        let answers = self.ask_about_scaling(table, &others(table), None).await;
+        let answers = self.ask_about_scaling(table, &others(table), ScalingStep::Describe).await;
         let mut replicas = vec![self.auto_scaler.describe_replica(table)];
         replicas.extend(answers.into_iter().flatten());
         let described = table.description(self.cluster.now_millis(), &self.cluster.sizes());
         Ok(describe_replicas(&json!(described), replicas))
     }
 
-    /// Each Region applies its part wholly or not at all. Repeating an update is safe.
+    /// All Regions check their parts before any applies its own. Repeating an update is safe.
     ///
     /// # Errors
-    /// The caller's error, or a 503 if a Region does not answer. The message says whether other Regions may have changed.
+    /// The caller's error, or a 503 if a Region does not answer. The message says whether anything may have changed.
     pub async fn update_auto_scaling(&self, table: &Table, body: &[u8]) -> Result<(), ApiError> {
         let (name, own) = (&table.row.name, self.cluster.region());
         let update = ReplicaUpdate::parse(body).map_err(refusal)?;
         let regions = [vec![own], others(table)].concat();
         let mut changed = update.changed(name, &regions).map_err(refusal)?;
         changed.retain(|region| *region != own);
-        for answer in self.ask_about_scaling(table, &changed, None).await {
-            answer.map_err(|failure| failure.with("Nothing was changed."))?;
-        }
-        if let Some(command) = update.command(name, own).map_err(refusal)? {
-            self.auto_scaler.execute(&command, soon()).await?.map_err(refusal)?;
+        let own_part = || update.command(name, own).map_err(refusal);
+        if let Some(command) = own_part()? {
+            self.auto_scaler.check(command).map_err(refusal)?;
         }
         let held = self.scaling_updates.hold(self.cluster.random.next_u128(), body);
         let ticket = Ticket { node: self.cluster.node_id(), id: held.id };
-        for answer in self.ask_about_scaling(table, &changed, Some(ticket)).await {
-            answer.map_err(|failure| failure.with("Other Regions may have applied the update."))?;
+        for answer in self.ask_about_scaling(table, &changed, ScalingStep::Check(ticket)).await {
+            answer.map_err(|failure| failure.with("Nothing was changed"))?;
+        }
+        if let Some(command) = own_part()? {
+            self.auto_scaler.execute(&command, soon()).await?.map_err(refusal)?;
+        }
+        for answer in self.ask_about_scaling(table, &changed, ScalingStep::Apply(ticket)).await {
+            answer
+                .map_err(|failure| failure.with("The update may be applied in part; repeat it"))?;
         }
         Ok(())
     }
@@ -91,31 +96,46 @@ impl GlobalTables {
         &self,
         caller: &str,
         table: &Table,
-        ticket: Option<Ticket>,
+        step: ScalingStep,
     ) -> Result<Reply, ApiError> {
-        if let Some(ticket) = ticket {
-            let fetch = request(table, Ask::ScalingUpdate(ticket));
-            let body = match self.call(caller, &fetch, READ_TIMEOUT).await.map(|one| one.reply) {
-                Ok(Reply::ScalingUpdate(Some(body))) => body,
-                Ok(Reply::ScalingUpdate(None)) => {
-                    let reason =
-                        format!("the cluster that it knows as {caller} has no such update");
-                    return Ok(Reply::Failed(reason));
-                }
-                Ok(reply) => return Ok(Reply::Failed(Problem::of_reply(caller, reply).text)),
-                Err(problem) => return Ok(Reply::Failed(problem.text)),
+        if let ScalingStep::Check(ticket) | ScalingStep::Apply(ticket) = step {
+            let body = match self.fetch_update(caller, table, ticket).await {
+                Ok(body) => body,
+                Err(reason) => return Ok(Reply::Failed(reason)),
             };
-            let outcome = match self.own_part(table, &body) {
-                Ok(Some(command)) => self.auto_scaler.execute(&command, soon()).await?.map(drop),
-                other => other.map(drop),
+            let outcome = match (self.own_part(table, &body), step) {
+                (Ok(Some(command)), ScalingStep::Apply(_)) => {
+                    let outcome = self.auto_scaler.execute(&command, soon()).await?;
+                    tracing::info!(table = table.row.name, caller, "a Region sets auto scaling");
+                    self.cluster.barrier(soon()).await?;
+                    outcome.map(drop)
+                }
+                (Ok(Some(command)), _) => self.auto_scaler.check(command),
+                (other, _) => other.map(drop),
             };
             if let Err(error) = outcome {
                 return Ok(Reply::AutoScaling(Err(error)));
             }
-            tracing::info!(table = table.row.name, caller, "another Region changed auto scaling");
-            self.cluster.barrier(soon()).await?;
         }
         Ok(Reply::AutoScaling(Ok(self.auto_scaler.describe_replica(table))))
+    }
+
+    /// Returns the request body, or the reason why there is none.
+    async fn fetch_update(
+        &self,
+        caller: &str,
+        table: &Table,
+        ticket: Ticket,
+    ) -> Result<String, String> {
+        let fetch = request(table, Ask::ScalingUpdate(ticket));
+        match self.call(caller, &fetch, READ_TIMEOUT).await.map(|answer| answer.reply) {
+            Ok(Reply::ScalingUpdate(Some(body))) => Ok(body),
+            Ok(Reply::ScalingUpdate(None)) => {
+                Err(format!("the cluster that it knows as {caller} has no such update"))
+            }
+            Ok(reply) => Err(problem_of(caller, reply).text),
+            Err(problem) => Err(problem.text),
+        }
     }
 
     /// Answers [`Ask::ScalingUpdate`].
@@ -146,10 +166,14 @@ impl GlobalTables {
         &self,
         table: &Table,
         regions: &[&str],
-        ticket: Option<Ticket>,
+        step: ScalingStep,
     ) -> Vec<Result<Value, Failure>> {
-        let request = request(table, Ask::AutoScaling(ticket));
-        let within = if ticket.is_some() { UPDATE_TIMEOUT } else { READ_TIMEOUT };
+        let request = request(table, Ask::AutoScaling(step));
+        let within = match step {
+            ScalingStep::Describe => READ_TIMEOUT,
+            ScalingStep::Check(_) => 2 * READ_TIMEOUT,
+            ScalingStep::Apply(_) => UPDATE_TIMEOUT,
+        };
         let calls: Vec<_> =
             regions.iter().map(|region| self.call(region, &request, within)).collect();
         let answers = regions.iter().zip(join_all(calls).await);
@@ -159,7 +183,7 @@ impl GlobalTables {
                 message: format!("{region} refuses its part: {}", error.message),
                 ..error
             })),
-            Ok(reply) => Err(Failure::Unanswered(Problem::of_reply(region, reply))),
+            Ok(reply) => Err(Failure::Unanswered(problem_of(region, reply))),
             Err(problem) => Err(Failure::Unanswered(problem)),
         });
         outcomes.collect()
@@ -175,13 +199,22 @@ impl Failure {
     fn with(self, outcome: &str) -> ApiError {
         match self {
             Self::Refused(error) => {
-                let message = format!("{outcome} {}", error.message);
+                let message = format!("{outcome}: {}", error.message);
                 refusal(stator_scaling::Error { message, ..error })
             }
             Self::Unanswered(problem) => {
-                ApiError::unavailable(format!("{outcome} {}", problem.text))
+                ApiError::unavailable(format!("{outcome}: {}", problem.text))
             }
         }
+    }
+}
+
+fn problem_of(region: &str, reply: Reply) -> Problem {
+    match reply {
+        Reply::NotAdmitted => Problem::waiting(format!(
+            "the replica in {region} is not replicating; see `stator replica status` in {region}"
+        )),
+        reply => Problem::of_reply(region, reply),
     }
 }
 

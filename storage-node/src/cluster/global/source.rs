@@ -87,7 +87,7 @@ impl GlobalTables {
         };
         let is_admitted = table.row.global().is_some_and(|row| admits(row, caller, request));
         match request.ask {
-            Ask::AutoScaling(ticket) if is_admitted => self.scale_for(caller, &table, ticket).await,
+            Ask::AutoScaling(step) if is_admitted => self.scale_for(caller, &table, step).await,
             Ask::ScalingUpdate(ticket) if is_admitted => self.redeem(ticket).await,
             _ => Ok(Reply::NotAdmitted),
         }

@@ -54,8 +54,12 @@ fn write_settings_reach_all_regions_and_read_settings_the_named_one() {
             assert_eq!(maxima(&world, WRITES).await, [Some(maximum); 2]);
         }
         let node = world.node(0).await;
-        let refused = update(&node, &reads(NAMES[1], &json!({"MinimumUnits": 1}))).await;
-        assert!(refused.unwrap_err().contains("b-1 refuses its part: Maximum capacity must be"));
+        let mut half_valid = writes(99);
+        half_valid["ReplicaUpdates"] =
+            reads(NAMES[1], &json!({"MinimumUnits": 1}))["ReplicaUpdates"].take();
+        let refused = update(&node, &half_valid).await.unwrap_err();
+        assert!(refused.contains("b-1 refuses its part: Maximum capacity must be"), "{refused}");
+        assert_eq!(maxima(&world, WRITES).await, [Some(12); 2]);
         let bounds = json!({"MinimumUnits": 1, "MaximumUnits": 7});
         let unknown = update(&node, &reads(NAMES[2], &bounds)).await;
         assert!(unknown.unwrap_err().contains("no replica in c-1"));
@@ -74,7 +78,7 @@ fn neither_a_cut_off_region_nor_a_copy_of_a_cluster_changes_the_settings_of_othe
 
         world.isolate(1);
         let failure = update(&node, &writes(20)).await.unwrap_err();
-        assert!(failure.contains("Nothing was changed. b-1 is unreachable"), "{failure}");
+        assert!(failure.contains("Nothing was changed: b-1 is unreachable"), "{failure}");
         assert_eq!(maxima(&world, WRITES).await, [Some(10), None]);
         world.heal();
 
@@ -83,6 +87,7 @@ fn neither_a_cut_off_region_nor_a_copy_of_a_cluster_changes_the_settings_of_othe
         copy.table(TABLE).await;
         let failure = update(&copy.nodes[0], &writes(30)).await.unwrap_err();
         assert!(failure.contains("has no such update"), "{failure}");
+        assert!(failure.contains("Nothing was changed"), "{failure}");
         assert_eq!(maxima(&world, WRITES).await, [Some(10); 2]);
         copy.stop().await;
         world.stop().await;
