@@ -201,9 +201,10 @@ impl Members {
 
     fn register(&self) -> Result<Register, Error> {
         let suspended = self.suspended_state.unwrap_or_default();
+        let (min, max) = bounds(self.min_capacity, self.max_capacity)?;
         Ok(Register {
-            min: units(self.min_capacity)?,
-            max: units(self.max_capacity)?,
+            min,
+            max,
             suspend_in: suspended.dynamic_scaling_in_suspended,
             suspend_out: suspended.dynamic_scaling_out_suspended,
             suspend_scheduled: suspended.scheduled_scaling_suspended,
@@ -221,12 +222,18 @@ impl Members {
             &self.target_tracking_scaling_policy_configuration,
             "targetTrackingScalingPolicyConfiguration",
         )?;
-        let expected = self.dimension()?.kind.metric();
+        let dimension = self.dimension()?;
+        let (scaled, expected) = (dimension.name(), dimension.kind.metric());
+        require(
+            configuration.customized_metric_specification.is_none(),
+            &format!("Scalable dimension {scaled} does not support CustomizedMetricSpecification."),
+        )?;
         let metric = configuration.predefined_metric_specification.as_ref();
         require(
-            configuration.customized_metric_specification.is_none()
-                && metric.is_some_and(|metric| metric.predefined_metric_type == expected),
-            &format!("This scalable dimension supports only the predefined metric {expected}"),
+            metric.is_some_and(|metric| metric.predefined_metric_type == expected),
+            &format!(
+                "Scalable dimension {scaled} only supports the following predefined metric types: {expected}"
+            ),
         )?;
         check_policy(name, configuration.tracking)?;
         Ok(Edit::PutPolicy(name.clone(), configuration.tracking))
@@ -248,7 +255,7 @@ impl Members {
             "StartTime must be before EndTime",
         )?;
         let bounds = match self.scalable_target_action {
-            Some(bounds) => Some((units(bounds.min_capacity)?, units(bounds.max_capacity)?)),
+            Some(given) => Some(bounds(given.min_capacity, given.max_capacity)?),
             None => None,
         };
         Ok(PutAction {
@@ -297,9 +304,14 @@ pub(crate) fn check_policy(name: &str, tracking: Tracking) -> Result<(), Error> 
     )
 }
 
-pub(crate) fn units(given: Option<i32>) -> Result<Option<u64>, Error> {
-    require(given.is_none_or(|units| units >= 1), "Capacity cannot be less than 1")?;
-    Ok(given.map(|units| units.unsigned_abs().into()))
+pub(crate) fn bounds(
+    min: Option<i32>,
+    max: Option<i32>,
+) -> Result<(Option<u64>, Option<u64>), Error> {
+    require(min.is_none_or(|units| units >= 1), "Minimum capacity cannot be less than 1")?;
+    require(max.is_none_or(|units| units >= 1), "Maximum capacity cannot be less than 1")?;
+    let widened = |units: i32| units.unsigned_abs().into();
+    Ok((min.map(widened), max.map(widened)))
 }
 
 fn check_tags(added: &BTreeMap<String, String>, removed: &[String]) -> Result<(), Error> {

@@ -10,7 +10,8 @@ use crate::dimension::{NAMESPACE, uuid};
 use crate::error::require;
 use crate::schedule::Timing;
 use crate::target::{
-    ACTIONS_MAX, Action, Policy, Progress, Suspended, TAGS_MAX, TARGETS_MAX, Tracking,
+    ACTIONS_MAX, Action, FORMER_TARGETS_MAX, Policy, Progress, Suspended, TAGS_MAX, TARGETS_MAX,
+    Tracking,
 };
 use crate::{Account, Capacity, Dimension, Error, ErrorCode, Resource, Target, TargetId, Targets};
 
@@ -81,6 +82,8 @@ pub enum Provisioning {
 #[derive(Clone, Copy)]
 pub struct Context<'a> {
     pub targets: &'a Targets,
+    /// Deregistered targets, which are kept for their activities.
+    pub former: &'a Targets,
     pub provisioning: &'a dyn Fn(&Resource) -> Provisioning,
     pub account: Account<'a>,
     pub now_millis: u64,
@@ -90,6 +93,8 @@ pub struct Context<'a> {
 pub struct Outcome {
     /// `None` removes a target.
     pub changes: BTreeMap<TargetId, Option<Target>>,
+    /// The same for [`Context::former`].
+    pub former: BTreeMap<TargetId, Option<Target>>,
     pub response: Value,
 }
 
@@ -154,8 +159,36 @@ impl Command {
             let message = format!("There is a limit of {TARGETS_MAX} scalable targets");
             return Err(Error::new(ErrorCode::LimitExceededException, message));
         }
-        Ok(Outcome { changes, response })
+        let former = move_activities(&mut changes, context);
+        Ok(Outcome { changes, former, response })
     }
+}
+
+/// A deregistered target leaves its activities, and gets them back when it is registered again. Returns the changes of former targets.
+fn move_activities(
+    changes: &mut BTreeMap<TargetId, Option<Target>>,
+    context: Context<'_>,
+) -> BTreeMap<TargetId, Option<Target>> {
+    let mut former = BTreeMap::new();
+    for (id, change) in changes {
+        match (change, context.former.get(id)) {
+            (Some(target), Some(held)) => {
+                target.progress.activities.clone_from(&held.progress.activities);
+                former.insert(*id, None);
+            }
+            (Some(_), None) => {}
+            (None, _) => {
+                let remains = context.targets.get(id).and_then(|held| held.remains());
+                former.extend(remains.map(|remains| (*id, Some(remains))));
+            }
+        }
+    }
+    let added = former.values().flatten().count();
+    let excess = (context.former.len() + added).saturating_sub(FORMER_TARGETS_MAX);
+    let mut oldest: Vec<_> = context.former.iter().collect();
+    oldest.sort_by_key(|(_, held)| held.progress.activities.last().map(|last| last.millis));
+    former.extend(oldest.into_iter().take(excess).map(|(id, _)| (*id, None)));
+    former
 }
 
 impl Edit {
@@ -173,7 +206,10 @@ impl Edit {
                 *slot = Some(register.apply(dimension, slot.take(), context)?);
                 return Ok(json!({"ScalableTargetARN": account.target_arn(dimension.id())}));
             }
-            Self::Deregister => drop(slot.take().ok_or_else(unregistered)?),
+            Self::Deregister => {
+                let missing = || not_found(format!("No scalable target found for {dimension}"));
+                slot.take().ok_or_else(missing)?;
+            }
             Self::Disable => *slot = None,
             Self::PutPolicy(name, tracking) => {
                 let target = slot.as_mut().ok_or_else(unregistered)?;
@@ -182,8 +218,9 @@ impl Edit {
                     "Only one TargetTrackingScaling policy for a given metric specification is allowed.",
                 )?;
                 let arn = account.policy_arn(dimension, &name);
+                let alarms = account.alarms(dimension, &name, tracking);
                 target.put_policy(name, tracking, now_millis);
-                return Ok(json!({"PolicyARN": arn, "Alarms": []}));
+                return Ok(json!({"PolicyARN": arn, "Alarms": alarms}));
             }
             Self::ReplacePolicy(name, tracking) => {
                 let target = slot.as_mut().ok_or_else(unregistered)?;
@@ -241,10 +278,8 @@ impl Register {
             "The scalable target that you tried to tag already exists. To update tags on an existing scalable target, use the \
              TagResource API.",
         )?;
-        require(
-            held.is_some() || (self.min.is_some() && self.max.is_some()),
-            "A new scalable target needs MinCapacity and MaxCapacity",
-        )?;
+        require(held.is_some() || self.min.is_some(), "Minimum capacity must be specified")?;
+        require(held.is_some() || self.max.is_some(), "Maximum capacity must be specified")?;
         let mut target = held.unwrap_or_else(|| Target {
             dimension: dimension.clone(),
             created_millis: context.now_millis,
@@ -337,7 +372,7 @@ pub(crate) fn find_by_arn<'t>(
 ) -> Result<&'t Target, Error> {
     let target = account.target_in(arn).and_then(|id| targets.get(&id));
     target.map(|target| &**target).ok_or_else(|| {
-        Error::new(ErrorCode::ResourceNotFoundException, format!("No scalable target found: {arn}"))
+        Error::new(ErrorCode::ResourceNotFoundException, "Scalable Target not found")
     })
 }
 

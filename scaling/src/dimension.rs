@@ -4,8 +4,10 @@ use std::fmt;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use crate::Error;
+use crate::target::Tracking;
 
 pub(crate) const NAMESPACE: &str = "dynamodb";
 /// Begins the id in the ARN of each target of DynamoDB.
@@ -163,6 +165,27 @@ impl Account<'_> {
 
     pub(crate) fn policy_arn(self, dimension: &Dimension, name: &str) -> String {
         format!("{}:policyName/{name}", self.part_arn("scalingPolicy", dimension))
+    }
+
+    /// The names that Amazon gives the alarms of a policy. Stator has no CloudWatch, so no call describes them.
+    pub(crate) fn alarms(
+        self,
+        dimension: &Dimension,
+        policy: &str,
+        tracking: Tracking,
+    ) -> Vec<Value> {
+        let Self { region, id } = self;
+        let mut kinds = vec!["AlarmHigh", "ProvisionedCapacityHigh"];
+        if tracking.disable_scale_in != Some(true) {
+            kinds.extend(["AlarmLow", "ProvisionedCapacityLow"]);
+        }
+        let alarm = |kind| {
+            let unique = uuid(hash(&format!("{dimension} {policy} {kind}")));
+            let name = format!("TargetTracking-{}-{kind}-{unique}", dimension.resource);
+            let arn = format!("arn:aws:cloudwatch:{region}:{id}:alarm:{name}");
+            json!({"AlarmName": name, "AlarmARN": arn})
+        };
+        kinds.into_iter().map(alarm).collect()
     }
 
     pub(crate) fn action_arn(self, dimension: &Dimension, name: &str) -> String {

@@ -55,23 +55,36 @@ impl Query {
         Self(Question::Tags(arn))
     }
 
+    /// `former` has the deregistered targets.
+    ///
     /// # Errors
     /// InvalidNextTokenException or ResourceNotFoundException.
-    pub fn answer(&self, targets: &Targets, account: Account<'_>) -> Result<Value, Error> {
+    pub fn answer(
+        &self,
+        targets: &Targets,
+        former: &Targets,
+        account: Account<'_>,
+    ) -> Result<Value, Error> {
         match &self.0 {
-            Question::List(filter) => filter.page(targets, account),
+            Question::List(filter) => filter.page(targets, former, account),
             Question::Tags(arn) => Ok(json!({"Tags": find_by_arn(targets, account, arn)?.tags})),
         }
     }
 }
 
 impl Filter {
-    fn page(&self, targets: &Targets, account: Account<'_>) -> Result<Value, Error> {
+    fn page(
+        &self,
+        targets: &Targets,
+        former: &Targets,
+        account: Account<'_>,
+    ) -> Result<Value, Error> {
         let after = self.token.as_deref().map(position_in).transpose()?.unwrap_or_default();
         let limit = self.limit.min(PAGE_MAX);
         // One more than a page, to know whether another follows.
         let mut first = std::collections::BTreeMap::new();
-        for target in targets.values().filter(|target| self.admits(target)) {
+        let former = former.values().filter(|_| self.listed == Listed::Activities);
+        for target in targets.values().chain(former).filter(|target| self.admits(target)) {
             for part in self.parts(target) {
                 let position = part.position(target);
                 if position > after {
@@ -157,7 +170,7 @@ impl Part<'_> {
                     json!(policy.tracking),
                     json!({"PredefinedMetricSpecification": {"PredefinedMetricType": dimension.kind.metric()}}),
                 ),
-                "Alarms": [],
+                "Alarms": account.alarms(dimension, &policy.name, policy.tracking),
                 "CreationTime": seconds(policy.created_millis),
             }),
             Self::Action(name, action) => json!({

@@ -5,7 +5,7 @@
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::call::{check_policy, from_json, units};
+use crate::call::{bounds, check_policy, from_json};
 use crate::command::{Edit, Register};
 use crate::error::require;
 use crate::query::without_nulls;
@@ -109,7 +109,7 @@ impl ReplicaUpdate {
 
 impl Settings {
     fn edits(&self) -> Result<Vec<Edit>, Error> {
-        let (min, max) = (units(self.minimum_units)?, units(self.maximum_units)?);
+        let (min, max) = bounds(self.minimum_units, self.maximum_units)?;
         if self.auto_scaling_disabled == Some(true) {
             require(
                 min.is_none() && max.is_none() && self.scaling_policy_update.is_none(),

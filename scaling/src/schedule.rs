@@ -76,7 +76,8 @@ impl Timing {
             Some(("at", time)) => parse_time(time, zone).map(Schedule::At),
             Some(("rate", rate)) => parse_rate(rate).map(Schedule::Rate),
             Some(("cron", fields)) => {
-                parse_cron(fields).map(|cron| Schedule::Cron(Box::new(cron), zone))
+                let cron = parse_cron(fields).ok_or_else(|| invalid_cron(fields))?;
+                Some(Schedule::Cron(Box::new(cron), zone))
             }
             _ => None,
         };
@@ -120,6 +121,18 @@ fn parse_cron(text: &str) -> Option<Cron> {
         .alternative_weekdays(true)
         .sloppy_ranges(true);
     parser.build().parse(&format!("0 {text}")).ok()
+}
+
+/// Amazon's details are known only for an expression that begins with a word.
+fn invalid_cron(text: &str) -> Error {
+    let word: String = text.chars().take_while(char::is_ascii_alphabetic).take(3).collect();
+    let details = match word.to_ascii_uppercase().as_str() {
+        "" => "it needs minute, hour, day of the month, month, day of the week and year, with ? for one of the days".to_owned(),
+        word => format!("error at position 0, details: Illegal characters for this position: '{word}'"),
+    };
+    Error::validation(format!(
+        "Invalid schedule expression. Details: Invalid CRON expression: {details}"
+    ))
 }
 
 /// The first run that is later than `after`.

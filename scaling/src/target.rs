@@ -12,6 +12,8 @@ use crate::{Dimension, TargetId};
 
 /// Amazon's quota for DynamoDB.
 pub(crate) const TARGETS_MAX: usize = 5_000;
+/// Deregistered targets whose activities are kept. The one with the oldest last activity makes room.
+pub(crate) const FORMER_TARGETS_MAX: usize = 1_000;
 pub(crate) const TAGS_MAX: usize = 50;
 /// Each activity rewrites its target, and every node has all targets in memory. So these two are lower than Amazon's.
 pub(crate) const ACTIONS_MAX: usize = 50;
@@ -108,6 +110,19 @@ impl Target {
             progress: Progress::default(),
             ..*self
         }
+    }
+
+    /// What remains of a deregistered target: its activities, if it has any.
+    pub(crate) fn remains(&self) -> Option<Self> {
+        let activities = Some(&self.progress.activities).filter(|all| !all.is_empty())?.clone();
+        Some(Self {
+            dimension: self.dimension.clone(),
+            tags: BTreeMap::new(),
+            policy: None,
+            actions: BTreeMap::new(),
+            progress: Progress { activities, ..Progress::default() },
+            ..*self
+        })
     }
 
     pub(crate) fn set_bounds(&mut self, min: u64, max: u64) {

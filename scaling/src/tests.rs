@@ -21,6 +21,7 @@ const ACCOUNT: Account<'static> = Account { region: "us-east-1", id: "0000000000
 struct World {
     now: u64,
     targets: Targets,
+    former: Targets,
     capacity: Capacity,
     /// The times of decreases.
     decreases: Vec<u64>,
@@ -61,6 +62,7 @@ impl World {
         Self {
             now: MIDNIGHT,
             targets: Targets::new(),
+            former: Targets::new(),
             capacity: Capacity { read: units, write: units },
             decreases: Vec::new(),
             meter: Meter::default(),
@@ -72,15 +74,16 @@ impl World {
     fn call(&mut self, operation: &str, body: &Value) -> Result<Value, Error> {
         let body = body.to_string();
         match Call::parse(operation.parse().unwrap(), body.as_bytes(), ACCOUNT)?.request {
-            Request::Query(query) => query.answer(&self.targets, ACCOUNT),
+            Request::Query(query) => query.answer(&self.targets, &self.former, ACCOUNT),
             Request::Command(command) => self.execute(&command),
         }
     }
 
     fn execute(&mut self, command: &Command) -> Result<Value, Error> {
         let command: Command = serde_json::from_value(json!(command)).unwrap();
-        let Outcome { changes, response } = command.execute(Context {
+        let Outcome { changes, former, response } = command.execute(Context {
             targets: &self.targets,
+            former: &self.former,
             provisioning: &|resource| match resource.table.as_str() {
                 "missing" => Provisioning::Missing,
                 "on-demand" => Provisioning::OnDemand,
@@ -89,11 +92,13 @@ impl World {
             account: ACCOUNT,
             now_millis: self.now,
         })?;
-        for (id, target) in changes {
-            match target {
-                Some(target) => self.targets.insert(id, Arc::new(target)),
-                None => self.targets.remove(&id),
-            };
+        for (held, changes) in [(&mut self.targets, changes), (&mut self.former, former)] {
+            for (id, target) in changes {
+                match target {
+                    Some(target) => held.insert(id, Arc::new(target)),
+                    None => held.remove(&id),
+                };
+            }
         }
         Ok(response)
     }

@@ -166,6 +166,8 @@ def test_a_scheduled_action_lowers_the_capacity(client: BaseClient, scaling: Bas
     assert (change["Description"], change["StatusCode"]) == ("Setting write capacity units to 3.", "Successful")
     assert action["Cause"] == "scheduled action name night was triggered"
     assert action["StartTime"] >= soon.replace(microsecond=0)
+    scaling.deregister_scalable_target(**names)
+    assert scaling.describe_scaling_activities(**names)["ScalingActivities"] == [change, action]
 
 
 def test_load_scales_a_table_and_its_index_out(hurried: str) -> None:

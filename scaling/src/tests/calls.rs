@@ -84,6 +84,97 @@ fn invalid_calls_change_nothing() {
 }
 
 #[test]
+fn refusals_have_the_words_of_the_service() {
+    let (mut world, arn) = registered();
+    let mut message = |operation: &str, members: Value| {
+        world.call(operation, &about(Kind::Read, members)).unwrap_err().message
+    };
+    for (members, words) in [
+        (json!({}), "Minimum capacity must be specified"),
+        (json!({"MinCapacity": 1}), "Maximum capacity must be specified"),
+        (json!({"MinCapacity": 0, "MaxCapacity": 1}), "Minimum capacity cannot be less than 1"),
+    ] {
+        assert_eq!(message("RegisterScalableTarget", members), words);
+    }
+    let (reads, names) = (
+        "dynamodb:table:ReadCapacityUnits",
+        "service namespace: dynamodb, resource ID: table/orders",
+    );
+    let mut of_writes = policy(Kind::Write, json!({"TargetValue": 70}));
+    of_writes["ScalableDimension"] = json!(reads);
+    assert_eq!(
+        message("PutScalingPolicy", of_writes),
+        format!(
+            "Scalable dimension {reads} only supports the following predefined metric types: DynamoDBReadCapacityUtilization"
+        )
+    );
+    let custom =
+        policy(Kind::Read, json!({"TargetValue": 70, "CustomizedMetricSpecification": {}}));
+    assert_eq!(
+        message("PutScalingPolicy", custom),
+        format!("Scalable dimension {reads} does not support CustomizedMetricSpecification.")
+    );
+    assert_eq!(
+        message("PutScalingPolicy", policy(Kind::Read, json!({"TargetValue": 70}))),
+        format!("No scalable target registered for {names}, scalable dimension: {reads}")
+    );
+    assert_eq!(
+        message("DeregisterScalableTarget", json!({})),
+        format!("No scalable target found for {names}, scalable dimension: {reads}")
+    );
+    let action = json!({"ScheduledActionName": "a", "Schedule": "cron(not a cron)", "ScalableTargetAction": {"MinCapacity": 5}});
+    assert_eq!(
+        message("PutScheduledAction", about(Kind::Write, action)),
+        "Invalid schedule expression. Details: Invalid CRON expression: error at position 0, details: \
+         Illegal characters for this position: 'NOT'"
+    );
+    world.must("DeregisterScalableTarget", json!({}));
+    let refused = world.call("ListTagsForResource", &json!({"ResourceARN": arn})).unwrap_err();
+    assert_eq!(refused.message, "Scalable Target not found");
+}
+
+#[test]
+fn a_policy_names_four_alarms_or_two_without_scale_in() {
+    let (mut world, _) = registered();
+    for (is_disabled, count) in [(false, 4), (true, 2)] {
+        let tracking = json!({"TargetValue": 70, "DisableScaleIn": is_disabled});
+        let alarms = world.must("PutScalingPolicy", policy(Kind::Write, tracking))["Alarms"].take();
+        assert_eq!(alarms.as_array().unwrap().len(), count);
+        let name = alarms[0]["AlarmName"].as_str().unwrap();
+        assert!(name.starts_with("TargetTracking-table/orders-AlarmHigh-"), "{name}");
+        let listed = world.must("DescribeScalingPolicies", json!({}));
+        assert_eq!(listed["ScalingPolicies"][0]["Alarms"], alarms);
+    }
+}
+
+#[test]
+fn activities_outlast_their_target_up_to_a_limit() {
+    let mut world = World::new(10);
+    let register = |world: &mut World, min: u64| {
+        world.must("RegisterScalableTarget", json!({"MinCapacity": min, "MaxCapacity": 99}));
+        world.run(1, 0.0, 0.0);
+    };
+    let causes = ["minimum capacity was set to 30", "minimum capacity was set to 20"];
+    register(&mut world, 20);
+    world.must("DeregisterScalableTarget", json!({}));
+    assert_eq!(world.activities("Cause"), causes[1..]);
+    assert_eq!(world.must("DescribeScalableTargets", json!({}))["ScalableTargets"], json!([]));
+    let mut other = Target::clone(world.former.values().next().unwrap());
+    register(&mut world, 30);
+    assert_eq!(world.activities("Cause"), causes);
+    assert!(world.former.is_empty());
+
+    other.dimension.resource.table = "other".to_owned();
+    for id in 0..1_000_u64 {
+        other.progress.activities[0].millis = 1_000 - id;
+        world.former.insert(TargetId(id.into()), Arc::new(other.clone()));
+    }
+    world.must("DeregisterScalableTarget", json!({}));
+    assert_eq!(world.activities("Cause"), causes);
+    assert_eq!((world.former.len(), world.former.contains_key(&TargetId(999))), (1_000, false));
+}
+
+#[test]
 fn pages_have_every_action_once_up_to_the_limit() {
     let (mut world, _) = registered();
     let action = |name: &str| json!({"ScheduledActionName": name, "Schedule": "rate(1 day)", "ScalableTargetAction": {"MinCapacity": 5}});

@@ -88,6 +88,7 @@ impl AutoScaler {
         let state = self.cluster.catalog.current();
         let context = Context {
             targets: &state.scalable_targets,
+            former: &state.former_targets,
             provisioning: &|resource| provisioning(&state, resource),
             account: self.account(),
             now_millis: self.cluster.now_millis(),

@@ -24,7 +24,9 @@ use parking_lot::{Mutex, RwLock};
 use stator_scaling::{Target, Targets};
 use tokio::sync::watch;
 
-use self::rows::auto_scaling::{TARGET_PREFIX, target_key};
+use self::rows::auto_scaling::{
+    FORMER_TARGET_PREFIX, TARGET_PREFIX, former_target_key, target_key,
+};
 use self::rows::global::{PEERS_KEY, PeersRow};
 use self::rows::identities::{IDENTITY_PREFIX, IdentityRow, IdentityRows};
 use self::rows::keys::{DATA_KEY_PREFIX, DataKeyRow, data_key_key};
@@ -65,6 +67,8 @@ pub struct CatalogState {
     /// The same `Arc` for as long as no identity changes.
     pub identities: Arc<IdentityRows>,
     pub scalable_targets: Arc<Targets>,
+    /// Deregistered targets, which are kept for their activities.
+    pub former_targets: Arc<Targets>,
     /// Empty in an unencrypted cluster.
     pub keys: Arc<BTreeMap<StorageId, Arc<DataKeyRow>>>,
     /// By id.
@@ -279,6 +283,9 @@ fn with_rows(
             TARGET_PREFIX => {
                 take_row(&mut next.scalable_targets, state, key, Target::id, target_key)?;
             }
+            FORMER_TARGET_PREFIX => {
+                take_row(&mut next.former_targets, state, key, Target::id, former_target_key)?;
+            }
             JOB_PREFIX => take_row(&mut next.jobs, state, key, |row| row.id, job_key)?,
             TRANSFER_PREFIX => {
                 take_row(&mut next.transfers, state, key, |row| row.id, transfer_key)?;
@@ -345,6 +352,7 @@ fn whole(
         formats: read(state, FORMATS_KEY)?.unwrap_or_default(),
         identities: identities(held, state)?,
         scalable_targets: by_id(state, TARGET_PREFIX, Target::id)?,
+        former_targets: by_id(state, FORMER_TARGET_PREFIX, Target::id)?,
         keys: by_id(state, DATA_KEY_PREFIX, |row: &DataKeyRow| row.storage_id)?,
         forming: read(state, FORMING_KEY)?,
         ending: Arc::new(ending.into_iter().map(|row| row.group_id).collect()),

@@ -106,7 +106,7 @@ async fn run(operation: Operation, gate: &Gate<'_>) -> Result<Value, Refused> {
         Request::Query(query) => {
             newest_catalog(&call).await?;
             let state = call.database.cluster.catalog().current();
-            Ok(query.answer(&state.scalable_targets, account)?)
+            Ok(query.answer(&state.scalable_targets, &state.former_targets, account)?)
         }
     }
 }

@@ -5,7 +5,7 @@ use stator_model::error::ApiError;
 use stator_scaling::{Account, Capacity, Command, Context, Meter, Outcome, Provisioning, Resource};
 
 use crate::cluster::catalog::CatalogState;
-use crate::cluster::catalog::rows::auto_scaling::target_key;
+use crate::cluster::catalog::rows::auto_scaling::{former_target_key, target_key};
 use crate::cluster::catalog::rows::{
     ClusterRow, CountersRow, IndexStatusRow, Row as _, TableStatusRow,
 };
@@ -36,14 +36,18 @@ pub(in crate::cluster) fn command(
         .map_err(|_| ApiError::internal("a change of auto scaling cannot be read"))?;
     let outcome = command.execute(Context {
         targets: &state.scalable_targets,
+        former: &state.former_targets,
         provisioning: &|resource| provisioning(state, resource),
         account: Account { region: &cluster.region, id: &cluster.account_id },
         now_millis,
     });
     let mut rows = Vec::new();
-    let answer = outcome.map(|Outcome { changes, response }| {
+    let answer = outcome.map(|Outcome { changes, former, response }| {
         for (id, target) in changes {
             rows.push((target_key(id), target.map(|target| target.encode())));
+        }
+        for (id, target) in former {
+            rows.push((former_target_key(id), target.map(|target| target.encode())));
         }
         response
     });

@@ -40,7 +40,9 @@ async fn call(nodes: &TestNodes, operation: &str, mut body: Value) -> Result<Val
         Request::Query(query) => {
             scaler.cluster.barrier(soon()).await?;
             let state = scaler.cluster.catalog.current();
-            Ok(query.answer(&state.scalable_targets, scaler.account()).unwrap())
+            Ok(query
+                .answer(&state.scalable_targets, &state.former_targets, scaler.account())
+                .unwrap())
         }
     }
 }

@@ -6,6 +6,7 @@ use stator_scaling::{Target, TargetId};
 use super::Row;
 
 pub const TARGET_PREFIX: &[u8] = &[0x1d];
+pub const FORMER_TARGET_PREFIX: &[u8] = &[0x1e];
 
 impl Row for Target {
     const KIND: &'static str = "scalable target";
@@ -14,6 +15,11 @@ impl Row for Target {
 #[must_use]
 pub fn target_key(id: TargetId) -> Bytes {
     [TARGET_PREFIX, &id.0.to_be_bytes()].concat().into()
+}
+
+#[must_use]
+pub fn former_target_key(id: TargetId) -> Bytes {
+    [FORMER_TARGET_PREFIX, &id.0.to_be_bytes()].concat().into()
 }
 
 #[cfg(test)]
