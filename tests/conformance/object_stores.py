@@ -53,7 +53,9 @@ class Directory:
 
     def keys(self, bucket, prefix=""):
         root = self.folder / bucket
-        found = (path.relative_to(root).as_posix() for path in root.rglob("*") if path.is_file())
+        # Unlike rglob, os.walk skips a folder that the node deletes meanwhile.
+        paths = (pathlib.Path(parent, name) for parent, _, names in os.walk(root) for name in names)
+        found = (path.relative_to(root).as_posix() for path in paths)
         return sorted(key for key in found if key.startswith(prefix))
 
 

@@ -303,10 +303,10 @@ def test_a_bad_line_is_counted_and_hides_no_good_one(spoilt, imported, file):
 
 
 def errors_of(store, described):
-    """The list of an import's bad lines, wherever in the store it is: objects of lines that name the import."""
-    found = []
+    """The list of an import's bad lines. It reads no other object, because the node may be deleting that."""
+    found, folder = [], f"imports/{described['ImportArn'].rsplit('/', 1)[1]}/"
     for bucket in store.buckets():
-        for key in store.keys(bucket):
+        for key in (key for key in store.keys(bucket) if folder in key):
             body = store.get(bucket, key)
             if body.startswith(b"\x1f\x8b"):
                 body = gzip.decompress(body)

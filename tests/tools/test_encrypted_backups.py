@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.ciphers.algorithms import AES
 from cryptography.hazmat.primitives.cmac import CMAC
 from regions import Region, until
-from test_encryption import MARKER, Json, described, marked, restart, started, status, under, with_vault
+from test_encryption import MARKER, Json, described, files_in, marked, restart, started, status, under, with_vault
 
 OLD, NEW, WRONG = (os.urandom(32) for _ in range(3))
 TAGS = [{"Key": MARKER, "Value": MARKER}]
@@ -133,7 +133,7 @@ def test_a_lost_cluster_returns_from_its_stores_and_its_key_file_after_a_rotatio
         assert key_id(OLD) in restored(lost, "failed")
         save_keys(keys, NEW, OLD)
         until(lambda: not store_status(lost)["warnings"])
-        until(lambda: key_id(NEW) in map(wrapped_by, first.rglob("copy.json")))
+        until(lambda: key_id(NEW) in map(wrapped_by, files_in(first, "copy.json")))
         lost.put("archived", "later", MARKER)
         archive(lost, "archived")
         assert check(lost) == []
@@ -178,14 +178,14 @@ def test_plain_backups_restore_unless_they_replace_encrypted_ones(
         beyond_clock_skew = time.time() + 5
         region.put(MARKER, "encrypted", MARKER)
         second = archive(region, MARKER)
-        until(lambda: any(map(wrapped_by, store.rglob("copy.json"))))
-        assert all(map(wrapped_by, store.rglob("table*.json")))
+        until(lambda: any(map(wrapped_by, files_in(store, "copy.json"))))
+        assert all(map(wrapped_by, files_in(store, "table*.json")))
         until(lambda: time.time() > beyond_clock_skew)
         forged = back_up(region, MARKER)
         assert check(region) == []
 
         # Without the new snapshot, the restore reads both plain and encrypted changes.
-        for manifest in filter(wrapped_by, list(store.rglob("copy.json"))):
+        for manifest in filter(wrapped_by, files_in(store, "copy.json")):
             manifest.unlink()
         db.restore_table_to_point_in_time(SourceTableName=MARKER, TargetTableName="mixed", RestoreDateTime=second)
         assert restored(region, "mixed") == {"plain": MARKER, "encrypted": MARKER}

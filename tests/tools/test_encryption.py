@@ -40,12 +40,24 @@ def started(
             yield region
 
 
+def files_in(folder: pathlib.Path, pattern: str = "*") -> list[pathlib.Path]:
+    """Unlike rglob, it skips a folder that a running node deletes meanwhile."""
+    files = (pathlib.Path(parent, name) for parent, _, names in os.walk(folder) for name in names)
+    return [file for file in files if file.match(pattern)]
+
+
 def marked(folder: pathlib.Path) -> set[str]:
     def has_marker(file: pathlib.Path) -> bool:
-        contents = file.read_bytes()
-        return MARKER.encode() in (gzip.decompress(contents) if contents.startswith(b"\x1f\x8b\x08") else contents)
+        try:
+            contents = file.read_bytes()
+            return MARKER.encode() in (gzip.decompress(contents) if contents.startswith(b"\x1f\x8b\x08") else contents)
+        except FileNotFoundError:  # A running node has renamed or deleted it.
+            return False
+        except EOFError:
+            assert "#" in file.name, "only an unfinished upload may be truncated"
+            return False
 
-    return {str(file.relative_to(folder)) for file in folder.rglob("*") if file.is_file() and has_marker(file)}
+    return {str(file.relative_to(folder)) for file in files_in(folder) if has_marker(file)}
 
 
 def status(region: Region) -> Json:

@@ -23,7 +23,20 @@ from botocore.exceptions import ClientError
 from conftest import conformance
 from regions import Region, until
 from test_encrypted_backups import archive, back_up, check, folder_of, restored, wrapped_by
-from test_encryption import ARN, CLOSED, MARKER, Json, described, marked, restart, started, status, under, with_vault
+from test_encryption import (
+    ARN,
+    CLOSED,
+    MARKER,
+    Json,
+    described,
+    files_in,
+    marked,
+    restart,
+    started,
+    status,
+    under,
+    with_vault,
+)
 
 pytestmark = pytest.mark.skipif("STATOR_TEST_KEY_SERVICES" not in os.environ, reason="part of the long run")
 
@@ -198,7 +211,7 @@ def test_a_table_and_its_backups_follow_their_key(
         backup = back_up(region, "orders")
         service.process.send_signal(signal.SIGCONT)
         until(lambda: not status(region).get("problem"))
-        assert set(map(wrapped_by, store.rglob("*.gz"))) == {service.arn}
+        assert set(map(wrapped_by, files_in(store, "*.gz"))) == {service.arn}
         assert wrapped_by(folder_of(region, backup) / "backup.json") in status(region)["masterKeyIds"]
 
         restore = functools.partial(
