@@ -39,7 +39,8 @@ use std::io;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use fjall::{AbstractTree as _, Database, KeyspaceCreateOptions, PersistMode, Readable};
@@ -61,8 +62,11 @@ use crate::{
 /// Fjall seals a journal at 64 MB. A start replays four of them within a few seconds, well within a start-up probe.
 const SEALED_JOURNALS_MAX: usize = 4;
 
-/// The most bytes that a row takes in a memtable beside its key and value.
+/// The most bytes that a row takes in a memtable or in the journal beside its key and value.
 const ROW_SIZE_BYTES: usize = 128;
+
+/// The size of fjall's buffer for the journal. A batch that fits into it causes no system call.
+const JOURNAL_BUFFER_BYTES: u64 = 8 << 10;
 
 /// Sizes of a [`FjallEngine`].
 #[derive(Clone, Debug)]
@@ -93,8 +97,10 @@ pub struct FjallEngine {
     reclaimer: Reclaimer,
     _watches: [Watch; 3],
     deletions: Arc<Deletions>,
-    /// A writer holds this from its look at the memtables until its batch is in them.
+    /// A writer holds this from its look at the memtables until its batch is in them. So does a sync of the journal.
     writing: Arc<Mutex<Sealer>>,
+    /// An upper bound of the bytes in the journal's buffer. It changes under `writing`.
+    buffered_bytes: AtomicU64,
     memtable_size_bytes_max: u64,
     keyspaces: Keyspaces,
     database: Database,
@@ -163,10 +169,16 @@ impl FjallEngine {
             _watches: [
                 trash::start(database.clone(), keyspaces.clone(), directory.to_owned())?,
                 trickle::start(database.clone(), keyspaces.clone())?,
-                manifest::start(database.clone(), keyspaces.clone(), directory.to_owned())?,
+                manifest::start(
+                    database.clone(),
+                    keyspaces.clone(),
+                    directory.to_owned(),
+                    Arc::clone(&writing),
+                )?,
             ],
             deletions,
             writing,
+            buffered_bytes: AtomicU64::new(0),
             memtable_size_bytes_max: options.memtable_size_bytes_max,
             keyspaces,
             database,
@@ -193,19 +205,72 @@ impl FjallEngine {
         Ok(())
     }
 
+    fn overfills(&self, &(keyspace, size): &(Keyspace, u64)) -> bool {
+        let held = self.keyspaces.of(keyspace).tree.active_memtable().size();
+        held > 0 && held + size > self.memtable_size_bytes_max
+    }
+
+    /// How long a batch waits for compactions.
+    fn pause(&self, sizes: &[(Keyspace, u64)]) -> Duration {
+        let pauses = sizes.iter().map(|(keyspace, size)| {
+            let runs = self.keyspaces.of(*keyspace).tree.l0_run_count();
+            pace::pause(runs, *size, self.memtable_size_bytes_max)
+        });
+        pauses.max().unwrap_or_default()
+    }
+
+    /// A flush syncs the journal, and holds its lock meanwhile.
+    fn is_flushing(&self) -> bool {
+        self.database.outstanding_flushes() > 0
+            || self.keyspaces.0.iter().any(|keyspace| keyspace.tree.sealed_memtable_count() > 0)
+    }
+
+    /// The bytes in the journal's buffer after a batch, if it fits.
+    fn buffered_after(&self, sizes: &[(Keyspace, u64)]) -> Option<u64> {
+        let added: u64 = sizes.iter().map(|(_, size)| size).sum();
+        Some(self.buffered_bytes.load(Ordering::Relaxed) + added)
+            .filter(|bytes| *bytes <= JOURNAL_BUFFER_BYTES)
+    }
+
+    fn check(&self, batch: &WriteBatch) -> Result<(), EngineError> {
+        batch.check()?;
+        if self.poisoned.load(Ordering::Acquire) { Err(EngineError::Poisoned) } else { Ok(()) }
+    }
+
+    /// A batch that does not fit into the journal's buffer leaves it empty.
+    fn commit(
+        &self,
+        _writing: &mut Sealer,
+        batch: WriteBatch,
+        sizes: &[(Keyspace, u64)],
+    ) -> Result<(), EngineError> {
+        let buffered = self.buffered_after(sizes);
+        self.buffered_bytes.store(buffered.unwrap_or(0), Ordering::Relaxed);
+        let mut writes =
+            self.database.batch().durability(buffered.is_none().then_some(PersistMode::Buffer));
+        for write in batch.writes {
+            let keyspace = self.keyspaces.of(write.keyspace);
+            match write.value {
+                Some(value) => writes.insert(keyspace, write.key, value),
+                None => {
+                    self.deletions.add(write.keyspace);
+                    writes.remove(keyspace, write.key);
+                }
+            }
+        }
+        writes.commit().map_err(error)
+    }
+
     /// Seals the memtables that a batch would overfill.
     fn make_room(
         &self,
         writing: &mut Sealer,
         sizes: &[(Keyspace, u64)],
     ) -> Result<(), EngineError> {
-        for (keyspace, size) in sizes {
-            let held = self.keyspaces.of(*keyspace).tree.active_memtable().size();
-            if held > 0 && held + size > self.memtable_size_bytes_max {
-                self.keeper.wait_for_flushes(*keyspace)?;
-                self.sync_journal()?;
-                self.seal(writing, *keyspace)?;
-            }
+        for (keyspace, _) in sizes.iter().filter(|size| self.overfills(size)) {
+            self.keeper.wait_for_flushes(*keyspace)?;
+            self.sync_journal()?;
+            self.seal(writing, *keyspace)?;
         }
         Ok(())
     }
@@ -290,33 +355,29 @@ impl Engine for FjallEngine {
     }
 
     fn write(&self, batch: WriteBatch) -> Result<(), EngineError> {
-        batch.check()?;
-        if self.poisoned.load(Ordering::Acquire) {
-            return Err(EngineError::Poisoned);
-        }
+        self.check(&batch)?;
         let sizes = sizes(&batch);
-        let pauses = sizes.iter().map(|(keyspace, size)| {
-            let runs = self.keyspaces.of(*keyspace).tree.l0_run_count();
-            pace::pause(runs, *size, self.memtable_size_bytes_max)
-        });
-        let pause = pauses.max().unwrap_or_default();
+        let pause = self.pause(&sizes);
         if !pause.is_zero() {
             std::thread::sleep(pause);
         }
         let mut writing = self.writing.lock();
         self.make_room(&mut writing, &sizes)?;
-        let mut writes = self.database.batch();
-        for write in batch.writes {
-            let keyspace = self.keyspaces.of(write.keyspace);
-            match write.value {
-                Some(value) => writes.insert(keyspace, write.key, value),
-                None => {
-                    self.deletions.add(write.keyspace);
-                    writes.remove(keyspace, write.key);
-                }
-            }
+        self.commit(&mut writing, batch, &sizes)
+    }
+
+    fn try_write(&self, batch: WriteBatch) -> Result<Option<WriteBatch>, EngineError> {
+        self.check(&batch)?;
+        let sizes = sizes(&batch);
+        let Some(mut writing) = self.writing.try_lock() else { return Ok(Some(batch)) };
+        if self.buffered_after(&sizes).is_none()
+            || self.is_flushing()
+            || !self.pause(&sizes).is_zero()
+            || sizes.iter().any(|size| self.overfills(size))
+        {
+            return Ok(Some(batch));
         }
-        writes.commit().map_err(error)
+        self.commit(&mut writing, batch, &sizes).map(|()| None)
     }
 
     fn persist(&self) -> Result<(), EngineError> {
@@ -324,11 +385,9 @@ impl Engine for FjallEngine {
             return Err(EngineError::Poisoned);
         }
         self.write_back();
+        let mut writing = self.writing.lock();
         self.sync_journal()?;
         if self.database.journal_count() > SEALED_JOURNALS_MAX {
-            let mut writing = self.writing.lock();
-            // For the batches that came in between.
-            self.sync_journal()?;
             for keyspace in Keyspace::ALL {
                 self.seal(&mut writing, keyspace)?;
             }

@@ -146,6 +146,14 @@ pub trait Engine: Send + Sync + 'static {
     /// nothing is written; [`EngineError::Io`] when the store cannot be written.
     fn write(&self, batch: WriteBatch) -> Result<(), EngineError>;
 
+    /// As [`Engine::write`], if that needs neither the disk nor a wait. Otherwise it writes nothing, and returns the batch.
+    ///
+    /// # Errors
+    /// As [`Engine::write`].
+    fn try_write(&self, batch: WriteBatch) -> Result<Option<WriteBatch>, EngineError> {
+        Ok(Some(batch))
+    }
+
     /// Makes everything written before the call durable, by fsync.
     ///
     /// # Errors

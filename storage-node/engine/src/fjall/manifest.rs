@@ -7,12 +7,15 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fjall::{AbstractTree as _, Database, PersistMode};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::creation::if_found;
+use super::seal::Sealer;
 use super::tree_files::{OWN_KEYSPACE, current_version, folder_of};
 use super::watch::Watch;
 use super::{Keyspaces, journal, journal_path, journals};
@@ -64,13 +67,15 @@ pub(super) fn start(
     database: Database,
     keyspaces: Keyspaces,
     directory: PathBuf,
+    writing: Arc<Mutex<Sealer>>,
 ) -> io::Result<Watch> {
     // Fjall does not sync the names of its keyspaces' folders.
     let own = folder_of(&directory, OWN_KEYSPACE);
     File::open(own.with_file_name(""))?.sync_all()?;
     let own = KeyspaceState { version: current_version(&own)?.0, unflushed: None };
     let written = Manifest { keyspaces: [(OWN_KEYSPACE, own)].into(), ..Manifest::default() };
-    let mut recorder = Recorder { database: database.clone(), keyspaces, directory, written };
+    let mut recorder =
+        Recorder { database: database.clone(), keyspaces, directory, writing, written };
     recorder.look();
     Watch::start("engine manifest", database, move || {
         recorder.look();
@@ -82,6 +87,7 @@ struct Recorder {
     database: Database,
     keyspaces: Keyspaces,
     directory: PathBuf,
+    writing: Arc<Mutex<Sealer>>,
     written: Manifest,
 }
 
@@ -99,7 +105,9 @@ impl Recorder {
         }
         // Observe, sync, write: the manifest names only synced rows. The first sync shortens the second, which blocks writers.
         File::open(journal_path(&self.directory, manifest.newest_journal))?.sync_data()?;
+        let writing = self.writing.lock();
         self.database.persist(PersistMode::SyncAll).map_err(io::Error::other)?;
+        drop(writing);
         manifest.write(&self.directory)?;
         self.written = manifest;
         Ok(())

@@ -309,3 +309,34 @@ fn a_whole_journal_loses_nothing_but_zeros_and_only_when_it_is_free() {
     prepare(directory.path()).unwrap();
     assert!(std::fs::read(&path).unwrap() == before[..written]);
 }
+
+/// Fails if a new version of fjall has a smaller buffer, or writes more for a row.
+#[test]
+fn try_write_takes_only_what_needs_neither_the_disk_nor_a_wait() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = open(directory.path());
+    let batch = |number| {
+        let mut batch = WriteBatch::new();
+        batch.put(Keyspace::Items, key(1, number), vec![7; 1_000]);
+        batch
+    };
+    let is_taken = |number| engine.try_write(batch(number)).unwrap().is_none();
+    let written = || {
+        let journal = File::open(newest_journal(directory.path()).unwrap()).unwrap();
+        let mut start = Vec::new();
+        io::Read::read_to_end(&mut io::Read::take(journal, 1 << 16), &mut start).unwrap();
+        start
+    };
+    engine.persist().unwrap();
+    let before = written();
+    let taken = (0..100).take_while(|number| is_taken(*number)).count();
+    assert_eq!((taken, count(&engine, 1)), (7, 7));
+    assert!(written() == before, "the journal was written");
+
+    engine.write(batch(7)).unwrap();
+    assert!(written() != before, "the buffer was not emptied");
+    let syncing = engine.writing.lock();
+    assert!(!is_taken(8));
+    drop(syncing);
+    assert!(is_taken(8));
+}

@@ -1,7 +1,7 @@
 //! Writes to the engine on a thread outside of the async runtime.
 //!
 //! A write may have to wait for a sync of the engine's journal, for the flush of a memtable, or for compactions. On a thread
-//! of the runtime it would hold up everything else there, heartbeats included.
+//! of the runtime it would hold up everything else there, heartbeats included. A write that cannot wait stays on the caller's thread.
 
 use std::sync::Arc;
 
@@ -54,6 +54,10 @@ impl EngineWriter {
             return self.engine.write(batch);
         };
         let closed = || EngineError::Io("the engine's writer has stopped".into());
+        if thread.is_closed() {
+            return Err(closed());
+        }
+        let Some(batch) = self.engine.try_write(batch)? else { return Ok(()) };
         let (done, written) = oneshot::channel();
         let job = Job::Write { batch, done };
         thread.send(job).await.map_err(|_| closed())?;
