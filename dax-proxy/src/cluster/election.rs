@@ -9,13 +9,15 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tokio::time::Instant;
 
-/// How long a silent primary keeps the lease. With [`ROUND`], a replica is promoted within 2.6 s of the primary's
+/// How long a silent primary keeps the lease. With [`ROUND`], a replica is promoted within 2.1 s of the primary's
 /// death.
-pub const DURATION: Duration = Duration::from_secs(2);
+pub const DURATION: Duration = Duration::from_millis(1_500);
+/// The same for a primary of release f6d6e16 or earlier, and for a holder that is unknown.
+const FORMER_DURATION: Duration = Duration::from_secs(2);
 /// After this, no replica has a lease of a process that has died: it is a tenth longer than such a lease.
 const LEASES_OVER: Duration = Duration::from_millis(1_100);
 /// How long a node is the primary after it has sent a renewal: a twentieth less than [`DURATION`].
-const TENURE: Duration = Duration::from_millis(1_900);
+const TENURE: Duration = Duration::from_millis(1_425);
 /// How often the other nodes read the lease. The holder renews it half as often.
 pub(crate) const ROUND: Duration = Duration::from_millis(250);
 /// How long one read or write of the lease may take.
@@ -30,6 +32,8 @@ pub struct LeaseRecord {
     /// Names of the replicas that have carried out every acknowledged write, and may take over with their entries.
     /// Before the holder acknowledges a write without one of them, it takes that one off the list.
     pub in_sync: Vec<String>,
+    /// The holder keeps to [`DURATION`]. Earlier releases stay the primary for longer.
+    pub is_brief: bool,
 }
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -185,8 +189,9 @@ impl Candidate {
             _ if held => Duration::ZERO,
             // The last holder has given it back, but replicas still serve hits under leases that it granted.
             "" if version.is_some() => LEASES_OVER,
+            _ if record.is_brief => DURATION,
             // The lease may have been deleted while its holder does not know that yet.
-            _ => DURATION,
+            _ => FORMER_DURATION,
         };
         let decision = decide(patience, version.as_deref(), &mut self.seen, Instant::now());
         if decision == Decision::Leave || !stands {
@@ -199,6 +204,7 @@ impl Candidate {
             transitions,
             // A new primary knows no replicas yet.
             in_sync: if held { in_sync } else { Vec::new() },
+            is_brief: true,
         };
         // Counted from before the write is sent, because the others count from when they see it.
         let sent = Instant::now();
@@ -271,11 +277,11 @@ mod tests {
             decide(DURATION, Some(version), &mut seen, now)
         };
         assert_eq!(look("1", 0), Decision::Leave);
-        assert_eq!(look("1", 1_999), Decision::Leave);
+        assert_eq!(look("1", 1_499), Decision::Leave);
         // Renewed just in time.
-        assert_eq!(look("2", 2_000), Decision::Leave);
-        assert_eq!(look("2", 3_999), Decision::Leave);
-        assert_eq!(look("2", 4_000), Decision::Write);
+        assert_eq!(look("2", 1_500), Decision::Leave);
+        assert_eq!(look("2", 2_999), Decision::Leave);
+        assert_eq!(look("2", 3_000), Decision::Write);
     }
 
     #[derive(Default)]
@@ -357,7 +363,17 @@ mod tests {
         assert!(matches!(view, View::Mine { .. }), "{view:?}");
         *lease.0.lock() = None;
         let (waited, _) = take(&mut other).await;
-        assert!(waited >= DURATION, "{waited:?}");
+        assert!(waited >= FORMER_DURATION, "{waited:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_holder_of_an_earlier_release_gets_its_longer_time() {
+        for (is_brief, duration) in [(true, DURATION), (false, FORMER_DURATION)] {
+            let record = LeaseRecord { holder: "a".to_owned(), is_brief, ..LeaseRecord::default() };
+            let lease = std::sync::Arc::new(InMemory(Some((record, 1)).into()));
+            let mut other = Candidate::new("b".to_owned(), Electorate::Lease(Box::new(lease)));
+            assert_eq!(take(&mut other).await.0, duration);
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -66,7 +66,7 @@ impl Cluster {
                 biased;
                 () = token.cancelled() => break,
                 () = self.sessions.wants_listing() => {}
-                // The holder has time for three renewals, and the API server writes each of them to its disks.
+                // The holder has time for two renewals, and the API server writes each of them to its disks.
                 () = tokio::time::sleep(if leading { ROUND * 2 } else { ROUND }) => {}
             }
         }

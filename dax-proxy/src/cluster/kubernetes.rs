@@ -10,10 +10,14 @@ use kube::{Api, Client};
 use parking_lot::Mutex;
 use stator_kit::clock::SharedClock;
 
-use super::election::{DURATION, LeaseError, LeaseRecord, LeaseStore};
+use super::election::{LeaseError, LeaseRecord, LeaseStore};
 
 /// Annotation of the Lease: the names of the replicas that may take over with their entries, separated by commas.
 const IN_SYNC: &str = "stator.dev/in-sync";
+
+/// `leaseDurationSeconds` has whole seconds, so this stands for [`super::election::DURATION`]. Every holder overwrites the field.
+const BRIEF_SECONDS: i32 = 1;
+const FORMER_SECONDS: i32 = 2;
 
 /// [`LeaseStore`] in the API server.
 pub struct KubernetesLease {
@@ -56,7 +60,11 @@ impl KubernetesLease {
             .filter(|before| before.holder_identity.as_deref() == Some(record.holder.as_str()));
         lease.spec = Some(LeaseSpec {
             holder_identity: Some(record.holder.clone()),
-            lease_duration_seconds: i32::try_from(DURATION.as_secs()).ok(),
+            lease_duration_seconds: Some(if record.is_brief {
+                BRIEF_SECONDS
+            } else {
+                FORMER_SECONDS
+            }),
             acquire_time: ours.and_then(|before| before.acquire_time).or_else(|| Some(now.clone())),
             renew_time: Some(now),
             lease_transitions: i32::try_from(record.transitions).ok(),
@@ -85,6 +93,7 @@ impl LeaseStore for KubernetesLease {
                 transitions: u64::try_from(spec.lease_transitions.unwrap_or_default())
                     .unwrap_or_default(),
                 in_sync: in_sync.unwrap_or_default(),
+                is_brief: spec.lease_duration_seconds == Some(BRIEF_SECONDS),
             };
             let version = lease.metadata.resource_version.unwrap_or_default();
             Ok(Some((record, version)))
