@@ -51,15 +51,17 @@ impl PartitionChanges {
         }
         let was_hinted = std::mem::take(&mut self.was_hinted);
         let hint = match self.applied.as_mut().filter(|_| !was_hinted) {
-            Some(applied) => timeout_at(self.until, applied.changed()).await.ok(),
+            Some(applied) => Some(timeout_at(self.until, applied.changed()).await),
             None => None,
         };
         match hint {
-            Some(Ok(())) => self.was_hinted = true,
-            Some(Err(_)) | None => sleep_until(self.until.min(began + LOOK_EVERY)).await,
+            Some(Ok(Ok(()))) => self.was_hinted = true,
+            Some(Err(_)) => {}
+            Some(Ok(Err(_))) | None => sleep_until(self.until.min(began + LOOK_EVERY)).await,
         }
         self.waited += began.elapsed();
-        true
+        // If the group has applied nothing, the last read stands.
+        !matches!(hint, Some(Err(_)))
     }
 
     #[must_use]
