@@ -1,6 +1,6 @@
 //! DescribeTableReplicaAutoScaling and UpdateTableReplicaAutoScaling, across all Regions of a table (ADR 0046).
 //!
-//! An update reaches another Region as a [`Ticket`], with which that Region fetches it. So a copy of a cluster changes nothing.
+//! An update reaches another Region as a [`Ticket`], with which that Region fetches it. So a copy of a cluster changes no other Region.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
