@@ -414,7 +414,11 @@ impl GroupHandle {
     /// # Errors
     /// [`ReadError::StorageFailed`] when the group has stopped.
     pub async fn elect(&self) -> Result<(), ReadError> {
-        if !self.inner.lease.promise.may_stand(Instant::now()) || !self.has_all_entries() {
+        let (promise, now) = (&self.inner.lease.promise, Instant::now());
+        if !promise.may_stand(now)
+            || promise.keeps_leader(self.inner.progress.leader_heard(), now)
+            || !self.has_all_entries()
+        {
             return Ok(());
         }
         self.inner.raft.trigger().elect(true).await.map_err(|_| ReadError::StorageFailed)

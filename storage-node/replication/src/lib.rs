@@ -37,6 +37,7 @@ mod runtime;
 mod snapshot;
 mod state;
 mod state_machine;
+mod ticker;
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -57,6 +58,7 @@ pub use self::metrics::ReplicationMetrics;
 pub use self::node::{InitializeError, Replication, StartError};
 pub use self::runtime::seed_randomness_of_this_thread;
 pub use self::state::digest::{Piece, PieceStart, Sight};
+pub use self::ticker::Ticker;
 
 use bytes::Bytes;
 use stator_engine::{Engine, EngineError, EngineSnapshot, Keyspace};
@@ -172,13 +174,15 @@ pub struct ReplicationOptions {
 /// The intervals and amounts of replication.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Timing {
-    /// Between two heartbeats of a leader.
+    /// Between two heartbeats of a leader. From format level 3 on, it skips every second one while all members answer.
     pub heartbeat_interval: Duration,
     /// The shortest time without a leader before a follower stands for election.
     pub election_timeout_min: Duration,
     /// The longest such time, and how long a follower keeps its leader. Writes resume soon after this time when a leader fails.
     /// All nodes of a cluster need the same.
     pub election_timeout_max: Duration,
+    /// The same if the leader's port refuses connections. It applies from format level 3 on, and must outlast `lease`.
+    pub election_timeout_if_refused: Duration,
     /// How long after a message that a majority answered a leader still knows that it leads. It answers strongly consistent reads
     /// without a round meanwhile. Zero: never.
     pub lease: Duration,
@@ -205,6 +209,7 @@ impl Default for Timing {
             heartbeat_interval: Duration::from_millis(150),
             election_timeout_min: Duration::from_millis(750),
             election_timeout_max: Duration::from_millis(1400),
+            election_timeout_if_refused: Duration::from_millis(1000),
             // Three heartbeats may be lost. The rest of the followers' time is for clocks that do not run at one speed, and for a
             // machine that is stopped from outside for a moment, which none of its clocks shows.
             lease: Duration::from_millis(500),

@@ -115,6 +115,11 @@ impl Replication {
     }
 
     #[must_use]
+    pub fn ticker(&self) -> crate::Ticker {
+        self.starter.resources.ticker
+    }
+
+    #[must_use]
     pub fn sync_times(&self) -> &crate::SyncTimes {
         self.starter.keeper.sync_times()
     }
@@ -204,11 +209,16 @@ impl Replication {
             return Answer::Unavailable("the volumes are not confirmed to be current".to_owned());
         }
         let groups: BTreeSet<u32> = groups.into_iter().collect();
-        let standing = |group| Some((group, self.group(GroupId(group))?.standing()?));
+        let standing = |group| {
+            let handle = self.group(GroupId(group))?;
+            handle.progress().note_probe();
+            Some((group, handle.standing()?))
+        };
         Answer::Standings(groups.into_iter().filter_map(standing).collect())
     }
 
-    /// Notes that all nodes answer probes, as they do from format level 3 on. Until then, only leaders serve strongly consistent reads.
+    /// Notes that all nodes answer probes, as they do from format level 3 on. Until then, only leaders serve strongly consistent reads,
+    /// appends are not pipelined, and heartbeats and elections keep the times of level 2.
     pub fn allow_probes(&self) {
         self.starter.resources.prober.allow();
     }

@@ -1,7 +1,8 @@
 //! When a leader answers strongly consistent reads without asking a majority, and what a node that starts again has promised.
 //!
-//! A follower that answers its leader votes for nobody else for [`Timing::election_timeout_max`]. So the leader knows that there
-//! is no other leader, for a part of that time after it has *sent* a message that a majority answered. This is its lease.
+//! A follower that answers its leader votes for nobody else for [`Timing::election_timeout_max`], or for
+//! [`Timing::election_timeout_if_refused`]. So the leader knows that there is no other leader, for a part of that time after it has
+//! *sent* a message that a majority answered. This is its lease.
 //! `docs/internals/adr/0027-leases.md` has the whole argument.
 
 mod sleeps;
@@ -19,6 +20,7 @@ use crate::entry::Vote;
 use crate::ids::NodeId;
 use crate::raft::Types;
 use crate::runtime::ThreadRandom;
+use crate::state::progress::Contact;
 use crate::{Execution, Timing};
 
 type RaftInstant = InstantOf<Types>;
@@ -115,6 +117,8 @@ pub(crate) struct Promise {
     until: Instant,
     /// When this node stands for election by itself. Nodes that start together do not stand together.
     stands_from: Instant,
+    kept: Duration,
+    kept_if_refused: Duration,
 }
 
 impl Promise {
@@ -122,7 +126,14 @@ impl Promise {
     pub(crate) fn new(me: NodeId, last: Option<Vote>, started: Instant, timing: &Timing) -> Self {
         // Term 0 has no leader.
         let last = last.filter(|vote| vote.term > 0).map(|vote| vote.node);
-        let mut promise = Self { me, last, until: started, stands_from: started };
+        let mut promise = Self {
+            me,
+            last,
+            until: started,
+            stands_from: started,
+            kept: timing.election_timeout_max,
+            kept_if_refused: timing.election_timeout_if_refused,
+        };
         if last.is_some_and(|last| last != me) {
             let spread = timing.election_timeout_max.saturating_sub(timing.election_timeout_min);
             promise.until = started + timing.promise_after_start;
@@ -134,6 +145,15 @@ impl Promise {
     /// Whether this node may vote for `candidate`, as far as its promise goes.
     pub(crate) fn allows(&self, candidate: NodeId, now: Instant) -> bool {
         now >= self.until || self.last == Some(candidate)
+    }
+
+    /// Until when a follower votes for nobody, after its last contact with a leader.
+    pub(crate) fn keeps_leader_until(&self, contact: Contact) -> Instant {
+        contact.at + if contact.has_refused { self.kept_if_refused } else { self.kept }
+    }
+
+    pub(crate) fn keeps_leader(&self, contact: Option<Contact>, now: Instant) -> bool {
+        contact.is_some_and(|contact| now < self.keeps_leader_until(contact))
     }
 
     pub(crate) fn may_stand(&self, now: Instant) -> bool {
@@ -199,9 +219,23 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_relies_on_less_than_half_of_what_followers_grant() {
+    fn a_refused_connection_shortens_the_promise_and_does_not_end_it() {
+        let (promise, at) = (votes(None).0, Instant::now());
+        let keeps = |has_refused| {
+            let contact = Some(Contact { at, has_refused });
+            [999, 1_000, 1_399, 1_400]
+                .map(|after| promise.keeps_leader(contact, at + millis(after)))
+        };
+        assert_eq!(keeps(false), [true, true, true, false]);
+        assert_eq!(keeps(true), [true, false, false, false]);
+        assert!(!promise.keeps_leader(None, at));
+    }
+
+    #[test]
+    fn a_leader_relies_on_at_most_half_of_what_followers_grant() {
         let timing = Timing::default();
         assert!(timing.lease * 2 < timing.election_timeout_max);
+        assert!(timing.lease * 2 <= timing.election_timeout_if_refused);
         assert!(timing.promise_after_start >= timing.election_timeout_max);
     }
 

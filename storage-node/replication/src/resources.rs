@@ -14,7 +14,7 @@ use crate::peers::prober::Prober;
 use crate::rpc::Transport;
 use crate::state::checkpoint::Checkpoint;
 use crate::state::engine_writer::EngineWriter;
-use crate::{Execution, GroupConfig, GroupData, ReplicationOptions, Timing};
+use crate::{Execution, GroupConfig, GroupData, ReplicationOptions, Ticker, Timing};
 
 /// See the module head. Clones share everything.
 #[derive(Clone)]
@@ -34,6 +34,7 @@ pub(crate) struct Resources {
     pub(crate) owner: TaskOwner,
     pub(crate) metrics: ReplicationMetrics,
     pub(crate) timing: Timing,
+    pub(crate) ticker: Ticker,
     pub(crate) execution: Execution,
 }
 
@@ -73,6 +74,7 @@ impl Resources {
             owner,
             metrics,
             timing,
+            ticker: Ticker::new(),
             execution,
         };
         (resources, groups, seed)

@@ -108,6 +108,11 @@ pub trait Transport: Send + Sync + 'static {
         payload: Bytes,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>>;
+
+    /// Whether a new connection to `node` is refused, as when its process has ended. The caller limits the wait.
+    fn is_refused_by(&self, _node: NodeId) -> BoxFuture<'static, bool> {
+        Box::pin(async { false })
+    }
 }
 
 /// Why a call has no answer.

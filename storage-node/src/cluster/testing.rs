@@ -179,6 +179,10 @@ impl TestNodes {
         self.running().into_iter().find(leads)
     }
 
+    pub(in crate::cluster) fn raft_calls(&self) -> u64 {
+        self.wires.raft_calls.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
     /// Cuts a node off from the others, or connects it again.
     pub(in crate::cluster) fn cut_off(&self, at: usize, is_cut: bool) {
         self.wires.cut_off(self.nodes[at].cluster.node_id(), is_cut);

@@ -29,8 +29,8 @@ const BATCH_SIZE_BYTES: usize = 4 << 20;
 ///
 /// On a fast disk a sync ends before the next of many concurrent writes arrives, so that each write would pay for a sync of
 /// its own. The wait takes half a millisecond at most, which is what a sync takes on a slower disk.
-const LINGER_ROUNDS: u32 = 6;
-const LINGER_ROUND: Duration = Duration::from_micros(60);
+const LINGER_ROUNDS: u32 = 2;
+const LINGER_ROUND: Duration = Duration::from_micros(200);
 
 /// The most entries that a batch waits for. A sync for twelve writes is cheap, and waiting for more costs more than it
 /// saves. On a disk where a sync takes longer than the wait, more entries come by themselves.

@@ -124,6 +124,10 @@ impl GroupServer {
         if previous.is_none() && entries.first().is_some_and(|first| first.log_id.index != 0) {
             return Err("entries without a predecessor".to_owned());
         }
+        if !entries.is_empty() && previous > last_in(&self.log) {
+            // The append before this one may have arrived in the same read. Its task goes first.
+            tokio::task::yield_now().await;
+        }
         let positions =
             previous.into_iter().chain(entries.iter().map(|entry| from_log_id(&entry.log_id)));
         let positions: Vec<LogPosition> = positions.collect();
@@ -162,8 +166,10 @@ impl GroupServer {
             return Err("no candidate sends such a vote".to_owned());
         }
         // The leader itself has asked for a handover, and has given up its lease before.
-        let is_free =
-            request.leadership_transfer || self.lease.promise.allows(candidate, Instant::now());
+        let (promise, now) = (&self.lease.promise, Instant::now());
+        let is_free = request.leadership_transfer
+            || promise.allows(candidate, now)
+                && !promise.keeps_leader(self.progress.leader_heard(), now);
         let last = request.last_log_id.as_ref().map(from_log_id);
         let is_free =
             is_free && self.log.allows_vote(last) && self.gate.allows_candidate(self.group, last);

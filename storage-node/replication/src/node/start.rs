@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use openraft::{Config, SnapshotPolicy};
@@ -81,7 +81,8 @@ impl Replication {
         let (resources, keeper) = (&starter.resources, starter.keeper.clone());
         let upkeep = Upkeep::new(groups.clone(), keeper, resources);
         resources.owner.spawn("upkeep", upkeep.run());
-        let heartbeats = heartbeats::run(groups.clone(), resources.timing.heartbeat_interval);
+        let (prober, interval) = (resources.prober.clone(), resources.timing.heartbeat_interval);
+        let heartbeats = heartbeats::run(groups.clone(), prober, interval);
         let token = resources.owner.token();
         resources.owner.spawn("heartbeats", async move {
             token.run_until_cancelled(heartbeats).await;
@@ -154,8 +155,12 @@ impl Starter {
         let log = self.keeper.group(id);
         let promise = Promise::new(resources.node, log.vote(), started, &resources.timing);
         let lease = Arc::new(Lease::new(&resources.timing, resources.execution, promise));
+        let raft_metrics = Arc::new(OnceLock::new());
         let network = Network {
             group: id,
+            raft_metrics: Arc::clone(&raft_metrics),
+            progress: progress.clone(),
+            prober: resources.prober.clone(),
             transport: resources.transport.clone(),
             gate: resources.gate.clone(),
             snapshot_ids: self.snapshot_ids.clone(),
@@ -178,6 +183,7 @@ impl Starter {
         let raft: Raft = supervise(on_panic, Box::pin(raft))
             .await
             .map_err(|error| StartError::Raft { group: id, reason: error.to_string() })?;
+        raft_metrics.get_or_init(|| raft.metrics());
         watch::watch_group(id, &raft, &log, resources);
         watch::watch_start(&raft, &progress, &resources.owner);
         learners::admit(id, &raft, config.learners.clone(), &resources.owner);
@@ -221,11 +227,17 @@ fn millis(duration: Duration) -> u64 {
 }
 
 fn raft_config(timing: &Timing) -> Result<Config, StartError> {
+    if timing.election_timeout_if_refused + timing.election_timeout_min
+        < timing.election_timeout_max
+    {
+        return Err(StartError::Timing("Raft would elect while a leader is kept".to_owned()));
+    }
     let config = Config {
         cluster_name: "stator".to_owned(),
         heartbeat_interval: millis(timing.heartbeat_interval),
         election_timeout_min: millis(timing.election_timeout_min),
-        election_timeout_max: millis(timing.election_timeout_max),
+        // Raft keeps a leader for this time. `Promise::keeps_leader` adds the rest of `Timing::election_timeout_max`.
+        election_timeout_max: millis(timing.election_timeout_if_refused),
         // `heartbeats.rs` sends them.
         enable_heartbeat: false,
         enable_pre_vote: Some(true),

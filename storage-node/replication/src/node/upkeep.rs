@@ -19,7 +19,7 @@ use crate::ids::GroupId;
 use crate::log::Keeper;
 use crate::resources::Resources;
 use crate::state::checkpoint::Checkpoint;
-use crate::{Execution, Timing};
+use crate::{Execution, Ticker, Timing};
 
 /// How often the task looks at how much was applied and written.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
@@ -33,6 +33,7 @@ pub(crate) struct Upkeep {
     checkpoint: Arc<Checkpoint>,
     keeper: Keeper,
     timing: Timing,
+    ticker: Ticker,
     execution: Execution,
     owner: TaskOwner,
     /// The term in which this node leads each group, and since when.
@@ -69,6 +70,7 @@ impl Upkeep {
             checkpoint: resources.checkpoint.clone(),
             keeper,
             timing: resources.timing.clone(),
+            ticker: resources.ticker,
             execution: resources.execution,
             owner: resources.owner.clone(),
             leading: BTreeMap::new(),
@@ -88,7 +90,7 @@ impl Upkeep {
             tokio::select! {
                 biased;
                 () = token.cancelled() => return,
-                () = tokio::time::sleep(look) => self.last.ago += look,
+                () = self.ticker.tick(look) => self.last.ago += look,
             }
             if !self.persist_when_due().await {
                 return;

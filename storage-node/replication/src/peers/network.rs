@@ -1,26 +1,29 @@
 //! Raft's calls to other nodes, over the node's transport.
 
 use std::future::Future;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::Stream;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{
     ErrorSource as _, NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable,
 };
-use openraft::network::{RPCOption, stream_append_sequential};
+use openraft::network::RPCOption;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
     TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use openraft::{EmptyNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
+use openraft::type_config::alias::WatchReceiverOf;
+use openraft::{EmptyNode, OptionalSend, RaftMetrics, RaftNetworkFactory, RaftNetworkV2};
 use stator_kit::task::TaskOwner;
 use tokio::time::Instant;
 
-use super::notices;
+use super::pipeline::{self, Follower};
+use super::prober::Prober;
 use super::screen::answered_vote;
 use super::wire::{self, Answer, Ask, Request, WireEntry, WirePosition, WireVote};
 use crate::Execution;
@@ -36,6 +39,7 @@ use crate::read_lease::Lease;
 use crate::rpc::{Service, Transport, TransportError};
 use crate::snapshot::outbox::Outbox;
 use crate::snapshot::{SnapshotData, SnapshotView};
+use crate::state::progress::Progress;
 
 /// How long a follower may take to write and sync entries. Openraft would allow the heartbeat interval, which is too short
 /// for a slow disk. A second is still less than it takes to notice that a follower is gone.
@@ -51,6 +55,10 @@ type Acknowledgements<'s> = BoxStream<'s, Result<StreamAppendResult<Types>, RPCE
 #[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) group: GroupId,
+    /// Set once Raft has started.
+    pub(crate) raft_metrics: Arc<OnceLock<WatchReceiverOf<Types, RaftMetrics<Types>>>>,
+    pub(crate) progress: Arc<Progress>,
+    pub(crate) prober: Arc<Prober>,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) gate: Arc<Gate>,
     /// Numbers the transfers of snapshots from this process, from a random number on.
@@ -222,13 +230,11 @@ impl Peer {
     }
 }
 
-impl RaftNetworkV2<Types> for Peer {
-    type SnapshotData = SnapshotData;
-
-    async fn append_entries(
-        &mut self,
-        request: AppendEntriesRequest<Types>,
-        option: RPCOption,
+impl Follower for Peer {
+    async fn append(
+        &self,
+        request: &AppendEntriesRequest<Types>,
+        heartbeat_timeout: Duration,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
         let has = request.prev_log_id.as_ref().map_or(0, |last| last.index);
         if !request.entries.is_empty() && !self.network.outbox.reaches(has) {
@@ -239,7 +245,7 @@ impl RaftNetworkV2<Types> for Peer {
         if let Some(committed) = &request.leader_commit {
             self.network.lease.tell(committed.index);
         }
-        let timeout = if request.entries.is_empty() { option.soft_ttl() } else { APPEND_TIMEOUT };
+        let timeout = if request.entries.is_empty() { heartbeat_timeout } else { APPEND_TIMEOUT };
         let (sent, previous) = (from_vote(&request.vote), request.prev_log_id);
         let ask = Ask::Append {
             vote: wire_vote(&request.vote),
@@ -247,8 +253,8 @@ impl RaftNetworkV2<Types> for Peer {
             committed: wire_position(request.leader_commit.as_ref()),
             entries: request
                 .entries
-                .into_iter()
-                .map(|entry| WireEntry::from(from_entry(entry)))
+                .iter()
+                .map(|entry| WireEntry::from(from_entry(entry.clone())))
                 .collect(),
         };
         match self.ask(ask, timeout).await? {
@@ -262,6 +268,40 @@ impl RaftNetworkV2<Types> for Peer {
         }
     }
 
+    fn is_pipelined(&self) -> bool {
+        self.network.prober.is_allowed()
+    }
+
+    async fn log_passes(&self, log_index: u64) {
+        if let Some(mut metrics) = self.network.raft_metrics.get().cloned() {
+            loop {
+                if metrics.borrow_and_update().last_log_index > Some(log_index) {
+                    return;
+                }
+                if metrics.changed().await.is_err() {
+                    break;
+                }
+            }
+        }
+        std::future::pending().await
+    }
+
+    async fn probed(&self) {
+        self.network.progress.probed().await;
+    }
+}
+
+impl RaftNetworkV2<Types> for Peer {
+    type SnapshotData = SnapshotData;
+
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<Types>,
+        option: RPCOption,
+    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+        self.append(&request, option.soft_ttl()).await
+    }
+
     fn stream_append<'s, S>(
         &'s mut self,
         appends: S,
@@ -270,7 +310,8 @@ impl RaftNetworkV2<Types> for Peer {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
-        stream_append_sequential(self, Box::pin(notices::merged(appends)), option)
+        let acknowledgements = pipeline::send(&*self, appends, option.soft_ttl());
+        Box::pin(async { Ok(Box::pin(acknowledgements) as Acknowledgements<'s>) })
     }
 
     async fn vote(

@@ -81,6 +81,11 @@ impl Prober {
         answered
     }
 
+    pub(crate) async fn is_refused_by(&self, peer: NodeId, deadline: Instant) -> bool {
+        self.is_allowed()
+            && timeout_at(deadline, self.transport.is_refused_by(peer)).await.unwrap_or(false)
+    }
+
     async fn run(self: Arc<Self>, peer: NodeId) {
         while let Some(questions) = self.take(peer) {
             let mut groups: Vec<u32> = questions.iter().map(|question| question.group.0).collect();

@@ -99,6 +99,15 @@ impl Transport for RpcClient {
             inner.call(to, address, service, payload, deadline).await
         })
     }
+
+    fn is_refused_by(&self, node: NodeId) -> BoxFuture<'static, bool> {
+        let address = self.inner.addresses.get(node);
+        Box::pin(async move {
+            let Some(address) = address else { return false };
+            let connected = TcpStream::connect(address).await;
+            connected.is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionRefused)
+        })
+    }
 }
 
 fn not_sent(to: NodeId, reason: &impl ToString) -> TransportError {

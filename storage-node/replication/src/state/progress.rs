@@ -33,13 +33,22 @@ pub(crate) struct Progress {
     appended: Mutex<BTreeMap<Bytes, u64>>,
     appended_some: Notify,
     /// When this node last heard from the leader, while it follows.
-    leader_heard: Mutex<Option<Instant>>,
+    leader_heard: Mutex<Option<Contact>>,
+    probed: Notify,
     /// Whether the replica ends. Nobody may read its data any more.
     ended: AtomicBool,
     /// Whether a task of Raft has panicked.
     panicked: AtomicBool,
     /// Counts who writes to the group's data: the state machine, and an install beside it.
     writers: TaskTracker,
+}
+
+/// The last message of a leader.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) struct Contact {
+    pub(crate) at: Instant,
+    /// The leader's port has refused a connection since.
+    pub(crate) has_refused: bool,
 }
 
 impl Progress {
@@ -55,6 +64,7 @@ impl Progress {
             appended: Mutex::default(),
             appended_some: Notify::new(),
             leader_heard: Mutex::new(None),
+            probed: Notify::new(),
             ended: AtomicBool::new(false),
             panicked: AtomicBool::new(false),
             writers: TaskTracker::new(),
@@ -90,16 +100,32 @@ impl Progress {
 
     /// Call this when a leader of the newest known term has spoken.
     pub(crate) fn heard_leader(&self) {
-        *self.leader_heard.lock() = Some(Instant::now());
+        *self.leader_heard.lock() = Some(Contact { at: Instant::now(), has_refused: false });
     }
 
-    pub(crate) fn leader_heard(&self) -> Option<Instant> {
+    /// Changes nothing if a leader has spoken since `heard`.
+    pub(crate) fn leader_refused(&self, heard: Instant) {
+        if let Some(contact) = self.leader_heard.lock().as_mut().filter(|last| last.at == heard) {
+            contact.has_refused = true;
+        }
+    }
+
+    /// A follower has asked for the read index, and may wait for a commit notice.
+    pub(crate) fn note_probe(&self) {
+        self.probed.notify_waiters();
+    }
+
+    pub(crate) async fn probed(&self) {
+        self.probed.notified().await;
+    }
+
+    pub(crate) fn leader_heard(&self) -> Option<Contact> {
         *self.leader_heard.lock()
     }
 
     /// Whether the leader has spoken within `silence_max`.
     pub(crate) fn hears_leader(&self, silence_max: Duration) -> bool {
-        self.leader_heard.lock().is_some_and(|heard| heard.elapsed() <= silence_max)
+        self.leader_heard.lock().is_some_and(|heard| heard.at.elapsed() <= silence_max)
     }
 
     pub(crate) fn set(&self, state: &AppliedState) {

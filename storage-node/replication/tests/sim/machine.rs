@@ -70,6 +70,7 @@ pub(crate) fn timing() -> Timing {
         heartbeat_interval: Duration::from_millis(50),
         election_timeout_min: Duration::from_millis(300),
         election_timeout_max: Duration::from_millis(600),
+        election_timeout_if_refused: Duration::from_millis(520),
         // Nearly all that the followers grant, as if the leader's clock ran much slower than theirs.
         lease: Duration::from_millis(500),
         promise_after_start: Duration::from_millis(600),

@@ -52,6 +52,11 @@ impl Transport for SimTransport {
             }
         })
     }
+
+    /// A cut refuses connections too, as a firewall may. The leader behind it still runs.
+    fn is_refused_by(&self, node: NodeId) -> BoxFuture<'static, bool> {
+        Box::pin(async move { TcpStream::connect((host(node), PORT)).await.is_err() })
+    }
 }
 
 fn service_code(service: Service) -> u8 {

@@ -369,5 +369,5 @@ fn a_replica_that_differs_is_caught() {
 
 #[test]
 fn a_log_without_a_watermark_is_caught() {
-    caught(Bug::NoWatermark, "invariant 9", 1);
+    caught(Bug::NoWatermark, "invariant 9", 2);
 }

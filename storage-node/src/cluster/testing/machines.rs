@@ -150,6 +150,7 @@ impl Site {
             heartbeat_interval: heartbeat,
             election_timeout_min: heartbeat * 4,
             election_timeout_max: heartbeat * 8,
+            election_timeout_if_refused: heartbeat * 8,
             promise_after_start: real.promise_after_start.max(heartbeat * 8),
             ..real
         }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,6 +21,7 @@ use crate::rpc::{RpcError, Service, Transport, TransportError};
 #[derive(Default)]
 pub(super) struct Wires {
     pub(super) serving: Mutex<BTreeMap<NodeId, Arc<Database>>>,
+    pub(super) raft_calls: AtomicU64,
     cut_off: Mutex<BTreeSet<NodeId>>,
     /// Calls that get no answer: from, to.
     cut_calls: Mutex<BTreeSet<(NodeId, NodeId)>>,
@@ -76,6 +78,7 @@ impl Transport for Wire {
         let (wires, from, is_sent) =
             (Arc::clone(&self.wires), self.from, !self.ended.is_cancelled());
         record(from, to, &payload);
+        wires.raft_calls.fetch_add(u64::from(service == Service::Raft), Ordering::Relaxed);
         let travel = || self.travel + self.random.jitter(self.travel * 8);
         let (there, back) = (travel(), travel());
         let lost = move || TransportError::Lost { to, reason: "cut off".to_owned() };
@@ -114,5 +117,10 @@ impl Transport for Wire {
             };
             timeout_at(deadline, answered).await.unwrap_or_else(|_| Err(lost()))
         })
+    }
+
+    fn is_refused_by(&self, node: NodeId) -> BoxFuture<'static, bool> {
+        let has_ended = !self.wires.serving.lock().contains_key(&node);
+        Box::pin(std::future::ready(has_ended && self.wires.connects(self.from, node)))
     }
 }

@@ -118,6 +118,21 @@ async fn calls_reach_their_service_and_errors_tell_about_delivery(wire: Wire) {
     assert!(matches!(unknown, Err(TransportError::NotSent { .. })));
 }
 
+#[tokio::test]
+async fn only_a_closed_port_counts_as_a_refusal() {
+    let (owner, addresses) = (TaskOwner::new("test"), AddressBook::new());
+    // Bound, so that no other test gets the port, and not listening.
+    let closed = tokio::net::TcpSocket::new_v4().unwrap();
+    closed.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+    addresses.set(NodeId(1), closed.local_addr().unwrap().to_string());
+    addresses.set(NodeId(2), start(None, &owner).await);
+    addresses.set(NodeId(3), "no port".to_owned());
+    let client = RpcClient::new(addresses, None, owner.clone());
+    for (node, is_refused) in [(1, true), (2, false), (3, false), (4, false)] {
+        assert_eq!(client.is_refused_by(NodeId(node)).await, is_refused, "node {node}");
+    }
+}
+
 /// Two nodes can have had one address: the first lost its volume, and the second has replaced it.
 async fn a_call_names_the_node_that_it_is_meant_for(wire: Wire) {
     let owner = TaskOwner::new("test");

@@ -12,9 +12,12 @@ use crate::replication::GroupId;
 const FIVE_SECONDS: Duration = Duration::from_secs(5);
 
 async fn settled_nodes(seed: u64) -> TestNodes {
+    settled_nodes_at(FormatLevel::FIRST, seed).await
+}
+
+async fn settled_nodes_at(level: FormatLevel, seed: u64) -> TestNodes {
     let surroundings = Surroundings { has_real_timing: true, ..Surroundings::default() };
-    let nodes =
-        TestNodes::start_in(surroundings, FormatLevel::FIRST, seed, Upkeep::default()).await;
+    let nodes = TestNodes::start_in(surroundings, level, seed, Upkeep::default()).await;
     nodes.create_table("orders").await;
     let spread = || (0..3).all(|at| leads(&nodes, at, GROUPS[at]));
     nodes.eventually("spread", spread).await;
@@ -141,6 +144,57 @@ fn no_write_waits_two_seconds_when_a_leader_falls_silent() {
                 "seed {seed}: no write went to the silent node"
             );
             assert!(slowest < Duration::from_secs(2), "seed {seed}: {slowest:?}");
+            nodes.stop().await;
+        }
+    });
+}
+
+/// The time from a leader's last write until another node leads its group.
+async fn failover(level: FormatLevel, is_killed: bool) -> Duration {
+    let nodes = settled_nodes_at(level, 1).await;
+    let table = nodes.table("orders").await;
+    let puts = (0..1_000).map(|number| write(&table, &format!("key {number}"), Some(&[])));
+    let mut puts = puts.filter(|put| table.partition_for(&put.key).unwrap().group_id == GROUPS[0]);
+    let leader = &nodes.nodes[0];
+    leader.items.write(&puts.next().unwrap(), Instant::now() + FIVE_SECONDS).await.unwrap();
+    let began = Instant::now();
+    if is_killed {
+        nodes.crash(&[leader.cluster.node_id()]).await;
+    } else {
+        nodes.cut_off(0, true);
+    }
+    let is_replaced = || leads(&nodes, 1, GROUPS[0]) || leads(&nodes, 2, GROUPS[0]);
+    nodes.eventually("replaced", is_replaced).await;
+    let took = began.elapsed();
+    nodes.stop().await;
+    took
+}
+
+#[test]
+fn a_leader_whose_port_is_closed_is_replaced_early_from_level_3_on() {
+    simulate(async {
+        for (level, is_killed, expected) in [
+            (FormatLevel::NEWEST, true, 1_000..1_400),
+            (FormatLevel::NEWEST, false, 1_400..1_800),
+            (FormatLevel::LEASES, true, 1_400..1_800),
+        ] {
+            let millis = failover(level, is_killed).await.as_millis();
+            assert!(expected.contains(&millis), "{level:?}, killed {is_killed}: {millis} ms");
+        }
+    });
+}
+
+#[test]
+fn idle_groups_send_half_the_heartbeats_from_level_3_on() {
+    simulate(async {
+        // Four groups with two followers each, and 20 intervals. A few more calls belong to background writes.
+        for (level, expected) in [(FormatLevel::LEASES, 152..200), (FormatLevel::NEWEST, 72..120)] {
+            let nodes = settled_nodes_at(level, 1).await;
+            sleep(FIVE_SECONDS).await;
+            let before = nodes.raft_calls();
+            sleep(Duration::from_secs(3)).await;
+            let calls = nodes.raft_calls() - before;
+            assert!(expected.contains(&calls), "{level:?}: {calls} calls");
             nodes.stop().await;
         }
     });
