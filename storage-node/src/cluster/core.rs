@@ -78,6 +78,11 @@ impl Cluster {
         &self.identity.founding.account_id
     }
 
+    /// The pause of a periodic task. It may be shorter than `period`, so that the tasks of this node wake together.
+    pub fn tick(&self, period: std::time::Duration) -> tokio::time::Sleep {
+        self.replication.ticker().tick(period)
+    }
+
     pub fn random(&self) -> &dyn RandomSource {
         &*self.random
     }

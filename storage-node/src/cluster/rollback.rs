@@ -282,7 +282,7 @@ impl Rollbacks {
     ) {
         let mut next_version = Instant::now();
         loop {
-            sleep(SAVE_EVERY).await;
+            self.cluster.tick(SAVE_EVERY).await;
             let cause = guard.gate().finding().map(|finding| match finding {
                 LogFinding::Reverted { leader, .. } => Cause::RolledBack { witness: leader },
                 LogFinding::Diverged { group, leader } => {

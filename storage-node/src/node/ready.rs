@@ -12,6 +12,7 @@ use crate::cluster::{Database, Extent, Obstacle};
 use crate::identity::{Bootstrap, Outcome};
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
+const LOOK_EVERY_IF_READY: Duration = Duration::from_millis(250);
 /// How long groups may be without a leader before a node says so. This is the time of three elections, so that a single
 /// election does not take every node out of service at once. A node that starts waits as long for the leaders of all its
 /// groups before it serves without some of them.
@@ -112,7 +113,12 @@ pub(super) fn watch(
                     }
                 }
             }
-            match lately.judge(database.status.obstacle(), Instant::now()) {
+            let obstacle = database.status.obstacle();
+            let pause = match obstacle {
+                Some(_) => sleep(LOOK_EVERY),
+                None => database.cluster.tick(LOOK_EVERY_IF_READY),
+            };
+            match lately.judge(obstacle, Instant::now()) {
                 Shown::Ready => match database.status.remark() {
                     Some(remark) => readiness.set_ready_but(remark),
                     None => readiness.set_ready(),
@@ -124,7 +130,7 @@ pub(super) fn watch(
             tokio::select! {
                 biased;
                 () = stopping.cancelled() => break,
-                () = sleep(LOOK_EVERY) => {}
+                () = pause => {}
             }
         }
         // This task says so itself, so that nothing it says comes later.

@@ -94,7 +94,7 @@ impl Archive {
                 biased;
                 () = token.cancelled() => return,
                 () = local.replica.leadership_changed() => {}
-                () = sleep(LOOK_EVERY) => {}
+                () = self.cluster.tick(LOOK_EVERY) => {}
             }
         }
     }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use tokio::time::sleep;
 
 use super::Cluster;
 use crate::cluster::group::LocalGroup;
@@ -77,7 +76,7 @@ impl Cluster {
                     biased;
                     () = token.cancelled() => return,
                     () = versions.changed() => {}
-                    () = sleep(LOOK_EVERY) => {}
+                    () = cluster.tick(LOOK_EVERY) => {}
                 }
             }
         });

@@ -79,8 +79,10 @@ impl Health {
             for local in self.cluster.groups.all().values() {
                 local.replica.allow_lease(may_lease);
             }
-            sleep(if self.cluster.clocks.held().is_none() { FIRST_EVERY } else { COMPARE_EVERY })
-                .await;
+            match self.cluster.clocks.held() {
+                None => sleep(FIRST_EVERY).await,
+                Some(_) => self.cluster.tick(COMPARE_EVERY).await,
+            }
         }
     }
 

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::time::sleep;
 
 use super::Health;
 use crate::replication::NodeId;
@@ -34,7 +33,7 @@ impl Health {
             tokio::select! {
                 biased;
                 () = token.cancelled() => return,
-                () = sleep(ASK_EVERY) => {}
+                () = self.cluster.tick(ASK_EVERY) => {}
             }
         }
     }

@@ -48,7 +48,7 @@ impl Health {
             tokio::select! {
                 biased;
                 () = token.cancelled() => return,
-                () = sleep(LOOK_EVERY) => {}
+                () = self.cluster.tick(LOOK_EVERY) => {}
             }
             self.go_on_draining().await;
             if !self.cluster.clocks.may_lead() {

@@ -42,12 +42,12 @@ impl Indexes {
                     left = self.tend_indexes_once() => unfinished = left,
                 }
             }
-            let pause = if unfinished { PAUSE } else { LOOK_EVERY };
+            let pause = if unfinished { sleep(PAUSE) } else { self.cluster.tick(LOOK_EVERY) };
             tokio::select! {
                 biased;
                 () = token.cancelled() => return,
                 () = versions.changed() => {}
-                () = sleep(pause) => {}
+                () = pause => {}
             }
         }
     }

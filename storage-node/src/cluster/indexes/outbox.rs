@@ -16,7 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until};
 
 use super::Indexes;
 use crate::cluster::catalog::bounds::holder_of;
@@ -117,7 +117,7 @@ impl Indexes {
                 () = token.cancelled() => return,
                 () = local.replica.leadership_changed() => {}
                 // A change between the check and the wait would be missed otherwise.
-                () = sleep(LOOK_EVERY) => {}
+                () = self.cluster.tick(LOOK_EVERY) => {}
             }
         }
     }

@@ -27,12 +27,12 @@ impl Membership {
         let mut versions = self.cluster.catalog.versions();
         loop {
             let is_done = !local.replica.leads() || self.approach_members(&local.replica).await;
-            let pause = if is_done { LOOK_EVERY } else { STEP_EVERY };
+            let pause = if is_done { self.cluster.tick(LOOK_EVERY) } else { sleep(STEP_EVERY) };
             tokio::select! {
                 biased;
                 () = token.cancelled() => return,
                 changed = versions.changed(), if is_done => if changed.is_err() { return },
-                () = sleep(pause) => {}
+                () = pause => {}
             }
         }
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use stator_model::admin::{ClusterStatus, NodeState, NodeStatus, ReplaceNodeResponse};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::Scrubber;
 use super::state::Scrub;
@@ -56,7 +56,7 @@ impl Scrubber {
     pub(super) async fn await_repair(&self, scrub: &Arc<Scrub>, has_peers: bool) {
         let name = &self.cluster.identity.name;
         loop {
-            sleep(LOOK_EVERY).await;
+            self.cluster.tick(LOOK_EVERY).await;
             let Some((_, damage)) = scrub.damage() else { continue };
             let status = self.cluster.cluster_status().await;
             // Several damaged nodes would hand leadership back and forth forever.

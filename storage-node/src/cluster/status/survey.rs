@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use self::ages::Ages;
 use super::Status;
@@ -54,7 +54,7 @@ impl Status {
         let surveys = async {
             loop {
                 self.surveyed.replace(self.survey(&mut memory, Instant::now()));
-                sleep(SURVEY_EVERY).await;
+                self.cluster.tick(SURVEY_EVERY).await;
             }
         };
         self.cluster.tasks.token().run_until_cancelled(surveys).await;

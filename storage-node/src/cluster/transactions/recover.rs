@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::Transactions;
 use crate::cluster::core::routing::calls::OldestLock;
@@ -52,7 +52,7 @@ impl Transactions {
             tokio::select! {
                 biased;
                 () = token.cancelled() => return,
-                () = sleep(LOOK_EVERY) => {}
+                () = self.cluster.tick(LOOK_EVERY) => {}
             }
             let Ok(leader) = local.lead() else {
                 continue;
@@ -71,7 +71,7 @@ impl Transactions {
             tokio::select! {
                 biased;
                 () = token.cancelled() => return,
-                () = sleep(SWEEP_EVERY) => {}
+                () = self.cluster.tick(SWEEP_EVERY) => {}
             }
             if !self.cluster.may_delete_by_time() {
                 continue;

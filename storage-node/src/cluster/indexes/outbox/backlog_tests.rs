@@ -10,6 +10,7 @@ use stator_kit::rng::OsRandom;
 use stator_kit::sigv4::{AccessKey, sign};
 use stator_kit::task::TaskOwner;
 use stator_kit::telemetry::LogFilterHandle;
+use tokio::time::sleep;
 
 use super::*;
 use crate::cluster::group::backlog::WAITING_MAX;

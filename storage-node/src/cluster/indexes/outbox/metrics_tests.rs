@@ -4,6 +4,7 @@ use http::Request;
 use serde_json::{Value, json};
 use stator_kit::http::{ClientOptions, HttpClient};
 use stator_kit::task::TaskOwner;
+use tokio::time::sleep;
 
 use super::backlog_tests::{call, start};
 use super::*;
