@@ -20,8 +20,13 @@ const LEASES_OVER: Duration = Duration::from_millis(1_100);
 const TENURE: Duration = Duration::from_millis(1_425);
 /// How often the other nodes read the lease. The holder renews it half as often.
 pub(crate) const ROUND: Duration = Duration::from_millis(250);
-/// How long one read or write of the lease may take.
-const PATIENCE: Duration = Duration::from_millis(800);
+/// How long one round may take. After a renewal that has timed out, [`TENURE`] leaves time for another.
+const PATIENCE: Duration = Duration::from_millis(700);
+
+/// When the round after the one that `began` is due. The holder does not pause after a slow round, because its tenure is running out.
+pub(crate) fn next_round(began: Instant, is_holder: bool) -> Instant {
+    if is_holder { began + ROUND * 2 } else { Instant::now() + ROUND }
+}
 
 /// The content of the lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -209,7 +214,8 @@ impl Candidate {
         // Counted from before the write is sent, because the others count from when they see it.
         let sent = Instant::now();
         if store.write(taken, version).await? {
-            self.held = Some(sent);
+            // If the lease is missing again later, the wait begins anew.
+            (self.held, self.seen) = (Some(sent), None);
             return Ok(View::Mine {
                 until: Some(sent + TENURE),
                 epoch: transitions,
@@ -364,6 +370,29 @@ mod tests {
         *lease.0.lock() = None;
         let (waited, _) = take(&mut other).await;
         assert!(waited >= FORMER_DURATION, "{waited:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_creator_of_a_lease_waits_again_when_its_successors_lease_is_deleted() {
+        let lease = std::sync::Arc::new(InMemory::default());
+        let process = |name: &str| {
+            let store = Box::new(std::sync::Arc::clone(&lease));
+            Candidate::new(name.to_owned(), Electorate::Lease(store))
+        };
+        let (mut creator, mut successor) = (process("a"), process("b"));
+        take(&mut creator).await;
+        take(&mut successor).await;
+        *lease.0.lock() = None;
+        assert_eq!(take(&mut creator).await.0, FORMER_DURATION);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_tenure_outlasts_one_renewal_that_times_out() {
+        let renewed = Instant::now();
+        let failed = next_round(renewed, true);
+        tokio::time::sleep_until(failed + PATIENCE).await;
+        tokio::time::sleep_until(next_round(failed, true)).await;
+        assert!(renewed.elapsed() + Duration::from_millis(200) <= TENURE);
     }
 
     #[tokio::test(start_paused = true)]

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::Cluster;
-use super::election::{Candidate, ROUND, View};
+use super::election::{Candidate, View, next_round};
 use super::message::{CacheChange, Goodbye};
 use super::replica::GIVEN_UP_AFTER;
 
@@ -49,6 +49,7 @@ impl Cluster {
             }
             let stands = leading || !retiring;
             self.heard_of(&in_sync);
+            let began = Instant::now();
             let view = candidate.round(&before, in_sync, stands).await;
             if view != before {
                 self.heard_of(view.names());
@@ -66,8 +67,7 @@ impl Cluster {
                 biased;
                 () = token.cancelled() => break,
                 () = self.sessions.wants_listing() => {}
-                // The holder has time for two renewals, and the API server writes each of them to its disks.
-                () = tokio::time::sleep(if leading { ROUND * 2 } else { ROUND }) => {}
+                () = tokio::time::sleep_until(next_round(began, leading)) => {}
             }
         }
         self.leave_cluster(candidate, leading).await;

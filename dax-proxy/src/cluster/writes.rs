@@ -18,7 +18,7 @@ use super::transport::{PeerError, call};
 /// How long this node waits for all others to settle. The primary may take longer, because it waits for a lease to run out:
 /// then it is asked again, and so are the others, one of which may have become the primary meanwhile.
 const SETTLE_PATIENCE: Duration = Duration::from_secs(1);
-/// How long a write waits for a primary, or for certainty that there is none: a promotion takes 2.6 seconds.
+/// How long a write waits for a primary, or for certainty that there is none: a promotion takes up to 2.6 seconds.
 const ROLE_PATIENCE: Duration = Duration::from_secs(6);
 /// Pause between two attempts of either.
 const ROLE_PAUSE: Duration = Duration::from_millis(50);
