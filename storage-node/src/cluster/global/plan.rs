@@ -83,7 +83,9 @@ impl Planner<'_> {
             Order::MarkOutdated { table, incarnation } => {
                 let table = active(state, &table)?;
                 let mut global = global_of(table)?;
-                if global.incarnation() == incarnation && global.phase == PhaseRow::Replicating {
+                let is_attached =
+                    matches!(global.phase, PhaseRow::Replicating | PhaseRow::Rejoining);
+                if global.incarnation() == incarnation && is_attached {
                     global.phase = PhaseRow::Outdated;
                 }
                 with_global(&table.row, global)

@@ -139,6 +139,30 @@ fn a_copy_of_a_cluster_sends_nothing_to_the_peers_of_its_original() {
 }
 
 #[test]
+fn a_region_that_is_rolled_back_into_an_earlier_rejoin_is_outdated() {
+    simulate(async {
+        let world = World::with_table(8, &[0, 0]).await;
+        world.write(0, "kept", Some("a")).await;
+        assert!(world.reach(&[1], &[("kept", "a")]).await);
+        world.isolate(1);
+        world.rejoin(1).await;
+        sleep(SECOND).await;
+        let snapshot = world.region(1).copy();
+        world.rejoin(1).await;
+        world.heal();
+        world.await_active().await;
+        world.roll_back(1, snapshot).await;
+        assert!(
+            holds_soon(async || world.status(1).await.state == LocalReplicaState::Outdated).await
+        );
+        world.rejoin(1).await;
+        world.await_active().await;
+        assert!(world.reach(&[0, 1], &[("kept", "a")]).await);
+        world.stop().await;
+    });
+}
+
+#[test]
 fn a_rejoin_does_not_end_with_a_region_that_was_restored_too() {
     simulate(async {
         let world = World::with_table(7, &[0, 0, 0]).await;
