@@ -219,7 +219,7 @@ impl FjallEngine {
         pauses.max().unwrap_or_default()
     }
 
-    /// A flush syncs the journal, and holds its lock meanwhile.
+    /// A flush syncs the journal, and holds its lock meanwhile. This misses a running flush whose memtable [`keeper`] has flushed.
     fn is_flushing(&self) -> bool {
         self.database.outstanding_flushes() > 0
             || self.keyspaces.0.iter().any(|keyspace| keyspace.tree.sealed_memtable_count() > 0)

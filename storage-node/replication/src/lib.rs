@@ -210,7 +210,7 @@ impl Default for Timing {
             election_timeout_min: Duration::from_millis(750),
             election_timeout_max: Duration::from_millis(1400),
             election_timeout_if_refused: Duration::from_millis(1000),
-            // Three heartbeats may be lost. The rest of the followers' time is for clocks that do not run at one speed, and for a
+            // It outlasts a lost heartbeat. The rest of the followers' time is for clocks that do not run at one speed, and for a
             // machine that is stopped from outside for a moment, which none of its clocks shows.
             lease: Duration::from_millis(500),
             promise_after_start: Duration::from_millis(1400),

@@ -218,7 +218,7 @@ impl Replication {
     }
 
     /// Notes that all nodes answer probes, as they do from format level 3 on. Until then, only leaders serve strongly consistent reads,
-    /// appends are not pipelined, and heartbeats and elections keep the times of level 2.
+    /// appends are not pipelined, no heartbeat is skipped, and no election is early.
     pub fn allow_probes(&self) {
         self.starter.resources.prober.allow();
     }

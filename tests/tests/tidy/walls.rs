@@ -60,7 +60,7 @@ const ROOMS: &[(&str, &str)] = &[
 const CORE_FIELDS_MAX: usize = 15;
 
 /// The modules of the replication crate, from the bottom up. Each may use those before it.
-const REPLICATION: &str = "rpc ids entry directory command metrics blocking runtime gate state snapshot raft log \
+const REPLICATION: &str = "ticker rpc ids entry directory command metrics blocking runtime gate state snapshot raft log \
     peers::wire peers::prober resources state_machine read_lease peers group node testing";
 
 /// Names that only these modules may use.

@@ -1,6 +1,6 @@
 //! Stands for election as soon as the others may vote, when the leader has fallen silent.
 //!
-//! A follower keeps its leader for `election_timeout_max`. Raft then waits for a random time of about the same length, so that two
+//! A follower keeps its leader for `election_timeout_max`. Raft waits for a longer, random time, so that two
 //! followers seldom stand at once. Here they take turns instead. If that elects nobody, Raft's own timer still runs.
 //!
 //! If the leader's port refuses connections, its process has probably ended, and the turns begin after `election_timeout_if_refused`.
