@@ -450,7 +450,7 @@ fn seeds() -> u64 {
 fn every_mistake_is_caught() {
     for (mistake, pinned) in [
         (Mistake::ChangesAreNotCarriedOut, 0),
-        (Mistake::LeasesLastTooLong, 1),
+        (Mistake::LeasesLastTooLong, 0),
         (Mistake::SilenceIsConsent, 0),
         (Mistake::SessionsBeginWithWhatWasHeld, 0),
         (Mistake::FillsReadAnyReplica, 0),
