@@ -451,8 +451,8 @@ fn every_mistake_is_caught() {
     for (mistake, pinned) in [
         (Mistake::ChangesAreNotCarriedOut, 0),
         (Mistake::LeasesLastTooLong, 0),
-        (Mistake::SilenceIsConsent, 0),
-        (Mistake::SessionsBeginWithWhatWasHeld, 0),
+        (Mistake::SilenceIsConsent, 5),
+        (Mistake::SessionsBeginWithWhatWasHeld, 14),
         (Mistake::FillsReadAnyReplica, 0),
     ] {
         println!("{mistake:?}");
