@@ -182,6 +182,7 @@ pub struct Timing {
     /// All nodes of a cluster need the same.
     pub election_timeout_max: Duration,
     /// The same if the leader's port refuses connections. It applies from format level 3 on, and must outlast `lease`.
+    /// At every level, a leader refuses proposals after this time without a majority.
     pub election_timeout_if_refused: Duration,
     /// How long after a message that a majority answered a leader still knows that it leads. It answers strongly consistent reads
     /// without a round meanwhile. Zero: never.

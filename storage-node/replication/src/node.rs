@@ -217,10 +217,16 @@ impl Replication {
         Answer::Standings(groups.into_iter().filter_map(standing).collect())
     }
 
-    /// Notes that all nodes answer probes, as they do from format level 3 on. Until then, only leaders serve strongly consistent reads,
+    /// See [`crate::Gate`].
+    #[must_use]
+    pub fn is_gate_closed(&self) -> bool {
+        self.starter.resources.gate.is_closed()
+    }
+
+    /// Notes that all nodes speak the protocol of format level 3. Until then, only leaders serve strongly consistent reads,
     /// appends are not pipelined, no heartbeat is skipped, and no election is early.
-    pub fn allow_probes(&self) {
-        self.starter.resources.prober.allow();
+    pub fn enable_level_3(&self) {
+        self.starter.resources.prober.enable_level_3();
     }
 
     /// Stops all groups and persists the engine. Hand leaderships to other nodes before, or these wait for an election.

@@ -39,7 +39,7 @@ impl Room for Formats {
 
     fn catalog_changed(&self) {
         if self.cluster.format_level() >= FormatLevel::PROBES {
-            self.cluster.replication.allow_probes();
+            self.cluster.replication.enable_level_3();
         }
     }
 }

@@ -39,7 +39,7 @@ impl GroupHandle {
     /// Returns the read index of `leader`, if no later leader existed at the time of the call.
     pub(super) async fn confirm(&self, leader: NodeId, deadline: Instant) -> Option<u64> {
         let (node, prober) = (self.inner.node, &self.inner.prober);
-        if !prober.is_allowed() {
+        if !prober.has_level_3() {
             return None;
         }
         let members = self.inner.raft.server_metrics().borrow_watched().membership_config.clone();

@@ -14,7 +14,7 @@ use crate::peers::prober::Prober;
 pub(super) async fn run(groups: Groups, prober: Arc<Prober>, interval: Duration) {
     for is_optional in [false, true].into_iter().cycle() {
         tokio::time::sleep(interval).await;
-        let may_skip = is_optional && prober.is_allowed();
+        let may_skip = is_optional && prober.has_level_3();
         groups.handles().iter().for_each(|group| beat(group, interval, may_skip));
     }
 }

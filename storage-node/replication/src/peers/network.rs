@@ -269,7 +269,7 @@ impl Follower for Peer {
     }
 
     fn is_pipelined(&self) -> bool {
-        self.network.prober.is_allowed()
+        self.network.prober.has_level_3()
     }
 
     async fn log_passes(&self, log_index: u64) {

@@ -18,6 +18,7 @@ use crate::raft::{RaftLogId, Types};
 
 /// With this many entries in flight, the next append waits.
 const WINDOW_ENTRIES: usize = 2;
+/// How long a busy group holds a commit notice.
 const HOLD: Duration = Duration::from_millis(1);
 
 type Append = AppendEntriesRequest<Types>;
@@ -73,7 +74,7 @@ struct Pipeline<'f, F, S> {
     entries_in_flight: usize,
     /// The log index at which the last append ended.
     last_sent: u64,
-    /// It waits until nothing is in flight: a follower takes a notice beyond its log as proof that it has lost entries.
+    /// The held commit notice. It waits until nothing is in flight: a follower takes a notice beyond its log as proof that it has lost entries.
     notice: Option<Append>,
     load: Load,
     /// When Raft produced the last notice, if no append has followed.
@@ -83,7 +84,7 @@ struct Pipeline<'f, F, S> {
 struct Answered {
     append: Append,
     answer: Answer,
-    /// It left behind another append, and may have overtaken it.
+    /// The append was sent while another one was in flight, and may have overtaken it.
     was_pipelined: bool,
 }
 
@@ -94,6 +95,7 @@ enum Load {
     Light,
     /// Single writes follow each other closely. A reader on a follower ends the hold.
     Sequential,
+    /// Writes are concurrent. Only the next append or the timeout ends the hold.
     Batched,
 }
 
@@ -190,7 +192,7 @@ impl<'f, F: Follower, S: Stream<Item = Append> + Unpin> Pipeline<'f, F, S> {
         })
     }
 
-    /// All earlier appends have succeeded.
+    /// Handles the oldest answer; all earlier appends have succeeded. `None` if Raft must not hear of it.
     fn settle(
         &mut self,
         Answered { append, answer, was_pipelined }: Answered,

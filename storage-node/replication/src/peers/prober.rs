@@ -24,7 +24,8 @@ pub(crate) struct Prober {
     gate: Arc<Gate>,
     owner: TaskOwner,
     timeout: Duration,
-    is_allowed: AtomicBool,
+    /// All nodes speak the protocol of format level 3, which has probes.
+    has_level_3: AtomicBool,
     /// The questions for each peer's next probe. A peer has an entry while its task runs.
     waiting: Mutex<BTreeMap<NodeId, Vec<Question>>>,
 }
@@ -42,16 +43,16 @@ impl Prober {
         owner: TaskOwner,
         timeout: Duration,
     ) -> Self {
-        let (is_allowed, waiting) = Default::default();
-        Self { node, transport, gate, owner, timeout, is_allowed, waiting }
+        let (has_level_3, waiting) = Default::default();
+        Self { node, transport, gate, owner, timeout, has_level_3, waiting }
     }
 
-    pub(crate) fn allow(&self) {
-        self.is_allowed.store(true, Ordering::Relaxed);
+    pub(crate) fn enable_level_3(&self) {
+        self.has_level_3.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn is_allowed(&self) -> bool {
-        self.is_allowed.load(Ordering::Relaxed)
+    pub(crate) fn has_level_3(&self) -> bool {
+        self.has_level_3.load(Ordering::Relaxed)
     }
 
     /// Asks with a probe that leaves after this call. The channel closes if the probe fails, or if the peer lacks the group.
@@ -82,7 +83,7 @@ impl Prober {
     }
 
     pub(crate) async fn is_refused_by(&self, peer: NodeId, deadline: Instant) -> bool {
-        self.is_allowed()
+        self.has_level_3()
             && timeout_at(deadline, self.transport.is_refused_by(peer)).await.unwrap_or(false)
     }
 

@@ -37,7 +37,7 @@ pub(crate) struct Software {
 impl Software {
     /// Begins to serve, and returns what answers calls.
     pub(crate) fn begin(self) -> Handler {
-        self.replication.allow_probes();
+        self.replication.enable_level_3();
         if let Some(group) = self.replication.group(GROUP) {
             self.serve(group);
         }
