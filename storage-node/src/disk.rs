@@ -24,6 +24,10 @@ use crate::engine::Engine;
 
 /// How often the node looks at its disk. Even at a gigabyte a second, the reserve lasts longer than that.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// The same for a disk with much free space.
+const LOOK_EVERY_MAX: Duration = Duration::from_secs(2);
+/// More than a fast NVMe disk writes.
+const FILLED_BYTES_PER_MILLI: u64 = 8 << 20;
 
 /// The reserve beside the room for compactions: a sixteenth of the disk, for journals and new segments of the log.
 const RESERVE_SHARE: u64 = 16;
@@ -43,6 +47,12 @@ fn reserve_bytes(size_bytes: u64, compaction_bytes: u64) -> u64 {
     (size_bytes / RESERVE_SHARE)
         .clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX)
         .saturating_add(compaction_bytes)
+}
+
+/// The pause until the next look. It ends before the free space can fall to the reserve, unless that is near.
+fn pause_after(status: &DiskStatus) -> Duration {
+    let spare_bytes = status.free_bytes.saturating_sub(status.reserved_bytes);
+    Duration::from_millis(spare_bytes / FILLED_BYTES_PER_MILLI).clamp(LOOK_EVERY, LOOK_EVERY_MAX)
 }
 
 /// Whether a disk is short of room. It stays short until an eighth more than the reserve is free, so that the node does not
@@ -159,10 +169,10 @@ impl Disk {
         tasks.spawn("disk", async move {
             let shortage = Arc::new(Mutex::new(Shortage::default()));
             loop {
-                let (disk, engine) = (disk.clone(), Arc::clone(&engine));
+                let (own, engine) = (disk.clone(), Arc::clone(&engine));
                 let (directory, shortage) = (Arc::clone(&directory), Arc::clone(&shortage));
                 let looked = owner.spawn_blocking("look at disk", move || {
-                    if let Err(problem) = disk.look(&directory, &*engine, &mut shortage.lock()) {
+                    if let Err(problem) = own.look(&directory, &*engine, &mut shortage.lock()) {
                         tracing::warn!(%problem, "cannot determine the free disk space");
                     }
                 });
@@ -174,7 +184,7 @@ impl Disk {
                 tokio::select! {
                     biased;
                     () = token.cancelled() => return,
-                    () = sleep(LOOK_EVERY) => {}
+                    () = sleep(pause_after(&disk.status())) => {}
                 }
             }
         });
@@ -298,6 +308,15 @@ mod tests {
         assert_eq!(reserve_bytes(100 * MIB, 0), 32 * MIB);
         assert_eq!(reserve_bytes(2 * GIB, 100 * MIB), 228 * MIB);
         assert_eq!(reserve_bytes(2_000 * GIB, 700 * MIB), 1_212 * MIB);
+    }
+
+    #[test]
+    fn a_disk_is_checked_more_often_as_it_fills() {
+        let pause = |free_bytes| {
+            let status = DiskStatus { free_bytes, reserved_bytes: GIB, ..DiskStatus::default() };
+            pause_after(&status).as_millis()
+        };
+        assert_eq!([0, 2 * GIB, 9 * GIB, 900 * GIB].map(pause), [250, 250, 1_024, 2_000]);
     }
 
     #[test]

@@ -16,6 +16,8 @@ use crate::throttle::Share;
 
 /// Pause between two reports.
 const REPORT_EVERY: Duration = Duration::from_millis(200);
+/// The same after a period without consumption. It falls on the node's common ticks.
+const REPORT_EVERY_IF_IDLE: Duration = Duration::from_millis(250);
 /// The shortest pause. A node without a share reports at once. Without this pause, a keeper that refuses would get a report
 /// for every request.
 const REPORT_PAUSE: Duration = Duration::from_millis(20);
@@ -26,20 +28,27 @@ impl Throughput {
     /// Reports what this node consumes, until it stops.
     pub(in crate::cluster) async fn share_throughput(&self) {
         let token = self.cluster.tasks.token();
+        let mut is_idle = false;
         loop {
             tokio::select! {
                 biased;
                 () = token.cancelled() => return,
                 () = self.cluster.has_company() => {}
             }
-            tokio::select! {
+            let period =
+                if is_idle { self.cluster.tick(REPORT_EVERY_IF_IDLE) } else { sleep(REPORT_EVERY) };
+            let is_wanted = tokio::select! {
                 biased;
                 () = token.cancelled() => return,
-                () = self.throttle.share_wanted() => {}
-                () = sleep(REPORT_EVERY) => {}
+                () = self.throttle.share_wanted() => true,
+                () = period => false,
+            };
+            let reports = self.throttle.report();
+            is_idle = reports.is_empty() && !is_wanted;
+            if is_idle {
+                continue;
             }
-            let reports = self.throttle.report().into_iter();
-            join_all(reports.map(|(group_id, requests)| {
+            join_all(reports.into_iter().map(|(group_id, requests)| {
                 self.ask_shares(ThroughputMessage {
                     group_id: GroupId(group_id),
                     node_id: self.cluster.node_id(),
