@@ -317,8 +317,8 @@ impl<'a> Copier<'a> {
                 }
             };
             let name = &table.row.name;
-            let made =
-                next_file(&mut items, &mut priority, name, &key, FILE_SIZE_BYTES_MAX, check)?;
+            let (size, copies) = (FILE_SIZE_BYTES_MAX, || archive.copies.being_made());
+            let made = next_file(&mut items, &mut priority, name, &key, size, copies, check)?;
             Ok((made, items, priority))
         });
         made.await.map_err(|_| Stop::Abandoned)?

@@ -27,7 +27,7 @@ pub(super) const FILE_SIZE_BYTES_MAX: usize = 16 << 20;
 /// one.
 const PAUSE_PER_READ: u32 = 3;
 const PAUSE_PER_WRITE: u32 = 1;
-/// Under CPU contention, compression uses 1/N of all processors. That throttles reading too.
+/// Under CPU contention, all copies of a node together compress with 1/N of its processors. That throttles reading too.
 const PARTS_WHILE_BUSY: u32 = 50;
 /// The sums in `Pace` decay by 1/N at each step.
 const FORGOTTEN_PART: u32 = 16;
@@ -117,19 +117,20 @@ impl ItemScan {
 }
 
 /// Makes a file of the next items, of about `size_bytes_max`. `check` is called after each step and may end the work. What was read
-/// before it counts only if it succeeds.
+/// before it counts only if it succeeds. `copies` returns how many copies the node is making.
 pub(super) fn next_file(
     items: &mut ItemScan,
     priority: &mut Priority,
     table: &str,
     table_key: &TableKey,
     size_bytes_max: usize,
+    copies: impl Fn() -> u32 + Copy + Send,
     check: impl Fn() -> Result<(), Stop>,
 ) -> Result<FileOfItems, Stop> {
     let (started, nice) = (Instant::now(), priority.nice);
     let made = std::thread::scope(|scope| {
         let (sender, receiver) = sync_channel(1);
-        let writer = scope.spawn(move || write(table, &receiver, nice));
+        let writer = scope.spawn(move || write(table, &receiver, nice, copies));
         let read = read(items, table_key, size_bytes_max, &sender, check);
         drop(sender);
         let written = writer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
@@ -138,7 +139,8 @@ pub(super) fn next_file(
         let (size_bytes, has_more) = read?;
         Ok(FileOfItems { file: (file.entry.items > 0).then_some(file), size_bytes, has_more })
     });
-    *priority = priority.after(started.elapsed());
+    // Waiting for the other copies' share is no starvation.
+    *priority = priority.after(started.elapsed() / copies().max(1));
     made
 }
 
@@ -178,6 +180,7 @@ fn write(
     table: &str,
     items: &Receiver<Vec<StoredItem>>,
     nice: i32,
+    copies: impl Fn() -> u32,
 ) -> Result<FinishedFile, CodecError> {
     give_way(nice);
     let mut file = ItemFileWriter::new(table);
@@ -188,7 +191,7 @@ fn write(
             file.push(item.hlc, item.origin(), &item.attributes())?;
         }
         let computed = processor_time().saturating_sub(before);
-        pause(pace.pause_after(computed, started.elapsed()));
+        pause(pace.pause_after(computed, started.elapsed(), copies()));
     }
     Ok(file.finish())
 }
@@ -212,7 +215,7 @@ impl Pace {
     }
 
     /// Returns the pause after a step with CPU time `computed` and wall time `took`.
-    fn pause_after(&mut self, computed: Duration, took: Duration) -> Duration {
+    fn pause_after(&mut self, computed: Duration, took: Duration, copies: u32) -> Duration {
         let with = |held: Duration, new| held - held / FORGOTTEN_PART + new;
         self.computed = with(self.computed, computed);
         self.waited = with(self.waited, took.saturating_sub(computed));
@@ -220,7 +223,7 @@ impl Pace {
         if self.waited <= self.computed {
             return computed * PAUSE_PER_WRITE;
         }
-        computed * (PARTS_WHILE_BUSY / self.processors).max(PAUSE_PER_WRITE)
+        computed * (PARTS_WHILE_BUSY * copies / self.processors).max(PAUSE_PER_WRITE)
     }
 }
 
@@ -277,9 +280,16 @@ mod tests {
         let mut files = Vec::new();
         loop {
             let priority = &mut Priority::default();
-            let made =
-                next_file(&mut items, priority, "t", &TableKey::default(), 1 << 20, || Ok(()))
-                    .unwrap();
+            let made = next_file(
+                &mut items,
+                priority,
+                "t",
+                &TableKey::default(),
+                1 << 20,
+                || 1,
+                || Ok(()),
+            )
+            .unwrap();
             files.extend(made.file.map(|file| (file.entry.items, file.entry.last.0)));
             if !made.has_more {
                 return files;
@@ -290,15 +300,16 @@ mod tests {
     #[test]
     fn compressing_rests_longer_while_others_want_the_processors() {
         let millis = Duration::from_millis;
-        let check = |processors, (computed, took), expected| {
+        let check = |processors, copies, (computed, took), expected| {
             let mut pace = Pace { processors, computed: millis(40), waited: millis(10) };
-            let pauses = (0..99).map(|_| pace.pause_after(millis(computed), millis(took)));
+            let pauses = (0..99).map(|_| pace.pause_after(millis(computed), millis(took), copies));
             assert_eq!(pauses.last(), Some(millis(expected)), "{processors} {computed} {took}");
         };
-        check(2, (4, 4), 4);
-        check(2, (4, 7), 4);
-        check(2, (4, 9), 100);
-        check(64, (4, 9), 4);
+        check(2, 2, (4, 4), 4);
+        check(2, 1, (4, 7), 4);
+        check(2, 1, (4, 9), 100);
+        check(2, 2, (4, 9), 200);
+        check(64, 1, (4, 9), 4);
     }
 
     #[test]
@@ -329,16 +340,30 @@ mod tests {
     fn a_copy_that_may_not_go_on_makes_no_file() {
         let stop = || Err(Stop::Abandoned);
         let priority = &mut Priority::default();
-        let made =
-            next_file(&mut live(&engine(3, 1)), priority, "t", &TableKey::default(), 1 << 20, stop);
+        let made = next_file(
+            &mut live(&engine(3, 1)),
+            priority,
+            "t",
+            &TableKey::default(),
+            1 << 20,
+            || 1,
+            stop,
+        );
         assert!(matches!(made, Err(Stop::Abandoned)));
         let engine = MemoryEngine::new();
         let mut batch = WriteBatch::new();
         batch.put(Keyspace::Items, "a", vec![1; 20]);
         engine.write(batch).unwrap();
         let engine: Arc<dyn Engine> = Arc::new(engine);
-        let made =
-            next_file(&mut live(&engine), priority, "t", &TableKey::default(), 1 << 20, || Ok(()));
+        let made = next_file(
+            &mut live(&engine),
+            priority,
+            "t",
+            &TableKey::default(),
+            1 << 20,
+            || 1,
+            || Ok(()),
+        );
         assert!(matches!(made, Err(Stop::Failed(_))), "the item is damaged");
     }
 }

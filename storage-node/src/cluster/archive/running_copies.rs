@@ -57,6 +57,10 @@ impl Default for RunningCopies {
 }
 
 impl RunningCopies {
+    pub(super) fn being_made(&self) -> u32 {
+        u32::try_from(MADE_AT_ONCE - self.made.available_permits()).unwrap_or(u32::MAX)
+    }
+
     /// Finds or registers a copy for the leader of `term`. Replaces a copy from an earlier term,
     /// which has lost its leader.
     pub(in crate::cluster) fn enter(&self, key: CopyKey, term: u64) -> Entered {
