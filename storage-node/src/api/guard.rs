@@ -19,7 +19,7 @@ use crate::cluster::Database;
 
 /// How long a request that is about to be refused waits for the newest catalog.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(1);
-const NO_CLUSTER: &str = "This node is not part of a cluster yet";
+const NO_CLUSTER: &str = "This node is starting, or is not part of a cluster yet";
 
 pub struct Guard {
     /// Empty until the node is part of a cluster. Its identities also serve the other Regions of `dev`.

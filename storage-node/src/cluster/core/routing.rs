@@ -194,12 +194,16 @@ impl Cluster {
         const UNKNOWN: &str = "The request timed out and its outcome is unknown";
         const NO_LEADER: &str =
             "No leader for the partition could be reached in time; the request was not executed";
+        const OUTDATED: &str = "this node stays out of its replica groups while a volume may be outdated; see `stator status`";
         let missing = routed.tables().into_iter().find_map(|id| self.catalog.table_key(id).err());
-        ApiError::internal(match (unknown, missing) {
+        let cause = missing
+            .map(|missing| missing.to_string())
+            .or_else(|| self.replication.is_gate_closed().then(|| OUTDATED.to_owned()));
+        ApiError::internal(match (unknown, cause) {
             (true, None) => UNKNOWN.to_owned(),
-            (true, Some(missing)) => format!("{UNKNOWN}; {missing}"),
+            (true, Some(cause)) => format!("{UNKNOWN}; {cause}"),
             (false, None) => NO_LEADER.to_owned(),
-            (false, Some(missing)) => format!("The request was not executed, because {missing}"),
+            (false, Some(cause)) => format!("The request was not executed, because {cause}"),
         })
     }
 

@@ -280,6 +280,21 @@ fn a_leader_finds_a_rollback_between_two_versions() {
 }
 
 #[test]
+fn a_node_behind_its_gate_names_the_cause() {
+    simulate(async {
+        let world = World::begin(Guarding::On).await;
+        let node = world.node(THREE);
+        node.rollbacks.guard.get().unwrap().gate().close();
+        world.nodes.crash(&[ONE, TWO]).await;
+        let key = write(&world.table, "0", None).key;
+        let read = node.items.get(&world.table, &key, true, Instant::now() + A_WHILE).await;
+        let error = read.unwrap_err().to_string();
+        assert!(error.contains("a volume may be outdated"), "{error}");
+        world.nodes.stop().await;
+    });
+}
+
+#[test]
 fn a_replica_that_does_not_advance_is_behind_although_its_node_answers() {
     simulate(async {
         let world = World::begin(Guarding::On).await;

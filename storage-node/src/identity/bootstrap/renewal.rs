@@ -133,7 +133,7 @@ impl Bootstrap {
         let data_dir = &self.options.data_dir;
         tracing::warn!(
             node_id = seat.node_id.0,
-            "discarding the damaged data to rejoin as a new node"
+            "discarding the damaged or outdated data to rejoin as a new node"
         );
         self.retire("this node has begun to remove its damaged data; wipe the volume")?;
         volume::remove_data(data_dir)?;
