@@ -80,7 +80,8 @@ impl NativeService {
             maps: Maps::Definite,
             selects_always: false,
         };
-        match connection.run(&mut stream, stop).await {
+        // Every read registers with the token. A shared one would make all connections contend for its lock.
+        match connection.run(&mut stream, &stop.child_token()).await {
             Ok(()) => {}
             Err(End::Io(error)) => debug!(%error, "native connection ended"),
             Err(End::Late) => debug!("native connection aborted: too slow"),

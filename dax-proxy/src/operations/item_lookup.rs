@@ -47,7 +47,7 @@ impl Proxy {
                 table
             }
             None => {
-                let Some(table) = self.table(name, now).await? else {
+                let Some(table) = Box::pin(self.table(name, now)).await? else {
                     return Ok(Lookup::Unclear);
                 };
                 // The store may have taken longer to answer than the right to serve hits lasts.

@@ -77,6 +77,18 @@ impl NativeService {
                 return Ok(bytes);
             }
         }
+        // Boxed, so that a hit does not copy the large future of a call to the store.
+        Box::pin(self.call_translated(sender, operation, request, maps, memory)).await
+    }
+
+    async fn call_translated(
+        &self,
+        sender: Sender,
+        operation: Operation,
+        request: &DataRequest<'_>,
+        maps: Maps,
+        memory: &Reservation,
+    ) -> Result<Bytes, Answer> {
         let mut schemas = BTreeMap::new();
         for table in &request.tables {
             let schema = self.key_schema(&sender, operation, table).await?;
@@ -169,7 +181,7 @@ impl NativeService {
         }
         let answer = Answer::item(&item, CacheOutcome::Hit);
         let shape = Shape::whole_item(entry.table.key_schema.clone());
-        let encoded = self.try_encode(sender, &shape, Maps::Definite, &answer).await?;
+        let encoded = Box::pin(self.try_encode(sender, &shape, Maps::Definite, &answer)).await?;
         if encoded.first() == Some(&NO_ERROR) {
             proxy.items.add_native(entry.key, &item, encoded.clone());
         }
