@@ -38,6 +38,9 @@ pub(crate) struct Options {
     /// Number of items in the large table. For `latency` the default is 300000, over four times the engine's cache.
     #[arg(long, default_value = "10000000", default_value_if("subject", "latency", "300000"))]
     items: String,
+    /// For `latency`, the arrival rate in percent of the full rate.
+    #[arg(long, default_value = "50")]
+    load_percent: String,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -58,7 +61,7 @@ enum Subject {
     Insights,
     /// Three nodes beside etcd, and reads beside Redis, with the processor time for each request.
     Etcd,
-    /// Percentiles at half of the full rate, through a backup and a split.
+    /// Percentiles at a fixed rate, through a backup and a split.
     Latency,
 }
 
@@ -86,7 +89,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     match (options.only.first(), options.subject) {
         (_, Some(Subject::Etcd)) => bench.arg("--etcd").arg(etcd()?),
         (Some(_), _) => &mut bench,
-        (None, Some(Subject::Latency)) => bench.args(["--latency", &options.items]),
+        (None, Some(Subject::Latency)) => {
+            bench.args(["--latency", &options.items, "--load-percent", &options.load_percent])
+        }
         (None, Some(Subject::Regions)) => return regions(options),
         (None, Some(Subject::Trigger)) => {
             return with_cli("trigger_bench.py", &["--seconds", &options.seconds], options);

@@ -104,6 +104,9 @@ pub(crate) struct Options {
     /// Instead of all rows, measures latency at a fixed rate on a table with this many items.
     #[arg(long, conflicts_with_all = ["scale", "delete", "dax", "access", "backup", "out", "etcd", "only"])]
     latency: Option<u64>,
+    /// With `--latency`, the arrival rate in percent of the full rate.
+    #[arg(long, default_value = "50", value_parser = clap::value_parser!(u8).range(1..=100))]
+    load_percent: u8,
     /// Measures only rows whose name contains this text, and prints them without writing the page. Repeatable.
     #[arg(long)]
     only: Vec<String>,

@@ -1,4 +1,4 @@
-//! The latency of three nodes at half of their full rate, through compactions, a split and a backup.
+//! The latency of three nodes at a share of their full rate, through compactions, a split and a backup.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
@@ -39,10 +39,12 @@ pub(crate) fn run(runtime: &Runtime, options: &Options, items: u64) -> Result<()
     let backup = || runtime.block_on(back_up(&client)).map(drop);
     let full = arrivals.during(None, || wait(length / 20))?.rate();
     ensure!(full > 0.0, "no request succeeded");
+    let percent = options.load_percent;
+    let rate = full * f64::from(percent) / 100.0;
     println!(
         "# Latency\n\n\
          Three nodes with TLS and a round trip of {ROUND_TRIP:?} between them, {items} items of 1 KB, random keys, on {}.\n\
-         The full rate is {full:.0} requests a second, at {} connections. Requests arrive at half of it, in equal shares.\n\
+         The full rate is {full:.0} requests a second, at {} connections. Requests arrive at {percent} % of it, in equal shares.\n\
          Latency counts from the time at which a request was due: p50 / p99 / p99.9 in ms.\n\n\
          | period | seconds | per second | failures | {} |\n|---|---|---|---|---|---|---|",
         machine::describe(),
@@ -62,7 +64,7 @@ pub(crate) fn run(runtime: &Runtime, options: &Options, items: u64) -> Result<()
     let mut all =
         Outcome { latencies: vec![Histogram::new(3)?; KINDS.len()], failures: 0, seconds: 0.0 };
     for (name, work) in periods {
-        let outcome = arrivals.during(Some(full / 2.0), work).context(name)?;
+        let outcome = arrivals.during(Some(rate), work).context(name)?;
         print_row(name, &outcome);
         all.latencies
             .iter_mut()
@@ -78,8 +80,10 @@ pub(crate) fn run(runtime: &Runtime, options: &Options, items: u64) -> Result<()
         let without = arrivals.during(None, || wait(Duration::from_secs_f64(with.seconds)))?;
         costs.push(100.0 * (1.0 - with.rate() / without.rate()));
     }
-    let cost = median(costs.iter().copied());
-    println!("\nA backup costs {cost:.1} % of the full rate, the median of {costs:.1?}.");
+    if !costs.is_empty() {
+        let cost = median(costs.iter().copied());
+        println!("\nA backup costs {cost:.1} % of the full rate, the median of {costs:.1?}.");
+    }
     Ok(())
 }
 
