@@ -165,7 +165,7 @@ fn of_groups(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
             "choose a state first".to_owned()
         } else if cluster.nodes.iter().any(|node| node.lacks_chosen_state) {
             format!(
-                "only a node with the chosen state can lead; start all nodes. If a volume is lost, discard its data: {} choose-state --discard",
+                "only a node with the chosen state can lead; start all nodes. If a volume is lost, give up the writes that only it had: {} choose-state --discard",
                 commands.stator
             )
         } else if cluster.nodes.iter().any(|node| node.rollback == Some(Rollback::Unconfirmed)) {
@@ -215,7 +215,7 @@ fn of_rollback(node: &NodeStatus, cluster: &ClusterStatus, commands: &Commands) 
         }
         Rollback::Unconfirmed => {
             format!(
-                "start the other nodes. If one is permanently lost: {} choose-state --discard",
+                "start the other nodes. If one is permanently lost, give up the writes that only it had: {} choose-state --discard",
                 commands.stator
             )
         }

@@ -133,7 +133,8 @@ fn a_group_with_a_majority_and_no_leader_is_electing() {
 fn a_group_that_waits_for_the_chosen_state_names_the_way_on_without_it() {
     let mut seen = seen(&[("/groups/0/leader", Value::Null)]);
     seen.cluster.as_mut().unwrap().nodes[0].lacks_chosen_state = true;
-    check(&seen, &[(Error, "without a leader (0)", "stator choose-state --discard")]);
+    let remedy = "give up the writes that only it had: stator choose-state --discard";
+    check(&seen, &[(Error, "without a leader (0)", remedy)]);
 }
 
 #[test]
