@@ -36,8 +36,11 @@ pub(crate) fn variables() -> Result<Vec<(&'static str, OsString)>> {
         "clippy is missing ({}): rustup component add clippy",
         driver.display()
     );
-    let mut variables =
-        vec![("RUSTC_WORKSPACE_WRAPPER", driver.into()), ("CLIPPY_ARGS", DENY_WARNINGS.into())];
+    let mut variables = vec![
+        ("RUSTC_WORKSPACE_WRAPPER", process::workspace_root().join("xtask/compiler").into()),
+        ("STATOR_CLIPPY_DRIVER", driver.into()),
+        ("CLIPPY_ARGS", DENY_WARNINGS.into()),
+    ];
     // A clone that is thrown away has no use for incremental state, which takes time to write.
     if is_ci() {
         variables.push(("CARGO_INCREMENTAL", "0".into()));
@@ -76,6 +79,21 @@ fn build_targets(targets: &[&str]) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn unit_tests_are_not_optimised_except_those_of_the_storage_node() {
+        let arguments = |name: &str, flag: &str| {
+            let mut compiler = Command::new(process::workspace_root().join("xtask/compiler"));
+            compiler.envs([("STATOR_CLIPPY_DRIVER", "echo"), ("CARGO_CRATE_NAME", name)]);
+            process::output_of(compiler.args(["rustc", flag, "lib.rs"])).unwrap()
+        };
+        assert_eq!(arguments("stator_model", "--test"), "rustc --test lib.rs -Copt-level=0\n");
+        assert_eq!(
+            arguments("stator_model", "--crate-type=lib"),
+            "rustc --crate-type=lib lib.rs\n"
+        );
+        assert_eq!(arguments("stator_storage_node", "--test"), "rustc --test lib.rs\n");
+    }
 
     /// `CLIPPY_ARGS` is an internal interface of clippy, which another release may change.
     #[test]
