@@ -49,6 +49,9 @@ struct Options {
     /// How long a follower is paused each time.
     #[arg(long, default_value_t = 60)]
     pause_seconds: u64,
+    /// How much more memory a node may take at the end of the run than early in it, beyond the relative tolerance.
+    #[arg(long, default_value_t = 32)]
+    memory_slack_mib: u64,
 }
 
 #[tokio::main]
@@ -111,7 +114,7 @@ impl Soak {
         println!(
             "{acknowledged} writes were acknowledged, and every item is there as it should be"
         );
-        self.judge()
+        self.judge(options.memory_slack_mib)
     }
 
     /// Waits until the log is within a segment of the size that a node retains. Growth up to that size is not a leak.
@@ -184,12 +187,12 @@ impl Soak {
     }
 
     /// Fails if anything grew until the end.
-    fn judge(&self) -> Result<()> {
+    fn judge(&self, memory_slack_mib: u64) -> Result<()> {
         type Part = fn(&Vitals) -> u64;
         let parts: [(&str, Part, u64); 4] = [
             ("disk MiB", |vitals| vitals.disk_mib, 64),
             ("log MiB", |vitals| vitals.log_mib, 32),
-            ("memory MiB", |vitals| vitals.memory_mib, 32),
+            ("memory MiB", |vitals| vitals.memory_mib, memory_slack_mib),
             ("open files", |vitals| vitals.open_files, 32),
         ];
         let mut grew = Vec::new();
