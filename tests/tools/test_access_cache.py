@@ -291,6 +291,7 @@ def test_a_pod_gets_hits_within_its_rights(site: Site, admin: Caller, replica: s
     becomes_hit(read, item(table, "theirs"), "hidden from the feed")
 
 
+@pytest.mark.long
 def test_hits_return_after_a_role_is_recreated(site: Site, admin: Caller, replica: str, table: Json) -> None:
     rights, iam = allow("dynamodb:GetItem"), admin.client("iam")
     app = pod(site, admin, replica, rights)

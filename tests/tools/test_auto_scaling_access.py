@@ -102,6 +102,7 @@ def test_policies_see_the_tags_of_a_target(cluster: Any) -> None:
     assert code(call(user, "RegisterScalableTarget", register)) == DENIED
 
 
+@pytest.mark.long
 def test_calls_are_audited_and_a_restore_brings_their_settings_back(tmp_path: Path) -> None:
     def settings(admin: Caller) -> list[Json]:
         lists = ("ScalableTargets", "ScalingPolicies", "ScheduledActions")

@@ -1,5 +1,6 @@
 """The console for callers with few rights, on a node that requires TLS."""
 
+import pytest
 from access_support import allow
 from console_support import HOSTILE, column, dialog, labelled, press, screenshot, sign_in_as, visit
 from playwright.sync_api import Page, Route, expect
@@ -45,6 +46,7 @@ def test_a_reader_of_one_table_works_and_repeats_no_refused_call(page: Page, tls
     expect(page.get_by_role("button", name="Sign in again")).to_be_visible()
 
 
+@pytest.mark.long
 def test_a_denial_leads_to_its_explanation_over_https(page: Page, tls_node: TlsNode) -> None:
     table, arn = tls_node.table()
     reader = tls_node.session(
@@ -76,6 +78,7 @@ def test_a_denial_leads_to_its_explanation_over_https(page: Page, tls_node: TlsN
     screenshot(page, "access")
 
 
+@pytest.mark.long
 def test_encryption_and_a_closed_table_are_shown(page: Page, tls_node: TlsNode, relay: str) -> None:
     table, _ = tls_node.table()
 

@@ -6,6 +6,7 @@ import shlex
 from pathlib import Path
 from typing import Any
 
+import pytest
 from access_support import Caller, Json, allow, strings
 from conftest import conformance
 from console_support import (
@@ -112,6 +113,7 @@ def test_the_forms_set_change_and_end_auto_scaling(page: Page, tls_node: TlsNode
     assert scaling(client, name) == {}
 
 
+@pytest.mark.long
 def test_the_command_and_the_manifest_scale_as_the_form_says(page: Page, node: str, tmp_path: Path) -> None:
     name = new_name()
     visit(page, node, "create")
@@ -187,6 +189,7 @@ def test_hot_keys_and_usage_are_shown(page: Page, tls_node: TlsNode, relay: str)
     screenshot(page, "usage")
 
 
+@pytest.mark.long
 def test_a_reader_sees_usage_but_no_keys_and_repeats_no_refused_call(page: Page, tls_node: TlsNode, relay: str) -> None:
     name, arn = tls_node.table()
     page.clock.install()
@@ -202,6 +205,7 @@ def test_a_reader_sees_usage_but_no_keys_and_repeats_no_refused_call(page: Page,
     assert page.evaluate("calls") == 0
 
 
+@pytest.mark.long
 def test_auto_scaling_that_a_reader_may_not_see_is_not_called_off(page: Page, tls_node: TlsNode, relay: str) -> None:
     name = conformance.create_table(tls_node.client("dynamodb"), BillingMode="PROVISIONED", ProvisionedThroughput=UNITS)
     visit(page, relay, f"tables/{name}/settings")

@@ -7,6 +7,7 @@ import shlex
 import sys
 from typing import TYPE_CHECKING
 
+import pytest
 from console_support import (
     BIG,
     HOSTILE,
@@ -170,6 +171,7 @@ def test_saving_does_not_undo_what_others_wrote(page, dev):
     assert dev.items(name) == [{**key("b"), "mine": {"N": "6"}, "theirs": {"N": "2"}}]
 
 
+@pytest.mark.long
 def test_large_and_binary_values_stay_usable(page, dev):
     large = {**key("a"), "text": {"S": "x" * 200_000}, "list": {"L": [{"N": str(number)} for number in range(20_000)]}}
     name = dev.table([{**large, "blob": {"B": gzip.compress(HOSTILE.encode())}}])
@@ -197,6 +199,7 @@ def test_large_and_binary_values_stay_usable(page, dev):
     assert dev.items(name) == [{**large, "blob": {"B": content}}]
 
 
+@pytest.mark.long
 def test_several_items_are_changed_and_deleted_at_once(page, dev):
     name = dev.table([key("a", sort) for sort in "1234"])
     visit(page, dev.url, f"tables/{name}/items")
@@ -346,6 +349,7 @@ def test_an_item_has_an_address_and_keeps_its_line_endings(page: Page, dev: "Dev
     expect(labelled(page, "Value of pk")).to_have_value(HOSTILE)
 
 
+@pytest.mark.long
 def test_the_grid_shows_loading_index_keys_and_trees_and_is_emptied(page: Page, dev: "Dev") -> None:
     index = {
         "IndexName": "by-zip",
@@ -401,6 +405,7 @@ def test_a_late_failure_of_a_script_is_on_screen(page: Page, dev: "Dev") -> None
     screenshot(page, "script")
 
 
+@pytest.mark.long
 def test_partiql_and_json_are_highlighted_and_completed(page: Page, dev: "Dev") -> None:
     name = dev.table([{**key("a"), "city": {"S": "Ulm"}}])
 

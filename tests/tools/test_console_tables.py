@@ -7,6 +7,7 @@ import time
 from typing import TYPE_CHECKING
 
 import boto3
+import pytest
 from console_support import (
     HOSTILE,
     code,
@@ -121,6 +122,7 @@ def test_the_form_the_manifest_and_the_command_make_the_same_table(page, dev, tm
     assert state(dev.client, copy) == expected
 
 
+@pytest.mark.long
 def test_each_change_does_what_its_manifest_does(page, dev, tmp_path):
     name, twin = dev.table(), dev.table()
 
@@ -203,6 +205,7 @@ def test_deleting_takes_the_name_and_no_protection(page, dev):
     expect(page.get_by_text("There is no such table")).to_be_visible()
 
 
+@pytest.mark.long
 def test_a_table_comes_back_from_a_backup_and_from_a_moment(page, dev):
     name = dev.table([key("first")])
     visit(page, dev.url, f"tables/{name}/backups")
@@ -247,6 +250,7 @@ def test_a_table_comes_back_from_a_backup_and_from_a_moment(page, dev):
     expect(page.get_by_text("No backups")).to_be_visible()
 
 
+@pytest.mark.long
 def test_each_region_of_dev_has_its_own_tables(page, dev):
     name = dev.table()
     visit(page, dev.url, "tables")
@@ -273,6 +277,7 @@ def test_an_error_stands_at_its_field_until_that_is_corrected(page: Page, dev: "
         expect(page.get_by_role("alert")).to_have_count(0)
 
 
+@pytest.mark.long
 def test_a_table_goes_to_a_bucket_and_imports_show_their_progress(page: Page, dev: "Dev") -> None:
     name, imported = dev.table([key("a"), key("b")]), new_name()
     (dev.buckets / "files/in").mkdir(parents=True)
@@ -322,6 +327,7 @@ def test_a_table_goes_to_a_bucket_and_imports_show_their_progress(page: Page, de
     screenshot(page, "transfers")
 
 
+@pytest.mark.long
 def test_a_replica_is_added_followed_and_deleted(page: Page, dev: "Dev") -> None:
     name, region = dev.table([key("a")]), "eu-north-1"
     remote = boto3.client(

@@ -160,6 +160,7 @@ def test_a_lost_cluster_returns_from_its_stores_and_its_key_file_after_a_rotatio
         assert new.db.list_tags_of_resource(ResourceArn=found["TableArn"])["Tags"] == TAGS
 
 
+@pytest.mark.long
 def test_plain_backups_restore_unless_they_replace_encrypted_ones(
     tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -252,6 +253,7 @@ def test_a_recovery_ignores_plain_files_in_an_encrypted_history(tmp_path: pathli
         assert "may be forged" in str(region.admin(path)["warnings"])
 
 
+@pytest.mark.long
 def test_a_table_gets_a_customer_key_only_without_plain_backups_and_replicas(tmp_path: pathlib.Path) -> None:
     def refusal(region: Region) -> str:
         try:

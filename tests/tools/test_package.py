@@ -74,6 +74,7 @@ def test_the_programs_are_stripped_and_kubectl_finds_its_plugin(prefix):
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
+@pytest.mark.long
 def test_man_shows_every_command_with_its_flags_and_variables(prefix, program):
     environment = {"PATH": os.environ["PATH"], "MANPATH": str(prefix / "share/man"), "MANWIDTH": "1000", "LC_ALL": "C"}
     found = list(commands(prefix, [program]))

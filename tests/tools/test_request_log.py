@@ -4,6 +4,7 @@ import re
 import urllib.request
 
 import botocore.session
+import pytest
 from amazondax import AmazonDaxClient
 from conftest import conformance
 from monitoring import until
@@ -43,6 +44,7 @@ def test_the_clients_request_id_is_in_the_logs_of_cache_node_and_leader(cluster,
         assert not lines_with(private, cluster_cache, *cluster.nodes)
 
 
+@pytest.mark.long
 def test_a_request_of_the_native_protocol_has_one_id_in_cache_and_node(cluster, cluster_cache):
     table = conformance.create_table(conformance.make_client(cluster.url, retries={"total_max_attempts": 10}))
     for program in [cluster_cache, cluster.nodes[0]]:

@@ -87,6 +87,7 @@ def test_a_first_table_on_a_laptop(tmp_path: pathlib.Path, network: str) -> None
     manual.follow(manual.without(steps, "Build"), tmp_path, with_commands(tmp_path / "bin", scripts))
 
 
+@pytest.mark.long
 def test_three_machines_lose_everything_and_get_it_back(
     tmp_path: pathlib.Path, network: str, store: BaseClient
 ) -> None:

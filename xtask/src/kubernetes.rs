@@ -16,6 +16,11 @@ use crate::{images, linted, nextest};
 const NEXT: &str = "next";
 /// The soak, and the test that runs nine storage nodes.
 const LONG_RUN: &str = "test(/^long_run::|::one_manifest_creates/)";
+/// Further paths and faults of features that the default run tests as well. On the local cluster they belong to the long run.
+/// Other clusters have no long run, so their suite includes them.
+const FURTHER: &str = "test(/^(cache_cluster|quiet)::/) | test(faults::the_pod_that_leads) | test(faults::a_kube_node_is_cut_off) \
+    | test(through_the_database_service) | test(refusals::every_manifest) | test(lifecycle::a_storage_cluster_object) \
+    | test(sidecar::a_job) | test(workers::migrations)";
 /// The address of the control plane within the private network of the local cluster. No test cuts it off from all nodes.
 const CONTROL_ADDRESS: &str = "192.168.250.1";
 /// The Service in `tests/tests/kube/s3.yaml`.
@@ -47,8 +52,10 @@ pub(crate) fn test_local_cluster(report: &Path) -> Result<()> {
 /// Runs the end-to-end suite on a cluster of its own. The user's own local cluster is not touched.
 pub(crate) fn end_to_end(target: Target, python: &Path, report: &Path) -> Result<()> {
     let mut suite = suite("kube", report)?;
-    suite.args(["--filterset", &format!("not {LONG_RUN}")]);
-    if target != Target::Local {
+    if target == Target::Local {
+        suite.args(["--filterset", &format!("not ({LONG_RUN} | {FURTHER})")]);
+    } else {
+        suite.args(["--filterset", &format!("not {LONG_RUN}")]);
         linted::build()?;
     }
     match target {
@@ -63,7 +70,12 @@ pub(crate) fn end_to_end(target: Target, python: &Path, report: &Path) -> Result
 pub(crate) fn long_run(python: &Path, variables: &[(&str, &str)]) -> Result<()> {
     let report = process::target_directory().join("test-reports/kubernetes-soak.xml");
     let mut suite = suite("kube", &report)?;
-    suite.args(["--profile=long", "--no-capture", "--filterset", LONG_RUN]);
+    suite.args([
+        "--profile=long",
+        "--no-capture",
+        "--filterset",
+        &format!("{LONG_RUN} | {FURTHER}"),
+    ]);
     on_local_cluster("reliability", Target::Local, python, suite.envs(variables.iter().copied()))
 }
 

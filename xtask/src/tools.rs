@@ -50,7 +50,8 @@ const TYPED_PYTHON: [&[&str]; 2] = [
         "tests/conformance/test_terraform.py",
     ],
 ];
-const SCRIPTS: [&str; 4] = [
+const SCRIPTS: [&str; 5] = [
+    "xtask/compiler",
     "packaging/set-up",
     "packaging/debian/postinst",
     "packaging/debian/prerm",
@@ -67,12 +68,12 @@ fn actionlint() -> Result<PathBuf> {
     conda::go_tool("actionlint", "1.7.12", "github.com/rhysd/actionlint")
 }
 
-/// Lints, then tests, and writes a JUnit report to `report`. The programs must have been built.
-pub(crate) fn test(report: &Path) -> Result<()> {
+/// A command that runs the tests, and writes a JUnit report to `report`. The programs must have been built.
+pub(crate) fn tests(report: &Path) -> Result<Command> {
     install()?;
     let bin = python::environment(python::TESTS)?;
-    lint(&bin)?;
-    run(python::pytest(&bin, "tools")
+    let mut command = python::pytest(&bin, "tools");
+    command
         .arg("--junit-xml")
         .arg(report)
         .env("PATH", path_with(&bin)?)
@@ -81,11 +82,14 @@ pub(crate) fn test(report: &Path) -> Result<()> {
         .env("STATOR_XTASK", program_path("dev", "xtask"))
         .env("STATOR_ACTIONLINT", actionlint()?)
         .env("STATOR_CRANE", publish::crane()?)
-        .env("STATOR_HELM", helm()?))
+        .env("STATOR_HELM", helm()?);
+    Ok(command)
 }
 
-fn lint(bin: &Path) -> Result<()> {
-    let root = workspace_root();
+/// Lints and type-checks Python, shell scripts and the console.
+pub(crate) fn lint() -> Result<()> {
+    install()?;
+    let (root, bin) = (workspace_root(), python::environment(python::TESTS)?);
     let ruff = || Command::new(bin.join("ruff"));
     run(ruff().args(["check", "--no-cache"]).args(PYTHON).current_dir(&root))?;
     run(ruff().args(["format", "--no-cache", "--check"]).args(PYTHON).current_dir(&root))?;

@@ -145,7 +145,7 @@ fn machine() -> Machine {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only setup,kubernetes runs it"]
+#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
 async fn the_pod_that_leads_is_killed_under_load() {
     let _turn = turn();
     let (machine, load) = (machine(), Load::start(1).await);
@@ -159,7 +159,7 @@ async fn the_pod_that_leads_is_killed_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only setup,kubernetes runs it"]
+#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
 async fn a_kube_node_is_cut_off_under_load_and_healed() {
     let _turn = turn();
     let (machine, load) = (machine(), Load::start(2).await);

@@ -61,7 +61,7 @@ async fn a_deleted_table_object_keeps_the_data_says_so_and_is_adopted_again() {
 }
 
 #[tokio::test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only setup,kubernetes runs it"]
+#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
 async fn a_storage_cluster_object_that_is_made_again_finds_its_data() {
     let _turn = turn();
     let endpoint = endpoints::service("dynamodb", 8000);

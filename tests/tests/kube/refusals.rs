@@ -22,7 +22,7 @@ fn check(manifest: &str, named: &str) {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only setup,kubernetes runs it"]
+#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
 fn every_manifest_of_the_corpus_is_refused_and_leaves_nothing() {
     let _turn = turn();
     let before = objects();

@@ -140,7 +140,7 @@ fn a_pod_that_asks_has_a_cache_of_its_own() {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only setup,kubernetes runs it"]
+#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
 fn a_job_with_a_cache_completes() {
     let _turn = turn();
     registered();

@@ -105,7 +105,7 @@ async fn the_example_records_sessions_that_expire_and_misses_none_during_a_pause
 
 /// The other endpoint is the cluster itself, under its root key.
 #[tokio::test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only setup,kubernetes runs it"]
+#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
 async fn migrations_wait_for_a_labelled_secret_and_move_a_table_in_and_out() {
     let _turn = turn();
     let database = Database::connect();

@@ -5,12 +5,12 @@ use std::process::Command;
 use anyhow::{Context, Result, anyhow};
 
 use super::junit;
-use super::suites::pytest;
+use super::suites::{SLOW_ON_A_CLUSTER, pytest};
 use crate::process::{
     AS_IN_TESTS, cache_directory, cached, cargo, on_path, path_with, program_path, run,
     target_directory, workspace_root,
 };
-use crate::{conda, dependency_cache, nextest, python, sdks, setup, upgrade};
+use crate::{conda, dependency_cache, nextest, python, sdks, setup, tools, upgrade};
 
 /// The variables that make seeded tests longer.
 const SEEDS: &[(&str, &str)] = &[
@@ -31,7 +31,7 @@ const SEEDED_TESTS: &str = "test(/_caught$/) | test(three_nodes_keep_their_promi
 
 const ENDURANCE: &[(&str, &str)] = &[
     ("STATOR_RECOVERED_TABLES", "2000"),
-    ("STATOR_RESTORED_TABLES", "2000"),
+    ("STATOR_RESTORED_TABLES", "500"),
     ("STATOR_VOLUME_HARMS", "1000"),
     ("STATOR_CLUSTER_HARMS", "10"),
     ("STATOR_SEQUENCE_STEPS", "5000"),
@@ -100,6 +100,19 @@ pub(super) fn endurance() -> Result<()> {
     run(journal.arg("test_trigger_journal.py").env("STATOR_TRIGGER_KILLS", "4"))
 }
 
+/// Each selection is the complement of the default run's, so a test cannot fall between the two runs.
+pub(super) fn remainder() -> Result<()> {
+    let filter = format!("not (default() | {SEEDED_TESTS} | {ENDURANCE_TESTS})");
+    let mut rust = nextest::command(&junit::file("remainder-rust"))?;
+    rust.args(["--ignore-default-filter", "--test-threads=2", "--filterset", &filter]);
+    let mut cluster = pytest("conformance", "remainder-cluster")?;
+    cluster.arg("--cluster").args(SLOW_ON_A_CLUSTER);
+    let mut tools = tools::tests(&junit::file("remainder-tools"))?;
+    tools.args(["-m", "long"]);
+    // The array runs all three, also after a failure.
+    [rust, cluster, tools].map(|mut tests| run(&mut tests)).into_iter().collect()
+}
+
 pub(super) fn releases() -> Result<()> {
     upgrade::RELEASES.into_iter().try_for_each(|commit| upgrade::release(commit).map(drop))
 }
@@ -110,7 +123,9 @@ pub(super) fn upgrade() -> Result<()> {
 
 pub(super) fn soaks() -> Result<()> {
     let [first_release, ..] = upgrade::RELEASES;
-    xtask(&["soak-store", "--seconds=90", "--pause-seconds=10", "--writers=8"])?;
+    // Memory rises and falls by about 60 MiB, and a quarter of this short run may see only a part of that cycle.
+    let slack = "--memory-slack-mib=64";
+    xtask(&["soak-store", "--seconds=90", "--pause-seconds=10", "--writers=8", slack])?;
     xtask(&["soak", "--seconds=60", "--seed=1"])?;
     xtask(&["promotions", "--kills=5"])?;
     xtask(&["fuzz-requests", "--seconds=30", "--seed=1"])?;

@@ -4,7 +4,7 @@ use anyhow::Result;
 use clap::ValueEnum;
 
 use super::{junit, long, suites};
-use crate::{dax_clients, kubernetes, sdks, tools};
+use crate::{dax_clients, kubernetes, sdks};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Phase {
@@ -27,6 +27,8 @@ pub(super) enum Phase {
     Tools,
     /// The end-to-end suite, on the cluster that `--on` selects.
     Kubernetes,
+    /// Long: the tests that `rust`, `conformance-cluster` and `tools` leave out, unless another phase has them.
+    Remainder,
     /// Long: licences, bans and sources of dependencies.
     Deny,
     /// Long: the API documentation builds without a warning.
@@ -57,7 +59,7 @@ pub(super) enum Phase {
     Sdks,
     /// Long: the local Kubernetes itself survives faults and leaves nothing behind.
     LocalKubernetes,
-    /// Long: the reliability run on the local Kubernetes, in short form.
+    /// Long: the reliability run on the local Kubernetes in short form, and the tests that `kubernetes` leaves out.
     KubernetesSoak,
 }
 
@@ -73,10 +75,11 @@ impl Phase {
             Self::Setup => kubernetes::set_up(),
             Self::Rust => suites::rust(),
             Self::Conformance => suites::conformance("conformance", &[]),
-            Self::ConformanceCluster => suites::conformance("conformance-cluster", &["--cluster"]),
+            Self::ConformanceCluster => suites::conformance_cluster(),
             Self::DaxClients => suites::dax_python().and_then(|()| dax_clients::run_once()),
-            Self::Tools => tools::test(&junit::file("tools")),
+            Self::Tools => suites::tools(),
             Self::Kubernetes => suites::kubernetes(target),
+            Self::Remainder => long::remainder(),
             Self::Deny => long::deny(),
             Self::Doc => long::doc(),
             Self::Releases => long::releases(),

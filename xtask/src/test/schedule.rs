@@ -1,7 +1,7 @@
 //! Which phases run side by side, and the processes that run them.
 //!
-//! Stages run one after another, and a failure ends the run after its stage. The lanes of a stage run side by side, because most
-//! tests wait for timeouts, disks and each other. The phases of a lane run one after another, also after a failure.
+//! Stages run one after another. The lanes of a stage run side by side, because most tests wait for timeouts, disks and each other.
+//! The phases of a lane run one after another. Only a failure of the preparation ends the run early.
 
 use std::fs::{self, File};
 use std::process::{Command, Stdio};
@@ -21,16 +21,20 @@ const PREPARATION: [&[&[Phase]]; 2] = [&[&[Build], &[Downloads]], &[&[Setup]]];
 
 /// `Kubernetes` and `Rust` share a lane: each keeps two cores busy at times, and together they make requests time out.
 const DEFAULT: &[&[Phase]] =
-    &[&[Kubernetes, Rust], &[Conformance, ConformanceCluster, DaxClients, Tools]];
-/// `Sdks` and `Soaks` share a lane, because both listen on the usual ports.
+    &[&[Kubernetes, Rust], &[Tools, DaxClients], &[Conformance, ConformanceCluster]];
+/// `KubernetesSoak` needs both cores, so it runs beside a phase that only waits. A low priority does not yield to pods, because they
+/// have control groups of their own.
 ///
-/// `KubernetesSoak` is last, when the other lanes have little left. It needs both cores, and a low priority does not yield to
-/// pods, because they have control groups of their own.
-const LONG: &[&[Phase]] = &[
-    COMPUTING,
-    &[Soaks, Stores, TriggerTargets, Sdks],
-    &[Unrest, LocalKubernetes, Endurance, Upgrade, KubernetesSoak],
-    &[IncrementalExports, Regions],
+/// `Sdks` and `Soaks` share a lane, because both listen on the usual ports. The phases that need a result of [`COMPUTING`] are last
+/// in their lanes.
+const LONG: [&[&[Phase]]; 2] = [
+    &[&[KubernetesSoak], &[IncrementalExports]],
+    &[
+        COMPUTING,
+        &[Stores, TriggerTargets],
+        &[Unrest, Endurance, Soaks, Sdks],
+        &[Regions, LocalKubernetes, Remainder, Upgrade],
+    ],
 ];
 /// These phases have no timeouts in real time. They run with a low priority, on the processor time that the others leave.
 const COMPUTING: &[Phase] = &[Deny, Releases, RustSdk, Seeds, Doc];
@@ -39,8 +43,8 @@ const COMPUTING: &[Phase] = &[Deny, Releases, RustSdk, Seeds, Doc];
 pub(super) fn select(is_long: bool, only: &[Phase]) -> Vec<Stage> {
     let tests = match (only.is_empty(), is_long) {
         (true, false) => vec![DEFAULT],
-        (true, true) => vec![LONG],
-        (false, _) => vec![DEFAULT, LONG],
+        (true, true) => LONG.to_vec(),
+        (false, _) => [&[DEFAULT], &LONG[..]].concat(),
     };
     let is_chosen = |phase: &Phase| only.is_empty() || only.contains(phase);
     let stage = |lanes: &[&[Phase]]| -> Stage {
@@ -66,11 +70,16 @@ pub(super) fn run(stages: &[Stage]) -> Result<Vec<Outcome>> {
         for lane in lanes {
             outcomes.extend(lane.map_err(|_| anyhow!("a lane panicked"))??);
         }
-        if outcomes.iter().any(|outcome| !outcome.has_passed) {
+        if outcomes.iter().any(ends_the_run) {
             break;
         }
     }
     Ok(outcomes)
+}
+
+fn ends_the_run(outcome: &Outcome) -> bool {
+    let mut preparation = PREPARATION.into_iter().flatten().copied().flatten();
+    !outcome.has_passed && preparation.any(|phase| *phase == outcome.phase)
 }
 
 /// Runs its arguments, and then writes the processor time of all descendants to the file `$0`.
@@ -144,6 +153,14 @@ mod tests {
     #[test]
     fn only_the_named_phases_run_and_the_build_comes_first() {
         assert_eq!(select(false, &[Doc, Rust, Build]), [[[Build]], [[Rust]], [[Doc]]]);
+    }
+
+    #[test]
+    fn a_failed_build_ends_the_run_and_a_failed_test_does_not() {
+        let times = Times { wall: Duration::ZERO, processor: None };
+        let ends = |phase, has_passed| ends_the_run(&Outcome { phase, has_passed, times });
+        assert!(ends(Build, false) && ends(Setup, false));
+        assert!(!ends(Build, true) && !ends(KubernetesSoak, false));
     }
 
     #[test]

@@ -8,6 +8,10 @@ use super::junit;
 use crate::process::{cargo, run};
 use crate::{dax_clients, dependency_cache, kubernetes, linted, nextest, python, tools};
 
+/// The files of the conformance suite that the default run tests on one node, and the long run on three.
+pub(super) const SLOW_ON_A_CLUSTER: [&str; 3] =
+    ["test_clients.py", "test_item_collections.py", "test_partitions.py"];
+
 pub(super) fn build() -> Result<()> {
     run(&mut cargo(&["fmt", "--all", "--check"]))?;
     linted::build()?;
@@ -34,6 +38,16 @@ pub(super) fn pytest(folder: &str, report: &str) -> Result<Command> {
 
 pub(super) fn conformance(report: &str, arguments: &[&str]) -> Result<()> {
     run(pytest("conformance", report)?.args(arguments))
+}
+
+pub(super) fn conformance_cluster() -> Result<()> {
+    let ignored = SLOW_ON_A_CLUSTER.map(|file| format!("--ignore={file}"));
+    run(pytest("conformance", "conformance-cluster")?.arg("--cluster").args(ignored))
+}
+
+pub(super) fn tools() -> Result<()> {
+    tools::lint()?;
+    run(tools::tests(&junit::file("tools"))?.args(["-m", "not long"]))
 }
 
 pub(super) fn dax_python() -> Result<()> {
