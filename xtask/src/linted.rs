@@ -95,6 +95,13 @@ mod tests {
         assert_eq!(arguments("stator_storage_node", "--test"), "rustc --test lib.rs\n");
     }
 
+    #[test]
+    fn a_variable_with_a_hyphen_reaches_the_compiler() {
+        let mut compiler = Command::new(process::workspace_root().join("xtask/compiler"));
+        compiler.envs([("STATOR_CLIPPY_DRIVER", "printenv"), ("CARGO_BIN_EXE_a-b", "path")]);
+        assert_eq!(process::output_of(compiler.arg("CARGO_BIN_EXE_a-b")).unwrap(), "path\n");
+    }
+
     /// `CLIPPY_ARGS` is an internal interface of clippy, which another release may change.
     #[test]
     fn a_warning_of_clippy_ends_the_build() {
