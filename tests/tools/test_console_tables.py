@@ -122,7 +122,6 @@ def test_the_form_the_manifest_and_the_command_make_the_same_table(page, dev, tm
     assert state(dev.client, copy) == expected
 
 
-@pytest.mark.long
 def test_each_change_does_what_its_manifest_does(page, dev, tmp_path):
     name, twin = dev.table(), dev.table()
 
@@ -205,7 +204,6 @@ def test_deleting_takes_the_name_and_no_protection(page, dev):
     expect(page.get_by_text("There is no such table")).to_be_visible()
 
 
-@pytest.mark.long
 def test_a_table_comes_back_from_a_backup_and_from_a_moment(page, dev):
     name = dev.table([key("first")])
     visit(page, dev.url, f"tables/{name}/backups")

@@ -4,7 +4,6 @@ import contextlib
 import re
 from typing import TYPE_CHECKING
 
-import pytest
 from botocore.exceptions import ClientError
 from conftest import conformance
 from console_support import HOSTILE, column, key, press, screenshot, until, visit
@@ -87,7 +86,6 @@ def test_records_of_a_stream_appear_as_they_come(page, dev):
     expect(events).to_have_text(["Remove", "Modify", "Insert"])
 
 
-@pytest.mark.long
 def test_every_page_fits_a_narrow_screen_and_has_two_themes(page, dev):
     name = dev.table([{**key(HOSTILE * 5), "n" * 200: {"S": "x" * 500}}], StreamSpecification=STREAM)
     page.set_viewport_size({"width": 360, "height": 740})

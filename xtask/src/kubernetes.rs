@@ -18,7 +18,7 @@ const NEXT: &str = "next";
 const LONG_RUN: &str = "test(/^long_run::|::one_manifest_creates/)";
 /// Further paths and faults of features that the default run tests as well. On the local cluster they belong to the long run.
 /// Other clusters have no long run, so their suite includes them.
-const FURTHER: &str = "test(/^(cache_cluster|quiet)::/) | test(faults::the_pod_that_leads) | test(faults::a_kube_node_is_cut_off) \
+const FURTHER: &str = "test(/^quiet::/) | test(faults::the_pod_that_leads) | test(faults::a_kube_node_is_cut_off) \
     | test(through_the_database_service) | test(refusals::every_manifest) | test(lifecycle::a_storage_cluster_object) \
     | test(sidecar::a_job) | test(workers::migrations)";
 /// The address of the control plane within the private network of the local cluster. No test cuts it off from all nodes.

@@ -25,7 +25,7 @@ const TARGET_VARIABLE: &str = "STATOR_TEST_ON";
 /// Flags of `cargo xtask test`.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Run the long tests instead: upgrades, many seeds, soaks, object stores, SDKs, cargo deny and cargo doc.
+    /// Run the long tests instead: further faults, upgrades, many seeds, soaks, object stores, SDKs, cargo deny and cargo doc.
     #[arg(long)]
     long: bool,
     /// Run only these phases, of either run.

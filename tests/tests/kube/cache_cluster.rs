@@ -103,7 +103,7 @@ fn primary() -> Option<String> {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
+#[ignore = "needs a Kubernetes cluster; cargo xtask test --only setup,kubernetes runs it"]
 fn a_cache_cluster_scales_promotes_and_restarts_under_load() {
     let _turn = turn();
     let machine = Machine::find();

@@ -1,7 +1,7 @@
 //! Tests what the end-to-end suite needs of the local cluster, and that the cluster leaves nothing behind.
 //!
 //! They need root, a machine that allows namespaces, and some minutes if the cache is empty. So they are ignored unless asked
-//! for. `cargo xtask test` runs them.
+//! for. `cargo xtask test --long` runs them.
 
 #![expect(
     clippy::unwrap_used,

@@ -25,15 +25,15 @@ const DEFAULT: &[&[Phase]] =
 /// `KubernetesSoak` needs both cores, so it runs beside a phase that only waits. A low priority does not yield to pods, because they
 /// have control groups of their own.
 ///
-/// `Sdks` and `Soaks` share a lane, because both listen on the usual ports. The phases that need a result of [`COMPUTING`] are last
-/// in their lanes.
+/// `Sdks` and `Soaks` share a lane, because both listen on the usual ports. `Endurance` and `Remainder` share one, because both have
+/// tests that fill two cores. The phases that need a result of [`COMPUTING`] are last in their lanes.
 const LONG: [&[&[Phase]]; 2] = [
     &[&[KubernetesSoak], &[IncrementalExports]],
     &[
         COMPUTING,
         &[Stores, TriggerTargets],
-        &[Unrest, Endurance, Soaks, Sdks],
-        &[Regions, LocalKubernetes, Remainder, Upgrade],
+        &[Unrest, Endurance, Remainder, Upgrade],
+        &[Regions, LocalKubernetes, Soaks, Sdks],
     ],
 ];
 /// These phases have no timeouts in real time. They run with a low priority, on the processor time that the others leave.
