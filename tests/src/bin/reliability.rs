@@ -53,6 +53,6 @@ async fn run(options: Options, folder: &Path) -> Result<Figures> {
     let nodes = Processes::start(folder, release).await?;
     let balancer = Balancer::new(Vec::new(), 1);
     let proxy = Proxy::start(balancer.clone()).await?;
-    let boto3 = Boto3::start(&python, &proxy.url, &root_key()).await?;
+    let boto3 = Boto3::start(&python, &proxy.url, &root_key(), None).await?;
     Box::pin(reliability::run(nodes, balancer.with_boto3(boto3), &plan)).await
 }

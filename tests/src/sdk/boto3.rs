@@ -1,4 +1,4 @@
-//! The real boto3 with its default retries, in a process of its own. A hook of botocore reports each attempt, and changes nothing.
+//! The real boto3 with its own retries, in a process of its own. A hook of botocore reports each attempt, and changes nothing.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -17,7 +17,7 @@ use crate::client::{Answer, Key, REGION, classify};
 
 const SERVER: &str = include_str!("boto3_server.py");
 const START_WITHIN: Duration = Duration::from_secs(60);
-/// More than its ten attempts with a timeout of a minute each.
+/// More than ten attempts with a timeout of a minute each.
 const ANSWER_WITHIN: Duration = Duration::from_secs(700);
 
 /// It ends when this is dropped.
@@ -35,11 +35,17 @@ enum Attempt {
 }
 
 impl Boto3 {
-    /// Starts a client of `endpoint` that knows nothing of this machine's own AWS configuration.
+    /// Starts a client of `endpoint` that knows nothing of this machine's own AWS configuration. Without `attempts_max` it has
+    /// the default retries.
     ///
     /// # Errors
     /// If `python` has no boto3.
-    pub async fn start(python: &Path, endpoint: &str, key: &Key) -> Result<Self> {
+    pub async fn start(
+        python: &Path,
+        endpoint: &str,
+        key: &Key,
+        attempts_max: Option<u32>,
+    ) -> Result<Self> {
         let mut process = Command::new(python)
             .args(["-c", SERVER, endpoint])
             .env_clear()
@@ -50,6 +56,7 @@ impl Boto3 {
                 ("AWS_CONFIG_FILE", "/dev/null"),
                 ("AWS_EC2_METADATA_DISABLED", "true"),
             ])
+            .envs(attempts_max.map(|attempts| ("AWS_MAX_ATTEMPTS", attempts.to_string())))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .kill_on_drop(true)

@@ -1,4 +1,4 @@
-"""Makes requests with boto3 as it is configured by default, and tells what became of each attempt.
+"""Makes requests with boto3 as its environment configures it, and tells what became of each attempt.
 
 `boto3.rs` starts it with the endpoint as its argument. It prints a port of this machine, and ends with its input.
 Each connection brings one request as a line of JSON, and gets the attempts as another.

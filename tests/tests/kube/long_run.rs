@@ -27,6 +27,9 @@ const CLUSTER: &str = "proving";
 const SELECTOR: &str = "--selector=stator.dev/storage-cluster=proving";
 /// A kubelet waits up to five minutes before it restarts a container that was killed several times.
 const LIMIT: Duration = Duration::from_secs(420);
+/// What `docs/how-to/connect.md` recommends. A Service passes connections to a killed pod until the kubelet notices the kill, and
+/// boto3's four default attempts are over within 0.2 s.
+const ATTEMPTS_MAX: u32 = 10;
 /// A round of all steps takes longer than with processes.
 const ROUND: Duration = Duration::from_secs(900);
 
@@ -222,7 +225,7 @@ async fn nothing_is_lost_while_the_operator_replaces_adds_drains_and_updates_nod
     let (id, secret) = root_key_of(CLUSTER);
     let (key, machine) = (Key { id, secret }, Machine::find().unwrap());
     let service = endpoints::service(&format!("{CLUSTER}-dynamodb"), 8000);
-    let boto3 = Boto3::start(&python(), &service.url, &key).await.unwrap();
+    let boto3 = Boto3::start(&python(), &service.url, &key, Some(ATTEMPTS_MAX)).await.unwrap();
     let balancer = Balancer::new(Vec::new(), 1).with_boto3(boto3);
     let pods =
         Pods { machine, key, racks, next_rack: FOUNDERS, image: None, kills: BTreeMap::new() };
