@@ -120,7 +120,7 @@ async fn write_natively(client: &Client, prefix: &str, count: usize) -> bool {
     let opening = dax::opening(&root_key(), "us-east-1");
     let mut request = native_request(DEFINE_ATTRIBUTE_LIST_ID, &opening);
     request.array(1).unwrap().str("v").unwrap();
-    let answer = exchange(&mut stream, request).await;
+    let answer = exchange(&mut stream, request).await.expect("a small request is dropped");
     let mut answer = Decoder::new(&answer);
     assert_eq!(answer.array().unwrap(), Some(0), "a small request is refused");
 
@@ -132,7 +132,8 @@ async fn write_natively(client: &Client, prefix: &str, count: usize) -> bool {
         request.bytes(key.as_bytes()).unwrap().bytes(values.writer()).unwrap();
     }
     request.null().unwrap();
-    let answer = exchange(&mut stream, request).await;
+    // While requests wait for memory, the cache drops a client that sends slowly. A busy machine makes this one slow.
+    let Some(answer) = exchange(&mut stream, request).await else { return false };
     let mut answer = Decoder::new(&answer);
     let codes: Vec<u8> = answer.array_iter().unwrap().collect::<Result<_, _>>().unwrap();
     // Throttling of both kinds, and errors of the server.
@@ -140,10 +141,10 @@ async fn write_natively(client: &Client, prefix: &str, count: usize) -> bool {
     codes.is_empty()
 }
 
-/// The answers here are short, and arrive in one piece.
-async fn exchange(stream: &mut TcpStream, request: Encoder<Vec<u8>>) -> Vec<u8> {
-    stream.write_all(&request.into_writer()).await.unwrap();
+/// The answers here are short, and arrive in one piece. `None`: the cache has closed the connection.
+async fn exchange(stream: &mut TcpStream, request: Encoder<Vec<u8>>) -> Option<Vec<u8>> {
+    stream.write_all(&request.into_writer()).await.ok()?;
     let mut answer = Vec::with_capacity(4_096);
-    assert_ne!(stream.read_buf(&mut answer).await.unwrap(), 0, "closed without an answer");
-    answer
+    let length = stream.read_buf(&mut answer).await.ok()?;
+    (length > 0).then_some(answer)
 }
