@@ -147,7 +147,13 @@ def test_recovery_is_on_at_once_and_its_window_begins_then(client, told):
     assert story["answer"]["PointInTimeRecoveryStatus"] == "ENABLED"
     assert story["answer"]["RecoveryPeriodInDays"] == 35
     assert story["enabling"] - 5 <= story["first"] <= story["enabling"] + 60
-    described = recovery(client, story["table"])
+
+    def whole_window():
+        """The latest time is absent while a partition does not answer."""
+        described = recovery(client, story["table"])
+        return described if "LatestRestorableDateTime" in described else None
+
+    described = until("a latest time", whole_window)
     earliest, latest = described["EarliestRestorableDateTime"], described["LatestRestorableDateTime"]
     assert earliest <= latest
     assert latest.timestamp() <= time.time()

@@ -133,6 +133,13 @@ pub(super) fn soaks() -> Result<()> {
     xtask(&["reliability", "--minutes=2", "--seed=1", "--from", first_release])
 }
 
+/// A backup starts again with each new leader, and has a low priority. Beside other phases it can take more than the usual minute.
+pub(super) fn unrest() -> Result<()> {
+    run(pytest("conformance", "unrest")?
+        .args(["--cluster", "--unrest"])
+        .env("STATOR_TEST_PATIENCE", "240"))
+}
+
 pub(super) fn regions() -> Result<()> {
     run(pytest("tools", "regions")?
         .args(["test_regions.py", "-k", "after_a_cut"])

@@ -36,8 +36,8 @@ pub(super) fn pytest(folder: &str, report: &str) -> Result<Command> {
     Ok(command)
 }
 
-pub(super) fn conformance(report: &str, arguments: &[&str]) -> Result<()> {
-    run(pytest("conformance", report)?.args(arguments))
+pub(super) fn conformance() -> Result<()> {
+    run(&mut pytest("conformance", "conformance")?)
 }
 
 pub(super) fn conformance_cluster() -> Result<()> {
