@@ -53,6 +53,7 @@ pub(crate) fn pytest(bin: &Path, folder: &str) -> Command {
         .args(["-m", "pytest", "-q", "-p", "no:cacheprovider"])
         .env("STATOR_STORAGE_NODE", program_path("dev", "storage-node"))
         .env("STATOR_DAX_PROXY", program_path("dev", "dax-proxy"))
+        .env("STATOR_CLI", program_path("dev", "stator"))
         .env("STATOR_S3_SERVER", program_path("dev", "s3-server"));
     command
 }

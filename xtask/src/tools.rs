@@ -77,7 +77,6 @@ pub(crate) fn tests(report: &Path) -> Result<Command> {
         .arg("--junit-xml")
         .arg(report)
         .env("PATH", path_with(&bin)?)
-        .env("STATOR_CLI", program_path("dev", "stator"))
         .env("STATOR_OPERATOR", program_path("dev", "operator"))
         .env("STATOR_XTASK", program_path("dev", "xtask"))
         .env("STATOR_ACTIONLINT", actionlint()?)

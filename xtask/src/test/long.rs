@@ -7,8 +7,8 @@ use anyhow::{Context, Result, anyhow};
 use super::junit;
 use super::suites::{SLOW_ON_A_CLUSTER, pytest};
 use crate::process::{
-    AS_IN_TESTS, cache_directory, cached, cargo, on_path, path_with, program_path, run,
-    target_directory, workspace_root,
+    AS_IN_TESTS, cache_directory, cached, cargo, on_path, path_with, run, target_directory,
+    workspace_root,
 };
 use crate::{conda, dependency_cache, nextest, python, sdks, setup, tools, upgrade};
 
@@ -180,7 +180,6 @@ pub(super) fn stores() -> Result<()> {
 fn migrations() -> Result<()> {
     run(pytest("tools", "migrations")?
         .args(["test_migrate.py", "test_migrate_rights.py"])
-        .env("STATOR_CLI", program_path("dev", "stator"))
         .env("STATOR_TEST_ALL_MIGRATIONS", "1"))
 }
 
@@ -217,7 +216,6 @@ pub(super) fn trigger_targets() -> Result<()> {
     let runtime = python::environment("tests/tools/lambda-requirements.txt")?;
     run(pytest("tools", "trigger-targets")?
         .arg("test_trigger_services.py")
-        .env("STATOR_CLI", program_path("dev", "stator"))
         .env("STATOR_KAFKA_CLASSPATH", class_path)
         .env("STATOR_LAMBDA_EMULATOR", emulator.join("aws-lambda-rie"))
         .env("STATOR_LAMBDA_PYTHON", runtime.join("python")))
