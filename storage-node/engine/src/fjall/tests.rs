@@ -227,8 +227,7 @@ fn writing_at_full_speed_never_stands_still() {
     println!(
         "{written} rows in {seconds} s, longest write {longest:?}, longest read {longest_read:?}, {runs} runs, {sealed} memtables wait"
     );
-    // Beside other tests, writes and reads alike have paused for over a second.
-    assert!(longest < Duration::from_secs(5), "a write took {longest:?}");
+    assert!(longest < Duration::from_secs(1), "a write took {longest:?}");
     assert!(sealed <= 3 && written > 100 * seconds);
 }
 
