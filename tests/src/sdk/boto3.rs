@@ -17,7 +17,7 @@ use crate::client::{Answer, Key, REGION, classify};
 
 const SERVER: &str = include_str!("boto3_server.py");
 const START_WITHIN: Duration = Duration::from_secs(60);
-/// More than ten attempts with a timeout of a minute each.
+/// Longer than ten attempts that each time out after a minute.
 const ANSWER_WITHIN: Duration = Duration::from_secs(700);
 
 /// It ends when this is dropped.
