@@ -37,12 +37,11 @@ const ENDURANCE: &[(&str, &str)] = &[
     ("STATOR_SEQUENCE_STEPS", "5000"),
     ("STATOR_KILLS", "10"),
     ("STATOR_MEMORY_CLIENTS", "200"),
-    ("STATOR_ENGINE_WRITE_SECONDS", "60"),
     ("STATOR_CACHE_FAULT_SECONDS", "60"),
     ("STATOR_OVERLOAD_SECONDS", "30"),
 ];
 const ENDURANCE_TESTS: &str = "(binary(=cluster) & test(/^(sequences|memory)::|leaders_are_killed|a_paused_node_catches_up/)) \
-    | test(never_stands_still) | test(grows_in_step_with_the_number_of_tables) | test(many_tables::) \
+    | test(grows_in_step_with_the_number_of_tables) | test(many_tables::) \
     | test(/^incomplete_volume::.*_after_a_/) | (package(stator-dax-proxy) & test(/^(cluster::history|overload)::/))";
 
 /// The files of the conformance suite that use an object store.
@@ -87,6 +86,15 @@ pub(super) fn doc() -> Result<()> {
 pub(super) fn seeds() -> Result<()> {
     let mut tests = nextest::command(&junit::file("seeds"))?;
     run(tests.args(["--profile=long", "--filterset", SEEDED_TESTS]).envs(SEEDS.iter().copied()))
+}
+
+/// The test limits the time of one write, and a write can wait for ten syncs. So no other phase may keep the disk busy.
+pub(super) fn engine() -> Result<()> {
+    let mut tests = nextest::command(&junit::file("engine"))?;
+    tests.args(["--profile=long", "--no-capture", "--filterset", "test(never_stands_still)"]);
+    // Else the kernel writes the output of the build to the disk during the test.
+    run(&mut Command::new("sync"))?;
+    run(tests.env("STATOR_ENGINE_WRITE_SECONDS", "60"))
 }
 
 pub(super) fn endurance() -> Result<()> {

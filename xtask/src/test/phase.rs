@@ -39,7 +39,9 @@ pub(super) enum Phase {
     RustSdk,
     /// Long: more seeds of every simulation, and the pinned seeds of planted bugs.
     Seeds,
-    /// Long: the tests with processes, and that of the engine, for longer and with more faults.
+    /// Long: the storage engine takes writes at full speed for a minute, without a stall.
+    Engine,
+    /// Long: the tests with processes, for longer and with more faults.
     Endurance,
     /// Long: from each release to this version, back, and forward again.
     Upgrade,
@@ -85,6 +87,7 @@ impl Phase {
             Self::Releases => long::releases(),
             Self::RustSdk => sdks::rust().map(drop),
             Self::Seeds => long::seeds(),
+            Self::Engine => long::engine(),
             Self::Endurance => long::endurance(),
             Self::Upgrade => long::upgrade(),
             Self::Soaks => long::soaks(),

@@ -22,13 +22,13 @@ const PREPARATION: [&[&[Phase]]; 2] = [&[&[Build], &[Downloads]], &[&[Setup]]];
 /// `Kubernetes` and `Rust` share a lane: each keeps two cores busy at times, and together they make requests time out.
 const DEFAULT: &[&[Phase]] =
     &[&[Kubernetes, Rust], &[Tools, DaxClients], &[Conformance, ConformanceCluster]];
-/// `KubernetesSoak` needs both cores, so it runs beside a phase that only waits. A low priority does not yield to pods, because they
-/// have control groups of their own.
+/// `Engine` needs the disk and `KubernetesSoak` both cores, so they run beside a phase that only waits. A low priority does not yield
+/// to pods, because they have control groups of their own.
 ///
 /// `Sdks` and `Soaks` share a lane, because both listen on the usual ports. `Endurance` and `Remainder` share one, because both have
 /// tests that fill two cores. The phases that need a result of [`COMPUTING`] are last in their lanes.
 const LONG: [&[&[Phase]]; 2] = [
-    &[&[KubernetesSoak], &[IncrementalExports]],
+    &[&[Engine, KubernetesSoak], &[IncrementalExports]],
     &[
         COMPUTING,
         &[Stores, TriggerTargets],
