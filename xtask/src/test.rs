@@ -42,6 +42,7 @@ pub(crate) struct Options {
 /// Runs the phases, and prints their times and the slowest tests.
 pub(crate) fn run(options: &Options) -> Result<()> {
     if let Some(phase) = options.phase {
+        let _lock = junit::lock_for_phase(&process::target_directory())?;
         return phase.run(options.on);
     }
     export(options.on)?;
@@ -50,7 +51,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     ensure!(
         options.on == Target::Local
             || stages.iter().flatten().flatten().any(|phase| *phase == Phase::Kubernetes),
-        "--on applies to the phase kubernetes, which is not part of this run"
+        "--on applies to the phase kubernetes, which is not part of this run: omit --on, and unset {TARGET_VARIABLE}"
     );
     if options.on == Target::Kind {
         kind::check_tools()?;

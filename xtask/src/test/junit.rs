@@ -1,14 +1,18 @@
 //! The folder with the logs of a run, and with the JUnit reports that nextest and pytest write.
 
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 
 use crate::process::target_directory;
 
 /// A copy of this program runs the phases, because the build replaces the original.
 pub(super) const PROGRAM: &str = "xtask";
+
+const RUN_LOCK: &str = "test-reports.lock";
+/// The phases share this lock. They outlive a run whose first process alone is killed.
+const PHASE_LOCK: &str = "test-phases.lock";
 
 #[derive(Debug, PartialEq)]
 pub(super) struct Test {
@@ -46,10 +50,37 @@ pub(super) fn clear() -> Result<File> {
 }
 
 fn lock_reports(target: &Path) -> Result<File> {
-    fs::create_dir_all(target).context("cannot create the target folder")?;
-    let lock = File::create(target.join("test-reports.lock")).context("cannot create a lock")?;
-    lock.try_lock().context("another `cargo xtask test` is running in this clone")?;
+    let Some(lock) = try_lock(target, RUN_LOCK)? else {
+        bail!("another `cargo xtask test` is running in this clone");
+    };
+    if try_lock(target, PHASE_LOCK)?.is_none() {
+        bail!(
+            "phases of a killed `cargo xtask test` are still running in this clone: wait for them, or kill their process group"
+        );
+    }
     Ok(lock)
+}
+
+/// No new run starts in `target` while the caller keeps the returned file.
+pub(super) fn lock_for_phase(target: &Path) -> Result<File> {
+    let lock = open_lock(target, PHASE_LOCK)?;
+    lock.lock_shared().with_context(|| format!("cannot lock {PHASE_LOCK}"))?;
+    Ok(lock)
+}
+
+/// Returns `None` if another process has the lock.
+fn try_lock(target: &Path, name: &str) -> Result<Option<File>> {
+    let lock = open_lock(target, name)?;
+    match lock.try_lock() {
+        Ok(()) => Ok(Some(lock)),
+        Err(TryLockError::WouldBlock) => Ok(None),
+        Err(TryLockError::Error(cause)) => Err(cause).context(format!("cannot lock {name}")),
+    }
+}
+
+fn open_lock(target: &Path, name: &str) -> Result<File> {
+    fs::create_dir_all(target).context("cannot create the target folder")?;
+    File::create(target.join(name)).with_context(|| format!("cannot create {name}"))
 }
 
 /// The tests of all reports.
@@ -91,6 +122,14 @@ mod tests {
         let target = tempfile::tempdir().unwrap();
         let _first = lock_reports(target.path()).unwrap();
         assert!(lock_reports(target.path()).is_err());
+    }
+
+    #[test]
+    fn a_run_is_refused_while_phases_of_a_killed_run_remain() {
+        let target = tempfile::tempdir().unwrap();
+        let _phases = [(); 2].map(|()| lock_for_phase(target.path()).unwrap());
+        let refusal = lock_reports(target.path()).unwrap_err().to_string();
+        assert!(refusal.contains("phases of a killed"), "{refusal}");
     }
 
     #[test]
