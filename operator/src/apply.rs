@@ -127,13 +127,18 @@ impl Kubernetes {
 
     /// Applies a child if the live object differs from it. Returns the live object.
     ///
+    /// A terminating StatefulSet stays unchanged: it manages no pods, and the child may differ from it in immutable fields.
+    ///
     /// # Errors
     ///
     /// Those of the API server, and [`ConvergeError::NotOurs`].
     pub async fn converge(&self, child: &Child) -> Result<(Value, Written), ConvergeError> {
         let (api, live) = self.live(child).await?;
+        let is_terminating_set = |live: &Value| {
+            child.kind == "StatefulSet" && live.pointer("/metadata/deletionTimestamp").is_some()
+        };
         if let Some(live) = live
-            && diff::covers(&live, &child.body)
+            && (is_terminating_set(&live) || diff::covers(&live, &child.body))
         {
             return Ok((live, Written::Unchanged));
         }

@@ -9,7 +9,9 @@ use crate::{
     plan::{
         Health, hibernation,
         storage_cluster::{SOON, StoragePlan},
-        volume_growth::{is_less, plan as plan_growth, reached, refused, way_back},
+        volume_growth::{
+            can_orphan_pods, is_less, plan as plan_growth, reached, refused, way_back,
+        },
     },
 };
 
@@ -38,11 +40,13 @@ pub(super) async fn grow_volumes(
             growth.health = refused(claim, &error.to_string());
         }
     }
-    if let Some(rack) = &growth.rack {
-        // The next pass creates it again.
-        kubernetes.delete_set_around_pods(&names.namespace, &names.rack(rack)).await?;
-    } else {
-        growth.health.append(&way_back(written, reached));
+    match &growth.rack {
+        Some(rack) if can_orphan_pods(rack, &standing.sets) => {
+            // A later pass creates it again.
+            kubernetes.delete_set_around_pods(&names.namespace, &names.rack(rack)).await?;
+        }
+        Some(_) => {}
+        None => growth.health.append(&way_back(written, reached)),
     }
     if plan.health == Health::Synced {
         plan.health = growth.health;

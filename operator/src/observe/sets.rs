@@ -81,6 +81,8 @@ fn live_set(set: StatefulSet) -> Option<LiveSet> {
             .and_then(|container| container.env.as_ref())
             .is_some_and(|env| env.iter().any(|variable| variable.name == REPLICATION_LISTEN)),
         peers_argument: args.pop(),
+        is_new: set.status.is_none_or(|status| status.observed_generation.is_none()),
+        is_terminating: set.metadata.deletion_timestamp.is_some(),
     })
 }
 
@@ -124,6 +126,8 @@ mod tests {
             has_disposable_volumes: true,
             has_replication_port: true,
             peers_argument: None,
+            is_new: true,
+            is_terminating: false,
         };
         assert_eq!((sets.len(), &sets[1]), (3, &expected));
         let argument = Some("--peers=a=h:1".to_owned());

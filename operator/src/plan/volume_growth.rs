@@ -91,6 +91,13 @@ pub fn plan(
     }
 }
 
+/// Whether the StatefulSet of `rack` can be deleted around its pods now.
+///
+/// The garbage collector may miss that a new StatefulSet has just adopted a pod. It then deletes that pod instead of orphaning it.
+pub fn can_orphan_pods(rack: &str, sets: &[LiveSet]) -> bool {
+    !sets.iter().any(|set| set.is_terminating || (set.is_new && set.rack == rack))
+}
+
 /// The health after Kubernetes has refused a larger claim.
 pub fn refused(claim: &str, why: &str) -> Health {
     let message = format!("PersistentVolumeClaim {claim} cannot grow: {why}");
@@ -172,6 +179,14 @@ mod tests {
         let mut other = small;
         other[0].storage_class_name = Some("gone".to_owned());
         check(&other, true, (&[], None), "there is no StorageClass gone");
+    }
+
+    #[test]
+    fn a_set_is_not_deleted_while_it_adopts_pods_or_another_one_terminates() {
+        let set = |rack: &str| LiveSet { rack: rack.to_owned(), ..LiveSet::default() };
+        let sets = [LiveSet { is_new: true, ..set("a") }, set("b")];
+        assert!(!can_orphan_pods("a", &sets) && can_orphan_pods("b", &sets));
+        assert!(!can_orphan_pods("b", &[LiveSet { is_terminating: true, ..set("a") }, set("b")]));
     }
 
     #[test]

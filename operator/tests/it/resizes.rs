@@ -330,6 +330,32 @@ async fn larger_volumes_grow_in_place() {
 }
 
 #[tokio::test]
+async fn a_terminating_set_is_neither_written_nor_deleted_again() {
+    let world = World::new();
+    world.bring_up().await;
+    for claim in world.api.paths("/persistentvolumeclaims/data-default-storage") {
+        let size = json!({"storage": "20Gi"});
+        let grown =
+            json!({"spec": {"resources": {"requests": size}}, "status": {"capacity": size}});
+        world.api.change(&claim, grown);
+    }
+    let first = format!("{SETS}default-storage-a");
+    world.api.change(&first, json!({"metadata": {"finalizers": ["orphan"]}}));
+    world.api.change(STORAGE, json!({"spec": {"volume": {"size": "20Gi"}}}));
+    world.api.take_writes();
+    world.passes(3).await;
+    let mut writes = world.api.take_writes();
+    writes.retain(|write| write.contains("/statefulsets/default-storage"));
+    assert_eq!(writes, [format!("DELETE {first}")]);
+    assert_eq!(world.ready(STORAGE).0, "GrowingVolumes");
+
+    world.api.remove(&first);
+    world.passes(6).await;
+    assert_eq!(world.deleted(), ["b", "c"].map(|rack| format!("{SETS}default-storage-{rack}")));
+    assert_eq!(world.ready(STORAGE).0, "Synced");
+}
+
+#[tokio::test]
 async fn the_volumes_of_a_deleted_object_grow_to_the_size_that_its_successor_asks_for() {
     let world = World::new();
     world.bring_up().await;

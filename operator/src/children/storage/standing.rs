@@ -35,6 +35,9 @@ pub struct LiveSet {
     pub has_replication_port: bool,
     /// The argument `--peers` in the template.
     pub peers_argument: Option<String>,
+    /// Its controller has not seen it yet, and may be about to adopt pods.
+    pub is_new: bool,
+    pub is_terminating: bool,
 }
 
 /// The nodes that a cluster has now. `listed` are those in its ConfigMap, and `served` those with which it last served. `wanted` are those
@@ -95,8 +98,10 @@ impl Standing {
     }
 
     /// A StatefulSet cannot change the size of its claims. It is made anew when all volumes have grown.
+    /// A terminating one may be gone before this pass applies it, and its successor must not get the old size.
     pub(super) fn volume_size<'a>(&'a self, rack: &str, spec: &'a str) -> &'a str {
-        self.set(rack).and_then(|set| set.volume_size.as_deref()).unwrap_or(spec)
+        let set = self.set(rack).filter(|set| !set.is_terminating);
+        set.and_then(|set| set.volume_size.as_deref()).unwrap_or(spec)
     }
 
     /// The racks whose last node has left.

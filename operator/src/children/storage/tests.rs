@@ -104,6 +104,20 @@ fn live(rack: &str, replicas: i32) -> LiveSet {
     LiveSet { rack: rack.to_owned(), replicas, ..LiveSet::default() }
 }
 
+#[test]
+fn the_successor_of_a_terminating_set_gets_the_volume_size_of_the_spec() {
+    let cluster = cluster("default");
+    let small = |rack| LiveSet { volume_size: Some("1Gi".to_owned()), ..live(rack, 1) };
+    let sets = vec![LiveSet { is_terminating: true, ..small("a") }, small("b")];
+    let standing = Standing { sets, ..settled(&cluster) };
+    let children = children(&cluster, &Defaults::default(), &standing);
+    let size = |name| {
+        let claim = &find(&children, "StatefulSet", name).body["spec"]["volumeClaimTemplates"][0];
+        claim["spec"]["resources"]["requests"]["storage"].clone()
+    };
+    assert_eq!([size("default-storage-a"), size("default-storage-b")], ["10Gi", "1Gi"]);
+}
+
 /// The rack `d` has left the spec, and `e` the cluster.
 #[test]
 fn a_rack_stays_until_its_nodes_have_left() {
