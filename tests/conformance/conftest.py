@@ -24,7 +24,13 @@ from concurrent.futures import ThreadPoolExecutor
 import boto3
 import pytest
 from botocore.auth import SigV4Auth
-from botocore.awsrequest import AWSRequest
+from botocore.awsrequest import (
+    AWSHTTPConnection,
+    AWSHTTPConnectionPool,
+    AWSHTTPSConnection,
+    AWSHTTPSConnectionPool,
+    AWSRequest,
+)
 from botocore.config import Config
 from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
@@ -36,6 +42,35 @@ START_SECONDS = 20
 # What PutItem, UpdateItem and DeleteItem put before what they refuse about a request as such.
 DETECTED = "1 validation error detected: "
 pytest.register_assert_rewrite("jobs")
+
+
+class ExpiresWhenIdle:
+    """A server closes a connection after an idle minute. A request that is sent just then fails, and these clients do not retry."""
+
+    idle_seconds_max = 45
+    answered = 0.0
+
+    def getresponse(self):
+        response = super().getresponse()
+        self.answered = time.monotonic()
+        return response
+
+    @property
+    def is_connected(self):
+        """The pool asks this before it reuses a connection."""
+        return time.monotonic() - self.answered < self.idle_seconds_max and super().is_connected
+
+
+class HttpConnection(ExpiresWhenIdle, AWSHTTPConnection):
+    pass
+
+
+class HttpsConnection(ExpiresWhenIdle, AWSHTTPSConnection):
+    pass
+
+
+AWSHTTPConnectionPool.ConnectionCls = HttpConnection
+AWSHTTPSConnectionPool.ConnectionCls = HttpsConnection
 
 
 def pytest_addoption(parser):
