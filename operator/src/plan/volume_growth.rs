@@ -91,7 +91,7 @@ pub fn plan(
     }
 }
 
-/// Whether the StatefulSet of `rack` can be deleted around its pods now.
+/// Whether the StatefulSet of `rack` can be deleted now without losing its pods.
 ///
 /// The garbage collector may miss that a new StatefulSet has just adopted a pod. It then deletes that pod instead of orphaning it.
 pub fn can_orphan_pods(rack: &str, sets: &[LiveSet]) -> bool {

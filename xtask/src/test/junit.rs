@@ -11,7 +11,7 @@ use crate::process::target_directory;
 pub(super) const PROGRAM: &str = "xtask";
 
 const RUN_LOCK: &str = "test-reports.lock";
-/// The phases share this lock. They outlive a run whose first process alone is killed.
+/// Each phase holds this lock in shared mode, because phases keep running when only their parent process is killed.
 const PHASE_LOCK: &str = "test-phases.lock";
 
 #[derive(Debug, PartialEq)]

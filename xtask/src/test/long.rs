@@ -88,7 +88,7 @@ pub(super) fn seeds() -> Result<()> {
     run(tests.args(["--profile=long", "--filterset", SEEDED_TESTS]).envs(SEEDS.iter().copied()))
 }
 
-/// The test limits the time of one write, and a write can wait for ten syncs. So no other phase may keep the disk busy.
+/// The test limits the time of one write, and a write can wait for several syncs. So no other phase may keep the disk busy.
 pub(super) fn engine() -> Result<()> {
     let mut tests = nextest::command(&junit::file("engine"))?;
     tests.args(["--profile=long", "--no-capture", "--filterset", "test(never_stands_still)"]);

@@ -35,7 +35,7 @@ pub struct LiveSet {
     pub has_replication_port: bool,
     /// The argument `--peers` in the template.
     pub peers_argument: Option<String>,
-    /// Its controller has not seen it yet, and may be about to adopt pods.
+    /// The StatefulSet controller has not observed this set yet, and may be about to adopt pods.
     pub is_new: bool,
     pub is_terminating: bool,
 }
@@ -98,7 +98,7 @@ impl Standing {
     }
 
     /// A StatefulSet cannot change the size of its claims. It is made anew when all volumes have grown.
-    /// A terminating one may be gone before this pass applies it, and its successor must not get the old size.
+    /// A terminating StatefulSet gets the size of the spec, because this pass may be the one that recreates it.
     pub(super) fn volume_size<'a>(&'a self, rack: &str, spec: &'a str) -> &'a str {
         let set = self.set(rack).filter(|set| !set.is_terminating);
         set.and_then(|set| set.volume_size.as_deref()).unwrap_or(spec)
