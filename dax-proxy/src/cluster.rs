@@ -144,7 +144,7 @@ impl Cluster {
         let mut members = if self.is_primary() {
             self.sessions.members(self.listed())
         } else {
-            self.role.members()
+            self.role.members(Instant::now())
         };
         if !self.is_primary() && self.role.primary().is_none() {
             // The last known primary may be gone. Clients need one, and any node takes any request: this one will do.

@@ -10,6 +10,10 @@ use super::message::{Applied, Apply, CacheChange, Member};
 use crate::cache::CacheKey;
 use crate::hits_until::HitsUntil;
 
+/// How long a node passes on the list of members that it received from a primary. A client uses a list for about four seconds,
+/// and on Kubernetes a node serves for ten seconds after it leaves the list. An older list could name a node that has stopped.
+const MEMBERS_VALID_FOR: Duration = Duration::from_secs(3);
+
 /// The caches of this node, as the cluster uses them.
 pub(crate) trait Caches: Send + Sync + 'static {
     /// Carries a change out.
@@ -30,8 +34,8 @@ pub(crate) struct Role {
     clean: AtomicBool,
     /// As a replica.
     session: Mutex<Option<PrimarySession>>,
-    /// All nodes, as a primary has last named them.
-    members: Mutex<Vec<Member>>,
+    /// All nodes, as a primary has last named them, and when that list expires.
+    members: Mutex<(Vec<Member>, Instant)>,
 }
 
 /// A replica's session with the primary.
@@ -52,7 +56,7 @@ impl Role {
             hits: HitsUntil::never(base),
             clean: AtomicBool::new(false),
             session: Mutex::new(None),
-            members: Mutex::default(),
+            members: Mutex::new((Vec::new(), base)),
         }
     }
 
@@ -115,7 +119,7 @@ impl Role {
     pub(crate) fn granted(&self, id: u64, sent: Instant, lease: Duration, members: Vec<Member>) {
         let session = self.session.lock();
         if session.as_ref().is_some_and(|session| session.id == id && session.joined) {
-            *self.members.lock() = members;
+            *self.members.lock() = (members, sent + MEMBERS_VALID_FOR);
             self.hits.set(Some(sent + lease));
         }
     }
@@ -127,9 +131,10 @@ impl Role {
         Some((joined.id, joined.primary))
     }
 
-    /// All nodes, as a primary has last named them.
-    pub(crate) fn members(&self) -> Vec<Member> {
-        self.members.lock().clone()
+    /// All nodes, as a primary has last named them. Empty once that list has expired.
+    pub(crate) fn members(&self, now: Instant) -> Vec<Member> {
+        let (members, expires) = &*self.members.lock();
+        if now < *expires { members.clone() } else { Vec::new() }
     }
 
     /// Carries out the changes that the primary sends, each once: the primary repeats a message that it has no answer to, and

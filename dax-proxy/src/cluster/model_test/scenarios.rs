@@ -254,3 +254,48 @@ fn without_the_lease_writes_are_slower_and_not_refused() {
 }
 
 const NO_LEASE: Fault = Fault { peers: None, lease: true };
+
+/// Fails if `node` tells clients of `stopped` within the next three seconds.
+async fn does_not_list(world: &World, node: &str, stopped: &str) -> Result<(), String> {
+    let cluster = world.node(node).proxy.cluster.clone().unwrap();
+    for _ in 0..300 {
+        if cluster.members().iter().any(|member| member.name == stopped) {
+            return Err(format!("{node} lists {stopped}, which has stopped"));
+        }
+        sleep(Duration::from_millis(10)).await;
+    }
+    Ok(())
+}
+
+/// As in a rolling restart after a scale-down. The primary last received a list of members when it was a replica.
+#[test]
+fn a_primary_that_steps_down_lists_no_node_that_stopped_during_its_tenure() {
+    for seed in SEEDS {
+        play(seed, None, a_former_replica_steps_down).unwrap();
+    }
+}
+
+async fn a_former_replica_steps_down(world: &World) -> Result<(), String> {
+    let (first, [one, other]) = world.all_hold_the_first().await?;
+    world.restart(first, Duration::from_secs(10)).await;
+    let is_primary = world.network.holder().as_deref() == Some(one);
+    let (primary, stopped) = if is_primary { (one, other) } else { (other, one) };
+    world.node(stopped).stop().await;
+    sleep(Duration::from_secs(10)).await;
+    world.node(primary).retire();
+    does_not_list(world, primary, stopped).await
+}
+
+#[test]
+fn a_replica_that_is_cut_off_stops_listing_the_others() {
+    for seed in SEEDS {
+        play(seed, None, async |world| {
+            let (_, [cut, stopped]) = world.all_hold_the_first().await?;
+            world.network.set_fault(cut, Fault { peers: Some(Cut::Hangs), lease: true });
+            world.node(stopped).stop().await;
+            sleep(Duration::from_secs(4)).await;
+            does_not_list(world, cut, stopped).await
+        })
+        .unwrap();
+    }
+}
