@@ -31,6 +31,7 @@ mod attribute_lists;
 pub mod election;
 mod election_loop;
 mod forward;
+#[cfg(feature = "kubernetes")]
 pub mod kubernetes;
 mod message;
 pub mod peer;

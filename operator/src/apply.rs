@@ -29,13 +29,11 @@ use crate::{
     children::{self, Child},
     crd::{Backup, Table, TableSpec},
     diff,
+    names::FIELD_MANAGER,
     plan::{EventDraft, backup, deletion::POLICY_ANNOTATION},
 };
 
 pub use self::pods::Eviction;
-
-/// The field manager of everything that the operator writes.
-pub const FIELD_MANAGER: &str = "stator-operator";
 
 /// Longest note of an Event, in bytes. The API refuses longer ones.
 const NOTE_BYTES_MAX: usize = 1_000;

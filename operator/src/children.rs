@@ -16,7 +16,7 @@ pub mod worker;
 
 use serde_json::{Map, Value, json};
 
-use crate::{apply::FIELD_MANAGER, defaults::Defaults, diff};
+use crate::{defaults::Defaults, diff, names::FIELD_MANAGER};
 
 /// The label with the program that has created an object.
 pub(crate) const MANAGED_BY: &str = "app.kubernetes.io/managed-by";

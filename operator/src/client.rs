@@ -17,7 +17,7 @@ use kube::{
 };
 use tower::{BoxError, Layer, Service};
 
-use crate::{lease::Leadership, metrics::Metrics};
+use crate::{leadership::Leadership, metrics::Metrics};
 
 /// How long a call may take, its whole answer included. On a connection that was silently dropped no answer ever comes.
 pub const CALL_DEADLINE: Duration = Duration::from_secs(10);

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand};
 use stator_kit::sigv4::AccessKeyArgs;
 
+#[cfg(feature = "kubernetes")]
 use crate::run::RunArgs;
 
 /// DynamoDB-compatible tables on Kubernetes.
@@ -18,6 +19,7 @@ pub struct Cli {
 #[derive(Subcommand)]
 pub enum Command {
     /// Run as the operator in a Kubernetes cluster.
+    #[cfg(feature = "kubernetes")]
     Run(RunArgs),
     /// Apply the Tables of a manifest to a DynamoDB endpoint, without Kubernetes.
     Apply {

@@ -5,7 +5,7 @@
 //! own clock. The leader counts its time from before it sent the renewal, so its time ends first. From then on its clients
 //! refuse to change anything ([`Leadership`]), whatever its tasks still try.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use k8s_openapi::{
     api::coordination::v1::{Lease, LeaseSpec},
@@ -13,11 +13,12 @@ use k8s_openapi::{
     jiff::Timestamp,
 };
 use kube::{Api, Client, api::PostParams};
-use parking_lot::Mutex;
 use stator_kit::clock::SharedClock;
 use thiserror::Error;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+
+use crate::leadership::Leadership;
 
 /// After this time without a renewal a standby takes the lease.
 const DURATION: Duration = Duration::from_secs(15);
@@ -34,28 +35,6 @@ const RELEASE: Duration = Duration::from_secs(4);
 #[derive(Debug, Error)]
 #[error("lost the lease: {0}")]
 pub struct LeaseLost(String);
-
-/// The time until which this operator leads. Clones share it.
-#[derive(Clone, Debug, Default)]
-pub struct Leadership {
-    until: Arc<Mutex<Option<Instant>>>,
-}
-
-impl Leadership {
-    /// How much longer this operator leads; nothing if it does not.
-    pub fn remaining(&self) -> Option<Duration> {
-        let until = (*self.until.lock())?;
-        until.checked_duration_since(Instant::now()).filter(|remaining| !remaining.is_zero())
-    }
-
-    pub fn extend(&self, until: Instant) {
-        *self.until.lock() = Some(until);
-    }
-
-    fn end(&self) {
-        *self.until.lock() = None;
-    }
-}
 
 /// One operator's part in the election.
 pub struct Elector {

@@ -12,20 +12,29 @@
 )]
 pub mod crd;
 
+#[cfg(feature = "kubernetes")]
 pub mod apply;
 pub mod apply_file;
 pub mod children;
+#[cfg(feature = "kubernetes")]
 pub mod client;
 pub mod config;
+#[cfg(feature = "kubernetes")]
 pub mod controller;
 pub mod defaults;
 pub mod diff;
+pub mod leadership;
+#[cfg(feature = "kubernetes")]
 pub mod lease;
+#[cfg(feature = "kubernetes")]
 pub mod metrics;
 pub mod names;
+#[cfg(feature = "kubernetes")]
 pub mod observe;
 pub mod plan;
+#[cfg(feature = "kubernetes")]
 pub mod run;
 pub mod service;
 pub mod size;
+#[cfg(feature = "kubernetes")]
 pub mod webhook;

@@ -7,7 +7,6 @@ use stator_kit::{clock::SystemWallClock, sigv4::AccessKey, task::TaskOwner, text
 use stator_operator::{
     apply_file,
     config::{Cli, Command},
-    run,
     service::{Clients as _, Endpoint, SignedClients},
 };
 
@@ -31,7 +30,8 @@ async fn main() -> ExitCode {
 
 async fn execute() -> anyhow::Result<()> {
     match Cli::parse().command {
-        Command::Run(args) => run::run(args).await,
+        #[cfg(feature = "kubernetes")]
+        Command::Run(args) => stator_operator::run::run(args).await,
         Command::Apply { file, endpoint, region, key } => {
             // `storage-node dev` accepts any key.
             let key = key.access_key().unwrap_or_else(|| AccessKey::new("local", "local"));

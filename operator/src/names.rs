@@ -1,8 +1,11 @@
 //! The names of all objects that the operator creates. Users find Services and Secrets by them, so they never change.
 
-use kube::api::ObjectMeta;
+use kube::core::ObjectMeta;
 
 use crate::crd::{DaxCluster, Migration, StorageCluster, Trigger, table::DEFAULT_STORAGE_CLUSTER};
+
+/// The field manager of everything that the operator writes.
+pub const FIELD_MANAGER: &str = "stator-operator";
 
 /// The pods' label with the name of their `StorageCluster`.
 pub const STORAGE_CLUSTER_LABEL: &str = "stator.dev/storage-cluster";

@@ -36,7 +36,7 @@ pub mod volumes;
 pub mod worker;
 
 use jiff::Timestamp;
-use kube::api::ObjectMeta;
+use kube::core::ObjectMeta;
 
 use crate::crd::condition::{self, Condition, Truth};
 

@@ -168,6 +168,7 @@ fn build() -> Result<()> {
         "--release",
         "--locked",
         "--no-default-features",
+        "--features=stator-dax-proxy/kubernetes",
         "--package=stator-storage-node",
         "--package=stator-dax-proxy",
         "--package=stator-tests",

@@ -12,7 +12,6 @@ use super::caches::Caches;
 use super::ports::Addresses;
 use super::{Base, ClusterOptions, FILES_INTERVAL, PrimaryOptions, StartError};
 use crate::cluster::election::Electorate;
-use crate::cluster::kubernetes::KubernetesLease;
 use crate::cluster::{self, Cluster, ClusterParts, HttpTransport, Member};
 use crate::metrics::ClusterCollector;
 use crate::node::{LocalCaches, PeerRequests};
@@ -86,9 +85,16 @@ impl ClusterNode {
         let electorate = match primary {
             PrimaryOptions::Fixed(name) => Electorate::Fixed(name),
             PrimaryOptions::Lease(store) => Electorate::Lease(store),
+            #[cfg(feature = "kubernetes")]
             PrimaryOptions::Kubernetes(name) => {
-                let lease = KubernetesLease::in_cluster(&name, Arc::clone(&base.clock)).await?;
+                let clock = Arc::clone(&base.clock);
+                let lease = cluster::kubernetes::KubernetesLease::in_cluster(&name, clock).await?;
                 Electorate::Lease(Box::new(lease))
+            }
+            #[cfg(not(feature = "kubernetes"))]
+            PrimaryOptions::Kubernetes(_) => {
+                let problem = "this program was built without the feature `kubernetes`";
+                return Err(cluster::election::LeaseError(problem.to_owned()).into());
             }
         };
         let (requests, memory) = (Arc::new(requests), base.memory.clone());

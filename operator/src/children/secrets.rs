@@ -14,9 +14,8 @@ use serde_json::{Value, json};
 use stator_kit::{rng::RandomSource, sigv4::AccessKey, text};
 
 use super::{Child, MANAGED_BY};
-use crate::apply::FIELD_MANAGER;
 use crate::crd::access;
-use crate::names::{STORAGE_CLUSTER_LABEL, StorageNames};
+use crate::names::{FIELD_MANAGER, STORAGE_CLUSTER_LABEL, StorageNames};
 
 /// Member of a Secret with an access key's id, and the environment variable of the AWS SDKs.
 pub const ACCESS_KEY_ID: &str = "AWS_ACCESS_KEY_ID";

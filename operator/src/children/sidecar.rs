@@ -78,7 +78,7 @@ pub fn inject(pod: &Pod, namespace: &str, defaults: &Defaults, lookups: &Lookups
 }
 
 /// The DaxCluster that the pod names, if the name is valid.
-pub(crate) fn requested_cache(pod: &Pod) -> Option<&str> {
+pub fn requested_cache(pod: &Pod) -> Option<&str> {
     annotation(pod, SIDECAR_ANNOTATION)
         .filter(|text| *text != "false" && name(SIDECAR_ANNOTATION, text, "a DaxCluster").is_ok())
 }

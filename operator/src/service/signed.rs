@@ -21,7 +21,7 @@ use stator_kit::{
 use stator_model::admin::ADMIN_SERVICE_NAME;
 use tokio::time::Instant;
 
-use crate::{lease::Leadership, names::PUBLIC_ROOTS_FILE};
+use crate::{leadership::Leadership, names::PUBLIC_ROOTS_FILE};
 
 use super::{
     AdminService, BackupService, Clients, Endpoint, IamService, ServiceError, StateService,

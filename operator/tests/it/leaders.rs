@@ -12,10 +12,7 @@ use kube::{
 use parking_lot::Mutex;
 use serde_json::json;
 use stator_kit::clock::SystemWallClock;
-use stator_operator::{
-    client::Limits,
-    lease::{Elector, Leadership},
-};
+use stator_operator::{client::Limits, leadership::Leadership, lease::Elector};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tower::Layer as _;

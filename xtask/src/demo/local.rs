@@ -10,7 +10,7 @@ use super::addresses::{Addresses, Nodes};
 use super::programs::Programs;
 use super::{Options, Serving, failure, table_name};
 use crate::pair::{client_environment, local_command};
-use crate::process::{PROGRAMS, build, program_path, workspace_root};
+use crate::process::{PROGRAMS, build_command, program_path, run, workspace_root};
 use crate::{python, setup};
 
 pub(super) fn demo(options: &Options, serving: &Serving<'_>, stop: &AtomicBool) -> Result<()> {
@@ -59,7 +59,12 @@ pub(super) fn prepare(options: &Options, programs: &[&str]) -> Result<PathBuf> {
             None => python::environment(python::DEMO).map(|bin| bin.join("python")),
         });
         if !options.no_build {
-            build(&options.profile, programs)?;
+            let mut build = build_command(&options.profile, programs);
+            // Other commands use the programs of other profiles too, so those keep their Kubernetes parts.
+            if options.profile == "demo" {
+                build.arg("--no-default-features");
+            }
+            run(&mut build)?;
         }
         python.join().map_err(|_| anyhow!("the installation of boto3 panicked"))?
     })

@@ -244,6 +244,12 @@ pub(super) fn incremental_exports() -> Result<()> {
     })
 }
 
+pub(super) fn demo() -> Result<()> {
+    // Each run starts with an empty folder of reports, so the demo starts without data.
+    let data = junit::folder().join("demo");
+    xtask(&["demo", "--once", &format!("--data-dir={}", data.display())])
+}
+
 /// Runs another command of this program.
 fn xtask(arguments: &[&str]) -> Result<()> {
     println!("cargo xtask {}", arguments.join(" "));

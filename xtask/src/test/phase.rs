@@ -63,6 +63,8 @@ pub(super) enum Phase {
     LocalKubernetes,
     /// Long: the reliability run on the local Kubernetes in short form, and the tests that `kubernetes` leaves out.
     KubernetesSoak,
+    /// Long: `cargo xtask demo` with its own build, which leaves out the Kubernetes parts.
+    Demo,
 }
 
 impl Phase {
@@ -101,6 +103,7 @@ impl Phase {
                 kubernetes::test_local_cluster(&junit::file("local-kubernetes"))
             }
             Self::KubernetesSoak => long::kubernetes_soak(),
+            Self::Demo => long::demo(),
         }
     }
 }

@@ -27,7 +27,9 @@ const DEFAULT: &[&[Phase]] =
 ///
 /// `Sdks` and `Soaks` share a lane, because both listen on the usual ports. `Endurance` and `Remainder` share one, because both have
 /// tests that fill two cores. The phases that need a result of [`COMPUTING`] are last in their lanes.
-const LONG: [&[&[Phase]]; 2] = [
+///
+/// `Demo` runs alone: its build fills both cores, and at a low priority its programs would time out.
+const LONG: [&[&[Phase]]; 3] = [
     &[&[Engine, KubernetesSoak], &[IncrementalExports]],
     &[
         COMPUTING,
@@ -35,6 +37,7 @@ const LONG: [&[&[Phase]]; 2] = [
         &[Unrest, Endurance, Remainder, Upgrade],
         &[Regions, LocalKubernetes, Soaks, Sdks],
     ],
+    &[&[Demo]],
 ];
 /// These phases have no timeouts in real time. They run with a low priority, on the processor time that the others leave.
 const COMPUTING: &[Phase] = &[Deny, Releases, RustSdk, Seeds, Doc];

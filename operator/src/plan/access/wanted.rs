@@ -2,18 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kube::{ResourceExt as _, api::ObjectMeta};
+use kube::{ResourceExt as _, core::ObjectMeta};
 use serde_json::{Value, json};
 
 use super::{Entities, Entity, Kind, Settings, workers::WorkerAccess};
 use crate::{
-    apply::FIELD_MANAGER,
     crd::{
         StorageCluster, Table,
         access::{AccessKey, PermissionsSpec, Policy, Role},
         table::DEFAULT_STORAGE_CLUSTER,
     },
-    names::StorageNames,
+    names::{FIELD_MANAGER, StorageNames},
     plan::{Health, creation_order},
 };
 

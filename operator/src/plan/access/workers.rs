@@ -1,6 +1,6 @@
 //! What the workers of a `Trigger` or `Migration` may do.
 
-use kube::api::ObjectMeta;
+use kube::core::ObjectMeta;
 use serde_json::{Value, json};
 
 use crate::{
