@@ -130,6 +130,12 @@ def test_a_key_of_other_types_is_timed_over_http_only(start, tmp_path):
     assert len(figures(screen, "median")) == 2
 
 
+def test_a_misspelt_table_name_field_is_named_with_its_file(start, tmp_path):
+    manifest = tmp_path / "typo.yaml"
+    manifest.write_text("kind: Table\nspec:\n  tabelName: orders\n")
+    assert f"{manifest} has no line `tableName: NAME`" in screen_of(start("--manifest", manifest), code=1)
+
+
 def test_a_taken_port_is_named_before_anything_starts(start, ports, tmp_path):
     with socket.create_server(("127.0.0.1", ports[5])):
         screen = screen_of(start("--nodes", "3"), code=1)

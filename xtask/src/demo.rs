@@ -108,7 +108,7 @@ impl Serving<'_> {
             println!("\n{} was edited", self.manifest.display());
             // A mistake in the manifest does not end the demo.
             if let Err(error) = apply() {
-                println!("not applied: {error:#}");
+                println!("not applied: {error:#}; correct the file and save it again");
             }
             applied = now;
         }
@@ -123,5 +123,5 @@ fn table_name(manifest: &Path) -> Result<String> {
     text.lines()
         .find_map(|line| line.trim().strip_prefix("tableName:"))
         .map(|name| name.trim().trim_matches(['"', '\'']).to_owned())
-        .context("the manifest names no table")
+        .with_context(|| format!("{} has no line `tableName: NAME`", manifest.display()))
 }

@@ -92,7 +92,8 @@ pub(crate) fn are_free(ports: &[(&str, &str)]) -> Result<()> {
         .collect();
     ensure!(
         busy.is_empty(),
-        "cannot listen on {}: another program, or another pair of these, already does",
+        "cannot listen on {}: another program already does\n\
+         a killed `cargo xtask` leaves its storage-node and dax-proxy running; `lsof -i :PORT` shows the process",
         busy.join(", ")
     );
     Ok(())

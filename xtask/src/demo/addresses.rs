@@ -86,7 +86,9 @@ impl Addresses {
             (&*self.cache_peers, "dax-proxy's peers"),
         ]);
         are_free(&all).map_err(|busy| {
-            anyhow!("{busy}\nstop that program, or choose other ports with --first-port PORT")
+            anyhow!(
+                "{busy}\nstop that program, or choose other ports with --first-port PORT; a second demo also needs --data-dir FOLDER"
+            )
         })
     }
 }

@@ -99,7 +99,9 @@ fn print_endpoints(addresses: &Addresses, manifest: &Path) {
     println!("  DynamoDB API   {}", apis.join(" "));
     println!("  cache          http://{cache}, for DAX clients dax://{cache}");
     println!("  metrics        http://{}/metrics http://{cache_ops}/metrics", first.ops);
-    println!("for an AWS SDK or the AWS CLI:");
+    println!(
+        "for an AWS SDK or the AWS CLI, through the cache (a Query or Scan there can miss writes for five minutes):"
+    );
     for (name, value) in client_environment(cache) {
         println!("  export {name}={value}");
     }
