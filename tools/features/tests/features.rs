@@ -1,0 +1,32 @@
+//! Checks that this package gives each dependency the features that it has in a build of the whole workspace.
+
+#![expect(clippy::unwrap_used, reason = "a test ends at the first unexpected result")]
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+/// Returns a line with the version and the features of each crate that the selected packages need for their tests.
+fn crates(selection: &[&str]) -> BTreeSet<String> {
+    let tree = Command::new(env!("CARGO"))
+        .current_dir(env!("STATOR_WORKSPACE"))
+        .args(["tree", "--locked", "--offline", "--prefix=none", "--edges=normal,build,dev"])
+        .args(["--format={p} [{f}]"])
+        .args(selection)
+        .output()
+        .unwrap();
+    assert!(tree.status.success(), "{}", String::from_utf8_lossy(&tree.stderr));
+    let lines = String::from_utf8(tree.stdout).unwrap();
+    lines.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
+}
+
+#[test]
+fn a_single_package_gets_the_features_of_the_whole_workspace() {
+    let whole = crates(&["--workspace"]);
+    let single = crates(&["--package=stator-features", "--package=xtask"]);
+    assert!(single.len() > 100, "only {} crates", single.len());
+    let different: Vec<_> = single.difference(&whole).collect();
+    assert!(
+        different.is_empty(),
+        "add the dependency that gives these more features to tools/features/Cargo.toml: {different:#?}"
+    );
+}
