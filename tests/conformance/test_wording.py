@@ -1,4 +1,4 @@
-"""Texts that the service has changed (model/src/wording.rs); the classic ones have tests of their own."""
+"""Texts that the service has changed (libs/model/src/wording.rs); the classic ones have tests of their own."""
 
 from conftest import create_table
 

@@ -65,19 +65,22 @@ fn services_share_libraries_and_never_depend_on_each_other() {
         }
         assert_eq!(ours.len(), allowed.len(), "{folder}: {ours:?}");
     };
-    check("model", &[]);
-    check("kit", &[]);
-    check("front", &["stator-kit", "stator-model"]);
-    check("exchange", &["stator-kit", "stator-model"]);
-    check("policy", &[]);
-    check("iam", &["stator-policy"]);
-    check("scaling", &["stator-model"]);
-    check("audit", &["stator-kit"]);
-    check("access", &["stator-audit", "stator-iam", "stator-kit", "stator-model", "stator-policy"]);
+    check("libs/model", &[]);
+    check("libs/kit", &[]);
+    check("libs/front", &["stator-kit", "stator-model"]);
+    check("libs/exchange", &["stator-kit", "stator-model"]);
+    check("libs/policy", &[]);
+    check("libs/iam", &["stator-policy"]);
+    check("libs/scaling", &["stator-model"]);
+    check("libs/audit", &["stator-kit"]);
+    check(
+        "libs/access",
+        &["stator-audit", "stator-iam", "stator-kit", "stator-model", "stator-policy"],
+    );
     check("storage-node/keys", &["stator-kit"]);
-    check("client", &["stator-kit", "stator-model"]);
-    check("consumer", &["stator-client", "stator-kit", "stator-model"]);
-    check("console", &[]);
+    check("libs/client", &["stator-kit", "stator-model"]);
+    check("cli/consumer", &["stator-client", "stator-kit", "stator-model"]);
+    check("libs/console", &[]);
     check("storage-node/types", &[]);
     check("storage-node/engine", &["stator-types"]);
     check("storage-node/replication", &["stator-engine", "stator-kit", "stator-types"]);
@@ -111,7 +114,7 @@ fn services_share_libraries_and_never_depend_on_each_other() {
     );
     check("operator", &["stator-kit", "stator-model"]);
     check(
-        "stator",
+        "cli/stator",
         &[
             "stator-client",
             "stator-console",
@@ -123,7 +126,7 @@ fn services_share_libraries_and_never_depend_on_each_other() {
             "stator-policy",
         ],
     );
-    check("xtask", &[]);
+    check("tools/xtask", &[]);
 }
 
 #[test]
@@ -179,7 +182,7 @@ fn the_dockerfile_builds_the_images_of_xtask_with_the_rust_of_the_workspace() {
         .unwrap()
         .trim_matches('"');
     assert!(dockerfile.contains(&format!("FROM rust:{rust}-")), "not Rust {rust}");
-    let packed = read("xtask/src/images.rs") + &read("xtask/src/process.rs");
+    let packed = read("tools/xtask/src/images.rs") + &read("tools/xtask/src/process.rs");
     for program in ["storage-node", "dax-proxy", "operator"] {
         assert!(packed.contains(&format!("\"{program}\"")), "{program} is no image of xtask");
         for line in [
@@ -254,7 +257,7 @@ fn no_test_stands_where_none_is_run() {
         let text = fs::read_to_string(&source).unwrap();
         let path = source.strip_prefix(root()).unwrap().display().to_string();
         let is_binary = path.ends_with("src/main.rs") || path.contains("src/bin/");
-        if is_binary && !path.starts_with("xtask/") && text.contains("#[cfg(test)]") {
+        if is_binary && !path.starts_with("tools/xtask/") && text.contains("#[cfg(test)]") {
             unheard.push(format!("{path}: tests of a binary"));
         }
         let mut is_open = false;

@@ -1,6 +1,6 @@
 """Fixtures of the tests of the console.
 
-With STATOR_CONSOLE_ASSETS=console/assets the browser takes scripts and styles from that folder, so that a change needs
+With STATOR_CONSOLE_ASSETS=libs/console/assets the browser takes scripts and styles from that folder, so that a change needs
 no build. With STATOR_CONSOLE_SCREENSHOTS=FOLDER the tests save what they see.
 """
 

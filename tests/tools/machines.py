@@ -26,6 +26,6 @@ GROUP = 4711 if os.geteuid() == 0 else os.getegid()
 
 def with_package(root: pathlib.Path) -> pathlib.Path:
     """Returns the machine's /etc/stator."""
-    shutil.copytree(ROOT / "packaging/etc", root / "etc/stator")
+    shutil.copytree(ROOT / "tools/packaging/etc", root / "etc/stator")
     (root / "etc/group").write_text(f"stator:x:{GROUP}:\n")
     return root / "etc/stator"

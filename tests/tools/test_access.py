@@ -56,7 +56,7 @@ def get(caller: Caller, table: Json, **headers: Json) -> str | None:
 
 def test_no_operation_serves_a_key_without_rights_or_another_tenant(admin: Caller, table: Json, url: str) -> None:
     requests = every_operation(table)
-    listed = (ROOT / "model/src/operations/name.rs").read_text().split("\noperations! {")[1].split("}")[0]
+    listed = (ROOT / "libs/model/src/operations/name.rs").read_text().split("\noperations! {")[1].split("}")[0]
     assert set(requests) == set(re.findall(r"\b[A-Z]\w+", listed))
     for read in ("GetItem", "BatchGetItem", "Query", "Scan"):
         admin.at(url).must(read, **requests[read])  # fills the cache

@@ -66,7 +66,7 @@ def test_every_call_needs_its_action_and_a_change_also_the_right_to_update_the_t
     rest |= {"ListTagsForResource": target, "TagResource": target | {"Tags": {"a": "b"}}}
     rest |= {"UntagResource": target | {"TagKeys": ["a"]}}
     requests = rest | changes
-    source = (ROOT / "scaling/src/call.rs").read_text().split("pub enum Operation {")[1].split("}")[0]
+    source = (ROOT / "libs/scaling/src/call.rs").read_text().split("pub enum Operation {")[1].split("}")[0]
     assert set(requests) == set(re.findall(r"\w+", source))
 
     def answers(*statements: Json) -> dict[str, str | None]:

@@ -256,4 +256,4 @@ def test_a_plan_promises_no_more_than_the_benchmarks_show():
         ("strongReads", "GetItem strongly consistent"),
     ]:
         rate = int(re.search(rf"^\| {row} \| 32 \| (\d+)", three_nodes, re.MULTILINE)[1])
-        assert measured[name] <= 1.25 * rate, f"update MEASURED in stator/src/plan/estimate.rs: {row}"
+        assert measured[name] <= 1.25 * rate, f"update MEASURED in cli/stator/src/plan/estimate.rs: {row}"

@@ -1,9 +1,9 @@
-"""Runs the unit tests of the console's modules, which are in console/tests."""
+"""Runs the unit tests of the console's modules, which are in libs/console/tests."""
 
 import pathlib
 import subprocess
 
-TESTS = pathlib.Path(__file__).parents[2] / "console/tests"
+TESTS = pathlib.Path(__file__).parents[2] / "libs/console/tests"
 
 
 def test_the_modules_pass_their_unit_tests():

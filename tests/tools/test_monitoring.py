@@ -23,7 +23,7 @@ QUERIES = [
 # Nothing here makes these appear: they need a cluster of caches, Kubernetes, a second Region, a worker, or a rare
 # event.
 UNSEEN = {
-    "consumer/src": {
+    "cli/consumer/src": {
         "stator_migration_failed",
         "stator_trigger_blocked_shards",
         "stator_trigger_expired",

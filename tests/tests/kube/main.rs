@@ -3,7 +3,7 @@
 //! It runs on any cluster that `KUBECONFIG` names, such as kind or the local cluster, if the images `local/stator-*` are
 //! loaded there. `cargo xtask test --only kubernetes` does all of it. The tests share one installation. They run one after
 //! another in any order, and each leaves the installation healthy. They are ignored unless asked for.
-//! [`long_run`] and some other tests belong to `cargo xtask test --long`; `xtask/src/kubernetes.rs` lists them.
+//! [`long_run`] and some other tests belong to `cargo xtask test --long`; `tools/xtask/src/kubernetes.rs` lists them.
 //!
 //! The environment must have kubectl and helm on the `PATH`, and may set:
 //! - `STATOR_PYTHON`: a Python with the packages of `tests/requirements.txt` (default: `python3`);

@@ -45,7 +45,7 @@ const ALLOWED: &[&str] = &[
 ];
 
 fn is_product(path: &str) -> bool {
-    let is_tool = path.starts_with("xtask/") || path.starts_with("packaging/");
+    let is_tool = path.starts_with("tools/xtask/") || path.starts_with("tools/packaging/");
     let is_test =
         ["tests/", "tests.rs", "_test.rs", "testing"].iter().any(|part| path.contains(part));
     path.contains("/src/") && !is_tool && !is_test

@@ -156,23 +156,19 @@ fn path_in(code: &str) -> &str {
 
 #[test]
 fn paths_in_documents_lead_somewhere() {
-    const FOLDERS: [&str; 16] = [
-        "access/",
-        "iam/",
+    const FOLDERS: [&str; 12] = [
         "charts/",
-        "console/",
+        "cli/",
         "crds/",
         "dax-proxy/",
+        "docker/",
         "docs/",
         "examples/",
-        "front/",
-        "kit/",
-        "model/",
+        "libs/",
         "operator/",
-        "policy/",
         "storage-node/",
         "tests/",
-        "xtask/",
+        "tools/",
     ];
     let is_checked =
         |path: &Path| path.starts_with("docs") || path == "ARCHITECTURE.md" || path == "README.md";

@@ -51,11 +51,11 @@ const TYPED_PYTHON: [&[&str]; 2] = [
     ],
 ];
 const SCRIPTS: [&str; 5] = [
-    "xtask/compiler",
-    "packaging/set-up",
-    "packaging/debian/postinst",
-    "packaging/debian/prerm",
-    "packaging/debian/postrm",
+    "tools/xtask/compiler",
+    "tools/packaging/set-up",
+    "tools/packaging/debian/postinst",
+    "tools/packaging/debian/prerm",
+    "tools/packaging/debian/postrm",
 ];
 
 pub(crate) fn install() -> Result<()> {
@@ -100,7 +100,10 @@ pub(crate) fn lint() -> Result<()> {
     }
     run(Command::new("shellcheck").args(SCRIPTS).current_dir(&root))?;
     let npm = |arguments: &[&str]| {
-        run(Command::new("npm").args(arguments).arg("--silent").current_dir(root.join("console")))
+        run(Command::new("npm")
+            .args(arguments)
+            .arg("--silent")
+            .current_dir(root.join("libs/console")))
     };
     npm(&["ci", "--no-audit", "--no-fund"])?;
     npm(&["run", "lint"])

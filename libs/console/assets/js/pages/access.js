@@ -93,7 +93,7 @@ function explanation({ client, signal }, question) {
   });
 }
 
-/** `report` is the `Report` of iam/src/report.rs. */
+/** `report` is the `Report` of libs/iam/src/report.rs. */
 function reportView(report) {
   const { decision, summary, decidedBy, layersWithoutAllow, missingContextKeys, statements, isRedacted } = report;
   const level = decision === "allowed" ? "good" : "bad";

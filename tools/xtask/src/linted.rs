@@ -20,8 +20,8 @@ const DENY_WARNINGS: &str = "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__";
 
 /// The flags of cargo that optimise the storage node a little.
 pub(crate) fn optimised() -> impl Iterator<Item = &'static str> {
-    let in_ci = is_ci().then_some("--config=xtask/optimised-in-ci.toml");
-    std::iter::once("--config=xtask/optimised.toml").chain(in_ci)
+    let in_ci = is_ci().then_some("--config=tools/xtask/optimised-in-ci.toml");
+    std::iter::once("--config=tools/xtask/optimised.toml").chain(in_ci)
 }
 
 fn is_ci() -> bool {
@@ -37,7 +37,7 @@ pub(crate) fn variables() -> Result<Vec<(&'static str, OsString)>> {
         driver.display()
     );
     let mut variables = vec![
-        ("RUSTC_WORKSPACE_WRAPPER", process::workspace_root().join("xtask/compiler").into()),
+        ("RUSTC_WORKSPACE_WRAPPER", process::workspace_root().join("tools/xtask/compiler").into()),
         ("STATOR_CLIPPY_DRIVER", driver.into()),
         ("CLIPPY_ARGS", DENY_WARNINGS.into()),
     ];
@@ -83,7 +83,7 @@ mod tests {
     #[test]
     fn unit_tests_are_not_optimised_except_those_of_the_storage_node() {
         let arguments = |name: &str, flag: &str| {
-            let mut compiler = Command::new(process::workspace_root().join("xtask/compiler"));
+            let mut compiler = Command::new(process::workspace_root().join("tools/xtask/compiler"));
             compiler.envs([("STATOR_CLIPPY_DRIVER", "echo"), ("CARGO_CRATE_NAME", name)]);
             process::output_of(compiler.args(["rustc", flag, "lib.rs"])).unwrap()
         };
@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn a_variable_with_a_hyphen_reaches_the_compiler() {
-        let mut compiler = Command::new(process::workspace_root().join("xtask/compiler"));
+        let mut compiler = Command::new(process::workspace_root().join("tools/xtask/compiler"));
         compiler.envs([("STATOR_CLIPPY_DRIVER", "printenv"), ("CARGO_BIN_EXE_a-b", "path")]);
         assert_eq!(process::output_of(compiler.arg("CARGO_BIN_EXE_a-b")).unwrap(), "path\n");
     }

@@ -54,16 +54,16 @@ pub(super) fn lay_out_common(stripped: &Path, prefix: &Path) -> Result<()> {
 
 pub(super) fn write_set_up(prefix: &Path) -> Result<()> {
     let set_up = prefix.join("lib/stator/set-up");
-    write(&set_up, source("packaging/set-up")?)?;
+    write(&set_up, source("tools/packaging/set-up")?)?;
     make_executable(&set_up)
 }
 
 /// Writes the units, for programs that will be installed in `bin`.
 pub(super) fn write_units(folder: &Path, bin: &str) -> Result<()> {
-    let sandbox = source("packaging/systemd/sandbox.conf")?;
+    let sandbox = source("tools/packaging/systemd/sandbox.conf")?;
     for service in SERVICES {
         let name = format!("stator-{service}.service");
-        let unit = source(&format!("packaging/systemd/{name}.in"))?;
+        let unit = source(&format!("tools/packaging/systemd/{name}.in"))?;
         write(&folder.join(name), unit.replace("@BIN@", bin).replace("@SANDBOX@\n", &sandbox))?;
     }
     Ok(())
@@ -71,7 +71,7 @@ pub(super) fn write_units(folder: &Path, bin: &str) -> Result<()> {
 
 pub(super) fn write_settings(folder: &Path) -> Result<()> {
     for name in SERVICES.map(|service| format!("{service}.env")) {
-        write(&folder.join(&name), source(&format!("packaging/etc/{name}"))?)?;
+        write(&folder.join(&name), source(&format!("tools/packaging/etc/{name}"))?)?;
     }
     Ok(())
 }

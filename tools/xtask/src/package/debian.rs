@@ -58,7 +58,7 @@ fn describe(root: &Path, version: &str, platform: &Platform) -> Result<()> {
             .args(SHIPPED.map(|program| root.join("usr/bin").join(program.installed))),
     )?;
     let glibc = newest_glibc(&symbols).context("the programs name no version of glibc")?;
-    let control = source("packaging/debian/control.in")?
+    let control = source("tools/packaging/debian/control.in")?
         .replace("@VERSION@", version)
         .replace("@ARCHITECTURE@", platform.debian)
         .replace("@KIBIBYTES@", &kibibytes.to_string())
@@ -69,7 +69,7 @@ fn describe(root: &Path, version: &str, platform: &Platform) -> Result<()> {
     let settings = SERVICES.map(|service| format!("/etc/stator/{service}.env\n"));
     write(&folder.join("conffiles"), settings.concat())?;
     for script in ["postinst", "prerm", "postrm"] {
-        write(&folder.join(script), source(&format!("packaging/debian/{script}"))?)?;
+        write(&folder.join(script), source(&format!("tools/packaging/debian/{script}"))?)?;
         files::make_executable(&folder.join(script))?;
     }
     Ok(())

@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn every_file_of_the_folder_is_served_as_it_is() {
-        let assets = Path::new(env!("STATOR_WORKSPACE")).join("console/assets");
+        let assets = Path::new(env!("STATOR_WORKSPACE")).join("libs/console/assets");
         let files = files_in(&assets);
         for file in &files {
             let path = format!("/console/{}", file.strip_prefix(&assets).unwrap().display());
