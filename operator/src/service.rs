@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use jiff::Timestamp;
+use stator_admin_api::{Peer, ReplicationChange, ReplicationStatus};
 use stator_kit::sigv4::AccessKey;
-use stator_model::admin::{Peer, ReplicationChange, ReplicationStatus};
 use thiserror::Error;
 
 use crate::{

@@ -16,8 +16,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
+use stator_admin_api::DiskStatus;
 use stator_kit::task::TaskOwner;
-use stator_model::admin::DiskStatus;
 use tokio::time::sleep;
 
 use crate::engine::Engine;

@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 
 use anyhow::Result;
+use stator_admin_api::{ChooseStateRequest, ChooseStateResponse};
 use stator_client::Patience;
-use stator_model::admin::{ChooseStateRequest, ChooseStateResponse};
 
 use crate::config::ChooseStateOptions;
 use crate::output::{harmless, print};

@@ -4,10 +4,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use stator_client::{CallError, Client, Patience};
-use stator_model::admin::{
+use stator_admin_api::{
     ClusterStatus, DrainLeadersResponse, NodeState, NodeStatus, RemoveNodeResponse,
 };
+use stator_client::{CallError, Client, Patience};
 use tokio::time::{Instant, sleep};
 
 use crate::config::DrainOptions;

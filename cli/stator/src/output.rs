@@ -6,7 +6,7 @@ use std::io::{self, Write as _};
 use anyhow::Result;
 use console::Term;
 use serde::Serialize;
-pub(crate) use stator_model::admin::text::{counted, shell_word, size};
+pub(crate) use stator_admin_api::text::{counted, shell_word, size};
 use tokio::io::AsyncWriteExt as _;
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 

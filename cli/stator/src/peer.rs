@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use serde_json::Value;
+use stator_admin_api::Peer;
 use stator_client::Client;
 use stator_kit::task::TaskOwner;
 use stator_kit::text;
-use stator_model::admin::Peer;
 use tokio::time::{Instant, sleep};
 
 use crate::config::{OwnAddress, PeerCommand};

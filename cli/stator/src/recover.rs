@@ -6,11 +6,11 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use http::Method;
 use jiff::{SignedDuration, Timestamp};
-use stator_client::Client;
-use stator_model::admin::{
+use stator_admin_api::{
     RecoverableResponse, RecoverableTable, RestoreClusterRequest, RestoreClusterResponse,
     RestoreSource, RestoredTable,
 };
+use stator_client::Client;
 
 use crate::config::RecoverOptions;
 use crate::output::{grid, print, say};

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
-use stator_client::{CallError, Client};
-use stator_model::admin::{
+use stator_admin_api::{
     Finding, GlobalTableStatus, LinkState, ReplicationChange, ReplicationStatus, Severity,
 };
+use stator_client::{CallError, Client};
 use tokio::time::{Instant, sleep};
 
 use crate::config::{Output, ReplicaCommand, TableAndRegion};

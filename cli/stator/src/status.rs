@@ -9,10 +9,10 @@ use std::process::ExitCode;
 use anyhow::Result;
 use serde::{Deserialize as _, Serialize};
 use serde_json::{Value, json};
-use stator_client::Patience;
-use stator_model::admin::{
+use stator_admin_api::{
     ClusterStatus, Commands, Finding, GlobalTableStatus, MetricsResponse, ProcessMetrics, Severity,
 };
+use stator_client::Patience;
 
 use crate::config::{Output, StatusOptions};
 use crate::kube::{Installation, Object};

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
 use http::Uri;
+use stator_admin_api::{ADMIN_SERVICE_NAME, Commands};
 use stator_client::credentials::{
     Credentials, Profiles, Role, access_key, configured_endpoint, region,
 };
@@ -14,7 +15,6 @@ use stator_kit::http::{ClientOptions, HttpClient};
 use stator_kit::sigv4::AccessKey;
 use stator_kit::task::TaskOwner;
 use stator_kit::tls::ReloadingClientConfig;
-use stator_model::admin::{ADMIN_SERVICE_NAME, Commands};
 
 use crate::config::{Connection, Invocation, KubernetesOptions};
 use crate::kube::{Installation, PortForward};

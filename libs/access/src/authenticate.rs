@@ -52,7 +52,7 @@ impl Service {
             Self::Iam => "iam",
             Self::Sts => "sts",
             Self::AutoScaling => "application-autoscaling",
-            Self::Admin => stator_model::admin::ADMIN_SERVICE_NAME,
+            Self::Admin => stator_admin_api::ADMIN_SERVICE_NAME,
         }
     }
 }

@@ -5,7 +5,6 @@
 
 #![warn(missing_docs)]
 
-pub mod admin;
 pub mod capacity;
 pub mod error;
 pub mod expression;

@@ -3,7 +3,7 @@
 mod standing;
 
 use serde_json::{Map, Value, json};
-use stator_model::admin::REPLICATION_PORT;
+use stator_admin_api::REPLICATION_PORT;
 
 use super::{
     CONFIG_MAP, Child, NETWORK_POLICY, POD_DISRUPTION_BUDGET, SERVICE, STATEFUL_SET,

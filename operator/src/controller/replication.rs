@@ -4,10 +4,8 @@ use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::{Resource as _, ResourceExt as _};
-use stator_model::{
-    admin::{Peer, ReplicationChange},
-    table::GLOBAL_TABLE_VERSION,
-};
+use stator_admin_api::{Peer, ReplicationChange};
+use stator_model::table::GLOBAL_TABLE_VERSION;
 
 use super::{Context, ReconcileError, database::Database, table::cluster_state};
 use crate::{

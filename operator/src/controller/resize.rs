@@ -2,7 +2,7 @@
 
 use futures::future::join_all;
 use kube::Resource as _;
-use stator_model::admin::NodeState;
+use stator_admin_api::NodeState;
 
 use super::{Context, ReconcileError, absence, storage_cluster::admin};
 use crate::{

@@ -6,7 +6,7 @@
 
 use std::{borrow::Cow, collections::BTreeSet};
 
-use stator_model::admin::NodeState;
+use stator_admin_api::NodeState;
 
 use super::{
     rollout::is_outdated,
@@ -120,7 +120,7 @@ fn may_unready_go(observed: &StorageObservation) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use stator_model::admin::NodeState;
+    use stator_admin_api::NodeState;
 
     use crate::{
         crd::storage_cluster::Rack,

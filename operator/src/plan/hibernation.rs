@@ -95,7 +95,7 @@ fn hibernated(cluster: &StorageCluster) -> Health {
 
 #[cfg(test)]
 mod tests {
-    use stator_model::admin::NodeState;
+    use stator_admin_api::NodeState;
 
     use super::*;
     use crate::plan::storage_cluster::tests::{annotate, later, observation, world};

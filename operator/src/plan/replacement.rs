@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use stator_model::admin::NodeState;
+use stator_admin_api::NodeState;
 
 use super::{
     Health,

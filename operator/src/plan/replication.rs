@@ -6,7 +6,7 @@ mod report;
 
 use std::collections::BTreeSet;
 
-use stator_model::admin::{
+use stator_admin_api::{
     GlobalTableStatus, LinkState, LocalReplicaState, Peer, REPLICATION_PORT, ReplicationChange,
     ReplicationStatus,
 };

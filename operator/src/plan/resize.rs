@@ -8,7 +8,7 @@ mod report;
 
 use std::time::Duration;
 
-use stator_model::admin::NodeState;
+use stator_admin_api::NodeState;
 
 use super::{
     rollout::RolloutStep,

@@ -116,7 +116,7 @@ pub fn is_outdated(pod: &PodView, sets: &[StatefulSetView]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use stator_model::admin::NodeState;
+    use stator_admin_api::NodeState;
 
     use super::*;
     use crate::plan::storage_cluster::tests::{World, world};

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
-use stator_model::admin::GlobalTableStatus;
+use stator_admin_api::GlobalTableStatus;
 
 use super::table_changes::{ServiceTable, next_change};
 use crate::{

@@ -5,7 +5,7 @@ mod store;
 use std::{collections::BTreeMap, time::Duration};
 
 use jiff::Timestamp;
-use stator_model::admin::NodeState;
+use stator_admin_api::NodeState;
 
 use super::{
     Health,

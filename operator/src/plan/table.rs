@@ -8,7 +8,7 @@ mod status;
 
 use std::time::Duration;
 
-use stator_model::admin::GlobalTableStatus;
+use stator_admin_api::GlobalTableStatus;
 
 use super::{
     EventDraft, Health,

@@ -6,10 +6,10 @@ use http::Method;
 use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use stator_model::{
-    ErrorCode,
-    admin::{ClusterStatus, DrainLeadersResponse, Peer, ReplicationChange, ReplicationStatus},
+use stator_admin_api::{
+    ClusterStatus, DrainLeadersResponse, Peer, ReplicationChange, ReplicationStatus,
 };
+use stator_model::ErrorCode;
 
 use super::{AdminService, ServiceError, dynamodb::timestamp, signed::SignedClient};
 use crate::plan::{
@@ -62,10 +62,8 @@ impl AdminService for AdminClient {
         Box::pin(async move {
             let path = format!("/v1/nodes/{node}/replace");
             let body = self.client.if_known(Method::POST, &path).await?;
-            body.map(
-                |body| Ok(read::<stator_model::admin::ReplaceNodeResponse>(&body)?.incarnation),
-            )
-            .transpose()
+            body.map(|body| Ok(read::<stator_admin_api::ReplaceNodeResponse>(&body)?.incarnation))
+                .transpose()
         })
     }
 
@@ -163,7 +161,7 @@ impl AdminService for AdminClient {
         Box::pin(async move {
             let path = format!("/v1/backups/{id}/copy");
             let body = self.client.send(Method::GET, &path, &[], Bytes::new()).await?;
-            let copy: stator_model::admin::BackupCopyResponse = read(&body)?;
+            let copy: stator_admin_api::BackupCopyResponse = read(&body)?;
             let copied_at = copy.copied_date_time.and_then(timestamp);
             Ok(BackupCopy { copied_at, location: copy.location, problem: copy.problem })
         })
@@ -336,7 +334,8 @@ fn view(status: ClusterStatus) -> ClusterView {
 
 #[cfg(test)]
 mod tests {
-    use stator_model::{admin::NodeState, operations::job_errors};
+    use stator_admin_api::NodeState;
+    use stator_model::operations::job_errors;
 
     use super::*;
 

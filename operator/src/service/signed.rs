@@ -11,6 +11,7 @@ use bytes::Bytes;
 use http::{Method, Request, StatusCode};
 use parking_lot::Mutex;
 use serde::Deserialize;
+use stator_admin_api::ADMIN_SERVICE_NAME;
 use stator_kit::{
     clock::SharedClock,
     http::{ClientOptions, HttpClient},
@@ -18,7 +19,6 @@ use stator_kit::{
     task::TaskOwner,
     tls::ReloadingClientConfig,
 };
-use stator_model::admin::ADMIN_SERVICE_NAME;
 use tokio::time::Instant;
 
 use crate::{leadership::Leadership, names::PUBLIC_ROOTS_FILE};

@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use futures::future::BoxFuture;
 use jiff::Timestamp;
 use parking_lot::Mutex;
+use stator_admin_api::{NodeState, Peer, ReplicationChange, ReplicationStatus};
 use stator_kit::sigv4::AccessKey;
-use stator_model::admin::{NodeState, Peer, ReplicationChange, ReplicationStatus};
 use stator_operator::{
     crd::TableSpec,
     plan::{

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
-use stator_model::admin::{
+use stator_admin_api::{
     LinkState, LocalReplicaState, ReplicaLinkStatus, ReplicationChange, ReplicationStatus,
 };
 

@@ -2,7 +2,7 @@
 
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use stator_model::admin::{GlobalTableStatus, LocalReplicaState, ReplicationChange};
+use stator_admin_api::{GlobalTableStatus, LocalReplicaState, ReplicationChange};
 use stator_operator::{
     controller::{
         global_table::reconcile_global_table, storage_cluster::reconcile_storage_cluster,

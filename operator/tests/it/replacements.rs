@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use serde_json::json;
+use stator_admin_api::NodeState;
 use stator_kit::clock::WallClock as _;
-use stator_model::admin::NodeState;
 
 use crate::world::{PODS, STORAGE, World};
 

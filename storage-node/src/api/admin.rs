@@ -2,7 +2,7 @@
 //!
 //! The routes are `GET /v1/cluster`, `GET /v1/node`, `GET /v1/metrics`, `POST /v1/nodes/{name}/drain-leaders`, `POST
 //! /v1/nodes/{name}/replace`, `POST /v1/nodes/{name}/remove`, `POST /v1/nodes/{name}/keep`, `POST /v1/format-level/{level}`,
-//! `POST /v1/scrub`, `POST /v1/choose-state` and those of [`restore`], [`backup_store`] and [`figures`]; the types of most answers are in `stator_model::admin`.
+//! `POST /v1/scrub`, `POST /v1/choose-state` and those of [`restore`], [`backup_store`] and [`figures`]; the types of most answers are in `stator_admin_api`.
 //! The API answers even before the node is part of a cluster, so that a node which does not vote can say why.
 //!
 //! `serve` has a port for it. `dev` answers it at the port of the DynamoDB API, and without a credentials file unsigned, too.
@@ -28,7 +28,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use serde::Serialize;
 
-use stator_model::admin::{
+use stator_admin_api::{
     ChooseStateRequest, ClusterStatus, DrainLeadersResponse, NodeState, NodeStatus,
 };
 use stator_model::error::ApiError;

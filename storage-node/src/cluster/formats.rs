@@ -12,7 +12,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use stator_model::admin::{NodeState, NodeStatus, RaiseFormatsResponse};
+use stator_admin_api::{NodeState, NodeStatus, RaiseFormatsResponse};
 use stator_model::error::ApiError;
 use tokio::time::{Instant, timeout_at};
 

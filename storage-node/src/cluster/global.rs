@@ -37,7 +37,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use stator_model::admin::ReplicationChange;
+use stator_admin_api::ReplicationChange;
 use stator_model::error::ApiError;
 use tokio::sync::Notify;
 use tokio::time::Instant;

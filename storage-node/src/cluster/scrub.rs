@@ -16,7 +16,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::join_all;
-use stator_model::admin::{ScrubBegun, ScrubResponse};
+use stator_admin_api::{ScrubBegun, ScrubResponse};
 use tokio::time::{Instant, sleep};
 
 use self::compare::{Comparer, Verdict};

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prometheus_client::registry::Registry;
-use stator_model::admin::{GroupStatus, NodeState, NodeStatus, VoterStatus};
+use stator_admin_api::{GroupStatus, NodeState, NodeStatus, VoterStatus};
 
 use self::metrics::Surveyed;
 use crate::cluster::archive::Archive;

@@ -6,12 +6,12 @@ use bytes::Bytes;
 use http::{Method, Request, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use stator_admin_api::ADMIN_SERVICE_NAME;
 use stator_kit::clock::WallClock;
 use stator_kit::http::{ClientOptions, HttpClient};
 use stator_kit::sigv4::Signer;
 use stator_kit::task::TaskOwner;
 use stator_kit::tls::{ReloadingClientConfig, TlsError};
-use stator_model::admin::ADMIN_SERVICE_NAME;
 use stator_model::error::{ApiError, ErrorCode};
 use tokio::time::Instant;
 

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use http::Method;
 use serde::de::IgnoredAny;
+use stator_admin_api::{BackupCheckResponse, BackupStoreStatus, ClusterStatus};
 use stator_kit::clock::WallClock;
 use stator_kit::task::TaskOwner;
-use stator_model::admin::{BackupCheckResponse, BackupStoreStatus, ClusterStatus};
 use tokio::time::{Instant, sleep};
 
 use super::admin_client::{AdminClient, AdminError};

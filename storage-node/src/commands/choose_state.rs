@@ -1,8 +1,8 @@
 //! The command `storage-node choose-state`: asks a running node to continue its cluster after volumes were rolled back.
 
+use stator_admin_api::{ChooseStateRequest, ChooseStateResponse};
 use stator_kit::clock::WallClock;
 use stator_kit::task::TaskOwner;
-use stator_model::admin::{ChooseStateRequest, ChooseStateResponse};
 
 use super::admin_client::{AdminClient, AdminError};
 use crate::config::ChooseStateArgs;

@@ -1,9 +1,9 @@
 //! The command `storage-node raise-formats`: asks a running node to raise the level of its cluster's formats.
 
 use http::Method;
+use stator_admin_api::{ClusterStatus, RaiseFormatsResponse};
 use stator_kit::clock::WallClock;
 use stator_kit::task::TaskOwner;
-use stator_model::admin::{ClusterStatus, RaiseFormatsResponse};
 
 use super::admin_client::{AdminClient, AdminError};
 use crate::config::RaiseFormatsArgs;

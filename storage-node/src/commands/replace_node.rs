@@ -1,9 +1,9 @@
 //! The command `storage-node replace-node`: asks a running node to replace another one that has lost its volume.
 
 use http::Method;
+use stator_admin_api::ReplaceNodeResponse;
 use stator_kit::clock::WallClock;
 use stator_kit::task::TaskOwner;
-use stator_model::admin::ReplaceNodeResponse;
 
 use super::admin_client::{AdminClient, AdminError};
 use crate::config::{ReplaceNodeArgs, is_node_name};

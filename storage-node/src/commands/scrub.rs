@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use http::Method;
+use stator_admin_api::{ClusterStatus, ScrubBegun, ScrubResponse, ScrubStatus};
 use stator_kit::clock::WallClock;
 use stator_kit::task::TaskOwner;
-use stator_model::admin::{ClusterStatus, ScrubBegun, ScrubResponse, ScrubStatus};
 use tokio::time::{Instant, sleep};
 
 use super::admin_client::{AdminClient, AdminError};

@@ -144,7 +144,7 @@ mod tests {
 
     fn obstacle(extent: Extent) -> Option<Obstacle> {
         let reason = "why".to_owned();
-        Some(Obstacle { reason, cause: stator_model::admin::NodeCause::Other, extent })
+        Some(Obstacle { reason, cause: stator_admin_api::NodeCause::Other, extent })
     }
 
     /// Judges one obstacle after the other, each at its second.

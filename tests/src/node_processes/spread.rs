@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use http::Method;
-use stator_model::admin::ClusterStatus;
+use stator_admin_api::ClusterStatus;
 use tokio::time::{Instant, sleep};
 
 use super::NodeProcesses;

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
-use stator_model::admin::ClusterStatus;
+use stator_admin_api::ClusterStatus;
 use tokio::time::{Instant, sleep};
 
 use super::tables::{Growth, INDEX, JOURNAL, Layout, TABLE};

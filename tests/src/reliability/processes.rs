@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use http::Method;
-use stator_model::admin::{ClusterStatus, NodeState};
+use stator_admin_api::{ClusterStatus, NodeState};
 use tokio::time::{Instant, sleep};
 
 use super::{FOUNDERS, LIMIT, Nodes, PARTITION_SIZE_BYTES, PARTITION_WINDOW_SECONDS};

@@ -1,6 +1,6 @@
 //! The cluster's own findings, and those about its caches and its objects on Kubernetes. Pure.
 
-use stator_model::admin::{ClusterStatus, Commands, Finding, Severity, diagnose};
+use stator_admin_api::{ClusterStatus, Commands, Finding, Severity, diagnose};
 
 use super::{Seen, objects};
 

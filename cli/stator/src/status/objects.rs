@@ -1,6 +1,6 @@
 //! What the objects on Kubernetes say is wrong. Pure.
 
-use stator_model::admin::{Commands, Finding, Severity};
+use stator_admin_api::{Commands, Finding, Severity};
 
 use super::Objects;
 use crate::kube::Object;

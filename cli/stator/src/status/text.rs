@@ -1,6 +1,6 @@
 //! The status for people.
 
-use stator_model::admin::{
+use stator_admin_api::{
     BackupStoreStatus, ClusterStatus, EncryptionState, EncryptionStatus, Finding, GroupStatus,
     NodeState, NodeStatus, Severity, VoterStatus,
 };

@@ -1,4 +1,4 @@
-use stator_model::admin::NodeState;
+use stator_admin_api::NodeState;
 
 use super::*;
 use crate::{

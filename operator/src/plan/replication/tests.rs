@@ -1,4 +1,4 @@
-use stator_model::admin::ReplicaLinkStatus;
+use stator_admin_api::ReplicaLinkStatus;
 
 use super::*;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use stator_model::admin::NodeState;
+use stator_admin_api::NodeState;
 
 use super::{ADDING, COPYING, Change, REFUSED, REMOVING, Refusal, RolloutStep, StorageObservation};
 use crate::{

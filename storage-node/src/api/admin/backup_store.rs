@@ -4,7 +4,7 @@ use axum::extract::{Path, Query};
 use axum::response::Response;
 use serde::Deserialize;
 use serde_json::json;
-use stator_model::admin::BackupCheckResponse;
+use stator_admin_api::BackupCheckResponse;
 use tokio::time::Instant;
 
 use super::{NODES_TIMEOUT, Permitted, answer_with, ask_another};

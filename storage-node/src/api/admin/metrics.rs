@@ -8,9 +8,9 @@ use axum::Json;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::future::join_all;
+use stator_admin_api::{MetricsResponse, ProcessMetrics};
 use stator_kit::http::{ClientOptions, HttpClient};
 use stator_kit::task::TaskOwner;
-use stator_model::admin::{MetricsResponse, ProcessMetrics};
 use tokio::time::{Instant, timeout_at};
 
 use super::{Permitted, ask_another};

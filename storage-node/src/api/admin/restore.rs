@@ -10,7 +10,7 @@ use futures::future::{BoxFuture, Shared};
 use http::StatusCode;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use stator_model::admin::{RestoreClusterRequest, RestoreClusterResponse, RestoreTableRequest};
+use stator_admin_api::{RestoreClusterRequest, RestoreClusterResponse, RestoreTableRequest};
 use stator_model::error::ApiError;
 use stator_model::operations::JobId;
 use tokio::time::Instant;

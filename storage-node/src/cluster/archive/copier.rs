@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use stator_model::admin::DiskStatus;
+use stator_admin_api::DiskStatus;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 

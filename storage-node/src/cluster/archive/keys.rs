@@ -6,7 +6,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use stator_model::admin::text::counted;
+use stator_admin_api::text::counted;
 use stator_model::operations::stream_label;
 use tokio::time::Instant;
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::Deserialize;
-use stator_model::admin::NodeStatus;
+use stator_admin_api::NodeStatus;
 use stator_model::error::ApiError;
 use tokio::time::Instant;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use stator_model::admin::BackupStoreStatus;
+use stator_admin_api::BackupStoreStatus;
 use stator_model::error::ApiError;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};

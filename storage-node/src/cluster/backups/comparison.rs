@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _};
-use stator_model::admin::{RestoreState, RestoredResponse, TableContents};
+use stator_admin_api::{RestoreState, RestoredResponse, TableContents};
 use stator_model::error::ApiError;
 use tokio::time::Instant;
 

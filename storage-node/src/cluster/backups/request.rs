@@ -3,7 +3,7 @@
 //! CreateBackup needs no preparation here: it goes straight to `backup/plan.rs`.
 
 use bytes::Bytes;
-use stator_model::admin::{RestoreTableRequest, RestoreTableResponse};
+use stator_admin_api::{RestoreTableRequest, RestoreTableResponse};
 use stator_model::error::{ApiError, ErrorCode};
 use stator_model::operations::{
     BackupDescription, BackupStatus, CreateTableRequest, JobId, ListBackupsRequest,

@@ -11,7 +11,7 @@ mod verify;
 
 use std::sync::Arc;
 
-use stator_model::admin::{
+use stator_admin_api::{
     RecoverableBackup, RecoverableResponse, RecoverableTable, RestoreClusterRequest,
     RestoreClusterResponse, RestoreSource, RestoredTable,
 };

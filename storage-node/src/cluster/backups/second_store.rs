@@ -10,7 +10,7 @@ pub(in crate::cluster) mod state;
 
 use std::time::Duration;
 
-use stator_model::admin::BackupCopyResponse;
+use stator_admin_api::BackupCopyResponse;
 use stator_model::operations::JobId;
 use tokio::time::{Instant, sleep, timeout};
 

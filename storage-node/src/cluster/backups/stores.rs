@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use stator_model::admin::BackupStoreStatus;
+use stator_admin_api::BackupStoreStatus;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Backups;

@@ -1,6 +1,6 @@
 //! Warnings about backups and recovery windows, for the status and the metrics.
 
-use stator_model::admin::BackupStoreStatus;
+use stator_admin_api::BackupStoreStatus;
 use stator_model::operations::stream_label;
 
 use super::Backups;

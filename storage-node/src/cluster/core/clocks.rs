@@ -106,7 +106,7 @@ impl Clocks {
                 (reason.to_owned(), Extent::Part)
             }
         };
-        Some(Obstacle { reason, cause: stator_model::admin::NodeCause::ClockSkew, extent })
+        Some(Obstacle { reason, cause: stator_admin_api::NodeCause::ClockSkew, extent })
     }
 }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use stator_model::admin::DiskStatus;
+use stator_admin_api::DiskStatus;
 use stator_model::error::ApiError;
 
 use super::Cluster;

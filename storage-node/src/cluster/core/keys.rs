@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use stator_model::admin::text::counted;
-use stator_model::admin::{EncryptionState, EncryptionStatus};
+use stator_admin_api::text::counted;
+use stator_admin_api::{EncryptionState, EncryptionStatus};
 use stator_model::error::ApiError;
 use tokio::time::{Instant, sleep};
 

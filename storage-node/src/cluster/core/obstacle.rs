@@ -1,6 +1,6 @@
 //! Why a node cannot serve.
 
-use stator_model::admin::NodeCause;
+use stator_admin_api::NodeCause;
 
 /// Why a node cannot serve, or not everything.
 #[derive(Debug, Clone, PartialEq, Eq)]

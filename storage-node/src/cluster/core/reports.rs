@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use stator_model::admin::{
+use stator_admin_api::{
     ClusterStatus, GroupStatus, NodeCause, NodeState, NodeStatus, Rollback, VoterStatus,
 };
 use tokio::time::Instant;

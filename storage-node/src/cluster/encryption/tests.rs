@@ -2,8 +2,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use stator_admin_api::{EncryptionState, EncryptionStatus};
 use stator_kit::rng::{RandomSource, SeededRandom};
-use stator_model::admin::{EncryptionState, EncryptionStatus};
 use tokio::time::{Instant, sleep};
 
 use super::customer::{may_hold, next_access};

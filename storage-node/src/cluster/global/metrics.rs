@@ -9,7 +9,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
-use stator_model::admin::GlobalTableStatus;
+use stator_admin_api::GlobalTableStatus;
 
 type LinkLabels = [(&'static str, String); 2];
 

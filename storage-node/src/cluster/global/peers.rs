@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use stator_admin_api::Peer;
 use stator_kit::clock::WallClock as _;
 use stator_kit::tls::CertificateFacts;
 use stator_kit::tls::issue::CertificateAuthority;
-use stator_model::admin::Peer;
 use stator_model::error::ApiError;
 
 use super::adopt::MEMBERS_MAX;

@@ -1,7 +1,7 @@
 //! Plans the changes of the catalog that administrators and other Regions ask for. Pure.
 
 use serde::{Deserialize, Serialize};
-use stator_model::admin::ReplicationChange;
+use stator_admin_api::ReplicationChange;
 use stator_model::error::ApiError;
 use stator_model::operations::replica_exists;
 use stator_model::table::StreamViewType;

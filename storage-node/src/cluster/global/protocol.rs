@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use stator_model::admin::LinkState;
+use stator_admin_api::LinkState;
 use stator_model::error::ApiError;
 use tokio::time::Instant;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use stator_model::admin::{
+use stator_admin_api::{
     GlobalTableStatus, LinkState, LocalReplicaState, Peer, ReplicaLinkStatus, ReplicationStatus,
 };
 use stator_model::error::ApiError;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use stator_model::admin::NodeCause;
+use stator_admin_api::NodeCause;
 
 use super::Health;
 use crate::cluster::core::obstacle::{Extent, Obstacle};
@@ -94,7 +94,7 @@ impl Health {
         let waiting = self.cluster.replication.sync_times().waiting()?;
         (waiting > HANGS_AFTER).then(|| Obstacle {
             reason: "a write to the disk of this node hangs".to_owned(),
-            cause: stator_model::admin::NodeCause::Other,
+            cause: stator_admin_api::NodeCause::Other,
             extent: Extent::Whole,
         })
     }

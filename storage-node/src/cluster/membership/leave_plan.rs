@@ -4,7 +4,7 @@
 //! [`gone`] deletes its row once no group lists it. Until then the removal can be cancelled.
 
 use serde::{Deserialize, Serialize};
-use stator_model::admin::RemoveNodeResponse;
+use stator_admin_api::RemoveNodeResponse;
 use stator_model::error::ApiError;
 
 use crate::cluster::catalog::CatalogState;

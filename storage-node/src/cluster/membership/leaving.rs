@@ -7,7 +7,7 @@
 //!
 //! A node that is down can leave too. Its replicas are then rebuilt from the remaining ones.
 
-use stator_model::admin::{ClusterStatus, GroupStatus, NodeState, RemoveNodeResponse};
+use stator_admin_api::{ClusterStatus, GroupStatus, NodeState, RemoveNodeResponse};
 use stator_model::error::ApiError;
 use tokio::time::Instant;
 
@@ -92,7 +92,7 @@ fn check_replicas(status: &ClusterStatus, name: &str) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use stator_model::admin::{NodeStatus, VoterStatus};
+    use stator_admin_api::{NodeStatus, VoterStatus};
 
     use super::*;
 

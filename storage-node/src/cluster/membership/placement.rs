@@ -10,7 +10,7 @@ pub(super) mod plan;
 use std::sync::Arc;
 
 use futures::future::join_all;
-use stator_model::admin::NodeState;
+use stator_admin_api::NodeState;
 use tokio::time::Instant;
 
 use self::plan::{Assignment, Observed, ObservedNode, has_left, next_assignment};

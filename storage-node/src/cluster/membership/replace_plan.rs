@@ -4,7 +4,7 @@
 //! votes with two different logs. `membership/members.rs` then brings the groups to what the rows say.
 
 use serde::{Deserialize, Serialize};
-use stator_model::admin::ReplaceNodeResponse;
+use stator_admin_api::ReplaceNodeResponse;
 use stator_model::error::ApiError;
 
 use crate::cluster::catalog::CatalogState;

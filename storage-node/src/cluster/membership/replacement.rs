@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
-use stator_model::admin::{ClusterStatus, GroupStatus, NodeState, ReplaceNodeResponse};
+use stator_admin_api::{ClusterStatus, GroupStatus, NodeState, ReplaceNodeResponse};
 use stator_model::error::ApiError;
 use tokio::time::Instant;
 
@@ -175,7 +175,7 @@ fn check_replicas(status: &ClusterStatus, unfinished: Option<&str>) -> Result<()
 mod tests {
     use std::sync::Arc;
 
-    use stator_model::admin::{NodeStatus, VoterStatus};
+    use stator_admin_api::{NodeStatus, VoterStatus};
 
     use super::*;
     use crate::cluster::catalog::rows::GroupRow;

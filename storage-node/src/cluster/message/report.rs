@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use stator_model::admin::{BackupStoreStatus, GroupStatus, NodeStatus};
+use stator_admin_api::{BackupStoreStatus, GroupStatus, NodeStatus};
 
 use crate::keys::MasterKeyId;
 use crate::replication::{GroupId, NodeId};

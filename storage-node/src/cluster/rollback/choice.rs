@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use stator_model::admin::{ChooseStateRequest, ChooseStateResponse};
+use stator_admin_api::{ChooseStateRequest, ChooseStateResponse};
 use stator_model::error::ApiError;
 
 use super::guard::RollbackGuard;

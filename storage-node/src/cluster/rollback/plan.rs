@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use stator_model::admin::{ChooseStateRequest, ChooseStateResponse};
+use stator_admin_api::{ChooseStateRequest, ChooseStateResponse};
 
 use super::record::{Choice, Knowledge};
 use crate::replication::{GroupId, NodeId, TermAndIndex};

@@ -1,6 +1,6 @@
 //! Tells the operator why a node stays out after a rollback.
 
-use stator_model::admin::{NodeCause, Rollback};
+use stator_admin_api::{NodeCause, Rollback};
 
 use super::Rollbacks;
 use super::record::Cause;

@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use stator_model::admin::{ChooseStateRequest, ClusterStatus, NodeState, Rollback};
+use stator_admin_api::{ChooseStateRequest, ClusterStatus, NodeState, Rollback};
 
 use super::*;
 use crate::cluster::testing::{Guarding, Surroundings, TestNodes, simulate, write};

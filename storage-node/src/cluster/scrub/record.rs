@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use stator_model::admin::{Damage, DamageKind, ScrubPass};
+use stator_admin_api::{Damage, DamageKind, ScrubPass};
 
 use crate::engine::EngineFile;
 use crate::replication::PieceStart;

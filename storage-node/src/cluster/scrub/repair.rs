@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use stator_model::admin::{ClusterStatus, NodeState, NodeStatus, ReplaceNodeResponse};
+use stator_admin_api::{ClusterStatus, NodeState, NodeStatus, ReplaceNodeResponse};
 use tokio::time::Instant;
 
 use super::Scrubber;
@@ -254,7 +254,7 @@ fn check_witnesses(witnesses: &[&NodeStatus], since: u64) -> Result<(), Wait> {
 
 #[cfg(test)]
 mod tests {
-    use stator_model::admin::{Damage, GroupStatus, ScrubPass, ScrubStatus, VoterStatus};
+    use stator_admin_api::{Damage, GroupStatus, ScrubPass, ScrubStatus, VoterStatus};
 
     use super::*;
 

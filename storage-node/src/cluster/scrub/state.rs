@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
-use stator_model::admin::{Damage, DamageKind, ScrubStatus};
+use stator_admin_api::{Damage, DamageKind, ScrubStatus};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 

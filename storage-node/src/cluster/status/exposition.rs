@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use prometheus_client::encoding::text::encode;
-use stator_model::admin::ProcessMetrics;
+use stator_admin_api::ProcessMetrics;
 use tokio::time::Instant;
 
 use super::Status;

@@ -8,10 +8,10 @@ use std::time::{Duration, SystemTime};
 
 use futures::FutureExt as _;
 use parking_lot::Mutex;
+use stator_admin_api::ReplaceNodeResponse;
 use stator_kit::clock::WallClock;
 use stator_kit::rng::{RandomSource as _, SeededRandom};
 use stator_kit::task::TaskOwner;
-use stator_model::admin::ReplaceNodeResponse;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 

@@ -1,6 +1,6 @@
 use serde::Deserialize as _;
 use serde_json::{Value, json};
-use stator_model::admin::{MetricsResponse, NodeStatus, ProcessMetrics};
+use stator_admin_api::{MetricsResponse, NodeStatus, ProcessMetrics};
 
 use super::Severity::{Error, Note, Warning};
 use super::*;

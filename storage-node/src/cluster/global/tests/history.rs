@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use stator_admin_api::LocalReplicaState;
 use stator_kit::rng::{RandomSource, SeededRandom};
 use stator_kit::testing::assert_caught;
-use stator_model::admin::LocalReplicaState;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::world::{SECOND, TABLE, World, holds_soon};

@@ -1,7 +1,7 @@
 //! Conflicts, joining, leaving, and what a peer may not do.
 
 use serde_json::json;
-use stator_model::admin::ReplicationChange;
+use stator_admin_api::ReplicationChange;
 use stator_model::value::AttributeValue;
 use tokio::time::sleep;
 

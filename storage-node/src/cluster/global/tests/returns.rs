@@ -1,6 +1,6 @@
 //! Regions that are away, lost, rolled back or copied. Each history that has a planted bug also runs with it.
 
-use stator_model::admin::{LocalReplicaState, ReplicationChange};
+use stator_admin_api::{LocalReplicaState, ReplicationChange};
 use tokio::time::sleep;
 
 use super::world::{SECOND, TABLE, World, holds_soon};

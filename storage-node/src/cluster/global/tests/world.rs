@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use stator_model::admin::{GlobalTableStatus, LinkState, ReplicationChange};
+use stator_admin_api::{GlobalTableStatus, LinkState, ReplicationChange};
 use stator_model::error::ApiError;
 use stator_model::operations::UpdateTableRequest;
 use stator_model::value::AttributeValue;

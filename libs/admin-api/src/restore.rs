@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::error::ApiError;
-use crate::operations::{JobId, RestoreTableFromBackupRequest, TableJob, TableOverrides};
-use crate::table::{TableDescription, table_arn};
+use stator_model::error::ApiError;
+use stator_model::operations::{JobId, RestoreTableFromBackupRequest, TableJob, TableOverrides};
+use stator_model::table::{TableDescription, table_arn};
 
 /// A request to make a table from files.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -153,7 +153,7 @@ pub enum RestoreSource {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::table::BillingMode;
+    use stator_model::table::BillingMode;
 
     #[test]
     fn a_table_is_restored_with_the_overrides_of_the_api() {
