@@ -59,7 +59,11 @@ pub enum TelemetryError {
 #[derive(Clone)]
 pub struct LogFilterHandle {
     filter: Arc<dyn FilterControl>,
+    moved: MovedModules,
 }
+
+/// Pairs of the log target that a module had in an earlier release, and the one that it has now.
+pub type MovedModules = &'static [(&'static str, &'static str)];
 
 trait FilterControl: Send + Sync {
     fn current(&self) -> Option<String>;
@@ -82,7 +86,7 @@ impl LogFilterHandle {
     pub fn detached(filter: &str) -> Self {
         let filter = EnvFilter::try_new(filter).unwrap_or_default();
         let (layer, handle) = reload::Layer::<EnvFilter, Registry>::new(filter);
-        Self { filter: Arc::new(Detached { handle, _layer: layer }) }
+        Self { filter: Arc::new(Detached { handle, _layer: layer }), moved: &[] }
     }
 
     /// The present filter.
@@ -98,7 +102,7 @@ impl LogFilterHandle {
     /// # Errors
     /// When the text is not a log filter. The old filter stays.
     pub fn set(&self, filter: &str) -> Result<(), TelemetryError> {
-        let filter = parse_filter(filter)?;
+        let filter = parse_filter(&with_moved_modules(filter, self.moved))?;
         if self.filter.replace(filter) { Ok(()) } else { Err(TelemetryError::Gone) }
     }
 }
@@ -130,7 +134,19 @@ impl FilterControl for Detached {
 /// # Errors
 /// When the filter does not parse or logging is set up already.
 pub fn init(args: &TelemetryArgs) -> Result<LogFilterHandle, TelemetryError> {
+    init_with_moved_modules(args, &[])
+}
+
+/// Like [`init`], but a filter that names the old target of a moved module also applies to its new one.
+///
+/// # Errors
+/// When the filter does not parse or logging is set up already.
+pub fn init_with_moved_modules(
+    args: &TelemetryArgs,
+    moved: MovedModules,
+) -> Result<LogFilterHandle, TelemetryError> {
     let TelemetryArgs { log_filter, log_format } = args;
+    let log_filter = &with_moved_modules(log_filter, moved);
     let (filter, handle) = reload::Layer::new(parse_filter(log_filter)?);
     let lines =
         fmt_layer::layer().with_writer(std::io::stderr).with_ansi(std::io::stderr().is_terminal());
@@ -143,7 +159,31 @@ pub fn init(args: &TelemetryArgs) -> Result<LogFilterHandle, TelemetryError> {
         .with(lines)
         .try_init()
         .map_err(|_| TelemetryError::AlreadyInitialized)?;
-    Ok(LogFilterHandle { filter: Arc::new(handle) })
+    Ok(LogFilterHandle { filter: Arc::new(handle), moved })
+}
+
+/// Returns `filter` with a directive for the new target of each moved module that one of its directives covers.
+fn with_moved_modules(filter: &str, moved: MovedModules) -> String {
+    let mut directives: Vec<_> = filter
+        .split(',')
+        .map(str::trim)
+        .map(|directive| directive.split_at(directive.find(['=', '[']).unwrap_or(directive.len())))
+        .filter(|(target, _)| target.contains("::"))
+        .collect();
+    // Of two directives for one target the later one counts. So the most specific ones come last, and then the user's own.
+    directives.sort_by_key(|(target, _)| target.len());
+    let mut extended = String::new();
+    for (target, rest) in directives {
+        for (old, new) in moved {
+            if let Some(below) =
+                target.strip_prefix(old).or_else(|| old.starts_with(target).then_some(""))
+            {
+                let rest = if rest.is_empty() { "=trace" } else { rest };
+                extended.extend([new, below, rest, ","]);
+            }
+        }
+    }
+    extended + filter.trim()
 }
 
 fn parse_filter(filter: &str) -> Result<EnvFilter, TelemetryError> {
@@ -166,6 +206,27 @@ mod tests {
     use clap::Parser;
 
     use super::*;
+
+    #[test]
+    fn a_filter_for_the_old_target_of_a_module_applies_to_its_new_one() {
+        let moved =
+            &[("node::cluster::items", "node_items"), ("node::cluster::tables", "node_tables")];
+        let check = |filter: &str, expected: &[&str]| {
+            let filter = parse_filter(&with_moved_modules(filter, moved)).unwrap().to_string();
+            let mut new: Vec<_> =
+                filter.split(',').filter(|part| part.starts_with("node_")).collect();
+            new.sort_unstable();
+            assert_eq!(new, expected, "{filter}");
+        };
+        check("info,node=debug,other::module=warn", &[]);
+        check("info, node::cluster::items::read=debug", &["node_items::read=debug"]);
+        check("node::cluster::items", &["node_items=trace"]);
+        check(
+            "node::cluster::items=warn,node::cluster=debug",
+            &["node_items=warn", "node_tables=debug"],
+        );
+        check("node_items=error,node::cluster::items=debug", &["node_items=error"]);
+    }
 
     #[derive(Parser)]
     struct Cli {
