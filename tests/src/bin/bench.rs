@@ -65,7 +65,7 @@ const QUERY_ITEMS: usize = 10;
 
 #[derive(clap::Parser)]
 pub(crate) struct Options {
-    /// Folder of the release programs.
+    /// Folder of the measured programs.
     #[arg(long)]
     bin_dir: PathBuf,
     /// How many seconds each row is measured in each round. With `--latency`, the length of the run: 600 by default.

@@ -22,11 +22,14 @@ fn crates(selection: &[&str]) -> BTreeSet<String> {
 #[test]
 fn a_single_package_gets_the_features_of_the_whole_workspace() {
     let whole = crates(&["--workspace"]);
-    let single = crates(&["--package=stator-features", "--package=xtask"]);
+    let single = crates(&["--package=stator-features"]);
     assert!(single.len() > 100, "only {} crates", single.len());
-    let different: Vec<_> = single.difference(&whole).collect();
+    // These two packages have no library, so nothing can depend on them.
+    let is_tool =
+        |line: &&String| line.starts_with("xtask ") || line.starts_with("stator-packaging ");
+    let different: Vec<_> = whole.difference(&single).filter(|line| !is_tool(line)).collect();
     assert!(
         different.is_empty(),
-        "add the dependency that gives these more features to tools/features/Cargo.toml: {different:#?}"
+        "tools/features/Cargo.toml lacks these crates or some of their features: {different:#?}"
     );
 }

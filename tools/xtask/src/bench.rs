@@ -7,10 +7,11 @@ use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 
 use crate::process::{
-    cached, cargo, fingerprint, on_path, program_path, run as run_command, workspace_root,
+    cached, cargo, fingerprint, on_path, program_path, run as run_command, target_directory,
+    workspace_root,
 };
-use crate::python;
 use crate::setup::{Needed, packages};
+use crate::{dependency_cache, python};
 
 const PAGE: &str = "docs/internals/benchmarks.md";
 
@@ -41,6 +42,18 @@ pub(crate) struct Options {
     /// For `latency`, the arrival rate in percent of the full rate.
     #[arg(long, default_value = "50")]
     load_percent: String,
+    /// Measure the programs as they are shipped, with optimisation of the whole program. Their build takes far longer.
+    #[arg(long)]
+    release: bool,
+    /// Build the measured programs, and measure nothing.
+    #[arg(long)]
+    build_only: bool,
+}
+
+impl Options {
+    fn profile(&self) -> &'static str {
+        if self.release { "release" } else { "measure" }
+    }
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -68,6 +81,10 @@ enum Subject {
 pub(crate) fn run(options: &Options) -> Result<()> {
     let has_rows = matches!(options.subject, None | Some(Subject::Etcd));
     ensure!(has_rows || options.only.is_empty(), "this subject does not take --only");
+    build(options.profile())?;
+    if options.build_only {
+        return Ok(());
+    }
     if let Err(error) = packages(&[Needed {
         what: "redis-server",
         package: "redis-server",
@@ -75,8 +92,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     }]) {
         println!("skipping the rows of Redis: {error}");
     }
-    build()?;
-    let program = program_path("release", "bench");
+    let program = program_path(options.profile(), "bench");
     let bin = program.parent().unwrap_or(&program);
     let mut bench = Command::new(&program);
     bench.arg("--bin-dir").arg(bin).args([
@@ -142,30 +158,38 @@ fn regions(options: &Options) -> Result<()> {
                 "--items",
                 &options.items,
             ])
-            .env("STATOR_STORAGE_NODE", program_path("release", "storage-node")),
+            .env("STATOR_STORAGE_NODE", program_path(options.profile(), "storage-node")),
     )
 }
 
 /// Runs a script of `tests/tools` that measures `stator` with storage nodes.
 fn with_cli(script: &str, arguments: &[&str], options: &Options) -> Result<()> {
-    run_command(&mut cargo(&["build", "--release", "--locked", "--package=stator"]))?;
+    run_command(&mut cargo(&[
+        "build",
+        "--profile",
+        options.profile(),
+        "--locked",
+        "--package=stator",
+    ]))?;
     run_command(
         Command::new(python::environment(python::DEMO)?.join("python"))
             .arg("-u")
             .arg(workspace_root().join("tests/tools").join(script))
             .args(arguments)
             .args(["--rounds", &options.rounds])
-            .env("STATOR_STORAGE_NODE", program_path("release", "storage-node"))
-            .env("STATOR_CLI", program_path("release", "stator")),
+            .env("STATOR_STORAGE_NODE", program_path(options.profile(), "storage-node"))
+            .env("STATOR_CLI", program_path(options.profile(), "stator")),
     )
 }
 
 /// Builds the measured programs and the load generator, but not the Kubernetes parts of the workspace.
-fn build() -> Result<()> {
-    println!("building the release programs");
+fn build(profile: &str) -> Result<()> {
+    println!("building the programs ({profile} profile)");
+    dependency_cache::restore(profile, &target_directory())?;
     run_command(&mut cargo(&[
         "build",
-        "--release",
+        "--profile",
+        profile,
         "--locked",
         "--no-default-features",
         "--features=stator-dax-proxy/kubernetes",
@@ -175,5 +199,6 @@ fn build() -> Result<()> {
         "--bin=storage-node",
         "--bin=dax-proxy",
         "--bin=bench",
-    ]))
+    ]))?;
+    dependency_cache::save(profile)
 }

@@ -18,9 +18,10 @@ const FOLDERS: [&str; 3] = [".fingerprint", "build", "deps"];
 /// Marks a build directory that has had its chance to get the cache. In the cache, the file says what the dependencies were built from.
 const MARK: &str = "dependency-cache";
 
-/// Fills a new target directory of cargo, such as that of a new clone.
-pub(crate) fn restore(target: &Path) -> Result<()> {
-    let (_lock, cache, own) = (process::lock(MARK)?, cache()?, build_directory(target));
+/// Fills a new target directory of cargo, such as that of a new clone, with the dependencies for `profile`.
+pub(crate) fn restore(profile: &str, target: &Path) -> Result<()> {
+    let (_lock, cache, own) =
+        (process::lock(MARK)?, cache(profile)?, build_directory(profile, target));
     if own.join(MARK).exists() {
         return Ok(());
     }
@@ -33,9 +34,11 @@ pub(crate) fn restore(target: &Path) -> Result<()> {
     fs::write(own.join(MARK), "").context("cannot mark the build directory")
 }
 
-/// Replaces the cache, if the dependencies, their profiles or the compiler have changed. All targets must have been built.
-pub(crate) fn save() -> Result<()> {
-    let (_lock, cache) = (process::lock(MARK)?, cache()?);
+/// Replaces the cache of `profile`, if the dependencies, their profiles or the compiler have changed.
+///
+/// All targets that use the profile must have been built.
+pub(crate) fn save(profile: &str) -> Result<()> {
+    let (_lock, cache) = (process::lock(MARK)?, cache(profile)?);
     let mut sources = output_of(Command::new("rustc").arg("-vV"))?;
     for file in ["Cargo.lock", "Cargo.toml", ".cargo/config.toml"] {
         sources += &fs::read_to_string(workspace_root().join(file)).context(file)?;
@@ -47,16 +50,16 @@ pub(crate) fn save() -> Result<()> {
     if cache.exists() {
         fs::remove_dir_all(&cache).context("cannot remove old dependencies")?;
     }
-    copy(&build_directory(&process::target_directory()), &cache)?;
+    copy(&build_directory(profile, &process::target_directory()), &cache)?;
     fs::write(cache.join(MARK), key).context("cannot mark the dependencies as complete")
 }
 
-fn cache() -> Result<PathBuf> {
-    Ok(cache_directory()?.join("dependencies"))
+fn cache(profile: &str) -> Result<PathBuf> {
+    Ok(cache_directory()?.join(format!("dependencies-{profile}")))
 }
 
-fn build_directory(target: &Path) -> PathBuf {
-    target.join(process::profile_folder("dev"))
+fn build_directory(profile: &str, target: &Path) -> PathBuf {
+    target.join(process::profile_folder(profile))
 }
 
 /// Copies all that does not belong to a crate of the workspace, with its modification times.

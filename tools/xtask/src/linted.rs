@@ -70,7 +70,7 @@ fn build_targets(targets: &[&str]) -> Result<()> {
     if std::env::var_os(IS_BUILT).is_some() {
         return Ok(());
     }
-    dependency_cache::restore(&process::target_directory())?;
+    dependency_cache::restore("dev", &process::target_directory())?;
     let mut command =
         cargo(&["build", "--workspace", "--locked", "--features", process::AS_IN_TESTS])?;
     process::run(command.args(targets)).context("the build, with clippy's warnings as errors")

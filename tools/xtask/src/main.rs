@@ -21,6 +21,7 @@ mod kind;
 mod kubernetes;
 mod linted;
 mod local_kubernetes;
+mod named_tests;
 mod nextest;
 mod package;
 mod pair;
@@ -53,6 +54,8 @@ enum Command {
     Demo(demo::Options),
     /// Install what the tests need, run them, and print how long each phase took. `--long` runs the long tests.
     Test(test::Options),
+    /// Run the Rust tests whose name contains a text. Builds only the programs that have them.
+    T(named_tests::Options),
     /// Build container images of storage-node, dax-proxy and operator, and one for local use, without Docker.
     Images(images::Options),
     /// Make what people install: an archive, a Debian package, the chart, plain YAML, the images and an SBOM.
@@ -85,6 +88,7 @@ fn main() -> ExitCode {
     let result = match Arguments::parse().command {
         Command::Demo(options) => demo::run(&options),
         Command::Test(options) => test::run(&options),
+        Command::T(options) => named_tests::run(&options),
         Command::Images(options) => images::run(&options),
         Command::Package(options) => package::run(&options),
         Command::Publish(options) => package::publish::run(&options),

@@ -24,10 +24,23 @@ pub(crate) fn command(report: &Path) -> Result<Command> {
     fs::create_dir_all(report.parent().unwrap_or(report)).context("no folder for the report")?;
     let text = format!("profile.default.junit.path = {:?}\n", report.display().to_string());
     fs::write(&settings, text).context("cannot write the settings of nextest")?;
+    let mut command = run()?;
+    command.args(["--workspace", "--features", AS_IN_TESTS]);
+    command.arg(format!("--tool-config-file=xtask:{}", settings.display()));
+    Ok(command)
+}
+
+/// A command that runs tests of one package. It takes more flags of `nextest run`, and needs one that selects a test program.
+pub(crate) fn of_package(package: &str) -> Result<Command> {
+    let mut command = run()?;
+    // tools/features/Cargo.toml explains the second package.
+    command.args(["--package", package, "--package=stator-features"]);
+    Ok(command)
+}
+
+fn run() -> Result<Command> {
     let mut command = Command::new(program()?);
     command.current_dir(workspace_root()).envs(linted::variables()?);
-    command.args(["nextest", "run", "--workspace", "--locked"]).args(linted::optimised());
-    command.args(["--features", AS_IN_TESTS]);
-    command.arg(format!("--tool-config-file=xtask:{}", settings.display()));
+    command.args(["nextest", "run", "--locked"]).args(linted::optimised());
     Ok(command)
 }

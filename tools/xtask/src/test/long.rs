@@ -75,7 +75,7 @@ pub(super) fn doc() -> Result<()> {
     let flags = "-D warnings -A rustdoc::private-intra-doc-links --cfg tokio_unstable";
     // In the usual directory, cargo's lock would keep the phases that run nextest waiting.
     let target = target_directory().join("documentation");
-    dependency_cache::restore(&target)?;
+    dependency_cache::restore("dev", &target)?;
     let mut doc = cargo(&["doc", "--workspace", "--locked", "--no-deps", "--lib", "--keep-going"]);
     doc.env("CARGO_TARGET_DIR", target).env("CARGO_INCREMENTAL", "0");
     // With the features of the test build, cargo reuses its macros and build scripts.

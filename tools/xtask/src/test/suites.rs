@@ -15,7 +15,7 @@ pub(super) const SLOW_ON_A_CLUSTER: [&str; 3] =
 pub(super) fn build() -> Result<()> {
     run(&mut cargo(&["fmt", "--all", "--check"]))?;
     linted::build()?;
-    dependency_cache::save()
+    dependency_cache::save("dev")
 }
 
 pub(super) fn downloads() -> Result<()> {
