@@ -15,8 +15,6 @@
 //! Requests are signed with SigV4 for the service `stator-admin`. New releases only add members, and readers ignore
 //! members that they do not know.
 
-#![warn(missing_docs)]
-
 use serde::{Deserialize, Serialize};
 
 mod backup_copy;

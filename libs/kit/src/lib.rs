@@ -4,8 +4,6 @@
 //! The crate depends on no other crate of Stator. It knows no tables, items or `DynamoDB` error codes: each program maps the errors
 //! of this crate to its own.
 
-#![warn(missing_docs)]
-
 pub mod access;
 pub mod clock;
 pub mod collections;

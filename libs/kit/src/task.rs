@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 use tokio::task::AbortHandle;
@@ -26,6 +27,12 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{Instrument as _, debug, debug_span, error, warn};
+
+/// Makes an `async fn` return a boxed future.
+///
+/// rustc compiles the body of an `async fn` in each crate that awaits it. With this attribute it compiles the body once, in the
+/// crate that defines it, and a call costs one allocation. The future drops arguments that the body does not use at once.
+pub use async_recursion::async_recursion as boxed;
 
 pub use self::see_through::SeenThrough;
 
@@ -131,7 +138,7 @@ impl TaskOwner {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        self.start(name, Kind::Foreground, self.inner.foreground.track_future(task));
+        self.start(name, Kind::Foreground, Box::pin(task));
     }
 
     /// Starts a foreground task and returns a receiver of its result. The task also runs to its end when the
@@ -155,7 +162,7 @@ impl TaskOwner {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        self.start(name, Kind::Background, task);
+        self.start(name, Kind::Background, Box::pin(task));
     }
 
     /// An executor whose tasks are foreground tasks of this owner, all called `task`.
@@ -251,10 +258,9 @@ impl TaskOwner {
         report
     }
 
-    fn start<F>(&self, name: &'static str, kind: Kind, task: F)
-    where
-        F: Future<Output = ()> + Send + 'static,
-    {
+    /// Takes a boxed task, so that a program has one copy of tokio's task code instead of one for each future.
+    fn start(&self, name: &'static str, kind: Kind, task: BoxFuture<'static, ()>) {
+        let tracked = (kind == Kind::Foreground).then(|| self.inner.foreground.token());
         let owner = self.clone();
         // At debug level, because an enabled span costs time at every poll, and every connection is a task.
         let span = debug_span!("task", owner = self.inner.name, task = name);
@@ -267,7 +273,9 @@ impl TaskOwner {
         let id = running.reserve();
         let supervised = async move {
             let _registration = Registration { owner: &owner.inner, id };
-            if let Err(panic) = AssertUnwindSafe(task).catch_unwind().await {
+            let ended = AssertUnwindSafe(task).catch_unwind().await;
+            drop(tracked);
+            if let Err(panic) = ended {
                 owner.report_failure(name, &panic_message(panic.as_ref()));
             }
         };

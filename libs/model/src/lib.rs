@@ -3,8 +3,6 @@
 //! Every result depends only on the arguments, and on the [`wording`] that a process chooses once. Bytes from the
 //! network enter through [`operations`], which checks them. No input makes this crate panic.
 
-#![warn(missing_docs)]
-
 pub mod capacity;
 pub mod error;
 pub mod expression;

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use stator_kit::task::boxed;
+
 use crate::entry::FileEntry;
 use crate::manifest::{BackupManifest, load};
 use crate::names;
@@ -21,6 +23,7 @@ pub enum Depth {
 ///
 /// # Errors
 /// [`FileError`] for the first one that is missing or damaged.
+#[boxed]
 pub async fn files(
     store: &BackupStore,
     folder: &str,
@@ -50,6 +53,7 @@ pub async fn files(
 ///
 /// # Errors
 /// [`FileError`] if it is damaged.
+#[boxed]
 pub async fn contents(
     store: &BackupStore,
     entry: &FileEntry,
@@ -69,6 +73,7 @@ pub async fn contents(
 ///
 /// # Errors
 /// As [`files`], also for the manifest.
+#[boxed]
 pub async fn backup(store: &BackupStore, folder: &str, depth: Depth) -> Result<(), FileError> {
     let manifest: BackupManifest = load(store, &names::within(folder, "backup.json")).await?;
     files_of(store, folder, &manifest, depth).await
@@ -78,6 +83,7 @@ pub async fn backup(store: &BackupStore, folder: &str, depth: Depth) -> Result<(
 ///
 /// # Errors
 /// As [`files`].
+#[boxed]
 pub async fn files_of(
     store: &BackupStore,
     folder: &str,

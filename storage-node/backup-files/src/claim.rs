@@ -1,5 +1,7 @@
 //! `cluster.json`: proves that all nodes of a cluster see the same folder, and that no other cluster writes there.
 
+use stator_kit::task::boxed;
+
 use crate::manifest::{ClusterManifest, load, write};
 use crate::read::FileError;
 use crate::store::{BackupStore, RefusalKind, StoreError};
@@ -14,6 +16,7 @@ const PATH: &str = "cluster.json";
 ///
 /// # Errors
 /// [`StoreError::Refused`] if the folder belongs to another cluster, and others.
+#[boxed]
 pub async fn claim(
     store: &BackupStore,
     own: &ClusterManifest,

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use stator_keys::{DataKey, KeyError, KeySource, MasterKeyId, WrappedKey, Wrapper};
 use stator_kit::rng::{OsRandom, SharedRandom};
 use stator_kit::task::blocking;
+use stator_kit::task::boxed;
 use stator_model::operations::JobId;
 
 use crate::entry::{FileEntry, FinishedFile, sha256};
@@ -86,6 +87,7 @@ impl FileKey {
     }
 
     /// Seals a file of items or changes on another thread, and updates its entry.
+    #[boxed]
     pub async fn seal_file(
         self,
         name: &str,
@@ -113,6 +115,7 @@ impl<'a> Opener<'a> {
 
     /// # Errors
     /// [`FileError::Key`] says nothing about the file.
+    #[boxed]
     pub async fn open(&mut self, path: &str, body: Bytes) -> Result<Bytes, FileError> {
         if !is_sealed(&body) {
             if self.refuses_plain(path) {
@@ -138,6 +141,7 @@ impl<'a> Opener<'a> {
     }
 
     /// Turns a stored file of items or changes into the plain file, with a matching entry.
+    #[boxed]
     pub async fn open_file(&mut self, file: FinishedFile) -> Result<FinishedFile, FileError> {
         if !is_sealed(&file.body) && !self.refuses_plain(&file.entry.path) {
             return Ok(file);

@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use stator_kit::task::boxed;
 
 use crate::envelope::{FileKey, Opener, is_sealed};
 use crate::manifest::{Manifest, read, write};
@@ -46,6 +47,7 @@ impl Manifest for IdentitiesManifest {
 }
 
 /// Writes a version, and deletes older ones if the store allows that.
+#[boxed]
 pub async fn save(
     store: &BackupStore,
     key: &FileKey,
@@ -66,6 +68,7 @@ pub async fn save(
 }
 
 /// Never falls back to an older version, which may have rights that were revoked.
+#[boxed]
 pub async fn newest(store: &BackupStore) -> Result<Option<IdentitiesManifest>, FileError> {
     let Some(path) = versions(store).await?.pop().map(path_of) else { return Ok(None) };
     let file = store.get(&path).await?;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use stator_kit::task::boxed;
 
 use crate::manifest::{Manifest, load};
 use crate::read::FileError;
@@ -32,6 +33,7 @@ impl DeletionNote {
     ///
     /// # Errors
     /// [`StoreError`], if the store does not answer.
+    #[boxed]
     pub async fn find(store: &BackupStore, path: &str) -> Result<Option<Self>, StoreError> {
         match load(store, path).await {
             Ok(note) => Ok(Some(note)),

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use stator_kit::task::blocking;
+use stator_kit::task::boxed;
 use stator_model::operations::JobId;
 
 use crate::entry::FileEntry;
@@ -46,6 +47,7 @@ pub enum MirrorError {
 ///
 /// # Errors
 /// [`MirrorError`]. The next call goes on with the files that are missing.
+#[boxed]
 pub async fn mirror_backup(
     from: &BackupStore,
     to: &BackupStore,
@@ -90,6 +92,7 @@ async fn has(store: &BackupStore, path: &str, plain: &Bytes) -> Result<bool, Sto
 ///
 /// # Errors
 /// [`StoreError`].
+#[boxed]
 pub async fn table_list_path(store: &BackupStore) -> Result<String, StoreError> {
     Ok(last_table_list(store).await?.map_or_else(|| TABLE_LIST.to_owned(), numbered_table_list))
 }
@@ -98,6 +101,7 @@ pub async fn table_list_path(store: &BackupStore) -> Result<String, StoreError> 
 ///
 /// # Errors
 /// [`StoreError`].
+#[boxed]
 pub async fn put_table_list(
     store: &BackupStore,
     key: &FileKey,
@@ -176,6 +180,7 @@ impl Manifest for DeletionManifest {
 ///
 /// # Errors
 /// [`StoreError`].
+#[boxed]
 pub async fn note_deletion(
     store: &BackupStore,
     key: &FileKey,
@@ -198,6 +203,7 @@ fn parse_note(path: &str) -> Option<(u64, JobId)> {
 ///
 /// # Errors
 /// [`StoreError`].
+#[boxed]
 pub async fn deleted_folders(store: &BackupStore) -> Result<BTreeSet<String>, StoreError> {
     let notes = store.list(NOTES).await?;
     let ids = notes.iter().filter_map(|note| parse_note(&note.path));
@@ -208,6 +214,7 @@ pub async fn deleted_folders(store: &BackupStore) -> Result<BTreeSet<String>, St
 ///
 /// # Errors
 /// [`StoreError`]. Those that are left have their notes, so the next call removes them.
+#[boxed]
 pub async fn remove_deleted(store: &BackupStore, until_millis: u64) -> Result<u64, StoreError> {
     let (mut removed, mut last) = (0, String::new());
     loop {

@@ -7,6 +7,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use stator_kit::task::boxed;
 
 use crate::manifest::{Manifest, write};
 use crate::store::{BackupStore, StoreError, StoredFile};
@@ -41,12 +42,14 @@ impl Marker {
 
     /// # Errors
     /// [`StoreError`].
+    #[boxed]
     pub async fn put(self, store: &BackupStore) -> Result<(), StoreError> {
         store.put(&self.to_string(), Bytes::from_static(b"\n")).await
     }
 
     /// # Errors
     /// [`StoreError`], if the store gives no definite answer.
+    #[boxed]
     pub async fn is_in(self, store: &BackupStore) -> Result<bool, StoreError> {
         exists(store, &self.to_string()).await
     }
@@ -55,6 +58,7 @@ impl Marker {
     ///
     /// # Errors
     /// [`StoreError`].
+    #[boxed]
     pub async fn prune(self, store: &BackupStore) -> Result<(), StoreError> {
         if !self.sequence.is_multiple_of(2 * KEPT) {
             return Ok(());
@@ -72,6 +76,7 @@ impl Marker {
 ///
 /// # Errors
 /// [`StoreError`], if the store gives no definite answer.
+#[boxed]
 pub async fn exists(store: &BackupStore, path: &str) -> Result<bool, StoreError> {
     match store.get(path).await {
         Ok(_) => Ok(true),
@@ -111,6 +116,7 @@ impl OwnMarkers {
 
     /// # Errors
     /// [`StoreError`].
+    #[boxed]
     pub async fn look(&self, store: &BackupStore) -> Result<Sighting, StoreError> {
         let after = format!("{FOLDER}/{:020}", self.floor);
         let sighting = self.judge(&store.list_after(FOLDER, &after, LISTED_MAX).await?);
@@ -154,6 +160,7 @@ impl Manifest for Closed {
 ///
 /// # Errors
 /// [`StoreError`].
+#[boxed]
 pub async fn close(store: &BackupStore, successor: &str) -> Result<(), StoreError> {
     let closed = Closed { continued_in: successor.to_owned() };
     store.put(&format!("{CLOSED}{successor}"), write(&closed)).await
@@ -163,6 +170,7 @@ pub async fn close(store: &BackupStore, successor: &str) -> Result<(), StoreErro
 ///
 /// # Errors
 /// [`StoreError`].
+#[boxed]
 pub async fn successors(store: &BackupStore) -> Result<Vec<String>, StoreError> {
     let listed = store.list_after(FOLDER, CLOSED, LISTED_MAX).await?;
     let names = listed.iter().filter_map(|file| file.path.strip_prefix(CLOSED));

@@ -6,6 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use stator_kit::rng::SharedRandom;
 use stator_kit::task::blocking;
+use stator_kit::task::boxed;
 use zeroize::Zeroizing;
 
 use crate::args::KeyArgs;
@@ -63,6 +64,7 @@ impl KeySource {
     }
 
     /// Reads the master key file again. While it is unusable, the last keys stay.
+    #[boxed]
     pub async fn reload(&self) {
         let Some(path) = self.args.master_key_file.clone() else { return };
         let Ok(read) = blocking::spawn(move || master::read(&path)).await else { return };
@@ -108,6 +110,7 @@ impl KeySource {
     }
 
     /// Wraps with the customer key that has this id, alias or ARN. `region` and `account` complete ARNs.
+    #[boxed]
     pub async fn wrap_customer(
         &self,
         key_name: &str,
@@ -119,6 +122,7 @@ impl KeySource {
     }
 
     /// Caches nothing, so it also tells whether a customer key was revoked.
+    #[boxed]
     pub async fn unwrap(
         &self,
         wrapped: &WrappedKey,
@@ -130,6 +134,7 @@ impl KeySource {
     }
 
     /// Whether the customer key was rotated since it produced `ciphertext`. Always false for KMS, which keeps all versions.
+    #[boxed]
     pub async fn has_newer_version(&self, arn: &str, ciphertext: &[u8]) -> Result<bool, KeyError> {
         self.service(arn)?.has_newer_version(arn, ciphertext).await
     }

@@ -26,6 +26,7 @@ use openraft::{Instant as _, ServerState};
 use stator_engine::Engine;
 use stator_kit::clock::WallClock;
 use stator_kit::task::TaskOwner;
+use stator_kit::task::boxed;
 use stator_types::Hlc;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -400,6 +401,7 @@ impl GroupHandle {
     ///
     /// # Errors
     /// [`ReadError`] when this node does not lead or has stopped.
+    #[boxed]
     pub async fn transfer_leader(&self, to: NodeId) -> Result<(), ReadError> {
         if self.leadership().is_none() {
             return Err(ReadError::NotLeader { hint: self.leader() });
@@ -413,6 +415,7 @@ impl GroupHandle {
     ///
     /// # Errors
     /// [`ReadError::StorageFailed`] when the group has stopped.
+    #[boxed]
     pub async fn elect(&self) -> Result<(), ReadError> {
         let (promise, now) = (&self.inner.lease.promise, Instant::now());
         if !promise.may_stand(now)

@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use openraft::errors::{InitializeError as RaftInitializeError, RaftError};
+use stator_kit::task::boxed;
 
 use self::groups::Groups;
 use self::start::Starter;
@@ -129,6 +130,7 @@ impl Replication {
     ///
     /// # Errors
     /// [`InitializeError`].
+    #[boxed]
     pub async fn initialize_group(&self, group: GroupId) -> Result<(), InitializeError> {
         if self.groups.has_moved(group) {
             return Ok(());
@@ -141,6 +143,7 @@ impl Replication {
     ///
     /// # Errors
     /// [`InitializeError`].
+    #[boxed]
     pub async fn initialize_new_group(
         &self,
         group: GroupId,
@@ -172,6 +175,7 @@ impl Replication {
     ///
     /// # Errors
     /// [`StartError`]. The replica has stopped then, and [`Self::open_group`] starts it again.
+    #[boxed]
     pub async fn write_first_entry(
         &self,
         group: GroupId,
@@ -193,6 +197,7 @@ impl Replication {
     ///
     /// # Errors
     /// [`RpcError::Refused`] for bytes that are no message of a version that this node knows.
+    #[boxed]
     pub async fn handle_rpc(&self, payload: Bytes) -> Result<Bytes, RpcError> {
         let request: Request =
             wire::decode(payload).map_err(|error| RpcError::Refused(error.to_string()))?;
@@ -230,6 +235,7 @@ impl Replication {
     }
 
     /// Stops all groups and persists the engine. Hand leaderships to other nodes before, or these wait for an election.
+    #[boxed]
     pub async fn shutdown(self) {
         for group in self.groups.handles() {
             if let Err(error) = group.raft().shutdown().await {

@@ -28,6 +28,7 @@ use self::pool::{ExchangeError, Pool};
 use super::body::BodyError;
 use super::connector::Connector;
 use crate::task::TaskOwner;
+use crate::task::boxed;
 use crate::tls::ReloadingClientConfig;
 
 type BoxError = Box<dyn Error + Send + Sync>;
@@ -137,6 +138,7 @@ impl HttpClient {
     ///
     /// # Cancel safety
     /// Dropping the future leaves open whether the request was sent.
+    #[boxed]
     pub async fn send(
         &self,
         request: Request<Bytes>,

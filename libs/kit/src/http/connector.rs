@@ -11,6 +11,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
 
+use crate::task::boxed;
 use crate::tls::ReloadingClientConfig;
 
 /// Makes connections for `http` and, when it has a TLS configuration, `https` URIs.
@@ -44,6 +45,7 @@ impl Connector {
 ///
 /// # Errors
 /// Errors of the network and of TLS, and the `timeout` over both together.
+#[boxed]
 pub async fn dial(
     uri: Uri,
     tls: Option<&ReloadingClientConfig>,

@@ -10,6 +10,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use object_store::path::Path;
 use object_store::{Error as Cause, ObjectStoreExt as _, PutMode};
 use stator_kit::task::blocking;
+use stator_kit::task::boxed;
 
 use super::connect::{Client, missing_directory};
 use super::place::{Service, joined};
@@ -37,6 +38,7 @@ impl BackupStore {
     ///
     /// # Cancel safety
     /// A large file goes in parts. If the future is dropped meanwhile, they stay in the bucket until its lifecycle removes them.
+    #[boxed]
     pub async fn put(&self, path: &str, body: Bytes) -> Result<(), StoreError> {
         let is_large = is_large(body.len());
         self.upload(path, body, is_large).await
@@ -72,6 +74,7 @@ impl BackupStore {
     ///
     /// # Errors
     /// [`StoreError`]. The file may have been written.
+    #[boxed]
     pub async fn put_new(&self, path: &str, body: Bytes) -> Result<bool, StoreError> {
         let at = self.path(path)?;
         let put = self.call(CALL_TIME, |client| {
@@ -100,6 +103,7 @@ impl BackupStore {
     ///
     /// # Errors
     /// [`StoreError::Missing`], [`StoreError::TooLarge`], and others.
+    #[boxed]
     pub async fn get(&self, path: &str) -> Result<Bytes, StoreError> {
         let at = self.path(path)?;
         let found = self.read(path, time_for(FILE_BYTES_MAX), |client| {
@@ -120,6 +124,7 @@ impl BackupStore {
     ///
     /// # Errors
     /// [`StoreError::Missing`], and others. The range must lie in the file.
+    #[boxed]
     pub async fn get_range(&self, path: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
         let at = self.path(path)?;
         let time = time_for(range.end.saturating_sub(range.start));
@@ -134,6 +139,7 @@ impl BackupStore {
     ///
     /// # Errors
     /// [`StoreError::Missing`], and others.
+    #[boxed]
     pub async fn copy(&self, from: &str, to: &str) -> Result<(), StoreError> {
         let (at, target) = (self.path(from)?, self.path(to)?);
         let copied = self.read(from, time_for(FILE_BYTES_MAX), |client| {
@@ -157,6 +163,7 @@ impl BackupStore {
     ///
     /// # Errors
     /// [`StoreError`]. Some files may be gone then.
+    #[boxed]
     pub async fn delete_folder(&self, folder: &str) -> Result<(), StoreError> {
         let at = self.path(folder)?;
         let direct = self.call(LIST_TIME, |client| {
@@ -186,6 +193,7 @@ impl BackupStore {
     ///
     /// # Errors
     /// The first [`StoreError`]. All other files are gone then.
+    #[boxed]
     pub async fn delete(&self, paths: &[String]) -> Result<(), StoreError> {
         let at = paths.iter().map(|path| self.path(path)).collect::<Result<Vec<_>, _>>()?;
         self.delete_at(at).await

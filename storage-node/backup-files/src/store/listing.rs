@@ -3,6 +3,7 @@
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use object_store::ObjectMeta;
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
+use stator_kit::task::boxed;
 
 use super::calls::LIST_TIME;
 use super::place::Service;
@@ -27,6 +28,7 @@ impl BackupStore {
     ///
     /// # Errors
     /// [`StoreError`]. A folder that is missing is empty.
+    #[boxed]
     pub async fn list(&self, folder: &str) -> Result<Vec<StoredFile>, StoreError> {
         let files = self.list_after(folder, "", FILES_MAX + 1).await?;
         self.within_limit(folder, files)
@@ -36,6 +38,7 @@ impl BackupStore {
     ///
     /// # Errors
     /// [`StoreError`].
+    #[boxed]
     pub async fn list_after(
         &self,
         folder: &str,
@@ -71,6 +74,7 @@ impl BackupStore {
     ///
     /// # Errors
     /// [`StoreError`].
+    #[boxed]
     pub async fn list_with_prefix(&self, prefix: &str) -> Result<Vec<StoredFile>, StoreError> {
         let folder = self.path(prefix.rsplit_once('/').map_or("", |(folder, _)| folder))?;
         let whole = as_prefix(&self.folder) + prefix;
@@ -98,6 +102,7 @@ impl BackupStore {
     ///
     /// # Errors
     /// [`StoreError`]. A folder that is missing is empty.
+    #[boxed]
     pub async fn folders(&self, folder: &str) -> Result<Vec<String>, StoreError> {
         let at = self.path(folder)?;
         let found = self.call(LIST_TIME, |client| {

@@ -6,6 +6,7 @@
 use std::fmt::Debug;
 
 use bytes::Bytes;
+use stator_kit::task::boxed;
 
 use super::{BackupStore, StoreError, StoredFile};
 
@@ -37,6 +38,7 @@ impl BackupStore {
     ///
     /// # Errors
     /// [`ProbeFailure`].
+    #[boxed]
     pub async fn probe(&self, rights: Rights, node: &str) -> Result<(), ProbeFailure> {
         let probe = Probe { store: self, folder: format!("probe/{node}") };
         Box::pin(probe.run(rights)).await

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use stator_engine::{EngineError, EngineSnapshot};
+use stator_kit::task::boxed;
 use tokio::time::{Instant, timeout_at};
 
 use super::GroupHandle;
@@ -20,6 +21,7 @@ impl GroupHandle {
     ///
     /// # Errors
     /// [`EngineError`] when the engine cannot be read.
+    #[boxed]
     pub async fn piece_at(
         &self,
         log_index: u64,

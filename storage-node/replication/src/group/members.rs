@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::{ChangeMembers, EmptyNode, Precondition, ServerState};
+use stator_kit::task::boxed;
 
 use super::GroupHandle;
 use super::member_plan::{GroupMembers, Step, is_as_wanted, next_step};
@@ -30,6 +31,7 @@ impl GroupHandle {
 
     /// All members of the group, also those without a vote. `None` while a change of them is under way, or when the group has stopped.
     /// On a leader they are the newest after [`GroupHandle::read_index`].
+    #[boxed]
     pub async fn settled_members(&self) -> Option<BTreeSet<NodeId>> {
         // Asks Raft itself. The metrics may be a moment old, and a new member may have answered this leader by then.
         let members = self.inner.raft.with_raft_state(|state| {
@@ -47,6 +49,7 @@ impl GroupHandle {
     ///
     /// # Cancel safety
     /// A change that has begun may end without the caller. A later call ends one that has stopped half-way.
+    #[boxed]
     pub async fn change_members(&self, wanted: &GroupMembers) {
         let Some((step, based_on)) = self.next_member_step(wanted) else { return };
         let group = self.inner.group;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::{Instant as _, ServerState};
+use stator_kit::task::boxed;
 use tokio::time::{Instant, sleep_until};
 
 use super::{GroupHandle, last_in};
@@ -94,6 +95,7 @@ impl GroupHandle {
     ///
     /// # Errors
     /// A log that has failed.
+    #[boxed]
     pub async fn sync_log(&self) -> std::io::Result<()> {
         self.inner.log.sync().await
     }

@@ -17,6 +17,7 @@ use std::future::{Future, ready};
 use std::io;
 use std::sync::Arc;
 
+use stator_kit::task::boxed;
 use tokio::time::Instant;
 
 use super::groups::Group;
@@ -42,6 +43,7 @@ impl Replication {
     ///
     /// # Errors
     /// [`StartError`]. The next start of the node may have the group all the same.
+    #[boxed]
     pub async fn open_group(&self, config: GroupConfig) -> Result<GroupHandle, StartError> {
         let (replication, id) = (self.clone(), config.id);
         let opened = async move {
@@ -68,6 +70,7 @@ impl Replication {
     ///
     /// # Errors
     /// [`StartError`]. Another call goes on with it, and so does the next start of the node.
+    #[boxed]
     pub async fn close_group(
         &self,
         group: GroupId,

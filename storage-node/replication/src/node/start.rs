@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use openraft::{Config, SnapshotPolicy};
+use stator_kit::task::boxed;
 use tokio::time::Instant;
 
 use super::groups::{Group, Groups};
@@ -35,6 +36,7 @@ impl Replication {
     ///
     /// # Errors
     /// [`StartError`]; nothing runs then.
+    #[boxed]
     pub async fn start(options: ReplicationOptions) -> Result<Self, StartError> {
         Self::start_behind(options, Arc::default()).await
     }
@@ -43,6 +45,7 @@ impl Replication {
     ///
     /// # Errors
     /// [`StartError`]; nothing runs then.
+    #[boxed]
     pub async fn start_behind(
         options: ReplicationOptions,
         gate: Arc<Gate>,

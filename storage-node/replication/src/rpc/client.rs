@@ -14,6 +14,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
 use stator_kit::task::TaskOwner;
+use stator_kit::task::boxed;
 use stator_kit::tls::ReloadingClientConfig;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
@@ -72,6 +73,7 @@ impl RpcClient {
     ///
     /// # Errors
     /// [`TransportError`], which names node 0.
+    #[boxed]
     pub async fn call_address(
         &self,
         address: &str,
