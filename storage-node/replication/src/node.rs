@@ -136,7 +136,7 @@ impl Replication {
             return Ok(());
         }
         let group = self.groups.get(group).ok_or(InitializeError::UnknownGroup)?;
-        self.initialize_new_group(group.config.id, group.config.voters.iter().copied()).await
+        self.initialize_new_group(group.config.id, &group.config.voters).await
     }
 
     /// Begins a group that has come to this node, unless its replica has voted or has a log.
@@ -147,10 +147,10 @@ impl Replication {
     pub async fn initialize_new_group(
         &self,
         group: GroupId,
-        voters: impl Iterator<Item = NodeId>,
+        voters: &[NodeId],
     ) -> Result<(), InitializeError> {
         let group = self.groups.get(group).ok_or(InitializeError::UnknownGroup)?;
-        let voters: BTreeSet<u64> = voters.map(|node| node.0).collect();
+        let voters: BTreeSet<u64> = voters.iter().map(|node| node.0).collect();
         match group.handle.raft().initialize(voters).await {
             Ok(()) | Err(RaftError::APIError(RaftInitializeError::NotAllowed(_))) => Ok(()),
             Err(RaftError::APIError(RaftInitializeError::NotInMembers(_))) => {

@@ -117,8 +117,8 @@ impl Membership {
         if self.cluster.catalog.current().forming.as_ref() != Some(row) {
             return Ok(());
         }
-        let voters = row.founders.iter().copied();
-        let begun = self.cluster.replication.initialize_new_group(row.group_id, voters).await;
+        let begun =
+            self.cluster.replication.initialize_new_group(row.group_id, &row.founders).await;
         begun.map_err(|_| Refusal::NotExecuted)
     }
 }
