@@ -1,8 +1,6 @@
 //! The admin API, for the operator and administrators: JSON over HTTP, signed for the service `stator-admin`.
 //!
-//! The routes are `GET /v1/cluster`, `GET /v1/node`, `GET /v1/metrics`, `POST /v1/nodes/{name}/drain-leaders`, `POST
-//! /v1/nodes/{name}/replace`, `POST /v1/nodes/{name}/remove`, `POST /v1/nodes/{name}/keep`, `POST /v1/format-level/{level}`,
-//! `POST /v1/scrub`, `POST /v1/choose-state` and those of [`restore`], [`backup_store`] and [`figures`]; the types of most answers are in `stator_admin_api`.
+//! [`Admin::router`] lists the routes. The types of most answers are in `stator_admin_api`.
 //! The API answers even before the node is part of a cluster, so that a node which does not vote can say why.
 //!
 //! `serve` has a port for it. `dev` answers it at the port of the DynamoDB API, and without a credentials file unsigned, too.
@@ -21,7 +19,7 @@ use axum::body::Body;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use axum::{Json, Router, middleware};
+use axum::{Json, Router};
 use bytes::Bytes;
 use http::StatusCode;
 use http_body_util::{BodyExt as _, Full};
@@ -36,7 +34,7 @@ use tokio::time::Instant;
 use tower::ServiceExt as _;
 
 pub use self::metrics::Caches;
-use self::permission::{Permitted, verify};
+use self::permission::{Permission, Permitted, Routes};
 use super::guard::Guard;
 use super::service::RegionalDatabases;
 use crate::cluster::Database;
@@ -72,40 +70,47 @@ impl Admin {
         Arc::new(Self { database, bootstrap, guard, others, caches, restoring })
     }
 
+    /// Returns all routes, each with the permission that it needs.
+    ///
     /// The router has no state: a handler gets the `Admin` only from the permission check.
     pub fn router(self: Arc<Self>) -> Router {
-        Router::new()
-            .route("/v1/cluster", get(database))
-            .route("/v1/node", get(node))
-            .route("/v1/metrics", get(metrics::metrics))
-            .route("/v1/nodes/{name}/drain-leaders", post(drain_leaders))
-            .route("/v1/nodes/{name}/replace", post(replace_node))
-            .route("/v1/nodes/{name}/remove", post(remove_node))
-            .route("/v1/nodes/{name}/keep", post(keep_node))
-            .route("/v1/format-level/{level}", post(raise_formats))
-            .route("/v1/choose-state", post(choose_state))
-            .route("/v1/scrub", post(scrub))
-            .route("/v1/tables/{name}/partitions", get(partitions))
-            .route("/v1/tables/{name}/hot-keys", get(figures::hot_keys))
-            .route("/v1/usage", get(figures::usage))
-            .route("/v1/tables/{name}/replication", post(replication::change))
-            .route("/v1/replication", get(replication::status))
-            .route("/v1/replication/identity", post(replication::identity))
-            .route("/v1/peers", post(replication::add_peer))
-            .route("/v1/peers/{region}/remove", post(replication::remove_peer))
-            .route("/v1/restore-table", post(restore::restore_table))
-            .route("/v1/recoverable", get(restore::recoverable))
-            .route("/v1/restored", get(restore::restored))
-            .route("/v1/restore-cluster", post(restore::restore_cluster))
-            .route("/v1/backups/{id}/copy", get(restore::backup_copy))
-            .route("/v1/backup-store/check", post(backup_store::check))
-            .route("/v1/backup-store/begin-history", post(backup_store::begin_history))
+        use Permission::*;
+        Routes::new(self)
+            .route("/v1/cluster", Read, get(database))
+            .route("/v1/node", Read, get(node))
+            .route("/v1/metrics", Read, get(metrics::metrics))
+            .route("/v1/nodes/{name}/drain-leaders", DrainLeaders, post(drain_leaders))
+            .route("/v1/nodes/{name}/replace", ReplaceNode, post(replace_node))
+            .route("/v1/nodes/{name}/remove", RemoveNode, post(remove_node))
+            .route("/v1/nodes/{name}/keep", RemoveNode, post(keep_node))
+            .route("/v1/format-level/{level}", RaiseFormats, post(raise_formats))
+            .route("/v1/choose-state", ChooseState, post(choose_state))
+            .route("/v1/scrub", Scrub, post(scrub))
+            .route("/v1/tables/{name}/partitions", Read, get(partitions))
+            .route("/v1/tables/{name}/hot-keys", OfTables, get(figures::hot_keys))
+            .route("/v1/usage", OfTables, get(figures::usage))
+            .route("/v1/tables/{name}/replication", ManageReplication, post(replication::change))
+            .route("/v1/replication", Read, get(replication::status))
+            .route("/v1/replication/identity", ManageReplication, post(replication::identity))
+            .route("/v1/peers", ManageReplication, post(replication::add_peer))
+            .route("/v1/peers/{region}/remove", ManageReplication, post(replication::remove_peer))
+            .route("/v1/restore-table", Restore, post(restore::restore_table))
+            .route("/v1/recoverable", Read, get(restore::recoverable))
+            .route("/v1/restored", Read, get(restore::restored))
+            .route("/v1/restore-cluster", Restore, post(restore::restore_cluster))
+            .route("/v1/backups/{id}/copy", Read, get(restore::backup_copy))
+            .route("/v1/backup-store/check", ManageBackupStore, post(backup_store::check))
+            .route(
+                "/v1/backup-store/begin-history",
+                ManageBackupStore,
+                post(backup_store::begin_history),
+            )
             .route(
                 "/v1/backup-store/abandon-last-backup/{table}",
+                ManageBackupStore,
                 post(backup_store::abandon_last_backup),
             )
-            .layer(middleware::from_fn_with_state(self, verify))
-            .with_state(())
+            .finish()
     }
 
     fn node_status(&self) -> NodeStatus {

@@ -5,10 +5,12 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Router;
 use axum::body::Body;
 use axum::extract::{FromRequestParts, Request, State};
-use axum::middleware::Next;
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
+use axum::routing::{MethodRouter, any, any_service};
 use http::StatusCode;
 use http::request::Parts;
 use http_body_util::BodyExt as _;
@@ -26,6 +28,74 @@ use crate::cluster::Database;
 /// The largest body; admin requests need far less.
 const BODY_SIZE_BYTES_MAX: usize = 64 * 1024;
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What a caller needs for a route. Each but the first is the action `stator-admin:<name>` in a policy.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Permission {
+    /// The handler takes a [`TableCaller`], and checks the caller's rights on tables itself.
+    OfTables,
+    Read,
+    DrainLeaders,
+    ReplaceNode,
+    RemoveNode,
+    RaiseFormats,
+    ChooseState,
+    Scrub,
+    ManageReplication,
+    Restore,
+    ManageBackupStore,
+    /// For requests that match no route.
+    Other,
+}
+
+impl Permission {
+    /// Returns the action that policies and the audit log name.
+    fn action(self) -> &'static str {
+        match self {
+            Self::OfTables | Self::Read => "stator-admin:Read",
+            Self::DrainLeaders => "stator-admin:DrainLeaders",
+            Self::ReplaceNode => "stator-admin:ReplaceNode",
+            Self::RemoveNode => "stator-admin:RemoveNode",
+            Self::RaiseFormats => "stator-admin:RaiseFormats",
+            Self::ChooseState => "stator-admin:ChooseState",
+            Self::Scrub => "stator-admin:Scrub",
+            Self::ManageReplication => "stator-admin:ManageReplication",
+            Self::Restore => "stator-admin:Restore",
+            Self::ManageBackupStore => "stator-admin:ManageBackupStore",
+            Self::Other => "stator-admin:Other",
+        }
+    }
+}
+
+/// Builds the router of the admin API. It takes no route without a permission.
+pub(super) struct Routes {
+    admin: Arc<Admin>,
+    router: Router,
+}
+
+impl Routes {
+    pub(super) fn new(admin: Arc<Admin>) -> Self {
+        Self { admin, router: Router::new() }
+    }
+
+    /// Adds a route that serves only callers with `permission`. A request with another method needs it too, and gets a 405.
+    pub(super) fn route(self, path: &str, permission: Permission, handler: MethodRouter) -> Self {
+        let handler = self.guarded(permission, handler);
+        Self { router: self.router.route(path, handler), ..self }
+    }
+
+    /// Returns the router. It verifies and audits requests for unknown paths too, before it answers 404.
+    pub(super) fn finish(self) -> Router {
+        let not_found = |permission| self.guarded(permission, any(async || StatusCode::NOT_FOUND));
+        let unknown =
+            any_service(not_found(Permission::Other)).get_service(not_found(Permission::Read));
+        self.router.fallback_service(unknown)
+    }
+
+    fn guarded(&self, permission: Permission, handler: MethodRouter) -> MethodRouter {
+        handler.layer(from_fn_with_state((Arc::clone(&self.admin), permission), verify))
+    }
+}
 
 /// A handler's only way to the [`Admin`]. Only [`verify`] constructs it, so a route outside that layer answers 500.
 #[derive(Clone)]
@@ -83,9 +153,9 @@ impl<S: Send + Sync> FromRequestParts<S> for TableCaller {
     }
 }
 
-/// Verifies the signature, and that the caller may make the request.
-pub(super) async fn verify(
-    State(admin): State<Arc<Admin>>,
+/// Verifies the signature, and that the caller has the route's permission.
+async fn verify(
+    State((admin, permission)): State<(Arc<Admin>, Permission)>,
     request: Request,
     next: Next,
 ) -> Response {
@@ -96,9 +166,9 @@ pub(super) async fn verify(
         return refuse(&ApiError::without_message(ErrorCode::RequestEntityTooLarge));
     };
     let body = body.to_bytes();
-    let (guard, action) = (Arc::clone(&admin.guard), action(&parts));
+    let (guard, action) = (Arc::clone(&admin.guard), permission.action());
     let requester = authenticate(&guard, &parts, &body).await;
-    let checks_tables = checks_tables(&parts);
+    let checks_tables = permission == Permission::OfTables;
     let decision = requester.as_ref().map_err(Clone::clone).and_then(|requester| {
         if checks_tables {
             return Ok(());
@@ -161,34 +231,4 @@ fn parameters(parts: &Parts, body: &[u8]) -> stator_audit::Body {
     members.insert("method".to_owned(), to_raw_value(parts.method.as_str()).ok());
     members.insert("path".to_owned(), to_raw_value(parts.uri.path()).ok());
     stator_audit::Body::Json(serde_json::to_vec(&members).unwrap_or_default().into())
-}
-
-/// Whether the route takes a [`TableCaller`].
-fn checks_tables(parts: &Parts) -> bool {
-    let path = parts.uri.path();
-    let of_table = path.strip_prefix("/v1/tables/").and_then(|rest| rest.split_once('/'));
-    parts.method == http::Method::GET
-        && (path == "/v1/usage" || of_table.is_some_and(|(_, rest)| rest == "hot-keys"))
-}
-
-fn action(parts: &Parts) -> &'static str {
-    match parts.method {
-        http::Method::GET => "stator-admin:Read",
-        _ if parts.uri.path().starts_with("/v1/format-level/") => "stator-admin:RaiseFormats",
-        _ if parts.uri.path().starts_with("/v1/backup-store/") => "stator-admin:ManageBackupStore",
-        _ if parts.uri.path().starts_with("/v1/restore-") => "stator-admin:Restore",
-        _ if ["/v1/peers", "/v1/replication", "/v1/tables/"]
-            .iter()
-            .any(|prefix| parts.uri.path().starts_with(prefix)) =>
-        {
-            "stator-admin:ManageReplication"
-        }
-        _ if parts.uri.path().ends_with("/replace") => "stator-admin:ReplaceNode",
-        _ if parts.uri.path().ends_with("/remove") => "stator-admin:RemoveNode",
-        _ if parts.uri.path().ends_with("/keep") => "stator-admin:RemoveNode",
-        _ if parts.uri.path() == "/v1/choose-state" => "stator-admin:ChooseState",
-        _ if parts.uri.path() == "/v1/scrub" => "stator-admin:Scrub",
-        _ if parts.uri.path().ends_with("/drain-leaders") => "stator-admin:DrainLeaders",
-        _ => "stator-admin:Other",
-    }
 }
