@@ -19,12 +19,14 @@ use stator_kit::sigv4::AccessKeyArgs;
 use stator_kit::telemetry::TelemetryArgs;
 use stator_model::wording::Wording;
 
-pub use self::access::AccessArgs;
+pub use self::access::{AccessArgs, AccessOptions};
 pub use self::backup_store::{AdoptCopyArgs, BackupStoreArgs, BackupStoreCommand};
 pub use self::backups::BackupArgs;
 pub use self::configure::{ConfigureArgs, ConfigureCommand, Machine};
-pub use self::mirrors::MirrorArgs;
+pub use self::mirrors::{MirrorArgs, MirrorSettings};
 use crate::cluster::{PartitionLimits, ScrubOptions, Upkeep};
+pub(crate) use crate::identity::names::is_node_name;
+use crate::identity::names::{is_address, is_region};
 use crate::throttle::Throttling;
 
 /// The port of node-to-node RPC, unless told otherwise.
@@ -395,12 +397,6 @@ fn parse_address(text: &str) -> Result<String, String> {
     if is_address(text) { Ok(text.to_owned()) } else { Err("expected host:port".to_owned()) }
 }
 
-/// Whether this has the form `host:port`.
-pub(crate) fn is_address(text: &str) -> bool {
-    let parts = text.rsplit_once(':');
-    parts.is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
-}
-
 /// Why the flags make no sense, alone or together.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 #[non_exhaustive]
@@ -508,18 +504,6 @@ fn check_place(region: &str, account_id: &str) -> Result<(), ConfigError> {
         return Err(ConfigError::Region(region.to_owned()));
     }
     Ok(())
-}
-
-/// Whether this can be the name of a node in a path of the admin API, as it stands.
-pub(crate) fn is_node_name(name: &str) -> bool {
-    let plain = |b: u8| b.is_ascii_alphanumeric() || b"-_.".contains(&b);
-    !name.is_empty() && name.bytes().all(plain)
-}
-
-/// Whether this can be the name of a Region.
-pub(crate) fn is_region(name: &str) -> bool {
-    let plain = |b: u8| b.is_ascii_alphanumeric() || b == b'-';
-    !name.is_empty() && name.bytes().all(plain)
 }
 
 #[cfg(test)]

@@ -59,3 +59,18 @@ pub enum StartError {
     #[error(transparent)]
     Catalog(#[from] CatalogError),
 }
+
+impl StartError {
+    /// Returns what the volume has lost, if that is why the node cannot start.
+    pub(crate) fn loss(&self) -> Option<String> {
+        match self {
+            Self::Engine(cause @ (EngineError::Damaged(_) | EngineError::Incomplete { .. })) => {
+                Some(cause.to_string())
+            }
+            Self::Replication(cause) => {
+                cause.downcast_ref::<crate::replication::StartError>()?.loss()
+            }
+            _ => None,
+        }
+    }
+}

@@ -15,6 +15,7 @@
 //!    whose volume was rolled back (ADR 0035).
 
 pub mod bootstrap;
+pub mod names;
 mod plan;
 pub mod volume;
 

@@ -32,8 +32,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use self::access::Access;
-pub use self::access::AccessOptions;
-pub use self::backups::{BackupPlace, MirrorSettings};
+pub use self::backups::BackupPlace;
 use self::join::Joining;
 #[cfg(test)]
 pub(crate) use self::join::group_configs;

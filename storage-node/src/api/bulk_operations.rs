@@ -31,14 +31,14 @@ pub(super) async fn start(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     if let Some(bucket) = &output.s3_bucket {
         gate.authorize_output(bucket, output.s3_key_prefix.as_deref())?;
     }
-    call.database.backups.start_bulk_put(&request, call.deadline).await
+    call.database.transfers.start_bulk_put(&request, call.deadline).await
 }
 
 pub(super) async fn describe(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let arn = DescribeBulkOperationRequest::parse(gate.body())?.bulk_operation_arn;
     let call = gate.authorize(Operation::DescribeBulkOperation.action(), &arn)?;
     newest_catalog(&call).await?;
-    let bulk_operation_description = call.database.backups.describe_bulk_put(&arn)?;
+    let bulk_operation_description = call.database.transfers.describe_bulk_put(&arn)?;
     Ok(DescribeBulkOperationResponse { bulk_operation_description }.to_json().into())
 }
 
@@ -46,11 +46,11 @@ pub(super) async fn list(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = ListBulkOperationsRequest::parse(gate.body())?;
     let call = gate.authorize(Operation::ListBulkOperations.action(), &all(gate))?;
     newest_catalog(&call).await?;
-    Ok(call.database.backups.list_bulk_puts(&request)?.to_json().into())
+    Ok(call.database.transfers.list_bulk_puts(&request)?.to_json().into())
 }
 
 pub(super) async fn cancel(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let arn = CancelBulkOperationRequest::parse(gate.body())?.bulk_operation_arn;
     let call = gate.authorize(Operation::CancelBulkOperation.action(), &arn)?;
-    call.database.backups.cancel_bulk_put(arn, call.deadline).await
+    call.database.transfers.cancel_bulk_put(arn, call.deadline).await
 }

@@ -23,14 +23,14 @@ pub(super) async fn begin(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
         Facts::whole_table(),
     )?;
     let call = gate.authorize_output(&request.s3_bucket, request.s3_prefix.as_deref())?;
-    call.database.backups.export_table(&request, call.deadline).await
+    call.database.transfers.export_table(&request, call.deadline).await
 }
 
 pub(super) async fn describe(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let arn = DescribeExportRequest::parse(gate.body())?.export_arn;
     let call = gate.authorize(Operation::DescribeExport.action(), &arn)?;
     newest_catalog(&call).await?;
-    let export_description = call.database.backups.describe_export(&arn)?;
+    let export_description = call.database.transfers.describe_export(&arn)?;
     Ok(DescribeExportResponse { export_description }.to_json().into())
 }
 
@@ -38,5 +38,5 @@ pub(super) async fn list(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = ListExportsRequest::parse(gate.body())?;
     let call = gate.authorize(Operation::ListExports.action(), "*")?;
     newest_catalog(&call).await?;
-    Ok(call.database.backups.list_exports(&request)?.to_json().into())
+    Ok(call.database.transfers.list_exports(&request)?.to_json().into())
 }

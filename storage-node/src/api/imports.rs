@@ -20,14 +20,14 @@ pub(super) async fn begin(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     )?;
     let source = &request.s3_bucket_source;
     let call = gate.authorize_input(&source.s3_bucket, source.s3_key_prefix.as_deref())?;
-    call.database.backups.import_table(&request, call.deadline).await
+    call.database.transfers.import_table(&request, call.deadline).await
 }
 
 pub(super) async fn describe(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let arn = DescribeImportRequest::parse(gate.body())?.import_arn;
     let call = gate.authorize(Operation::DescribeImport.action(), &arn)?;
     newest_catalog(&call).await?;
-    let import_table_description = call.database.backups.describe_import(&arn)?;
+    let import_table_description = call.database.transfers.describe_import(&arn)?;
     Ok(DescribeImportResponse { import_table_description }.to_json().into())
 }
 
@@ -35,5 +35,5 @@ pub(super) async fn list(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = ListImportsRequest::parse(gate.body())?;
     let call = gate.authorize(Operation::ListImports.action(), "*")?;
     newest_catalog(&call).await?;
-    Ok(call.database.backups.list_imports(&request)?.to_json().into())
+    Ok(call.database.transfers.list_imports(&request)?.to_json().into())
 }

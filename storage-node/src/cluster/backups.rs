@@ -25,7 +25,6 @@
 //! | `identities` | save users, roles and policies for `restore_cluster` |
 //! | `stores` | whether all nodes see the same object store |
 //! | `second_store` | mirror backups into another store |
-//! | `transfers` | exports, imports and bulk puts |
 //! | `retry.rs` | when a job retries, and when it fails |
 
 mod archives;
@@ -54,13 +53,14 @@ pub(in crate::cluster) mod source;
 mod store_work;
 mod stores;
 mod table_copy;
-mod transfers;
+pub(super) mod transfers;
 mod warnings;
 mod window;
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 
+use self::driver::TransferJobs;
 use self::metrics::BackupMetrics;
 use self::schedule::BackupSchedule;
 use self::second_store::state::{SecondStore, SecondStoreOptions};
@@ -85,6 +85,8 @@ pub struct Backups {
     schedule: Option<BackupSchedule>,
     /// A directory for temporary files.
     scratch: PathBuf,
+    /// Weak, because that room holds this one.
+    transfers: OnceLock<Weak<dyn TransferJobs>>,
     metrics: BackupMetrics,
 }
 
@@ -129,6 +131,7 @@ impl Backups {
             recovery_days: options.recovery_days,
             schedule: options.schedule,
             scratch: options.scratch,
+            transfers: OnceLock::new(),
             metrics,
         })
     }

@@ -10,10 +10,12 @@ pub mod deleted;
 pub mod groups;
 pub mod keyring;
 mod pace;
+mod refusal;
 pub mod rows;
 pub mod sizes;
 pub mod store;
 pub mod table;
+pub(in crate::cluster) mod unavailable;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;

@@ -11,6 +11,7 @@ pub use self::options::{DatabaseMetrics, DatabaseOptions};
 use super::global::GlobalTables;
 use crate::cluster::archive::Archive;
 use crate::cluster::auto_scaling::AutoScaler;
+use crate::cluster::backups::transfers::Transfers;
 use crate::cluster::backups::{Backups, BackupsOptions};
 use crate::cluster::catalog::keyring::Keyring;
 use crate::cluster::catalog::{Catalog, CatalogError};
@@ -56,6 +57,7 @@ pub struct Database {
     pub indexes: Arc<Indexes>,
     pub global: Arc<GlobalTables>,
     pub backups: Arc<Backups>,
+    pub transfers: Arc<Transfers>,
     pub reshape: Arc<Reshaper>,
     pub sizes: Arc<SizeCounter>,
     pub formats: Arc<Formats>,
@@ -131,12 +133,13 @@ impl Database {
             of_backups,
             metrics.backups,
         ));
+        let transfers = Transfers::new(core, &items, &archive, &backups);
         let reshape = rooms.add(Reshaper::new(
             core,
             &throughput,
             &transactions,
             &tables,
-            &backups,
+            backups.clone(),
             limits,
             metrics.reshape,
         ));
@@ -175,6 +178,7 @@ impl Database {
             indexes,
             global,
             backups,
+            transfers,
             reshape,
             sizes,
             formats,

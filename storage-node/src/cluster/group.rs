@@ -29,7 +29,6 @@ pub(in crate::cluster) mod migration;
 pub(in crate::cluster) mod outcome;
 pub(in crate::cluster) mod partition;
 pub(in crate::cluster) mod purge;
-pub(in crate::cluster) mod refusal;
 pub(in crate::cluster) mod replica;
 pub(in crate::cluster) mod stage;
 pub mod state;

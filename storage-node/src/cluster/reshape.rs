@@ -39,10 +39,10 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use self::metrics::ReshapeMetrics;
-use crate::cluster::backups::Backups;
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{PartitionRow, ReshapeRow};
 use crate::cluster::core::Cluster;
+use crate::cluster::core::room::ArchiveLineage;
 use crate::cluster::core::room::Room;
 use crate::cluster::group::changes::Changes;
 use crate::cluster::group::leader::Unconfirmed;
@@ -72,7 +72,7 @@ pub struct Reshaper {
     transactions: Arc<Transactions>,
     streams: Arc<Streams>,
     tables: Arc<Tables>,
-    backups: Arc<Backups>,
+    lineage: Arc<dyn ArchiveLineage>,
     limits: PartitionLimits,
     /// Set while the cluster needs another group: the number of groups that it has.
     pub(super) wants_group_beside: Mutex<Option<usize>>,
@@ -95,7 +95,7 @@ impl Reshaper {
         throughput: &Arc<Throughput>,
         transactions: &Arc<Transactions>,
         tables: &Arc<Tables>,
-        backups: &Arc<Backups>,
+        lineage: Arc<dyn ArchiveLineage>,
         limits: PartitionLimits,
         metrics: ReshapeMetrics,
     ) -> Arc<Self> {
@@ -105,7 +105,7 @@ impl Reshaper {
             transactions: Arc::clone(transactions),
             streams: Arc::clone(&tables.streams),
             tables: Arc::clone(tables),
-            backups: Arc::clone(backups),
+            lineage,
             limits,
             wants_group_beside: Mutex::default(),
             metrics,

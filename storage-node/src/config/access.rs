@@ -3,9 +3,17 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use stator_audit::AuditArgs;
+use stator_audit::{AuditArgs, AuditOptions};
 
-use crate::node::AccessOptions;
+/// The values of [`AccessArgs`], which describes each.
+#[derive(Debug, Clone, Default)]
+pub struct AccessOptions {
+    pub api_tls_dir: Option<PathBuf>,
+    pub require_tls: bool,
+    pub oidc_issuers: Vec<String>,
+    pub oidc_ca_file: PathBuf,
+    pub audit: AuditOptions,
+}
 
 #[derive(Debug, Args)]
 pub struct AccessArgs {

@@ -11,7 +11,14 @@ use clap::{Arg, Args, Command};
 
 use super::ConfigError;
 use crate::backup_files::store::{StoreSettings, overlap, parse_option};
-use crate::node::MirrorSettings;
+
+/// The second store.
+#[derive(Debug, Clone)]
+pub struct MirrorSettings {
+    pub store: StoreSettings,
+    /// How long a mirror stays after its backup was deleted.
+    pub keep_deleted: Duration,
+}
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 

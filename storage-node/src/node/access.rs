@@ -3,14 +3,13 @@
 mod discovery;
 
 use std::io;
-use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use prometheus_client::registry::Registry;
-use stator_audit::{AuditLog, AuditOptions, AuditStore, AuditWriter, Process};
+use stator_audit::{AuditLog, AuditStore, AuditWriter, Process};
 use stator_kit::access::CredentialsStore;
 use stator_kit::task::TaskOwner;
 use stator_kit::tls::{ALPN_HTTP1, MutualTls, ReloadingServerConfig, TlsFiles};
@@ -21,16 +20,6 @@ use crate::cluster::Database;
 use crate::error::StartError;
 
 const RELOAD_EVERY: Duration = Duration::from_secs(2);
-
-/// See [`AccessArgs`](crate::config::AccessArgs).
-#[derive(Debug, Clone, Default)]
-pub struct AccessOptions {
-    pub api_tls_dir: Option<PathBuf>,
-    pub require_tls: bool,
-    pub oidc_issuers: Vec<String>,
-    pub oidc_ca_file: PathBuf,
-    pub audit: AuditOptions,
-}
 
 /// Both files are reloaded when they change.
 pub(super) struct Access {

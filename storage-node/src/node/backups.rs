@@ -1,10 +1,10 @@
 //! Where a node finds the stores for its backups.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use crate::backup_files::{BackupStore, StoreError, StoreSettings};
 use crate::cluster::SecondStoreOptions;
+use crate::config::MirrorSettings;
 
 /// Where backups go.
 #[derive(Debug, Clone)]
@@ -18,14 +18,6 @@ pub enum BackupPlace {
     Memory,
     /// Into the first place, and from there into a second store.
     Mirrored(Box<BackupPlace>, MirrorSettings),
-}
-
-/// The second store.
-#[derive(Debug, Clone)]
-pub struct MirrorSettings {
-    pub store: StoreSettings,
-    /// How long a mirror stays after its backup was deleted.
-    pub keep_deleted: Duration,
 }
 
 impl BackupPlace {

@@ -84,7 +84,13 @@ impl Joining {
         self.find_founders(&identity);
         let guard = self.open_rollback_guard(&identity)?;
         let disk_size_bytes = self.wait_for_disk().await?;
-        let refuse = |problem| self.repair.refuse_start(problem, self.volume.path());
+        let refuse = |problem: StartError| {
+            let message = problem.loss().and_then(|loss| self.repair.refuse_start(&loss));
+            message.map_or(problem, |message| StartError::DataDir {
+                path: self.volume.path().to_owned(),
+                source: std::io::Error::other(message),
+            })
+        };
         let engine = self.volume.engine().map_err(refuse)?;
         self.engine.get_or_init(|| Arc::clone(&engine));
         self.disk.watch(Arc::clone(&engine), &self.tasks);

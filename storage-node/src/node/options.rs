@@ -9,10 +9,10 @@ use stator_kit::clock::WallClock;
 use stator_kit::rng::RandomSource;
 use stator_kit::telemetry::LogFilterHandle;
 
-use super::access::AccessOptions;
 use super::backups::BackupPlace;
 use super::regions::Regions;
 use crate::cluster::{BackupSchedule, OwnAddress, UnsupportedSettings, Upkeep};
+use crate::config::AccessOptions;
 use crate::config::Peer;
 use crate::formats::FormatLevel;
 use crate::throttle::Throttling;

@@ -25,9 +25,9 @@ use super::volume::Volume;
 use super::{DataDir, Node, NodeOptions, Seams};
 use crate::api::RegionalDatabases;
 use crate::cluster::{Database, REQUEST_TIMEOUT, RegionError, RegionTransport};
-use crate::config::is_region;
 use crate::error::StartError;
 use crate::formats::FormatLevel;
+use crate::identity::names::is_region;
 use crate::identity::{Founding, volume};
 
 /// More than DynamoDB has. Each Region costs threads, memory and 32 MiB of disk.
@@ -146,7 +146,7 @@ impl OtherRegions {
         let options = NodeOptions {
             data,
             region: region.to_owned(),
-            access: super::AccessOptions::default(),
+            access: Default::default(),
             api_listen: None,
             admin_listen: None,
             ops_listen: None,

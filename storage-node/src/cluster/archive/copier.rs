@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::Archive;
+use super::partition_copy::copied_file;
 use super::quiet::{FILE_SIZE_BYTES_MAX, FileOfItems, ItemScan, Priority, next_file};
 use super::running_copies::Copying;
 use crate::backup_files::envelope::ANY_NAME;
@@ -20,7 +21,7 @@ use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::faults::{self, Fault};
 use crate::cluster::group::changes::Changes;
 use crate::cluster::group::leader::Leader;
-use crate::cluster::message::archive::{CopiedFile, CopyAnswer, CopyPeriod};
+use crate::cluster::message::archive::{CopyAnswer, CopyPeriod};
 use crate::disk::Disk;
 use crate::engine::{EngineError, Keyspace};
 use crate::table::TableKey;
@@ -234,7 +235,7 @@ impl<'a> Copier<'a> {
             None => self.leader()?.local.replica.next_hlc().0,
         };
         Ok(CopyAnswer::Done {
-            files: self.files.iter().map(CopiedFile::from).collect(),
+            files: self.files.iter().map(copied_file).collect(),
             period: CopyPeriod { from, began: began.0, ended },
             items: self.items,
             bytes: self.bytes,

@@ -123,18 +123,16 @@ impl Archive {
     }
 }
 
-impl From<&FileEntry> for CopiedFile {
-    fn from(entry: &FileEntry) -> Self {
-        let FileEntry { path, size_bytes, sha256, items, first, last } = entry.clone();
-        Self { path, size_bytes, sha256, items, first: first.0, last: last.0 }
-    }
+/// Returns a file's entry in the form in which a message carries it.
+pub(super) fn copied_file(entry: &FileEntry) -> CopiedFile {
+    let FileEntry { path, size_bytes, sha256, items, first, last } = entry.clone();
+    CopiedFile { path, size_bytes, sha256, items, first: first.0, last: last.0 }
 }
 
-impl From<CopiedFile> for FileEntry {
-    fn from(file: CopiedFile) -> Self {
-        let CopiedFile { path, size_bytes, sha256, items, first, last } = file;
-        Self { path, size_bytes, sha256, items, first: Hlc(first), last: Hlc(last) }
-    }
+/// The inverse of [`copied_file`].
+fn file_entry(file: CopiedFile) -> FileEntry {
+    let CopiedFile { path, size_bytes, sha256, items, first, last } = file;
+    FileEntry { path, size_bytes, sha256, items, first: Hlc(first), last: Hlc(last) }
 }
 
 impl From<CopyAnswer> for CopyProgress {
@@ -144,7 +142,7 @@ impl From<CopyAnswer> for CopyProgress {
             CopyAnswer::Failed(reason) => Self::Failed(reason),
             CopyAnswer::Lost => Self::Lost,
             CopyAnswer::Done { files, period, items, bytes } => {
-                let files = files.into_iter().map(FileEntry::from).collect();
+                let files = files.into_iter().map(file_entry).collect();
                 Self::Done(PartitionCopy { files, period, items, bytes })
             }
         }

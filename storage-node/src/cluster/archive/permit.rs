@@ -13,11 +13,11 @@ use stator_model::error::ApiError;
 use tokio::time::Instant;
 
 use super::Archive;
-use super::store_state::{OTHER_WRITER, STORE_LACKS_FILES};
 use crate::backup_files::writers::Marker;
 use crate::backup_files::{BackupStore, StoreError};
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{StoreFaultRow, SubjectRow};
+use crate::cluster::catalog::unavailable::{OTHER_WRITER, STORE_LACKS_FILES};
 use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::faults::{self, Fault};
 use crate::cluster::message::store::{StoreMessage, StoreRequest};

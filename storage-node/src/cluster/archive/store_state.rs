@@ -4,73 +4,18 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use stator_admin_api::BackupStoreStatus;
-use stator_model::error::ApiError;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
-use crate::cluster::catalog::rows::StoreFaultRow;
+use crate::cluster::catalog::unavailable::{BackupsUnavailable, Outlook};
 use crate::cluster::message::report::StoreReport;
 use crate::formats::{FormatLevel, needs_level};
 
 pub(in crate::cluster) const NO_STORE: &str =
     "The cluster has no backup store: start its storage nodes with --backup-store";
 
-pub(in crate::cluster) const STORE_LACKS_FILES: &str =
-    "it lacks the files that this cluster has written: it was emptied, replaced or rolled back";
-pub(in crate::cluster) const OTHER_WRITER: &str = "another cluster with the same id has written into it: a copy of these volumes, or this cluster before a rollback";
-
 /// How long a request waits for nodes that have just started.
 const SETTLING_MAX: Duration = Duration::from_secs(5);
-
-/// Why there are no backups now.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::cluster) struct BackupsUnavailable {
-    /// Human-readable.
-    pub(in crate::cluster) reason: String,
-    pub(in crate::cluster) outlook: Outlook,
-}
-
-/// What has to happen before the same request can succeed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::cluster) enum Outlook {
-    /// Nodes that have just started are about to see the store.
-    Settling,
-    /// The store has to answer again.
-    Passing,
-    /// An administrator has to intervene.
-    Lasting,
-    /// The nodes have to be started with a store.
-    Unconfigured,
-}
-
-impl BackupsUnavailable {
-    pub(in crate::cluster) fn of_fault(fault: StoreFaultRow) -> Self {
-        let (cause, remedy, outlook) = match fault {
-            StoreFaultRow::Missing { .. } => (
-                STORE_LACKS_FILES,
-                "Changes wait on the nodes. Mount or repair the store. If its files are permanently lost, run `storage-node backup-store \
-                 begin-history`; the cluster does that automatically within an hour",
-                Outlook::Passing,
-            ),
-            StoreFaultRow::OtherWriter => (
-                OTHER_WRITER,
-                "This cluster continues in a history of its own once it has format level 3: run `storage-node raise-formats`",
-                Outlook::Passing,
-            ),
-        };
-        Self {
-            reason: format!("Nothing is written to the backup store, because {cause}. {remedy}"),
-            outlook,
-        }
-    }
-
-    pub(in crate::cluster) fn to_error(&self) -> ApiError {
-        match self.outlook {
-            Outlook::Settling | Outlook::Passing => ApiError::unavailable(self.reason.as_str()),
-            Outlook::Lasting | Outlook::Unconfigured => ApiError::validation(self.reason.as_str()),
-        }
-    }
-}
 
 /// What this node knows of the object store.
 pub(in crate::cluster) struct StoreState {

@@ -8,7 +8,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -19,14 +19,15 @@ use tokio_util::sync::CancellationToken;
 
 use super::Backups;
 use super::due::mirrors::unmirrored_since;
+use super::due::transfers::TRANSFERS;
 use super::due::{Memory, Terms, Work, due};
 use super::identities::Rights;
 use super::restore_cluster::TablesManifest;
 use super::retry::RetryLater;
 use super::store_work::CheckTimes;
-use super::transfers::due::TRANSFERS;
 use crate::backup_files::check::Depth;
 use crate::cluster::catalog::CatalogState;
+use crate::cluster::catalog::rows::{BackupIdRow, TransferKind};
 use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::formats::FormatLevel;
 
@@ -50,6 +51,19 @@ impl Done {
     pub(super) fn for_now(rest: Duration) -> Self {
         Self { rest, ..Self::default() }
     }
+}
+
+/// The jobs of exports, imports and bulk puts. Their room lies above this one, so the driver calls it through this trait.
+pub(super) trait TransferJobs: Send + Sync {
+    /// Runs or resumes a transfer.
+    fn run(
+        self: Arc<Self>,
+        kind: TransferKind,
+        id: BackupIdRow,
+    ) -> BoxFuture<'static, Result<Done, RetryLater>>;
+
+    /// Deletes the row and the files of an expired transfer.
+    fn forget(self: Arc<Self>, id: BackupIdRow) -> BoxFuture<'static, Result<Done, RetryLater>>;
 }
 
 #[derive(Default)]
@@ -264,12 +278,21 @@ fn is_queue_of(queue: &VecDeque<Work>, work: Work) -> bool {
 }
 
 impl Backups {
+    /// Registers the room that runs the jobs of transfers. Call it once, before the rooms start.
+    pub(super) fn run_transfers_with(&self, jobs: Weak<dyn TransferJobs>) {
+        assert!(self.transfers.set(jobs).is_ok(), "a node has one room of transfers");
+    }
+
     async fn do_backup_work(self: Arc<Self>, work: Work) -> Done {
         // A deposed or newly elected leader may have planned from a stale catalog.
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         if self.cluster.barrier(deadline).await.is_err() || !self.cluster.leads_meta() {
             return Done::for_now(RETRY_AFTER);
         }
+        // The room is gone only while the node stops.
+        let Some(transfers) = self.transfers.get().and_then(Weak::upgrade) else {
+            return Done::for_now(RETRY_AFTER);
+        };
         let done: BoxFuture<'_, Result<Done, RetryLater>> = match work {
             Work::SwitchArchive(table_id) => Box::pin(self.switch_archive(table_id)),
             Work::WriteSettings(table_id) => Box::pin(self.write_settings_file(table_id)),
@@ -283,10 +306,10 @@ impl Backups {
             Work::RunJob(id) => Box::pin(self.run_job(id)),
             Work::CompareTable(id) => Box::pin(self.compare_restored(id)),
             Work::ForgetJob(id) => Box::pin(self.forget_job(id)),
-            Work::Export(id) => Box::pin(self.run_export(id)),
-            Work::Import(id) => Box::pin(self.run_import(id)),
-            Work::BulkPut(id) => Box::pin(self.run_bulk_put(id)),
-            Work::ForgetTransfer(id) => Box::pin(self.forget_transfer(id)),
+            Work::Export(id) => transfers.run(TransferKind::Export, id),
+            Work::Import(id) => transfers.run(TransferKind::Import, id),
+            Work::BulkPut(id) => transfers.run(TransferKind::BulkPut, id),
+            Work::ForgetTransfer(id) => transfers.forget(id),
             Work::FindGaps => Box::pin(self.find_gaps()),
             Work::ApplyDefault => Box::pin(self.apply_default_recovery()),
             Work::ListTables => Box::pin(self.list_tables_in_store()),

@@ -1,13 +1,14 @@
 //! Derives the pending backup work from the catalog. Pure.
 
 pub(super) mod mirrors;
+pub(super) mod transfers;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use self::transfers::due_transfers;
 use super::restore_cluster::TablesManifest;
-use super::transfers::due::due_transfers;
 use crate::cluster::catalog::rows::{
     ArchiveRow, BackupIdRow, BackupStateRow, CopyRow, JobStateRow, LoadId, RecordingRow, SourceRow,
     SpanRow, StoreFaultRow, SubjectRow, TableId, TableStatusRow, UnaskedRecoveryRow,

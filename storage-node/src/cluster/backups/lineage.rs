@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -21,6 +22,7 @@ use crate::backup_files::manifest::{
 use crate::backup_files::{BackupStore, FileEntry, StoreError, names};
 use crate::cluster::catalog::rows::{FormerRow, FormerStateRow, JobStateRow, LoadId, ReshapeRow};
 use crate::cluster::catalog::{CatalogState, Table};
+use crate::cluster::core::room::ArchiveLineage;
 use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::faults::{self, Fault};
 use crate::cluster::message::Refusal;
@@ -194,9 +196,27 @@ impl CatalogState {
     }
 }
 
+impl ArchiveLineage for Backups {
+    fn note_successors<'a>(
+        &'a self,
+        table: &'a Table,
+        reshape: &'a ReshapeRow,
+    ) -> BoxFuture<'a, Result<(), Refusal>> {
+        Box::pin(self.write_successor_files(table, reshape))
+    }
+
+    fn note_end<'a>(
+        &'a self,
+        table: &'a Table,
+        former: &'a FormerRow,
+    ) -> BoxFuture<'a, Result<(), Refusal>> {
+        Box::pin(self.end_archive_of(table, former))
+    }
+}
+
 impl Backups {
     /// Writes the files that name the successors, if the changes of the sources are archived.
-    pub(in crate::cluster) async fn write_successor_files(
+    async fn write_successor_files(
         &self,
         table: &Table,
         reshape: &ReshapeRow,
@@ -248,11 +268,7 @@ impl Backups {
     }
 
     /// Waits until the store has the last changes of a former partition. Then records their end position in a lineage file.
-    pub(in crate::cluster) async fn end_archive_of(
-        &self,
-        table: &Table,
-        former: &FormerRow,
-    ) -> Result<(), Refusal> {
+    async fn end_archive_of(&self, table: &Table, former: &FormerRow) -> Result<(), Refusal> {
         let span = table.row.extras.archive.map(|archive| archive.span_millis);
         let Some(span_millis) = span.filter(|_| span == former.span_millis) else { return Ok(()) };
         let (id, group) = (former.partition.partition_id, former.partition.group_id);

@@ -1,5 +1,7 @@
 //! Metrics of backups and of the second store.
 
+pub(super) mod transfers;
+
 use std::sync::atomic::AtomicU64;
 
 use prometheus_client::encoding::EncodeLabelSet;
@@ -8,7 +10,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
 
-use super::transfers::metrics::TransferMetrics;
+use self::transfers::TransferMetrics;
 
 /// Backups that were made or have failed: `stator_backups_total{result}`.
 const BACKUPS: &str = "backups";

@@ -22,13 +22,13 @@ use super::source::Source;
 use super::window::second_at;
 use crate::backup_files::read::FileError;
 use crate::backup_files::{StoreError, names};
-use crate::cluster::archive::store_state::STORE_LACKS_FILES;
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{
     BackupIdRow, BackupStateRow, JobRow, LaterSettingsRow, RestoreRow, SourceRow, SpanRow,
     StoreFaultRow, SubjectRow, TableId,
 };
 use crate::cluster::catalog::store::Files;
+use crate::cluster::catalog::unavailable::STORE_LACKS_FILES;
 use crate::cluster::message::ControlOperation;
 use crate::cluster::tables::describe::seconds;
 use crate::formats::message::encode;

@@ -15,12 +15,12 @@ pub use self::timetable::Timetable;
 use self::timetable::{Run, is_scheduled};
 use super::Backups;
 use super::backup::plan::{BACKUPS_MAX, new_backup};
-use crate::cluster::archive::store_state::Outlook;
 use crate::cluster::catalog::rows::{
     BackupIdRow, BackupMakerRow, BackupRow, BackupStateRow, MirrorRow, Row as _, SubjectRow,
     TableId, backup_key,
 };
 use crate::cluster::catalog::store::Files;
+use crate::cluster::catalog::unavailable::Outlook;
 use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::core::change::Change;
 use crate::formats::FormatLevel;

@@ -17,11 +17,12 @@ use crate::backup_files::claim::claim;
 use crate::backup_files::manifest::{ClusterManifest, load};
 use crate::backup_files::store::Rights;
 use crate::backup_files::{FileError, StoreError};
-use crate::cluster::archive::store_state::{
-    BackupsUnavailable, NO_STORE, Outlook, STORE_LACKS_FILES,
-};
+use crate::cluster::archive::store_state::NO_STORE;
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::HistoryCauseRow;
+use crate::cluster::catalog::unavailable::BackupsUnavailable;
+use crate::cluster::catalog::unavailable::Outlook;
+use crate::cluster::catalog::unavailable::STORE_LACKS_FILES;
 use crate::cluster::core::routing::REQUEST_TIMEOUT;
 use crate::cluster::message::report::{Sight, StoreReport};
 use crate::cluster::message::store::StoreRequest;

@@ -3,7 +3,6 @@
 //! | file | job |
 //! |---|---|
 //! | `request` | handles client requests |
-//! | [`due`] | derives the pending work from the catalog |
 //! | [`bucket`] | the buckets of users: on the service of the backup store, and never in the cluster's own folder |
 //! | [`files`] | finds files of items, and reads them ahead |
 //! | [`export`] | writes a table as of a timestamp, or its changes, to files |
@@ -15,8 +14,6 @@
 //! resumes.
 
 mod describe;
-pub(in crate::cluster::backups) mod due;
-pub(super) mod metrics;
 mod plan;
 
 mod bucket;
@@ -29,44 +26,99 @@ mod request;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
 use std::time::Duration;
+
+use futures::future::BoxFuture;
 
 use self::bucket::TransferFailure;
 use super::Backups;
-use super::driver::Done;
+use super::driver::{Done, TransferJobs};
+use super::metrics::transfers::TransferMetrics;
 use super::retry::{JobError, RetryLater};
+use crate::cluster::archive::Archive;
 use crate::cluster::catalog::rows::{
-    BackupIdRow, Row as _, TransferCountsRow, TransferRow, TransferStateRow, transfer_key,
+    BackupIdRow, Row as _, TransferCountsRow, TransferKind, TransferRow, TransferStateRow,
+    transfer_key,
 };
+use crate::cluster::core::Cluster;
 use crate::cluster::core::change::Change;
+use crate::cluster::items::Items;
 
 /// How often a transfer records its progress in its row. Each update is a catalog change.
 const NOTE_EVERY: Duration = Duration::from_secs(3);
 
-impl Backups {
+/// The room of exports, imports and bulk puts. The driver of the backups starts and cancels its jobs.
+pub struct Transfers {
+    cluster: Arc<Cluster>,
+    items: Arc<Items>,
+    archive: Arc<Archive>,
+    backups: Arc<Backups>,
+    metrics: TransferMetrics,
+}
+
+impl TransferJobs for Transfers {
+    fn run(
+        self: Arc<Self>,
+        kind: TransferKind,
+        id: BackupIdRow,
+    ) -> BoxFuture<'static, Result<Done, RetryLater>> {
+        match kind {
+            TransferKind::Export => Box::pin(async move { self.run_export(id).await }),
+            TransferKind::Import => Box::pin(async move { self.run_import(id).await }),
+            TransferKind::BulkPut => Box::pin(async move { self.run_bulk_put(id).await }),
+        }
+    }
+
+    fn forget(self: Arc<Self>, id: BackupIdRow) -> BoxFuture<'static, Result<Done, RetryLater>> {
+        Box::pin(async move { self.forget_transfer(id).await })
+    }
+}
+
+impl Transfers {
+    /// Creates the room, and registers it with the driver of `backups`.
+    pub(in crate::cluster) fn new(
+        cluster: &Arc<Cluster>,
+        items: &Arc<Items>,
+        archive: &Arc<Archive>,
+        backups: &Arc<Backups>,
+    ) -> Arc<Self> {
+        let transfers = Arc::new(Self {
+            cluster: Arc::clone(cluster),
+            items: Arc::clone(items),
+            archive: Arc::clone(archive),
+            backups: Arc::clone(backups),
+            metrics: backups.metrics.transfers.clone(),
+        });
+        backups.run_transfers_with(Arc::<Self>::downgrade(&transfers));
+        transfers
+    }
+
     /// Changes the row of a transfer, if there is one.
     async fn change_transfer(
         &self,
         id: BackupIdRow,
         change: impl FnOnce(&mut TransferRow) + Send,
     ) -> Result<(), JobError> {
-        self.change_for_backups(|state, _| {
-            let Some(held) = state.transfers.get(&id) else { return Change::default() };
-            let mut row = (**held).clone();
-            change(&mut row);
-            if row == **held {
-                return Change::default();
-            }
-            Change::of_rows(vec![(transfer_key(id), Some(row.encode()))], Vec::new())
-        })
-        .await
+        self.backups
+            .change_for_backups(|state, _| {
+                let Some(held) = state.transfers.get(&id) else { return Change::default() };
+                let mut row = (**held).clone();
+                change(&mut row);
+                if row == **held {
+                    return Change::default();
+                }
+                Change::of_rows(vec![(transfer_key(id), Some(row.encode()))], Vec::new())
+            })
+            .await
     }
 
     /// Deletes the row of an expired transfer, and its lists of bad rows.
-    pub(super) async fn forget_transfer(&self, id: BackupIdRow) -> Result<Done, RetryLater> {
+    async fn forget_transfer(&self, id: BackupIdRow) -> Result<Done, RetryLater> {
         let store = self.archive.store().map_err(JobError::from)?;
         store.delete_folder(&faults::folder(id)).await.map_err(JobError::from)?;
-        self.change_for_backups(|_, _| Change::of_rows(vec![(transfer_key(id), None)], Vec::new()))
+        self.backups
+            .change_for_backups(|_, _| Change::of_rows(vec![(transfer_key(id), None)], Vec::new()))
             .await?;
         Ok(Done::default())
     }

@@ -6,10 +6,11 @@ use stator_model::operations::stream_label;
 use super::Backups;
 use super::check::is_available;
 use crate::cluster::archive::metrics::WarningKind;
-use crate::cluster::archive::store_state::{BackupsUnavailable, NO_STORE};
+use crate::cluster::archive::store_state::NO_STORE;
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{BackupStateRow, HistoryCauseRow, StoreFaultRow, SubjectRow};
 use crate::cluster::catalog::store::Files;
+use crate::cluster::catalog::unavailable::BackupsUnavailable;
 use crate::keys::KeyError;
 
 /// How long the status keeps a warning about a resolved problem. It outlasts a weekend.

@@ -3,7 +3,7 @@
 use super::CatalogState;
 use super::rows::{
     BackupRow, BackupStateRow, CopyRow, DefectRow, HistoryRow, MirrorRow, SpanRow, StoreFaultRow,
-    StoreRow, SubjectRow, TableId,
+    StoreRow, SubjectRow, TableId, TransferKind, TransferRow,
 };
 
 impl StoreRow {
@@ -35,6 +35,14 @@ impl Files<'_> {
 }
 
 impl CatalogState {
+    /// Returns all exports, all imports or all bulk puts.
+    pub(in crate::cluster) fn transfers_of(
+        &self,
+        kind: TransferKind,
+    ) -> impl Iterator<Item = &TransferRow> {
+        self.transfers.values().map(|row| &**row).filter(move |row| row.kind() == kind)
+    }
+
     /// The number of the history that the cluster writes.
     #[must_use]
     pub fn history_number(&self) -> u32 {

@@ -8,6 +8,8 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 
 use super::Cluster;
+use crate::cluster::catalog::Table;
+use crate::cluster::catalog::rows::{FormerRow, ReshapeRow};
 use crate::cluster::group::LocalGroup;
 use crate::cluster::message::report::NodeReport;
 use crate::cluster::message::{DataAnswer, DataRequest, Refusal};
@@ -37,6 +39,23 @@ pub(in crate::cluster) trait Rooms: Send + Sync {
     fn answer(&self, request: DataRequest) -> BoxFuture<'_, Result<DataAnswer, Refusal>>;
 
     fn report(&self) -> NodeReport;
+}
+
+/// Continues a table's archive across a split or a move. The backups implement it, so that reshaping does not depend on them.
+pub(in crate::cluster) trait ArchiveLineage: Send + Sync {
+    /// Writes the files that name the successors, if the changes of the sources are archived.
+    fn note_successors<'a>(
+        &'a self,
+        table: &'a Table,
+        reshape: &'a ReshapeRow,
+    ) -> BoxFuture<'a, Result<(), Refusal>>;
+
+    /// Waits until the store has the last changes of a former partition. Then records their end position there.
+    fn note_end<'a>(
+        &'a self,
+        table: &'a Table,
+        former: &'a FormerRow,
+    ) -> BoxFuture<'a, Result<(), Refusal>>;
 }
 
 impl Cluster {

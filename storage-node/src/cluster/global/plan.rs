@@ -18,6 +18,7 @@ use crate::cluster::core::change::{Change, change_of};
 use crate::cluster::tables::plan::{Planner, check_not_changing, find};
 use crate::cluster::tables::stream_plan::take_stream;
 use crate::formats::{FormatLevel, needs_level};
+use crate::identity::names::is_region;
 
 const REGION_LENGTH_MAX: usize = 64;
 const STREAM: Option<StreamViewType> = Some(StreamViewType::NewAndOldImages);
@@ -286,7 +287,7 @@ pub(super) fn check_level(state: &CatalogState) -> Result<(), ApiError> {
 }
 
 pub(super) fn check_region(region: &str) -> Result<(), ApiError> {
-    if crate::config::is_region(region) && region.len() <= REGION_LENGTH_MAX {
+    if is_region(region) && region.len() <= REGION_LENGTH_MAX {
         return Ok(());
     }
     Err(ApiError::validation(format!(

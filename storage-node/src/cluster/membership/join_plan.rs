@@ -12,11 +12,11 @@ use crate::cluster::catalog::rows::{
     replacement_key,
 };
 use crate::cluster::core::change::{Change, catalog_write};
-use crate::config::{is_address, is_node_name};
 use crate::engine::Keyspace;
 use crate::formats::message::{decode, encode};
 use crate::formats::{FormatLevel, needs_level};
 use crate::identity::bootstrap::{Applicant, Seat, lost_volume};
+use crate::identity::names::{is_address, is_node_name};
 use crate::replication::EngineWrite;
 
 /// Makes the process that `body` describes a node. The answer is its [`Seat`]. Nothing changes for a process that has joined

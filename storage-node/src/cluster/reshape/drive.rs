@@ -92,7 +92,7 @@ impl Reshaper {
             *patient_until = Instant::now() + PATIENCE;
             return Ok(Stepped::Waits(PAUSE));
         }
-        self.backups.write_successor_files(table, &reshape.row).await?;
+        self.lineage.note_successors(table, &reshape.row).await?;
         let has_begun = self.cluster.change_table(&table.row, |state, newest, _| {
             let may_begin = is_free(state, newest)
                 && self.may_go_on(reshape, &newest.row)

@@ -36,7 +36,7 @@ impl Reshaper {
             former.has_records_after(horizon) && table.row.streams.iter().any(is_read);
         let next = match former.state {
             FormerStateRow::Recording => {
-                self.backups.end_archive_of(table, former).await?;
+                self.lineage.note_end(table, former).await?;
                 Some(FormerStateRow::Archived)
             }
             // Its group must keep publishing its progress to the store while a restore would read

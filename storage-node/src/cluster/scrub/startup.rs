@@ -3,18 +3,14 @@
 //! A node whose volume is incomplete never serves or votes (ADR 0034). It notes the damage and restarts, and asks for a repair before it
 //! opens the volume again. While the others refuse, it repeats these steps.
 
-use std::io;
-use std::path::Path;
 use std::sync::Arc;
 
 use stator_kit::clock::WallClock;
 use stator_kit::rng::RandomSource;
 
 use super::state::Scrub;
-use crate::engine::{Engine, EngineError, FileState};
-use crate::error::StartError;
-use crate::identity::Bootstrap;
-use crate::replication;
+use crate::engine::{Engine, FileState};
+use crate::identity::{Bootstrap, BootstrapError};
 use crate::rpc::Transport;
 
 /// What a node needs to record and repair damage.
@@ -31,7 +27,7 @@ impl Repair {
         &self,
         transport: &dyn Transport,
         random: &dyn RandomSource,
-    ) -> Result<(), StartError> {
+    ) -> Result<(), BootstrapError> {
         let (Some((found_by, damage)), Some(node_id)) =
             (self.scrub.damage(), self.bootstrap.node_id())
         else {
@@ -52,12 +48,10 @@ impl Repair {
         Ok(())
     }
 
-    /// If the volume at `path` failed to open because it lost data, records the damage and adds the
-    /// remedy to the error.
-    pub(crate) fn refuse_start(&self, problem: StartError, path: &Path) -> StartError {
-        let Some((loss, node_id)) = loss(&problem).zip(self.bootstrap.node_id()) else {
-            return problem;
-        };
+    /// Records that the volume does not open because of `loss`. Returns a message with the remedy, or `None` if the volume has no
+    /// identity yet.
+    pub(crate) fn refuse_start(&self, loss: &str) -> Option<String> {
+        let node_id = self.bootstrap.node_id()?;
         let description = format!("the volume does not open: {loss}");
         let remedy = if self.is_possible() {
             self.scrub.note_failed_start(node_id.0, &description, self.clock.now_unix_millis());
@@ -68,8 +62,7 @@ impl Repair {
             "Put the file back. If it is lost and was in engine/, move that directory away, and the node tries to rebuild it from \
              its log. Otherwise keep this volume and start with an empty one. Then restore the tables with `stator recover`, or run `storage-node replace-node` if the cluster has other nodes"
         };
-        let message = format!("{description}. {remedy}; see docs/how-to/replace-a-node.md");
-        StartError::DataDir { path: path.to_owned(), source: io::Error::other(message) }
+        Some(format!("{description}. {remedy}; see docs/how-to/replace-a-node.md"))
     }
 
     /// Withdraws what [`Self::refuse_start`] has noted in an earlier process: somebody has put the file back.
@@ -107,15 +100,5 @@ impl Repair {
         if let Some(node_id) = self.bootstrap.node_id() {
             self.scrub.note_damage(node_id.0, description, None, self.clock.now_unix_millis());
         }
-    }
-}
-
-fn loss(problem: &StartError) -> Option<String> {
-    match problem {
-        StartError::Engine(cause @ (EngineError::Damaged(_) | EngineError::Incomplete { .. })) => {
-            Some(cause.to_string())
-        }
-        StartError::Replication(cause) => cause.downcast_ref::<replication::StartError>()?.loss(),
-        _ => None,
     }
 }

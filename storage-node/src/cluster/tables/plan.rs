@@ -16,13 +16,13 @@ use super::index_plan::check_one_online;
 use super::replicas;
 use super::stream_plan::take_stream;
 use super::unsupported::UnsupportedSettings;
-use crate::cluster::archive::store_state::BackupsUnavailable;
 use crate::cluster::catalog::rows::{
     BackupRow, BillingRow, ClusterRow, CountersRow, Cuts, IndexStatusRow, PartitionRow, Row as _,
     SettingsRow, TableExtras, TableId, TableRow, TableStatusRow, backup_key, table_key,
 };
 use crate::cluster::catalog::sizes::Sizes;
 use crate::cluster::catalog::table::even_ranges;
+use crate::cluster::catalog::unavailable::BackupsUnavailable;
 use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::core::change::{Change, change_of};
 use crate::replication::{Epoch, GroupId};

@@ -13,8 +13,8 @@ use stator_kit::task::TaskOwner;
 use stator_kit::tls::{RELOAD_INTERVAL, ReloadingClientConfig, TlsError};
 use tokio::time::{Instant, sleep};
 
-use super::AccessOptions;
 use crate::cluster::{Database, REQUEST_TIMEOUT};
+use crate::config::AccessOptions;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Also after a failure. The stored keys stay valid meanwhile.

@@ -9,13 +9,13 @@ use stator_model::operations::{
 };
 use stator_model::table::table_name_of;
 
-use crate::cluster::archive::store_state::BackupsUnavailable;
 use crate::cluster::backups::describe::no_backup;
 use crate::cluster::catalog::rows::{
     BackupIdRow, BackupMakerRow, BackupRow, BackupStateRow, ClusterRow, MirrorRow, RecordingRow,
     Row as _, backup_key,
 };
 use crate::cluster::catalog::sizes::Sizes;
+use crate::cluster::catalog::unavailable::BackupsUnavailable;
 use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::core::change::Change;
 use crate::cluster::tables::describe::seconds;

@@ -7,12 +7,13 @@ use super::plan::{self, NewHistory};
 use super::suffix::history_suffix;
 use crate::backup_files::StoreError;
 use crate::backup_files::writers::{self, exists};
-use crate::cluster::archive::store_state::{OTHER_WRITER, STORE_LACKS_FILES};
 use crate::cluster::backups::Backups;
 use crate::cluster::backups::describe::uuid_text;
 use crate::cluster::backups::retry::JobError;
 use crate::cluster::backups::store_work::Demand;
 use crate::cluster::catalog::rows::{HistoryCauseRow, StoreFaultRow, StoreRow};
+use crate::cluster::catalog::unavailable::OTHER_WRITER;
+use crate::cluster::catalog::unavailable::STORE_LACKS_FILES;
 use crate::formats::FormatLevel;
 
 impl Backups {

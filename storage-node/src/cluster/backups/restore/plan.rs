@@ -6,13 +6,13 @@ use stator_model::operations::{
     CreateTableRequest, RestoreTableFromBackupResponse, backup_table_not_found, job_errors,
 };
 
-use crate::cluster::archive::store_state::Outlook;
 use crate::cluster::backups::describe::no_backup;
 use crate::cluster::catalog::rows::{
     BackupIdRow, BackupStateRow, ClusterRow, ComparisonRow, ContentsRow, CountersRow,
     IndexStatusRow, JobRow, JobStateRow, JobWorkRow, LaterSettingsRow, LoadId, MirrorRow,
     RestoreRow, Row as _, SourceRow, TableRow, TableStatusRow, TtlRow, job_key, table_key,
 };
+use crate::cluster::catalog::unavailable::Outlook;
 use crate::cluster::catalog::{CatalogState, Table};
 use crate::cluster::core::change::Change;
 use crate::cluster::tables::answer::describe_as_creating;

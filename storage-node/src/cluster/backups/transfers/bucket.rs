@@ -12,9 +12,9 @@ use stator_model::operations::S3SseAlgorithm;
 
 use crate::backup_files::store::FileEncryption;
 use crate::backup_files::{BackupStore, StoreError, StoredFile};
-use crate::cluster::backups::Backups;
 use crate::cluster::backups::history::suffix::is_history_suffix;
 use crate::cluster::backups::retry::{Failure, JobError, RetryBudget, retry};
+use crate::cluster::backups::transfers::Transfers;
 
 /// Why a transfer has failed: `FailureCode` and `FailureMessage`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,7 +63,7 @@ pub(super) struct Bucket {
     own: String,
 }
 
-impl Backups {
+impl Transfers {
     /// Opens a bucket. Nothing is connected yet.
     pub(super) async fn bucket(
         &self,

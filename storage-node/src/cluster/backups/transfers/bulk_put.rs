@@ -24,9 +24,9 @@ use self::report::Report;
 use super::bucket::{Bucket, TransferFailure, encryption, stopping};
 use super::files::{PIECES_AHEAD, fetch, find_files, read_options, table_keys};
 use super::{NOTE_EVERY, ended};
-use crate::cluster::backups::Backups;
 use crate::cluster::backups::driver::Done;
 use crate::cluster::backups::retry::{JobError, RetryLater};
+use crate::cluster::backups::transfers::Transfers;
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{
     BackupIdRow, TableId, TransferCountsRow, TransferKind, TransferProgressRow, TransferRow,
@@ -53,9 +53,9 @@ struct BulkPut {
     noted_at: Instant,
 }
 
-impl Backups {
+impl Transfers {
     /// Runs or resumes a bulk put.
-    pub(in crate::cluster::backups) async fn run_bulk_put(
+    pub(in crate::cluster::backups::transfers) async fn run_bulk_put(
         &self,
         id: BackupIdRow,
     ) -> Result<Done, RetryLater> {
@@ -95,7 +95,7 @@ impl Backups {
         if let TransferStateRow::Ended { was_cancelled: held, .. } = &mut end {
             *held = was_cancelled;
         }
-        self.metrics.transfers.ended(TransferKind::BulkPut, &end);
+        self.metrics.ended(TransferKind::BulkPut, &end);
         self.note_bulk_put(&work, Some(end)).await?;
         Ok(Done::default())
     }
@@ -204,7 +204,7 @@ impl Backups {
             failed: counts.failed - before.failed,
             bytes: counts.bytes - before.bytes,
         };
-        self.metrics.transfers.moved(TransferKind::BulkPut, more);
+        self.metrics.moved(TransferKind::BulkPut, more);
         let is_due = work.noted_at.elapsed() >= NOTE_EVERY;
         if let Some((bucket, report)) = &mut work.output
             && (is_due || report.is_large())

@@ -33,14 +33,6 @@ impl CatalogState {
         let is_it = row.kind() == kind && row.arn(self.cluster.as_deref()?) == arn;
         is_it.then_some(&**row)
     }
-
-    /// All exports, imports or bulk puts.
-    pub(in crate::cluster) fn transfers_of(
-        &self,
-        kind: TransferKind,
-    ) -> impl Iterator<Item = &TransferRow> {
-        self.transfers.values().map(|row| &**row).filter(move |row| row.kind() == kind)
-    }
 }
 
 impl TransferRow {

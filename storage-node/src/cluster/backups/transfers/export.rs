@@ -33,11 +33,12 @@ use super::bucket::{Bucket, TransferFailure, encryption};
 use super::ended;
 use crate::backup_files::manifest::PartitionFiles;
 use crate::backup_files::merge::Merge;
-use crate::cluster::backups::Backups;
 use crate::cluster::backups::describe::table_uuid;
 use crate::cluster::backups::driver::Done;
+use crate::cluster::backups::due::transfers::Period;
 use crate::cluster::backups::retry::{Failure, JobError, RetryBudget, RetryLater, retry};
 use crate::cluster::backups::source::{Source, last_of};
+use crate::cluster::backups::transfers::Transfers;
 use crate::cluster::backups::window::cut_at;
 use crate::cluster::catalog::rows::{
     ArchiveRow, BackupIdRow, TableId, TransferCountsRow, TransferKind, TransferRow, TransferWorkRow,
@@ -53,32 +54,6 @@ const PARTITIONS_AT_ONCE: usize = 2;
 const FILES_AHEAD: usize = 1;
 /// How long an export waits for the first copy of its table. Copies of large tables take hours.
 const FIRST_COPY_WITHIN: Duration = Duration::from_secs(24 * 60 * 60);
-
-/// The range of timestamps that an export covers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::cluster::backups) struct Period {
-    /// An incremental export has what was written after this timestamp.
-    pub(in crate::cluster::backups) since: Option<Hlc>,
-    /// The export includes no write after this timestamp.
-    pub(in crate::cluster::backups) cut: Hlc,
-}
-
-impl Period {
-    /// Returns `None` if the transfer is not an export.
-    pub(in crate::cluster::backups) fn of(row: &TransferRow) -> Option<Self> {
-        // An incremental export includes its start time and excludes its end time.
-        let before = |time: f64| last_of(cut_at(time).millis().saturating_sub(1));
-        match row.work {
-            TransferWorkRow::Export { from: None, to } => {
-                Some(Self { since: None, cut: cut_at(to) })
-            }
-            TransferWorkRow::Export { from: Some(from), to } => {
-                Some(Self { since: Some(before(from)), cut: before(to) })
-            }
-            _ => None,
-        }
-    }
-}
 
 /// An export under way.
 struct Export<'a> {
@@ -97,9 +72,9 @@ enum Stop {
     JobError(JobError),
 }
 
-impl Backups {
+impl Transfers {
     /// Runs or restarts an export.
-    pub(in crate::cluster::backups) async fn run_export(
+    pub(in crate::cluster::backups::transfers) async fn run_export(
         &self,
         id: BackupIdRow,
     ) -> Result<Done, RetryLater> {
@@ -112,7 +87,7 @@ impl Backups {
             Err(trouble) => tracing::warn!(table, reason = trouble.text, "an export has failed"),
         }
         let end = ended(self.cluster.now_millis(), &outcome);
-        self.metrics.transfers.ended(TransferKind::Export, &end);
+        self.metrics.ended(TransferKind::Export, &end);
         self.change_transfer(id, |row| {
             row.seen = outcome.unwrap_or_default();
             row.state = end.clone();
@@ -190,7 +165,7 @@ impl Backups {
         loop {
             match self.merge_partition(export, source, files, period, keys, filter).await {
                 Ok(done) => {
-                    self.metrics.transfers.moved(TransferKind::Export, done.0);
+                    self.metrics.moved(TransferKind::Export, done.0);
                     return Ok(done);
                 }
                 Err(Stop::TransferFailure(trouble)) => return Err(trouble),
@@ -228,7 +203,7 @@ impl Backups {
             None => Merge::until(keys.clone(), period.cut, scratch),
         };
         let merging = async {
-            let merged = self.read_partition(source, files, merge, rows).await;
+            let merged = self.backups.read_partition(source, files, merge, rows).await;
             merged.map_err(Stop::JobError)
         };
         let putting = async {
@@ -320,7 +295,7 @@ impl Backups {
         retry_budget.renew();
         let since = period.since.unwrap_or(period.cut);
         loop {
-            match self.source_of_table(row.table_id, since, period.cut).await {
+            match self.backups.source_of_table(row.table_id, since, period.cut).await {
                 Ok(source) => return Ok(source),
                 Err(obstacle) => retry_budget.wait(obstacle).await?,
             }

@@ -1,7 +1,7 @@
 //! Filling a new table from files.
 //!
 //! The files are cut into parts of about the same size. Each part has a thread that parses its files, checks the items as PutItem does,
-//! and batches them by partition. [`Backups::load`] writes the batches, bypassing the request path.
+//! and batches them by partition. `Backups::load` writes the batches, bypassing the request path.
 //!
 //! Bad rows are counted and listed. The import then ends as FAILED, as in DynamoDB, and the table keeps all valid rows. If a file vanishes,
 //! or nothing at all can be read, the table is deleted, so that the next import can reuse its name.
@@ -28,10 +28,10 @@ use super::files::{PIECES_AHEAD, fetch, find_files, read_options, table_keys};
 use super::plan::ended_import;
 use super::{NOTE_EVERY, ended};
 use crate::backup_files::StoredFile;
-use crate::cluster::backups::Backups;
 use crate::cluster::backups::driver::Done;
 use crate::cluster::backups::load::Batches;
 use crate::cluster::backups::retry::{RetryLater, retry};
+use crate::cluster::backups::transfers::Transfers;
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::{
     BackupIdRow, LoadId, TransferCountsRow, TransferKind, TransferProgressRow, TransferRow,
@@ -62,9 +62,9 @@ struct Import {
     seen: Arc<Mutex<TransferCountsRow>>,
 }
 
-impl Backups {
+impl Transfers {
     /// Runs or resumes an import.
-    pub(in crate::cluster::backups) async fn run_import(
+    pub(in crate::cluster::backups::transfers) async fn run_import(
         &self,
         id: BackupIdRow,
     ) -> Result<Done, RetryLater> {
@@ -94,8 +94,8 @@ impl Backups {
             }
         }
         let row = TransferRow { state, seen, ..(**row).clone() };
-        self.metrics.transfers.ended(TransferKind::Import, &row.state);
-        self.change_for_backups(|state, _| ended_import(state, &row, keeps_table)).await?;
+        self.metrics.ended(TransferKind::Import, &row.state);
+        self.backups.change_for_backups(|state, _| ended_import(state, &row, keeps_table)).await?;
         Ok(Done::default())
     }
 
@@ -137,7 +137,7 @@ impl Backups {
         if let Some(trouble) = trouble.filter(|_| done.items == done.failed) {
             return Err(trouble);
         }
-        self.until_indexed(&import.table, import.job).await?;
+        self.backups.until_indexed(&import.table, import.job).await?;
         Ok(done)
     }
 
@@ -170,7 +170,7 @@ impl Backups {
         while let Some((through, parsed)) = parts.try_next().await? {
             done.through = through;
             done.counts += parsed.counts;
-            self.metrics.transfers.moved(TransferKind::Import, parsed.counts);
+            self.metrics.moved(TransferKind::Import, parsed.counts);
             trouble = trouble.or(parsed.unsuitable);
             let progress = done.clone();
             if let Err(problem) = self.change_transfer(import.id, |row| row.done = progress).await {
@@ -211,7 +211,7 @@ impl Backups {
         let parsing = self.cluster.tasks.spawn_blocking("parse items", move || parser.run(pieces));
         let parsing = async { parsing.await.unwrap_or_else(|_| Err(stopping())) };
         let loading = async {
-            Ok::<_, TransferFailure>(self.load(&import.table, import.job, to_load).await?)
+            Ok::<_, TransferFailure>(self.backups.load(&import.table, import.job, to_load).await?)
         };
         let fetching = fetch(&import.bucket, files, fetched);
         // The parser comes last: if loading or fetching fails, the parser only sees a closed channel.

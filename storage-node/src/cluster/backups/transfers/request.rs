@@ -14,13 +14,13 @@ use tokio::time::Instant;
 
 use super::faults;
 use super::plan::{TransferOrder, json_text};
-use crate::cluster::backups::Backups;
+use crate::cluster::backups::transfers::Transfers;
 use crate::cluster::catalog::rows::{ClusterRow, TransferKind, TransferRow};
 use crate::cluster::message::ControlOperation;
 use crate::cluster::tables::describe::seconds;
 use crate::formats::message::encode;
 
-impl Backups {
+impl Transfers {
     /// Begins an export. Returns the answer of ExportTableToPointInTime.
     ///
     /// # Errors
@@ -44,8 +44,8 @@ impl Backups {
         let table = table.ok_or_else(|| backup_table_not_found(&request.table_arn))?;
         let incremental = request.incremental_export_specification.unwrap_or_default();
         let recovery = match incremental.export_from_time.or(request.export_time) {
-            Some(time) => self.window_at(&table, Some(time)).await?,
-            None => self.continuous_backups(&table).await.recovery,
+            Some(time) => self.backups.window_at(&table, Some(time)).await?,
+            None => self.backups.continuous_backups(&table).await.recovery,
         };
         let now = seconds(now);
         let recovery = recovery.map(|mut recovery| {

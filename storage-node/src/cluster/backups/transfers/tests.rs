@@ -96,12 +96,13 @@ async fn export(nodes: &TestNodes) -> String {
     let arn = nodes.table("orders").await.arn.clone();
     let request = json!({"TableArn": arn, "S3Bucket": "bucket"});
     let request = ExportTableToPointInTimeRequest::parse(&bytes(&request)).unwrap();
-    let answer = accepted(|deadline| nodes.nodes[0].backups.export_table(&request, deadline)).await;
+    let answer =
+        accepted(|deadline| nodes.nodes[0].transfers.export_table(&request, deadline)).await;
     let answer: Value = serde_json::from_slice(&answer).unwrap();
     let arn = text(&answer, "/ExportDescription/ExportArn").to_owned();
     let (cut, node) = cut_worker_off(nodes);
     // The node may not know of it yet.
-    let described = || node.backups.describe_export(&arn).ok();
+    let described = || node.transfers.describe_export(&arn).ok();
     let has_ended = || described().is_some_and(|it| it.export_status != ExportStatus::InProgress);
     nodes.eventually("exported", has_ended).await;
     nodes.cut_off(cut, false);
@@ -128,11 +129,11 @@ fn items_leave_a_table_and_come_back_although_leaders_are_cut_off() {
         });
         let request = ImportTableRequest::parse(&bytes(&request)).unwrap();
         let answer =
-            accepted(|deadline| nodes.nodes[0].backups.import_table(&request, deadline)).await;
+            accepted(|deadline| nodes.nodes[0].transfers.import_table(&request, deadline)).await;
         let answer: Value = serde_json::from_slice(&answer).unwrap();
         let arn = text(&answer, "/ImportTableDescription/ImportArn").to_owned();
         let (cut, node) = cut_worker_off(&nodes);
-        let described = || node.backups.describe_import(&arn).ok();
+        let described = || node.transfers.describe_import(&arn).ok();
         let has_ended =
             || described().is_some_and(|it| it.import_status != ImportStatus::InProgress);
         nodes.eventually("imported", has_ended).await;
@@ -163,11 +164,11 @@ fn a_bulk_put_ends_under_the_next_leader() {
         });
         let request = StartBulkPutItemsRequest::parse(&bytes(&request)).unwrap();
         let answer =
-            accepted(|deadline| nodes.nodes[0].backups.start_bulk_put(&request, deadline)).await;
+            accepted(|deadline| nodes.nodes[0].transfers.start_bulk_put(&request, deadline)).await;
         let answer: Value = serde_json::from_slice(&answer).unwrap();
         let arn = text(&answer, "/BulkOperationDescription/BulkOperationArn").to_owned();
         let (cut, node) = cut_worker_off(&nodes);
-        let described = || node.backups.describe_bulk_put(&arn).ok();
+        let described = || node.transfers.describe_bulk_put(&arn).ok();
         let has_ended = || described().is_some_and(|it| it.bulk_operation_status.is_final());
         nodes.eventually("put", has_ended).await;
         nodes.cut_off(cut, false);

@@ -14,8 +14,8 @@ use super::super::bucket::TransferFailure;
 use super::super::import::check;
 use super::records::{BadRecord, Record};
 use super::{BulkPut, CANCELLED};
-use crate::cluster::backups::Backups;
 use crate::cluster::backups::retry::{JobError, RetryBudget};
+use crate::cluster::backups::transfers::Transfers;
 use crate::cluster::catalog::Table;
 use crate::cluster::catalog::rows::WrittenBytesRow;
 use crate::cluster::core::routing::REQUEST_TIMEOUT;
@@ -61,7 +61,7 @@ impl WrittenBytesRow {
     }
 }
 
-impl Backups {
+impl Transfers {
     /// Puts all records. Returns each record's index in the file, and its outcome.
     pub(super) async fn put_records(
         &self,

@@ -1,10 +1,11 @@
 //! Derives the pending work for exports, imports and bulk puts from the catalog. Pure.
 
-use super::export::Period;
 use crate::cluster::backups::due::Work;
+use crate::cluster::backups::source::last_of;
+use crate::cluster::backups::window::cut_at;
 use crate::cluster::catalog::CatalogState;
 use crate::cluster::catalog::rows::{
-    BackupIdRow, TableId, TransferKind, TransferRow, TransferStateRow,
+    BackupIdRow, TableId, TransferKind, TransferRow, TransferStateRow, TransferWorkRow,
 };
 use crate::types::Hlc;
 
@@ -39,6 +40,32 @@ pub(in crate::cluster::backups) fn due_transfers(
     })
 }
 
+/// The range of timestamps that an export covers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::cluster::backups) struct Period {
+    /// An incremental export has what was written after this timestamp.
+    pub(in crate::cluster::backups) since: Option<Hlc>,
+    /// The export includes no write after this timestamp.
+    pub(in crate::cluster::backups) cut: Hlc,
+}
+
+impl Period {
+    /// Returns `None` if the transfer is not an export.
+    pub(in crate::cluster::backups) fn of(row: &TransferRow) -> Option<Self> {
+        // An incremental export includes its start time and excludes its end time.
+        let before = |time: f64| last_of(cut_at(time).millis().saturating_sub(1));
+        match row.work {
+            TransferWorkRow::Export { from: None, to } => {
+                Some(Self { since: None, cut: cut_at(to) })
+            }
+            TransferWorkRow::Export { from: Some(from), to } => {
+                Some(Self { since: Some(before(from)), cut: before(to) })
+            }
+            _ => None,
+        }
+    }
+}
+
 impl CatalogState {
     /// Returns the earliest timestamp that each running export reads from the table's archive.
     pub(in crate::cluster::backups) fn exported_moments(
@@ -56,7 +83,6 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::cluster::catalog::rows::TransferWorkRow;
 
     const NOW: u64 = 1_700_000_000_000;
 

@@ -1,7 +1,7 @@
 //! How errors of the layers below become refusals. `?` converts them.
 //!
 //! An [`ApiError`] has no such conversion on purpose: one that tells something about stored data has to pass through
-//! [`Leader::answer`](super::leader::Leader::answer).
+//! `Leader::answer`.
 
 use stator_model::error::ApiError;
 
