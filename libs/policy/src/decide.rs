@@ -11,6 +11,7 @@ use crate::{Effect, Policy, Request};
 pub struct Policies<'a> {
     /// The policies attached to the role, or to the user and its groups.
     pub identity: &'a [Arc<Policy>],
+    /// The permissions boundary. It grants nothing, and limits what the identity policies grant.
     pub boundary: Option<&'a Arc<Policy>>,
     /// `None` does not restrict the session. An empty list allows nothing, so a deleted policy cannot lift the restriction.
     pub session: Option<&'a [Arc<Policy>]>,
@@ -21,20 +22,28 @@ pub struct Policies<'a> {
 /// A field of [`Policies`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Layer {
+    /// The policies of the user and its groups, or of the role.
     Identity,
+    /// The resource policy, or the trust policy of a role.
     Resource,
+    /// The permissions boundary of the user or role.
     Boundary,
+    /// The policies that were passed when the role was assumed.
     Session,
 }
 
 /// Both positions count from 0: that of the policy in its layer, and that of the statement in its policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StatementId {
+    /// The layer that has the policy.
     pub layer: Layer,
+    /// The position of the policy in its layer.
     pub policy: usize,
+    /// The position of the statement in its policy.
     pub statement: usize,
 }
 
+/// Whether the policies allow a request, and which statement or layer decides that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Decision {
@@ -73,6 +82,7 @@ impl Layer {
 }
 
 impl Decision {
+    /// Whether the request may proceed.
     #[must_use]
     pub fn is_allowed(self) -> bool {
         matches!(self, Self::Allowed(_))

@@ -7,6 +7,7 @@ use crate::principal::{Naming, PrincipalPattern};
 use crate::resource_filter::ResourceFilter;
 use crate::{Key, KeyKind, KeyKinds, Named, Request};
 
+/// A parsed and validated policy document.
 #[derive(Clone, Debug)]
 pub struct Policy {
     pub(crate) size: usize,
@@ -21,16 +22,22 @@ pub enum Kind {
     Identity,
     /// A managed policy, which can serve as identity policy, boundary and session policy.
     Managed,
+    /// A permissions boundary.
     Boundary,
     /// The inline policy of a session.
     Session,
+    /// The policy of a table or a stream. Its statements name principals.
     Resource,
+    /// The policy that says who may assume a role. Its statements name principals and no resources.
     Trust,
 }
 
+/// The `Effect` of a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
+    /// Grants the request in its layer, unless a Deny applies.
     Allow,
+    /// Refuses the request, whatever other statements allow.
     Deny,
 }
 

@@ -7,44 +7,61 @@ use crate::{Decision, Effect, Key, Layer, Policies, Request, StatementId};
 /// It contains values of the request and parts of policies, so it is not for the denied caller or for logs.
 #[derive(Clone, Debug)]
 pub struct Explanation<'a> {
+    /// What [`Policies::decide`] returns for the request.
     pub decision: Decision,
     /// For an implicit deny, every layer that lacks an Allow.
     pub lacking: Vec<Layer>,
+    /// Every statement of every policy, layer by layer.
     pub statements: Vec<StatementReport<'a>>,
     /// Keys that the request lacks, and that a statement which otherwise matches uses.
     pub missing_keys: Vec<&'a Key>,
 }
 
+/// One statement, and whether it applies to the request.
 #[derive(Clone, Debug)]
 pub struct StatementReport<'a> {
+    /// Where the statement is.
     pub id: StatementId,
+    /// The statement's `Sid`, if it has one.
     pub sid: Option<&'a str>,
+    /// What the statement does if it applies.
     pub effect: Effect,
+    /// Whether the statement applies, or why it does not.
     pub outcome: Outcome<'a>,
 }
 
 /// Whether a statement applies, or else its first element that does not match.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome<'a> {
+    /// Action, principal and resource match, and all conditions hold.
     Applies,
     /// The Allow names only the caller's account, which leaves the decision to the identity policies.
     Delegates,
+    /// `Action` or `NotAction` excludes the request.
     OtherAction,
+    /// The statement does not name the caller.
     OtherPrincipal,
+    /// `Resource` or `NotResource` excludes the request.
     OtherResource,
+    /// The other elements match, but these conditions do not hold.
     ConditionsFail(Vec<FailedCondition<'a>>),
 }
 
+/// A condition that does not hold, with the values that it compared.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FailedCondition<'a> {
+    /// The operator, such as `StringEquals`.
     pub operator: &'a str,
+    /// The key that the condition tests.
     pub key: &'a Key,
     /// As written, with their variables.
     pub policy_values: &'a [String],
+    /// The request's values of the key. Empty if the request lacks the key.
     pub request_values: Vec<&'a str>,
 }
 
 impl<'a> Policies<'a> {
+    /// Decides `request`, and reports the outcome of every statement. Unlike [`Policies::decide`], it allocates.
     #[must_use]
     pub fn explain(&self, request: &Request<'a>) -> Explanation<'a> {
         let (mut statements, mut missing_keys) = (Vec::new(), Vec::new());

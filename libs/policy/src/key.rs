@@ -18,7 +18,10 @@ macro_rules! key_kinds {
         /// The keys that a policy may use. Whoever enforces policies must supply each one that a request has.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum KeyKind {
-            $($kind,)*
+            $(
+                #[doc = concat!("The key that policies spell as:\n", $("\n- `", $name, "`",)+)]
+                $kind,
+            )*
             /// A claim of a web identity token, such as `issuer.example:sub`.
             Claim,
             /// Any other key. Only statements for other services may use it.
@@ -85,6 +88,7 @@ pub struct KeyKinds(u64);
 const _: () = assert!((KeyKind::Foreign as u32) < u64::BITS);
 
 impl KeyKinds {
+    /// Whether the set has a key of this kind.
     #[must_use]
     pub fn contains(self, kind: KeyKind) -> bool {
         self.0 & (1 << kind as u32) != 0
@@ -108,6 +112,7 @@ pub(crate) fn is_own_service(prefix: &str) -> bool {
 }
 
 impl Key {
+    /// Returns which key this is, without its [`Key::qualifier`].
     #[must_use]
     pub fn kind(&self) -> KeyKind {
         self.kind

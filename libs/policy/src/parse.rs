@@ -14,18 +14,36 @@ const CHARACTERS_MAX: usize = 131_072;
 const BYTE_ORDER_MARKS: [&str; 4] =
     ["\u{feff}", "\u{ef}\u{bb}\u{bf}", "\u{ff}\u{fe}", "\u{fe}\u{ff}"];
 
+/// Why a text is not a valid policy.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ParseError {
+    /// The document exceeds a size limit.
     #[error("the policy has {size} {unit}; the limit is {size_max}")]
-    TooLarge { size: usize, size_max: usize, unit: &'static str },
+    TooLarge {
+        /// The size of the document, in `unit`.
+        size: usize,
+        /// The limit, in `unit`.
+        size_max: usize,
+        /// What the limit counts, such as `characters without white space`.
+        unit: &'static str,
+    },
+    /// The text is not valid JSON.
     #[error("the policy is not JSON: {0}")]
     Json(serde_json::Error),
+    /// The document is wrong outside its statements, for example in its `Version`.
     #[error(transparent)]
     Document(#[from] Invalid),
-    /// `index` counts from 0, and the message from 1.
+    /// A statement is invalid. `index` counts from 0, and the message from 1.
     #[error("statement {}{}: {cause}", .index + 1, .sid.as_ref().map(|sid| format!(" ({sid})")).unwrap_or_default())]
-    Statement { index: usize, sid: Option<String>, cause: Invalid },
+    Statement {
+        /// The position of the invalid statement in the document.
+        index: usize,
+        /// The statement's `Sid`, if it has a readable one.
+        sid: Option<String>,
+        /// What is wrong with the statement.
+        cause: Invalid,
+    },
 }
 
 impl Policy {

@@ -42,13 +42,20 @@ pub(crate) enum PrincipalPattern {
 /// A principal that a policy names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Named<'a> {
+    /// A user or a role, which the policy names by its ARN.
     UserOrRole {
+        /// The id of the account in the ARN.
         account: &'a str,
+        /// The whole ARN, with the path.
         arn: &'a str,
     },
+    /// One session of a role, which the policy names by an `assumed-role` ARN.
     Session {
+        /// The id of the account in the ARN.
         account: &'a str,
+        /// The name of the role, without its path.
         role: &'a str,
+        /// The name of the session.
         name: &'a str,
     },
     /// An ARN or a host name.
@@ -89,6 +96,7 @@ impl Principal {
         }
     }
 
+    /// Returns the principal of an AWS service, such as `dynamodb.amazonaws.com`.
     #[must_use]
     pub fn service(host: &str) -> Self {
         Self { kind: PrincipalKind::Service, ..Self::federated(host) }
