@@ -30,26 +30,36 @@ use crate::entity::{Entity, EntityKind};
 use crate::error::{Result, ensure, error};
 use crate::{Caller, Change, Circumstances, Directory, Seed, WebIdentity, jwt, time, xml};
 
+/// A parsed call of a supported action. Its parameters are not validated yet.
 #[derive(Clone)]
 pub struct Call {
     operation: &'static Operation,
     form: Form,
 }
 
+/// The AWS service that an action belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Service {
+    /// Manages users, groups, roles, policies and identity providers.
     Iam,
+    /// Issues role sessions, and tells callers who they are.
     Sts,
 }
 
+/// Everything that [`Call::execute`] needs from outside, because this crate has no I/O and no clock.
 #[derive(Clone, Copy)]
 pub struct Invocation<'a> {
+    /// The identities that the call reads, and that its changes are based on.
     pub directory: &'a Directory,
     /// `None` if the request has no verified signature.
     pub caller: Option<&'a Caller>,
+    /// When and how the request arrived. Its time is also the time of the call.
     pub circumstances: &'a Circumstances<'a>,
+    /// The randomness for new ids and secrets. Each invocation needs a new seed.
     pub seed: &'a Seed,
+    /// The `RequestId` of the answer.
     pub request_id: &'a str,
+    /// Supplies the administrators, and the policies and tags of tables.
     pub environment: &'a dyn Environment,
 }
 
@@ -62,12 +72,16 @@ pub trait Environment {
     fn resource(&self, arn: &str) -> Resource;
 }
 
+/// What a DynamoDB resource contributes to a decision.
 #[derive(Clone, Debug, Default)]
 pub struct Resource {
+    /// The resource policy, if one is attached.
     pub policy: Option<Arc<Policy>>,
+    /// The values of `aws:ResourceTag`, by tag key.
     pub tags: BTreeMap<String, String>,
 }
 
+/// The result of a successful call.
 pub struct Answer {
     /// May contain secrets. Send it only after `changes` are committed.
     pub xml: String,
@@ -129,6 +143,7 @@ impl Call {
         operations::ALL.keys().map(String::as_str)
     }
 
+    /// Returns the service of the action, which the scope of the signature must name.
     #[must_use]
     pub fn service(&self) -> Service {
         if self.operation.target == Target::Sts { Service::Sts } else { Service::Iam }
@@ -140,6 +155,7 @@ impl Call {
         &self.operation.name
     }
 
+    /// Whether the action can change the directory. Assuming a role does not, because a session is not stored.
     #[must_use]
     pub fn changes_rows(&self) -> bool {
         !["Assume", "Explain", "Get", "List", "Simulate"]
@@ -147,6 +163,7 @@ impl Call {
             .any(|verb| self.action().starts_with(verb))
     }
 
+    /// Whether the action needs no signature, because its web identity token authenticates the caller.
     #[must_use]
     pub fn is_unsigned(&self) -> bool {
         self.action() == "AssumeRoleWithWebIdentity"

@@ -29,21 +29,31 @@ pub struct Caller {
     key_kinds: KeyKinds,
 }
 
+/// What a role session has beyond the name and the policies of its [`Caller`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
+    /// The ARN of the role that was assumed, with its path.
     pub role_arn: String,
+    /// The role's unique id. A later role of the same name has another.
     pub role_id: String,
+    /// When STS issued the session: `aws:TokenIssueTime`.
     pub issued: SystemTime,
+    /// When the session's key stops being valid.
     pub expires: SystemTime,
+    /// `aws:SourceIdentity`, if the session has one.
     pub source_identity: Option<String>,
+    /// The holder of the token, if the session came from `AssumeRoleWithWebIdentity`.
     pub web_identity: Option<WebIdentity>,
 }
 
+/// The holder of a verified OpenID Connect token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WebIdentity {
     /// The provider's ARN.
     pub provider: String,
+    /// The token's claim `sub`.
     pub subject: String,
+    /// The client id for which the token was accepted.
     pub audience: String,
     /// The other claims that are condition keys.
     pub(crate) claims: BTreeMap<String, Vec<String>>,
@@ -54,7 +64,9 @@ pub struct WebIdentity {
 #[error("User: {caller} is not authorized to perform: {action} on resource: {resource}{ending}")]
 pub struct Denied {
     pub(crate) caller: String,
+    /// The denied action, with the prefix of its service.
     pub action: String,
+    /// The resource on which the action was denied.
     pub resource: String,
     pub(crate) ending: String,
 }
@@ -133,6 +145,7 @@ impl Caller {
         })
     }
 
+    /// Serialises the caller with its policies, for [`Caller::from_json`] in another process.
     #[must_use]
     pub fn to_json(&self) -> String {
         serde_json::to_string(&self.profile).expect("keys are strings, and times are after 1970")
@@ -144,6 +157,7 @@ impl Caller {
         Self::new(serde_json::from_slice(text.as_bytes()).ok()?)
     }
 
+    /// Returns the id of the caller's account.
     #[must_use]
     pub fn account(&self) -> &str {
         &self.profile.account
@@ -155,6 +169,7 @@ impl Caller {
         &self.profile.name
     }
 
+    /// Returns the ARN of the user or the administrator, or the `assumed-role` ARN of the session.
     #[must_use]
     pub fn arn(&self) -> &str {
         &self.profile.arn
@@ -166,11 +181,13 @@ impl Caller {
         &self.profile.id
     }
 
+    /// Whether the caller holds a key of the credentials file.
     #[must_use]
     pub fn is_administrator(&self) -> bool {
         self.profile.is_administrator
     }
 
+    /// Returns the role session. `None` for a user or an administrator.
     #[must_use]
     pub fn session(&self) -> Option<&Session> {
         self.profile.session.as_ref()

@@ -16,10 +16,15 @@ use crate::time::{seconds, timestamp};
 /// When, where and how a request arrived.
 #[derive(Clone, Copy, Debug)]
 pub struct Circumstances<'a> {
+    /// `aws:CurrentTime` and `aws:EpochTime`.
     pub now: SystemTime,
+    /// `aws:SourceIp`. `None` if the client's address is unknown.
     pub source_ip: Option<IpAddr>,
+    /// `aws:SecureTransport`.
     pub tls: bool,
+    /// `aws:UserAgent`. `None` if the client sent no readable header.
     pub user_agent: Option<&'a str>,
+    /// `aws:RequestedRegion`.
     pub region: &'a str,
 }
 

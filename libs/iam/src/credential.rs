@@ -16,9 +16,11 @@ use crate::{Caller, Directory, Session, time};
 /// Valid for the directory that resolved it.
 #[derive(Clone)]
 pub struct Credential {
+    /// The secret access key.
     pub secret: Zeroizing<String>,
     /// The directory also resolves expired sessions, so the verifier must check this.
     pub expires: Option<SystemTime>,
+    /// The user or session that the key belongs to.
     pub caller: Arc<Caller>,
 }
 

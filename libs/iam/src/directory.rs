@@ -30,18 +30,23 @@ pub struct Directory {
     rows: Arc<BTreeMap<Arc<str>, Arc<Row>>>,
 }
 
+/// A put or a delete of one row of a [`Directory`].
 #[derive(Clone, PartialEq, Eq)]
 pub struct Change {
+    /// The key of the row, such as `user/alice`.
     pub key: String,
     /// `None` deletes the row.
     pub value: Option<Vec<u8>>,
 }
 
+/// An OpenID Connect provider of the account.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Provider {
+    /// The ARN by which trust policies name the provider.
     pub arn: String,
     /// The issuer, with `https://`.
     pub url: String,
+    /// Whether its public keys are stored. Without them, no token of the provider can be verified.
     pub has_keys: bool,
 }
 
@@ -77,13 +82,16 @@ pub fn is_token_key_row(key: &str) -> bool {
 impl Directory {
     /// No call grows keys and values beyond this, because every node and cache holds all rows.
     pub const BYTES_MAX: usize = 4 << 20;
+    /// No call writes a row whose key and value together are longer than this.
     pub const ROW_BYTES_MAX: usize = 256 << 10;
 
+    /// Returns a directory without rows, for the account with this id.
     #[must_use]
     pub fn new(account: &str) -> Self {
         Self { account: account.into(), rows: Arc::default() }
     }
 
+    /// Returns the id of the account.
     #[must_use]
     pub fn account(&self) -> &str {
         &self.account
@@ -102,15 +110,18 @@ impl Directory {
         self.rows.iter().map(|(key, row)| (&**key, row.bytes.as_slice()))
     }
 
+    /// Returns the stored bytes of a row, even if they are unreadable.
     #[must_use]
     pub fn row(&self, key: &str) -> Option<&[u8]> {
         self.rows.get(key).map(|row| row.bytes.as_slice())
     }
 
+    /// Returns the keys of the rows that this release cannot decode.
     pub fn unreadable_rows(&self) -> impl Iterator<Item = &str> {
         self.rows.iter().filter(|(_, row)| row.content.is_none()).map(|(key, _)| &**key)
     }
 
+    /// Returns the account's OpenID Connect providers.
     pub fn providers(&self) -> impl Iterator<Item = Provider> {
         self.all(EntityKind::Provider).map(|provider| Provider {
             arn: self.arn(provider),

@@ -6,23 +6,33 @@ use stator_policy::{Decision, Effect, Explanation, Layer, Outcome, StatementId, 
 /// Each failed condition repeats the values of the request, so the report cuts them off at this many characters.
 const REQUEST_VALUES_LENGTH_MAX: usize = 512;
 
+/// The decision about one request, with the outcome of every statement.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Report {
+    /// The ARN of the principal whose request is explained.
     pub principal: String,
+    /// The action, with the prefix of its service.
     pub action: String,
+    /// The resource that the request is for.
     pub resource: String,
     /// `allowed`, `explicitDeny` or `implicitDeny`.
     pub decision: String,
+    /// The decision and its reason in one sentence, for people.
     pub summary: String,
+    /// The statement that allows or denies. `None` for an implicit deny, and for a principal that needs no policy.
     pub decided_by: Option<Statement>,
+    /// For an implicit deny, every layer that lacks an Allow, named as in [`Statement::layer`].
     pub layers_without_allow: Vec<String>,
+    /// Condition keys that the request lacks, and that a statement which otherwise matches uses.
     pub missing_context_keys: Vec<String>,
+    /// Every statement of every policy that was evaluated.
     pub statements: Vec<Statement>,
     /// Values are left out, because the caller may not read the policy or tags of the resource.
     pub is_redacted: bool,
 }
 
+/// One statement of a policy, and whether it applies to the request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Statement {
@@ -32,18 +42,25 @@ pub struct Statement {
     pub policy: String,
     /// Counts from 1.
     pub number: usize,
+    /// The statement's `Sid`, if it has one.
     pub sid: Option<String>,
+    /// `Allow` or `Deny`.
     pub effect: String,
     /// A variant of [`Outcome`], in camel case.
     pub outcome: String,
+    /// Empty unless the outcome is `conditionsFail`.
     pub failed_conditions: Vec<Condition>,
 }
 
+/// A condition that does not hold for the request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Condition {
+    /// The operator, such as `StringEquals`.
     pub operator: String,
+    /// The condition key, such as `aws:SourceIp`.
     pub key: String,
+    /// The values as the policy has them, with their variables.
     pub policy_values: Vec<String>,
     /// Ends with `…` if the values are too long.
     pub request_values: Vec<String>,
