@@ -18,96 +18,142 @@ const DATA_BODY_BYTES_MAX: usize = 32 << 10;
 /// One finished call. The log adds the time and the event id.
 #[derive(Clone, Default)]
 pub struct Event {
+    /// Who made the call: `userIdentity`.
     pub identity: Identity,
+    /// The API that was called: `eventSource`.
     pub source: Source,
     /// The operation, such as `PutItem`.
     pub name: String,
+    /// `eventCategory`. A data event is recorded only if the options select it, or if the call was refused.
     pub category: Category,
+    /// Whether the operation only reads: `readOnly`.
     pub read_only: bool,
+    /// The Region that served the call: `awsRegion`.
     pub region: String,
+    /// The id of the account that received the call.
     pub account: String,
+    /// The client's address, if it is known: `sourceIPAddress`.
     pub source_ip: Option<IpAddr>,
+    /// The client's `User-Agent` header, if it sent one.
     pub user_agent: Option<String>,
+    /// Whether the client's connection used TLS.
     pub tls: bool,
+    /// The id that the client got with its answer: `requestID`.
     pub request_id: String,
     /// ARNs.
     pub resources: Vec<String>,
+    /// The source of `requestParameters`. The log drops it if the caller was not authenticated.
     pub request: Body,
     /// Recorded only for successful management writes and STS calls.
     pub response: Body,
+    /// `None` if the call succeeded.
     pub error: Option<Failure>,
+    /// The part that a cache had in the call. `None` if no cache had one.
     pub cache: Option<CacheRole>,
 }
 
+/// The caller, as CloudTrail's `userIdentity` describes it.
 #[derive(Clone, Debug)]
 pub enum Identity {
+    /// An IAM user, or an administrator of the credentials file.
     User {
+        /// The name of the user, without its path.
         name: String,
+        /// The ARN of the user.
         arn: String,
+        /// The user's unique id, which is also `aws:userid`.
         principal_id: String,
+        /// The key that signed the call. Empty if `dev` did not verify the signature.
         access_key_id: String,
     },
+    /// A session of a role.
     AssumedRole(Session),
     /// The caller of `AssumeRoleWithWebIdentity`, once its token is verified.
     WebIdentity {
+        /// The identity provider that issued the token.
         provider: String,
+        /// The token's claim `sub`.
         subject: String,
+        /// The client id in the token's claim `aud` that the provider lists.
         audience: String,
     },
     /// A caller that was not authenticated.
     Unknown {
+        /// The key that the request names, if any. Nothing proves that the caller holds it.
         claimed_access_key_id: Option<String>,
     },
 }
 
+/// A role session that made a call.
 #[derive(Clone, Debug, Default)]
 pub struct Session {
     /// `arn:aws:sts::ACCOUNT:assumed-role/ROLE/SESSION`.
     pub arn: String,
+    /// The id of the role, a colon, and the name of the session.
     pub principal_id: String,
+    /// The temporary key that signed the call.
     pub access_key_id: String,
+    /// The ARN of the role that was assumed.
     pub role_arn: String,
+    /// When STS issued the session.
     pub created: Option<SystemTime>,
+    /// The session's `SourceIdentity`, if it has one.
     pub source_identity: Option<String>,
 }
 
+/// The API that a call belongs to, which gives the record its `eventSource`.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum Source {
+    /// DynamoDB and DynamoDB Streams.
     #[default]
     DynamoDb,
+    /// Identity and Access Management.
     Iam,
+    /// The Security Token Service.
     Sts,
+    /// Application Auto Scaling.
     AutoScaling,
+    /// Stator's own admin API.
     Admin,
 }
 
+/// CloudTrail's `eventCategory`.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum Category {
+    /// A call on tables, identities or the cluster. An enabled log always records it.
     #[default]
     Management,
+    /// A call that reads or writes items or stream records.
     Data,
 }
 
+/// The part that a cache had in a call.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum CacheRole {
+    /// The cache passed the call on to the store.
     Forwarded,
+    /// The cache answered the call itself, so the store has no event of it.
     Hit,
 }
 
 /// A request or response before redaction.
 #[derive(Clone, Default)]
 pub enum Body {
+    /// There is no body to record.
     #[default]
     None,
     /// Uncompressed. It may be malformed.
     Json(Bytes),
+    /// JSON that the service has already parsed or built.
     Value(Value),
     /// The JSON that remains of a large body. Only the log creates this variant.
     Redacted(Box<str>),
 }
 
+/// The error that a call ended with.
 #[derive(Clone)]
 pub struct Failure {
+    /// The name of the error, such as `AccessDeniedException`: `errorCode`.
     pub code: String,
     /// If an authenticated caller was refused, it is logged unchanged and must not quote items.
     pub message: String,

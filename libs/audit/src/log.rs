@@ -30,23 +30,31 @@ pub struct AuditWriter(Option<Running>);
 pub struct Process {
     /// Appears in events and file names.
     pub name: String,
+    /// Gives each event its time.
     pub clock: SharedClock,
+    /// The source of event ids, and of the unique part of file names.
     pub random: SharedRandom,
     /// Required for [`Destination::Store`].
     pub store: Option<Arc<dyn AuditStore>>,
 }
 
+/// Why [`AuditLog::start`] failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
+    /// The options ask for data events, but name no destination.
     #[error("--audit-data-events needs --audit-log")]
     NoDestination,
+    /// The options select tables, but ask for no data events.
     #[error("--audit-tables needs --audit-data-events writes or all")]
     NoDataEvents,
+    /// The destination is the backup store, and this process has none.
     #[error("--audit-log store needs a storage node with a backup store")]
     NoStore,
+    /// The destination is this directory, and the process cannot write to it.
     #[error("cannot write the audit log to {0}")]
     Directory(PathBuf, #[source] io::Error),
+    /// The process cannot duplicate its standard output, or start the writer's thread.
     #[error("cannot start the audit log")]
     Io(#[from] io::Error),
 }
@@ -108,6 +116,7 @@ impl AuditLog {
         Ok((Self(Some(Arc::new(shared))), AuditWriter(Some(Running { queue, done, tasks }))))
     }
 
+    /// Whether the log has a destination. Without one, it records nothing.
     #[inline]
     pub fn is_on(&self) -> bool {
         self.0.is_some()

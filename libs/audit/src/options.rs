@@ -23,28 +23,39 @@ pub struct AuditArgs {
 /// The default records nothing.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct AuditOptions {
+    /// Where the log goes. `None` turns it off.
     pub destination: Option<Destination>,
+    /// Which operations on items are recorded.
     pub data_events: DataEvents,
     /// Empty selects every table.
     pub tables: Vec<String>,
 }
 
+/// Where the audit log is written.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Destination {
+    /// The standard output of the process.
     Stdout,
+    /// Files below this directory.
     Directory(PathBuf),
+    /// Objects in the backup store of a storage node.
     Store,
 }
 
+/// Which operations on items the log records. It records refused ones in any case.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, ValueEnum)]
 pub enum DataEvents {
+    /// No operations on items, except refused ones.
     #[default]
     None,
+    /// Operations that write items, and all PartiQL statements.
     Writes,
+    /// Reads and writes of items, and reads of streams.
     All,
 }
 
 impl AuditArgs {
+    /// Returns the options that the flags ask for. It drops empty table names, so that an empty variable selects every table.
     pub fn options(&self) -> AuditOptions {
         AuditOptions {
             destination: self.audit_log.clone(),
