@@ -36,14 +36,17 @@ pub struct Front {
 }
 
 impl Front {
+    /// Returns a front that draws its request ids from `random`.
     pub fn new(random: SharedRandom) -> Self {
         Self { random }
     }
 
+    /// Generates a new request id.
     pub fn request_id(&self) -> RequestId {
         RequestId::generate(self.random.as_ref())
     }
 
+    /// Begins the trace of a client's request, under the id in `headers` or else a new one.
     pub fn trace(&self, headers: &HeaderMap, operation: Option<Operation>) -> Trace {
         Trace::begin(headers, operation.map(Operation::as_str), || self.request_id())
     }

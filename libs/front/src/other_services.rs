@@ -36,6 +36,7 @@ pub enum OtherProtocol {
 }
 
 impl OtherProtocol {
+    /// Recognises the protocol by target and content type. `None` for a call of DynamoDB, and for any other content type.
     pub fn of(headers: &HeaderMap) -> Option<Self> {
         let (protocol, expected) = match target(headers) {
             Some(target) if target.starts_with("DynamoDB") => return None,
@@ -46,11 +47,13 @@ impl OtherProtocol {
     }
 }
 
+/// A call of another AWS service, after its body was read.
 pub enum OtherCall {
     /// The form of a call that may be one of IAM or STS. The signature is not verified yet.
     Query(Bytes),
     /// The name of an operation of Application Auto Scaling, and its body. The signature is not verified yet.
     AutoScaling(String, Bytes),
+    /// The finished error response for a call that is unreadable or not supported.
     Refused(Response<Full<Bytes>>),
 }
 
@@ -144,6 +147,7 @@ impl Front {
         self.xml(status, body.into(), Some(id.header_value()))
     }
 
+    /// Returns an error response in the format of `protocol`, so that the caller's SDK can parse it.
     pub fn error(
         &self,
         protocol: OtherProtocol,

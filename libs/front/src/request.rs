@@ -35,7 +35,9 @@ pub struct Received {
 /// An operation with its body as it was sent: not verified, and maybe compressed.
 #[derive(Debug)]
 pub struct ApiCall {
+    /// The operation that `X-Amz-Target` names.
     pub operation: Operation,
+    /// The bytes that the signature covers.
     pub body: Bytes,
 }
 

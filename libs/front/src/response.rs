@@ -23,7 +23,9 @@ const HEADERS: usize = 8;
 /// An answer of the API.
 #[derive(Clone, Debug)]
 pub struct ApiAnswer {
+    /// 200, or the HTTP status of the error.
     pub status: StatusCode,
+    /// The JSON of the result or the error, not yet compressed.
     pub body: Bytes,
     /// CRC-32 of `body`, where the service knows it already.
     pub crc32: Option<u32>,
