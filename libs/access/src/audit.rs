@@ -48,6 +48,7 @@ impl Requester {
     }
 }
 
+/// Begins the event of a request whose sender was not authenticated. It names only the access key that the request claims.
 #[must_use]
 pub fn unauthenticated_event(parts: &Parts, region: &str, account_id: &str) -> Event {
     let identity = stator_audit::Identity::Unknown {
@@ -84,6 +85,7 @@ pub fn audit_class(operation: Operation) -> (Category, bool) {
     }
 }
 
+/// Describes an error for the audit log. Any error of an unauthenticated caller counts as a refusal.
 #[must_use]
 pub fn audit_failure(error: &ApiError, is_authenticated: bool) -> Failure {
     Failure {

@@ -23,20 +23,28 @@ const GLOBAL_REGIONS: [&str; 2] = ["us-east-1", "aws-global"];
 /// The service in the scope of a signature.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Service {
+    /// `dynamodb`, which also covers DynamoDB Streams.
     DynamoDb,
+    /// `iam`. Its signatures may also name the global Region.
     Iam,
+    /// `sts`. Its signatures may also name the global Region.
     Sts,
+    /// `application-autoscaling`.
     AutoScaling,
+    /// Stator's own admin API.
     Admin,
 }
 
+/// Verifies the signatures of requests, and finds out who sent them.
 pub struct Authenticator {
     /// Without one, only issued keys are verified, and any other key is an administrator's. That is for `dev`.
     file: Option<CredentialsStore>,
     dynamodb: VerifierOptions,
 }
 
+/// The result of [`Authenticator::authenticate`].
 pub struct Authenticated<'r> {
+    /// Who sent the request. If an administrator passed it on for a client, this is the client.
     pub requester: Requester,
     /// `None` if the signature was not verified.
     pub secret: Option<Arc<SigningSecret>>,
@@ -45,6 +53,7 @@ pub struct Authenticated<'r> {
 }
 
 impl Service {
+    /// Returns the name as the scope of a signature spells it.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -64,6 +73,7 @@ impl Authenticator {
         Self { file, dynamodb }
     }
 
+    /// Returns the keys of the administrators. `None` in `dev`, which has no such file.
     #[must_use]
     pub fn credentials_file(&self) -> Option<&CredentialsStore> {
         self.file.as_ref()

@@ -18,9 +18,13 @@ use crate::{
 /// Decides the permissions of one request.
 #[derive(Clone, Copy)]
 pub struct Authorizer<'a> {
+    /// The sender, whose policies apply.
     pub requester: &'a Requester,
+    /// The Region in the ARNs of tables, and the value of `aws:RequestedRegion`.
     pub region: &'a str,
+    /// The account that owns the tables.
     pub account_id: &'a str,
+    /// The time against which date conditions are evaluated.
     pub now: SystemTime,
 }
 
@@ -67,6 +71,7 @@ impl Authorizer<'_> {
         self.decide(action, resource, Values::new(facts, rules, None))
     }
 
+    /// Returns the ARN of the permission's table or index. For an unknown table it builds the ARN from the name.
     #[must_use]
     pub fn arn<'t>(
         &self,

@@ -15,12 +15,18 @@ pub const STALENESS_MAX: Duration = Duration::from_secs(300);
 /// A session with its token and policies takes a few KB. A full cache is emptied.
 const CACHED_KEYS_MAX: usize = 4_096;
 
+/// An access key of an IAM user or a role session, resolved to its secret and its caller.
 #[derive(Debug)]
 pub struct IssuedKey {
+    /// The access key id.
     pub id: String,
+    /// The token that must accompany the key. `None` for a user's long-term key.
     pub session_token: Option<Secret>,
+    /// Verifies the signatures that are made with this key.
     pub secret: Arc<SigningSecret>,
+    /// When the session ends. `None` for a key that does not expire.
     pub expires_at: Option<SystemTime>,
+    /// The user or session, with the policies that it had when the key was resolved.
     pub caller: Arc<Caller>,
 }
 
@@ -39,11 +45,13 @@ pub trait IssuedKeys {
 
 /// One version of the identities. It caches resolved keys, so replacing it revokes them.
 pub struct KeyDirectory {
+    /// The identities in which keys are looked up.
     pub directory: Directory,
     resolved: RwLock<BTreeMap<String, Arc<IssuedKey>>>,
 }
 
 impl IssuedKey {
+    /// Whether `presented` is the key's session token, or both are absent. It compares in constant time.
     #[must_use]
     pub fn has_token(&self, presented: Option<&[u8]>) -> bool {
         match (&self.session_token, presented) {
@@ -66,6 +74,7 @@ impl IssuedKey {
 }
 
 impl KeyDirectory {
+    /// Wraps `directory` with an empty cache.
     #[must_use]
     pub fn new(directory: Directory) -> Self {
         Self { directory, resolved: RwLock::default() }

@@ -18,23 +18,37 @@ use crate::KeyAttributes;
 /// Stands for keys or attributes that are unknown, so that `ForAllValues` does not hold for want of values.
 pub(crate) const UNLISTED: &str = "\0";
 
+/// The part of a request that says which items and attributes it touches.
 #[derive(Clone, Copy, Debug, Default)]
 pub enum Items<'a> {
+    /// The request touches no item.
     #[default]
     None,
+    /// The request may touch every item and attribute, as a stream or an export does.
     All,
     /// One whole item.
     Key(&'a PrimaryKey),
+    /// The keys and the projection of a GetItem, or of one table of a BatchGetItem.
     Get(&'a [Item], &'a ItemProjection),
+    /// A PutItem, which touches every attribute of its item.
     Put(&'a PutItemRequest),
+    /// An UpdateItem, which touches the attributes in its update and its condition.
     Update(&'a UpdateItemRequest),
+    /// A DeleteItem, which touches the attributes in its condition.
     Delete(&'a DeleteItemRequest),
+    /// A Query whose expressions are not parsed yet.
     Query(&'a QueryRequest),
+    /// A Query whose expressions are parsed already.
     ValidatedQuery(&'a ValidatedQuery),
+    /// A Scan, which names no partition key.
     Scan(&'a ScanRequest),
+    /// The puts and deletes for one table of a BatchWriteItem.
     BatchWrite(&'a [WriteRequest]),
+    /// One read of a TransactGetItems.
     TransactGet(&'a TransactGet),
+    /// One action of a TransactWriteItems.
     TransactWrite(&'a TransactWriteItem),
+    /// One PartiQL statement.
     Statement(&'a Statement),
 }
 

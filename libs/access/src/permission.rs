@@ -19,23 +19,34 @@ use crate::Items;
 /// One action on one table or index.
 #[derive(Clone, Copy, Debug)]
 pub struct Permission<'a> {
+    /// The action as policies name it, such as `dynamodb:GetItem`.
     pub action: &'static str,
     /// A name or an ARN, as the request has it.
     pub table: &'a str,
+    /// The name of the index to read. `None` for the table itself.
     pub index: Option<&'a str>,
+    /// What the conditions of a policy can ask about the request.
     pub facts: Facts<'a>,
 }
 
 /// The parts of a request from which DynamoDB's condition keys get their values.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Facts<'a> {
+    /// The source of `dynamodb:LeadingKeys` and `dynamodb:Attributes`.
     pub items: Items<'a>,
+    /// `dynamodb:Select`, as given or as the projection implies it. `None` for a write.
     pub select: Option<Select>,
+    /// `dynamodb:ReturnValues`. `None` if the operation has no such parameter.
     pub return_values: Option<ReturnValues>,
+    /// Whether a failed condition returns the old item, which also shows its attributes.
     pub on_failure: ReturnValuesOnConditionCheckFailure,
+    /// `dynamodb:ReturnConsumedCapacity`. `None` if the operation has no such parameter.
     pub return_capacity: Option<ReturnConsumedCapacity>,
+    /// `dynamodb:EnclosingOperation`. `None` outside a transaction.
     pub transaction: Option<Operation>,
+    /// The tags that the request sets, for `aws:RequestTag` and `aws:TagKeys`.
     pub added_tags: &'a [Tag],
+    /// The keys of the tags that the request removes, for `aws:TagKeys`.
     pub removed_tags: &'a [String],
 }
 

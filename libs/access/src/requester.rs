@@ -12,27 +12,34 @@ use stator_kit::sigv4::SigV4Error;
 
 use crate::{IssuedKey, IssuedKeys};
 
+/// Who sent a request, from where, and by which route.
 #[derive(Clone, Debug)]
 pub struct Requester {
+    /// Whose policies decide the request.
     pub identity: Identity,
     /// The client's own connection, also if a cache has passed the request on.
     pub peer: Peer,
+    /// The client's `User-Agent` header, if it sent one.
     pub user_agent: Option<HeaderValue>,
+    /// Whether the client sent the request itself, or a cache or the operator did.
     pub route: Route,
 }
 
+/// The kind of key that signed a request. It decides which policies apply.
 #[derive(Clone, Debug)]
 pub enum Identity {
     /// A caller of `dev` whose key was not issued there. No policy applies.
     Unverified,
     /// A key of the credentials file. Only a Deny in a resource policy applies.
     Administrator(Arc<Principal>),
+    /// A key of an IAM user or a role session. All layers of policies apply.
     Issued(Arc<IssuedKey>),
 }
 
 /// How a request has reached this process. Only an administrator's signature can claim another route than the direct one.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum Route {
+    /// The client sent the request to this process itself.
     #[default]
     Direct,
     /// A cache passes the requester's request on, and the receiver authorises it.
@@ -44,11 +51,13 @@ pub enum Route {
 }
 
 impl Identity {
+    /// Whether the key is not an issued one. An unverified caller of `dev` counts as an administrator.
     #[must_use]
     pub fn is_administrator(&self) -> bool {
         !matches!(self, Self::Issued(_))
     }
 
+    /// Returns the identity as IAM sees it. An unverified caller becomes an anonymous administrator of `account_id`.
     #[must_use]
     pub fn caller(&self, account_id: &str) -> Cow<'_, Arc<Caller>> {
         let administrator = |principal: &Principal| {
@@ -76,11 +85,13 @@ impl Requester {
         Ok(())
     }
 
+    /// Returns the `User-Agent`. `None` if the header is absent or not visible ASCII.
     #[must_use]
     pub fn user_agent(&self) -> Option<&str> {
         self.user_agent.as_ref()?.to_str().ok()
     }
 
+    /// Returns the values of the global condition keys that describe how the request arrived.
     #[must_use]
     pub fn circumstances<'a>(&'a self, region: &'a str, now: SystemTime) -> Circumstances<'a> {
         Circumstances {

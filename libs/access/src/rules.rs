@@ -7,10 +7,14 @@ use serde::{Deserialize, Serialize};
 use stator_model::{KeyAttribute, KeySchema};
 use stator_policy::{Kind, Policy};
 
+/// The ARN, keys, policies and tags of one table. Caches get them from the store.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct TableRules {
+    /// The ARN of the table. The ARNs of its indexes and streams begin with it.
     pub arn: String,
+    /// The table's primary key.
     pub key: KeyAttributes,
+    /// The key of each secondary index, by the name of the index.
     pub indexes: BTreeMap<String, KeyAttributes>,
     /// Also those of its indexes.
     pub own: ResourceRules,
@@ -21,13 +25,18 @@ pub struct TableRules {
 /// The key of a table or index. That of a global index can have several attributes of each kind.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct KeyAttributes {
+    /// The `HASH` attributes, in the order of the key schema.
     pub partition: Vec<KeyAttribute>,
+    /// The `RANGE` attributes, in the order of the key schema. Empty without a sort key.
     pub sort: Vec<KeyAttribute>,
 }
 
+/// The resource policy and the tags of a table or a stream.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ResourceRules {
+    /// `None` if no resource policy is attached.
     pub policy: Option<ResourcePolicy>,
+    /// The values of `aws:ResourceTag`, by tag key.
     pub tags: BTreeMap<String, String>,
 }
 
@@ -75,6 +84,7 @@ impl From<&KeySchema> for KeyAttributes {
 }
 
 impl ResourceRules {
+    /// Returns the parsed resource policy, if one is attached.
     #[must_use]
     pub fn policy(&self) -> Option<&Arc<Policy>> {
         self.policy.as_ref().map(|policy| &policy.parsed)

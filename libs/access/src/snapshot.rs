@@ -23,9 +23,11 @@ pub const POLL_WAIT: Duration = Duration::from_secs(1);
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Snapshot {
+    /// The account that owns the identities and the tables.
     pub account_id: String,
     /// The rows of the directory, in base64.
     identities: BTreeMap<String, String>,
+    /// The rules of each table, by the name of the table.
     pub tables: BTreeMap<String, TableRules>,
     /// The tables whose encryption key is revoked.
     pub closed_tables: BTreeSet<String>,
@@ -34,6 +36,7 @@ pub struct Snapshot {
     pub is_encrypted: bool,
 }
 
+/// A cache's request for the store's current [`Snapshot`].
 #[derive(Serialize, Deserialize)]
 pub struct Poll {
     /// Random. It binds the answer to this poll, so an old answer cannot undo a revocation.
@@ -44,6 +47,7 @@ pub struct Poll {
 }
 
 impl Snapshot {
+    /// Returns a snapshot with the account and the identities of `directory`, and no tables yet.
     #[must_use]
     pub fn new(directory: &Directory) -> Self {
         let identities =
@@ -60,6 +64,7 @@ impl Snapshot {
         Some(Directory::new(&self.account_id).apply(rows.collect::<Option<Vec<_>>>()?))
     }
 
+    /// Returns the SHA-256 of a serialised snapshot, in base64.
     #[must_use]
     pub fn digest(json: &[u8]) -> String {
         STANDARD.encode(digest::digest(&digest::SHA256, json))
