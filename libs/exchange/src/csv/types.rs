@@ -12,9 +12,11 @@ use crate::json::{parse_plain_value, strictly_typed, write_plain_value};
 /// The type of all values of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ColumnType {
+    /// A string, a number or a binary value.
     Scalar(ScalarType),
     /// `["a","b"]` or `{"a","b"}`.
     Set(ScalarType),
+    /// A value of the type `BOOL`.
     Bool,
     /// The members are plain JSON, unless all of them are DynamoDB JSON.
     List,
