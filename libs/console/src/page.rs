@@ -20,9 +20,11 @@ const TEXT: &str = "text/plain; charset=utf-8";
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Settings {
+    /// The Region that the page puts into its signatures.
     pub region: String,
     /// Whether the endpoint verifies signatures.
     pub needs_key: bool,
+    /// Whether the port that serves the page also serves the admin API.
     pub has_admin_api: bool,
     /// The host that the page signs in place of its own, where the server forwards calls to another endpoint.
     pub signed_host: Option<String>,
