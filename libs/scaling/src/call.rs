@@ -18,38 +18,58 @@ const BODY_BYTES_MAX: usize = 512 << 10;
 /// The end of the year 9999.
 const SECONDS_MAX: f64 = 253_402_207_200.0;
 
+/// The supported operations of Application Auto Scaling. Each parses from its name in `X-Amz-Target`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString, strum::IntoStaticStr)]
 pub enum Operation {
+    /// Removes the policy of a target.
     DeleteScalingPolicy,
+    /// Removes one scheduled action of a target.
     DeleteScheduledAction,
+    /// Removes a target with its policy and its scheduled actions.
     DeregisterScalableTarget,
+    /// Lists targets with their bounds.
     DescribeScalableTargets,
+    /// Lists the recorded scaling activities, also those of deregistered targets.
     DescribeScalingActivities,
+    /// Lists the policies of targets.
     DescribeScalingPolicies,
+    /// Lists the scheduled actions of targets.
     DescribeScheduledActions,
+    /// Returns the tags of one target.
     ListTagsForResource,
+    /// Creates or replaces the one target tracking policy of a target.
     PutScalingPolicy,
+    /// Creates or changes an action that sets a target's bounds on a schedule.
     PutScheduledAction,
+    /// Creates a target, or changes its bounds and which scaling is suspended.
     RegisterScalableTarget,
+    /// Adds tags to a target, or replaces their values.
     TagResource,
+    /// Removes tags from a target.
     UntagResource,
 }
 
 /// A request, and what its caller needs rights to.
 #[derive(Debug)]
 pub struct Call {
+    /// What to carry out once the caller is authorised.
     pub request: Request,
     /// The ARN of the target, or `*`.
     pub resource: String,
     /// The table whose capacity the call affects.
     pub table: Option<String>,
+    /// The tags that the call sets, for `aws:RequestTag` and `aws:TagKeys`.
     pub added_tags: BTreeMap<String, String>,
+    /// The keys of the tags that the call removes, for `aws:TagKeys`.
     pub removed_tags: Vec<String>,
 }
 
+/// What a call asks for: a read or a change.
 #[derive(Debug)]
 pub enum Request {
+    /// A call that only reads targets.
     Query(Query),
+    /// A call that changes targets, which the leader of the catalog executes.
     Command(Command),
 }
 
@@ -114,6 +134,7 @@ struct Bounds {
 }
 
 impl Operation {
+    /// Whether the operation changes no target.
     pub fn is_read_only(self) -> bool {
         ["Describe", "List"].iter().any(|verb| <&str>::from(self).starts_with(verb))
     }

@@ -18,6 +18,7 @@ use crate::{Account, Capacity, Dimension, Error, ErrorCode, Resource, Target, Ta
 /// UpdateTable refuses more.
 pub(crate) const UNITS_MAX: u64 = PROVISIONED_UNITS_MAX.unsigned_abs();
 
+/// A change of targets that takes effect as a whole or not at all.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Command(Order);
 
@@ -72,33 +73,44 @@ pub(crate) struct PutAction {
 /// A resource as the catalog has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Provisioning {
+    /// The table or index does not exist.
     Missing,
+    /// The billing mode is `PAY_PER_REQUEST`, so there is no capacity to scale.
     OnDemand,
     /// Provisioned, but UpdateTable would refuse a change now.
     Busy,
+    /// Provisioned with this capacity, which can be changed now.
     Ready(Capacity),
 }
 
+/// The state against which a [`Command`] is executed.
 #[derive(Clone, Copy)]
 pub struct Context<'a> {
+    /// The registered targets.
     pub targets: &'a Targets,
     /// Deregistered targets, which are kept for their activities.
     pub former: &'a Targets,
+    /// Looks a table or index up in the catalog.
     pub provisioning: &'a dyn Fn(&Resource) -> Provisioning,
+    /// The account and Region in the ARNs of the response.
     pub account: Account<'a>,
+    /// The current time, in milliseconds since 1970.
     pub now_millis: u64,
 }
 
+/// What a command changes, and its answer. The caller stores the changes.
 #[derive(Debug)]
 pub struct Outcome {
     /// `None` removes a target.
     pub changes: BTreeMap<TargetId, Option<Target>>,
-    /// The same for [`Context::former`].
+    /// The changes of [`Context::former`]. `None` removes a former target.
     pub former: BTreeMap<TargetId, Option<Target>>,
+    /// The JSON body for the client.
     pub response: Value,
 }
 
 impl Provisioning {
+    /// Returns the provisioned capacity, but only if it can be changed now.
     pub fn capacity(self) -> Option<Capacity> {
         match self {
             Self::Ready(capacity) => Some(capacity),

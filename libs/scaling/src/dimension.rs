@@ -16,20 +16,27 @@ const ID_PREFIX: &str = "0d26";
 /// A table, or one of its global indexes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Resource {
+    /// The name of the table.
     pub table: String,
+    /// The name of the global index. `None` for the table itself.
     pub index: Option<String>,
 }
 
+/// Which of a resource's two capacities is meant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Kind {
+    /// `ReadCapacityUnits`.
     Read,
+    /// `WriteCapacityUnits`.
     Write,
 }
 
 /// The read or write capacity of a resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dimension {
+    /// The table or index: `ResourceId`.
     pub resource: Resource,
+    /// Read or write capacity: the last part of `ScalableDimension`.
     pub kind: Kind,
 }
 
@@ -41,17 +48,23 @@ pub struct TargetId(pub u128);
 /// Provisioned units.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Capacity {
+    /// Read capacity units per second.
     pub read: u64,
+    /// Write capacity units per second.
     pub write: u64,
 }
 
+/// The account and the Region that appear in ARNs.
 #[derive(Clone, Copy, Debug)]
 pub struct Account<'a> {
+    /// The name of the Region, such as `us-east-1`.
     pub region: &'a str,
+    /// The account id of 12 digits.
     pub id: &'a str,
 }
 
 impl Resource {
+    /// Returns the read or the write dimension of this resource.
     pub fn dimension(&self, kind: Kind) -> Dimension {
         Dimension { resource: self.clone(), kind }
     }
@@ -80,6 +93,7 @@ impl fmt::Display for Resource {
 }
 
 impl Kind {
+    /// Both kinds, read first.
     pub const ALL: [Self; 2] = [Self::Read, Self::Write];
 
     pub(crate) fn metric(self) -> &'static str {
@@ -91,6 +105,7 @@ impl Kind {
 }
 
 impl Dimension {
+    /// Returns the id that a target of this dimension has, whether or not one is registered.
     pub fn id(&self) -> TargetId {
         TargetId(hash(&format!("{} {}", self.resource, self.name())))
     }
@@ -132,6 +147,7 @@ impl fmt::Display for Dimension {
 }
 
 impl Capacity {
+    /// Returns the read or the write units.
     pub fn of(self, kind: Kind) -> u64 {
         match kind {
             Kind::Read => self.read,
@@ -148,6 +164,7 @@ impl Capacity {
 }
 
 impl Account<'_> {
+    /// Returns the `ScalableTargetARN` of a target. [`Self::target_in`] reverses it.
     pub fn target_arn(self, target: TargetId) -> String {
         let Self { region, id } = self;
         let target = target.0;

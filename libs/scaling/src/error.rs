@@ -2,20 +2,31 @@
 
 use serde::{Deserialize, Serialize};
 
+/// An error of Application Auto Scaling, as the client gets it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Error {
+    /// The `__type` of the response.
     pub code: ErrorCode,
+    /// The text for the client.
     pub message: String,
 }
 
+/// The kind of an error. Each variant is spelled as on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
 pub enum ErrorCode {
+    /// The `NextToken` of a request is not valid.
     InvalidNextTokenException,
+    /// The call would exceed the limit of targets, or of a target's scheduled actions.
     LimitExceededException,
+    /// The target, policy or scheduled action does not exist.
     ObjectNotFoundException,
+    /// No target has the ARN that a call on tags names.
     ResourceNotFoundException,
+    /// The body is not JSON of the expected shape.
     SerializationException,
+    /// The target would have more than 50 tags.
     TooManyTagsException,
+    /// A parameter is missing or invalid, or the resource cannot be scaled.
     ValidationException,
 }
 

@@ -9,6 +9,7 @@ use crate::{Account, Error, ErrorCode, Target, Targets};
 
 const PAGE_MAX: usize = 50;
 
+/// A parsed call that reads targets, their policies, actions, activities or tags.
 #[derive(Debug)]
 pub struct Query(Question);
 

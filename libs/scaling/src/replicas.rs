@@ -12,6 +12,7 @@ use crate::query::without_nulls;
 use crate::target::Tracking;
 use crate::{Account, Command, Dimension, Error, Kind, Resource, Targets};
 
+/// The settings in an UpdateTableReplicaAutoScaling request.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ReplicaUpdate {

@@ -19,15 +19,19 @@ pub(crate) const TAGS_MAX: usize = 50;
 pub(crate) const ACTIONS_MAX: usize = 50;
 pub(crate) const ACTIVITIES_MAX: usize = 50;
 
+/// Scalable targets by their ids.
 pub type Targets = BTreeMap<TargetId, Arc<Target>>;
 
+/// A dimension that is registered for auto scaling, with its bounds, policy, scheduled actions and activities.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Target {
+    /// The capacity that is scaled.
     pub dimension: Dimension,
     pub(crate) created_millis: u64,
     pub(crate) min: u64,
     pub(crate) max: u64,
     pub(crate) suspended: Suspended,
+    /// The values of the target's tags, by tag key.
     pub tags: BTreeMap<String, String>,
     pub(crate) policy: Option<Policy>,
     /// By name.
@@ -95,6 +99,7 @@ pub(crate) struct Activity {
 }
 
 impl Target {
+    /// Returns the id, which depends only on the dimension.
     pub fn id(&self) -> TargetId {
         self.dimension.id()
     }
