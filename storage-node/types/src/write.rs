@@ -7,6 +7,7 @@ use crate::{KEY_SIZE_BYTES_MAX, Keyspace};
 /// One put or delete of a command.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct EngineWrite {
+    /// The keyspace that has the key.
     pub keyspace: Keyspace,
     /// In the system keyspace the first byte is at least [`SYSTEM_KEY_MIN`].
     pub key: Bytes,
@@ -20,9 +21,11 @@ pub struct EngineWrite {
 /// records under one prefix lie in commit order. No timestamp that is given out before the log could promise that.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Append {
+    /// The keyspace that gets the record.
     pub keyspace: Keyspace,
     /// The beginning of the key. In the system keyspace its first byte is at least [`SYSTEM_KEY_MIN`].
     pub prefix: Bytes,
+    /// The record, which is stored unchanged.
     pub value: Bytes,
 }
 
