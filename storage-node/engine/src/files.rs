@@ -5,9 +5,11 @@ use crate::Keyspace;
 /// A file that never changes once it is written.
 #[derive(Copy, Clone, Debug, Eq, PartialEq)]
 pub struct EngineFile {
+    /// The keyspace whose rows the file holds.
     pub keyspace: Keyspace,
     /// Later files of a keyspace have greater ids, also after a restart.
     pub id: u64,
+    /// The size of the file on disk.
     pub size_bytes: u64,
 }
 

@@ -37,6 +37,7 @@ pub enum Direction {
 /// One put or delete of a batch.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct BatchWrite {
+    /// The keyspace that has the key.
     pub keyspace: Keyspace,
     /// Never empty, and at most [`KEY_SIZE_BYTES_MAX`] bytes.
     pub key: Bytes,
@@ -51,11 +52,13 @@ pub struct WriteBatch {
 }
 
 impl WriteBatch {
+    /// Returns an empty batch.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
+    /// Adds a write that sets `key` to `value`, whether or not the key exists.
     pub fn put(&mut self, keyspace: Keyspace, key: impl Into<Bytes>, value: impl Into<Bytes>) {
         self.writes.push(BatchWrite { keyspace, key: key.into(), value: Some(value.into()) });
     }
@@ -252,7 +255,12 @@ pub enum EngineError {
     Damaged(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// A file is missing, truncated or outdated, so the engine lacks rows that it had persisted.
     #[error("the file {path} {problem}")]
-    Incomplete { path: PathBuf, problem: &'static str },
+    Incomplete {
+        /// The file at fault.
+        path: PathBuf,
+        /// What is wrong with the file, in words that follow its path in the message.
+        problem: &'static str,
+    },
     /// The store failed to read or write.
     #[error("engine: {0}")]
     Io(#[source] Box<dyn std::error::Error + Send + Sync>),

@@ -22,6 +22,7 @@ pub struct RecordingEngine {
 }
 
 impl RecordingEngine {
+    /// Returns an empty engine that keeps its notes in `written`.
     pub fn new(written: &Written) -> Self {
         Self::of(MemoryEngine::crashable(), written)
     }
