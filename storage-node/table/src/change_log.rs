@@ -55,6 +55,7 @@ impl ChangePosition {
     }
 }
 
+/// The `eventName` of a stream record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StreamEvent {
     /// `INSERT`.
@@ -72,6 +73,7 @@ pub struct StreamRecord {
     pub stream_enabled_millis: u64,
     /// Stamp of the change.
     pub hlc: u64,
+    /// Whether the item was created, changed or removed.
     pub event: StreamEvent,
     /// Whether the item expired, instead of being changed by a request.
     pub is_expiry: bool,
@@ -116,6 +118,7 @@ pub struct ShardMark {
     pub stream_enabled_millis: u64,
     /// Time of the mark, milliseconds since 1970.
     pub millis: u64,
+    /// Whether the stream begins or ends here, goes on in a new shard, or continues that of another partition.
     pub kind: MarkKind,
 }
 

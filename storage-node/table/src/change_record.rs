@@ -42,7 +42,9 @@ pub struct ChangeRecord {
     pub hlc: Hlc,
     /// Stamp of the item's previous change. Zero if there was no item.
     pub previous_hlc: Hlc,
+    /// What made the change: a client, expiry, replication, or a restore or import.
     pub cause: Cause,
+    /// Whether the change was part of a transaction.
     pub in_transaction: bool,
     /// The key attributes, as `codec` writes them.
     pub keys: Bytes,

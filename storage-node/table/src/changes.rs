@@ -26,15 +26,20 @@ use crate::stored::StoredItem;
 pub struct StreamView {
     /// The stream's identity within its table.
     pub enabled_millis: u64,
+    /// Whether records have the item before the change.
     pub old_image: bool,
+    /// Whether records have the item after the change.
     pub new_image: bool,
 }
 
 /// The readers of a partition's changes.
 #[derive(Debug, Clone, Default)]
 pub struct Readers<'a> {
+    /// The local indexes, whose entries change in the same log entry as the item.
     pub local: &'a [IndexDefinition],
+    /// The global indexes. Each gets an outbox record if its entry changes.
     pub global: Vec<&'a IndexDefinition>,
+    /// `None` if the table has no stream.
     pub stream: Option<StreamView>,
     /// Whether the changes are archived.
     pub archive: bool,
@@ -60,17 +65,23 @@ impl Readers<'_> {
 /// A change of one item. Before and after differ.
 #[derive(Debug, Clone, Copy)]
 pub struct ItemChange<'a> {
+    /// The partition that has the item. Its change log gets the records.
     pub partition_id: u64,
     /// Of the partition. It grows when the items are copied to a successor.
     pub epoch: u64,
+    /// The table's primary key, which selects the key attributes of the records.
     pub schema: &'a KeySchema,
     /// `None` also if no reader needs it ([`Readers::need_old_item`]).
     pub old: Option<&'a Item>,
+    /// The item after the change. `None` if it was removed.
     pub new: Option<&'a Item>,
     /// The items before and after, as they are stored.
     pub stored: (Option<&'a StoredItem>, Option<&'a StoredItem>),
+    /// The timestamp of the change.
     pub hlc: Hlc,
+    /// What made the change. A stream record tells only whether it was expiry.
     pub cause: Cause,
+    /// Whether the change is part of a transaction.
     pub in_transaction: bool,
     /// For a global table.
     pub trailer: Option<Trailer<'a>>,
@@ -90,8 +101,11 @@ pub struct Owed {
 /// Capacity that a write consumed on one index.
 #[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
 pub struct IndexUnits {
+    /// The name of the index.
     pub name: String,
+    /// Whether the answer lists the index under `LocalSecondaryIndexes` or under `GlobalSecondaryIndexes`.
     pub is_local: bool,
+    /// Write capacity units. A changed index key costs a removal and an insertion.
     pub units: f64,
 }
 

@@ -45,7 +45,12 @@ pub enum CodecError {
     Corrupt(&'static str),
     /// Written by a newer release.
     #[error("format version {found} is newer than {known}, the newest this release reads")]
-    NewerVersion { found: u8, known: u8 },
+    NewerVersion {
+        /// The format version of the bytes.
+        found: u8,
+        /// The newest format version that this release reads.
+        known: u8,
+    },
     /// The reader has no key. The bytes may well be intact.
     #[error("the attributes are encrypted, and this node does not have their key yet")]
     Encrypted,
@@ -67,6 +72,7 @@ pub fn attributes_to_bytes(item: &Item) -> Bytes {
     Bytes::from(out)
 }
 
+/// Appends the tag and the body of `value` to `out`.
 pub fn encode_value(value: &AttributeValue, out: &mut Vec<u8>) {
     match value {
         AttributeValue::S(text) => {

@@ -126,6 +126,7 @@ fn base64(bytes: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
 }
 
+/// Appends `text` to `out` as a JSON string, quoted and escaped.
 pub fn string(text: &str, out: &mut Vec<u8>) {
     stator_model::json::write_text(text, out);
 }

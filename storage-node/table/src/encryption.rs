@@ -21,6 +21,7 @@ const OVERHEAD_LEN: usize = 64;
 
 /// Authenticated encryption under one data key. Both methods append to `out`.
 pub trait Cipher: Send + Sync {
+    /// Encrypts `plain`. `context` is authenticated but not stored, so [`Self::open`] needs it again.
     fn seal(&self, context: &[u8], plain: &[u8], out: &mut Vec<u8>);
 
     /// Returns whether `sealed` and `context` are authentic.
@@ -38,10 +39,12 @@ impl fmt::Debug for TableKey {
 }
 
 impl TableKey {
+    /// Returns the key of a table that is encrypted with `cipher`.
     pub fn new(cipher: Arc<dyn Cipher>) -> Self {
         Self(Some(cipher))
     }
 
+    /// Whether sealing encrypts. It is false for the key of an unencrypted table.
     pub fn encrypts(&self) -> bool {
         self.0.is_some()
     }

@@ -20,14 +20,17 @@ use crate::stored::StoredItem;
 /// A write, parsed and validated. Its key fits the table's schema.
 #[derive(Debug)]
 pub struct WriteOperation {
+    /// What to do if the condition holds.
     pub action: WriteAction,
     /// `ConditionExpression`.
     pub condition: Option<ConditionExpression>,
+    /// Which attributes a successful write returns.
     pub return_values: ReturnValues,
     /// `ReturnValuesOnConditionCheckFailure` is `ALL_OLD`.
     pub return_item_on_failure: bool,
 }
 
+/// What a write does to its item.
 #[derive(Debug)]
 pub enum WriteAction {
     /// Replace the item, or create it.
@@ -46,6 +49,7 @@ pub enum WriteAction {
 /// `ReturnValues`. Nodes send it to each other, so the order of the variants is part of a format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum ReturnValues {
+    /// No attributes.
     #[default]
     None,
     /// The whole old item.
@@ -58,6 +62,7 @@ pub enum ReturnValues {
     UpdatedNew,
 }
 
+/// What an evaluated write changes in storage.
 #[derive(Debug, PartialEq)]
 pub enum Mutation<'a> {
     /// Store this item.
@@ -81,6 +86,7 @@ impl Mutation<'_> {
 /// The result of a write whose condition holds.
 #[derive(Debug)]
 pub struct Evaluated<'a> {
+    /// What the leader has to store or remove.
     pub mutation: Mutation<'a>,
     /// The name of the change in the log.
     pub change: ChangeKind,

@@ -22,6 +22,7 @@ use crate::keys::{PREFIX_LEN, StorageId, hash_prefix};
 /// `Projection`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Projection {
+    /// Every attribute of the item.
     All,
     /// The key attributes of table and index.
     KeysOnly,
@@ -32,15 +33,19 @@ pub enum Projection {
 /// A secondary index as the data path sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IndexDefinition {
+    /// `IndexName`.
     pub name: String,
     /// Prefix of the keys of its entries.
     pub storage_id: StorageId,
+    /// Whether it is a local index, whose entries lie in the partition of their item.
     pub is_local: bool,
     /// Partition key. That of a local index is the table's.
     pub hash_keys: Vec<KeyAttribute>,
     /// Sort key. A local index has exactly one attribute here.
     pub range_keys: Vec<KeyAttribute>,
+    /// The attributes that an entry has.
     pub projection: Projection,
+    /// The table's primary key, with which the key of each entry ends.
     pub table_key: KeySchema,
 }
 

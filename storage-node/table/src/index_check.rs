@@ -15,8 +15,11 @@ use crate::index::{IndexDefinition, key_len};
 /// The rules for items of a table that follow from its key and its indexes.
 #[derive(Debug, Clone, Copy)]
 pub struct ItemRules<'a> {
+    /// The table's primary key.
     pub key: &'a KeySchema,
+    /// The table's local secondary indexes.
     pub local: &'a [IndexDefinition],
+    /// The table's global secondary indexes.
     pub global: &'a [IndexDefinition],
 }
 
@@ -25,6 +28,7 @@ pub struct ItemRules<'a> {
 pub enum UpdateRefusal {
     /// It gives a key attribute of an index an empty value.
     EmptyKey(ApiError),
+    /// Any other invalid update, such as one that gives a key attribute of an index the wrong type.
     Other(ApiError),
 }
 

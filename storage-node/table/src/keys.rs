@@ -37,6 +37,7 @@ pub struct StorageId(pub u64);
 
 /// That of the first partitions of a table.
 pub const FIRST_EPOCH: u64 = 1;
+/// The greatest epoch that fits the first three bytes of a key.
 pub const EPOCH_MAX: u64 = 1 << 24;
 const STORAGE_ID_BITS: u32 = 40;
 /// The catalog counts storage ids from 1, and never reaches this bit.
@@ -75,6 +76,7 @@ impl StorageId {
     }
 }
 
+/// Returns the key under which a global table keeps the tombstone of the item with `item_key`.
 #[must_use]
 pub fn tombstone_key(item_key: &[u8]) -> Bytes {
     storage_id_of(item_key).unwrap_or_default().tombstones().key(position_of_key(item_key)).into()
@@ -99,6 +101,7 @@ pub fn in_epoch(key: Bytes, epoch: u64) -> Bytes {
     key.into()
 }
 
+/// Returns the epoch of a key. A key that is too short to have one counts as of [`FIRST_EPOCH`].
 #[must_use]
 pub fn epoch_of(key: &[u8]) -> u64 {
     storage_id_of(key).map_or(FIRST_EPOCH, StorageId::epoch)

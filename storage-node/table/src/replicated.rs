@@ -16,6 +16,7 @@ use crate::version::Version;
 pub struct VersionedItem {
     /// The key without its storage id, which is the same in all Regions.
     pub position: Bytes,
+    /// The version of the write or the deletion. The receiver keeps the greater one.
     pub version: Version,
     /// As `codec` writes them. `None` for a deletion.
     pub attributes: Option<Bytes>,
@@ -35,9 +36,12 @@ impl VersionedItem {
     }
 }
 
+/// What follows a stream record of a global table, so that replication can make a [`VersionedItem`] of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trailer<'a> {
+    /// The item's key without its storage id.
     pub position: &'a [u8],
+    /// The version of the write or the deletion.
     pub version: Version,
     /// Whether the change came from another Region.
     pub is_replicated: bool,
@@ -67,9 +71,11 @@ impl Trailer<'_> {
 /// A stream record as replication reads it.
 #[derive(Debug, PartialEq, Eq)]
 pub struct LoggedChange {
+    /// The timestamp at which this Region committed the change.
     pub hlc: Hlc,
     /// `None` for a record from before the table was global.
     pub item: Option<VersionedItem>,
+    /// Whether the change came from another Region.
     pub is_replicated: bool,
 }
 

@@ -39,8 +39,11 @@ pub struct StoredItem {
 /// The part of a stored item that needs no key.
 #[derive(Debug, Clone, Copy)]
 pub struct ItemHeader {
+    /// The timestamp of the item's last write.
     pub hlc: Hlc,
+    /// DynamoDB's size of the item, not the length of its encoding.
     pub size_bytes: usize,
+    /// Whether the attributes after the header are sealed.
     pub is_encrypted: bool,
     pub(crate) len: usize,
 }
@@ -117,6 +120,7 @@ impl StoredItem {
         Some(Version::new(Hlc(u64::from_be_bytes(*timestamp)), region))
     }
 
+    /// Returns the version in a global table. An item without an origin counts as written in `local`, at its own timestamp.
     pub fn version(&self, local: RegionId) -> Version {
         self.origin().unwrap_or_else(|| Version::new(self.hlc, local))
     }

@@ -12,6 +12,7 @@ use crate::codec::CodecError;
 pub struct RegionId(pub u64);
 
 impl RegionId {
+    /// Returns the id of the Region with this name.
     #[must_use]
     pub fn of(region: &str) -> Self {
         Self(xxhash_rust::xxh3::xxh3_64(region.as_bytes()))
@@ -23,12 +24,14 @@ impl RegionId {
 pub struct Version {
     /// An [`Hlc`] of the Region that made the write.
     pub timestamp: u64,
+    /// The Region that made the write. It breaks a tie between equal timestamps.
     pub region: RegionId,
     /// Set in the tombstone of an item that expired. The other fields are that item's.
     pub is_expiry: bool,
 }
 
 impl Version {
+    /// Returns the version of a write that is not an expiry.
     #[must_use]
     pub fn new(timestamp: Hlc, region: RegionId) -> Self {
         Self { timestamp: timestamp.0, region, is_expiry: false }
@@ -46,6 +49,7 @@ impl Version {
         Self { is_expiry: true, ..self }
     }
 
+    /// Returns the physical part of the timestamp, in milliseconds since 1970.
     #[must_use]
     pub fn millis(self) -> u64 {
         Hlc(self.timestamp).millis()
@@ -55,12 +59,14 @@ impl Version {
 /// What a deleted item of a global table leaves, under [`tombstone_key`](crate::keys::tombstone_key).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tombstone {
+    /// The version of the deletion. A write with a lesser version does not bring the item back.
     pub version: Version,
     /// When this Region stored it. The version of an expiry may be years older.
     pub written_millis: u64,
 }
 
 impl Tombstone {
+    /// Returns the stored form, which [`Self::decode`] reads.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         encode(self)
@@ -72,6 +78,7 @@ impl Tombstone {
         decode(bytes)
     }
 
+    /// Whether the time of storing and the version both lie before `millis`, in milliseconds since 1970.
     #[must_use]
     pub fn is_before(&self, millis: u64) -> bool {
         self.written_millis.max(self.version.millis()) < millis
