@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use crate::error::ConfigError;
 use crate::source::KeySource;
 
+/// The flags for the master key file and the key service.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct KeyArgs {
     /// Encrypt volumes and backups. The file has one key on each line, from `openssl rand -base64 32`, and is reloaded. The first

@@ -15,6 +15,7 @@ use parking_lot::{Mutex, RwLock};
 use stator_kit::rng::SharedRandom;
 use zeroize::Zeroizing;
 
+/// The length of a data key or a master key, in bytes.
 pub const KEY_LEN: usize = 32;
 const NONCE_LEN: usize = 24;
 const SALT_LEN: usize = NONCE_LEN / 2;
@@ -26,6 +27,7 @@ pub const OVERHEAD_LEN: usize = NONCE_LEN + TAG_LEN;
 
 const VALID: &str = "keys, nonces and blocks have the lengths of AES-256";
 
+/// A key that seals and opens messages. It generates its own nonces.
 pub struct DataKey {
     bytes: Zeroizing<[u8; KEY_LEN]>,
     block_cipher: EncryptingKey,
@@ -74,6 +76,7 @@ impl DataKey {
         }
     }
 
+    /// Returns the secret bytes, so that the key can be wrapped. Never log them or store them unwrapped.
     pub fn expose(&self) -> &[u8; KEY_LEN] {
         &self.bytes
     }

@@ -7,24 +7,32 @@ use crate::wrapped::MasterKeyId;
 #[error("{0}")]
 pub struct ConfigError(pub(crate) String);
 
+/// Why a data key cannot be wrapped or unwrapped.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
+    /// The master key file of this node lacks the key with this fingerprint.
     #[error("the master key {0} is not in --master-key-file")]
     MasterKeyMissing(MasterKeyId),
+    /// The key service does not know this customer key.
     #[error("the key {0} does not exist")]
     NotFound(String),
+    /// The customer key is disabled in the key service.
     #[error("the key {0} is disabled")]
     Disabled(String),
+    /// Vault no longer decrypts with the version of the customer key that wrapped the data key.
     #[error(
         "the needed version of the key {0} is retired; lower the key's min_decryption_version in Vault"
     )]
     VersionRetired(String),
+    /// Vault has a key of this name, but not the one that wrapped the data key.
     #[error(
         "the key {0} was replaced by another key of the same name; restore the original key from a backup of Vault"
     )]
     Recreated(String),
+    /// The customer key is scheduled for deletion.
     #[error("the key {0} is pending deletion")]
     PendingDeletion(String),
+    /// The key service does not let this node use the customer key.
     #[error("access to the key {0} is denied")]
     Denied(String),
     /// The name or type of the key is wrong, or this node has no key service for it.
@@ -33,6 +41,7 @@ pub enum KeyError {
     /// The key service has said nothing about the key. It may also have rejected this node's own credentials.
     #[error("the key service is unavailable: {0}")]
     Unreachable(String),
+    /// The wrapped key fails authentication, or does not contain a key.
     #[error("the wrapped data key is damaged")]
     Corrupt,
 }

@@ -40,12 +40,14 @@ impl KeySource {
         Ok(source)
     }
 
+    /// Returns a source with these master keys, the current one first. It has no key file and no key service.
     pub fn with_master_keys(keys: &[[u8; KEY_LEN]]) -> Self {
         let source = Self::default();
         source.set_master_keys(keys);
         source
     }
 
+    /// Replaces the master keys. The first becomes the current one.
     pub fn set_master_keys(&self, keys: &[[u8; KEY_LEN]]) {
         self.replace(keys.iter().map(MasterKey::new).collect());
     }
@@ -81,10 +83,12 @@ impl KeySource {
         self.file_problem.lock().clone()
     }
 
+    /// Returns how often the cluster checks whether a customer key was revoked or has returned: `--key-check-seconds`.
     pub fn check_interval(&self) -> Duration {
         Duration::from_secs(self.args.key_check_seconds.unwrap_or(30).into())
     }
 
+    /// Returns how long tables stay open while their key service is unavailable: `--key-grace-seconds`.
     pub fn grace(&self) -> Duration {
         Duration::from_secs(self.args.key_grace_seconds.unwrap_or(86_400).into())
     }
@@ -96,6 +100,7 @@ impl KeySource {
         Ok(WrappedKey { wrapper: wrapper.clone(), ciphertext })
     }
 
+    /// Reverses [`Self::wrap_local`]. `random` supplies the nonces of the returned key.
     pub fn unwrap_local(
         &self,
         wrapped: &WrappedKey,

@@ -26,6 +26,7 @@ impl FromStr for MasterKeyId {
 /// The key that wraps a data key.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Wrapper {
+    /// A key of the master key file, used directly.
     Master(MasterKeyId),
     /// Derived from this master key. It stands for `alias/aws/dynamodb`.
     Managed(MasterKeyId),
@@ -34,6 +35,7 @@ pub enum Wrapper {
 }
 
 impl Wrapper {
+    /// Returns the master key that unwrapping needs. `None` for a customer key.
     pub fn master_key_id(&self) -> Option<MasterKeyId> {
         match self {
             Self::Master(id) | Self::Managed(id) => Some(*id),
@@ -41,6 +43,7 @@ impl Wrapper {
         }
     }
 
+    /// Returns the ARN of the customer key. `None` for a master key or a managed key.
     pub fn customer_arn(&self) -> Option<&str> {
         match self {
             Self::Master(_) | Self::Managed(_) => None,
@@ -49,17 +52,22 @@ impl Wrapper {
     }
 }
 
+/// A data key that is encrypted under another key, and so is safe to store.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct WrappedKey {
+    /// The key that can unwrap it.
     pub wrapper: Wrapper,
+    /// The sealed data key. For a customer key, the key service decides its format.
     pub ciphertext: Vec<u8>,
 }
 
 impl WrappedKey {
+    /// Returns the master key that unwrapping needs. `None` if a customer key wraps the data key.
     pub fn master_key_id(&self) -> Option<MasterKeyId> {
         self.wrapper.master_key_id()
     }
 
+    /// Returns the ARN of the customer key that wraps the data key. `None` if a master key or a managed key does.
     pub fn customer_arn(&self) -> Option<&str> {
         self.wrapper.customer_arn()
     }
