@@ -22,9 +22,12 @@ const DEADLINE: Duration = Duration::from_secs(12);
 pub(crate) const REGION: &str = "us-east-1";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// An access key with which a client signs its requests.
 #[derive(Clone, Debug)]
 pub struct Key {
+    /// The access key id.
     pub id: String,
+    /// The secret access key.
     pub secret: String,
 }
 
@@ -39,12 +42,16 @@ pub enum Answer {
         conditional: bool,
         /// The part of `__type` after the `#`.
         code: String,
+        /// The text of the error.
         message: String,
     },
     /// The connection could not be made, or the node said 503: nothing was executed.
     NotSent,
     /// 500, a broken connection, or no answer in time: the request may have taken effect.
-    Unknown { why: String },
+    Unknown {
+        /// What the client saw in place of a definite answer.
+        why: String,
+    },
 }
 
 /// A client of one endpoint. Clones are cheap and share their connections.
@@ -69,6 +76,7 @@ impl Client {
         }
     }
 
+    /// Returns the URL of the endpoint, without a trailing slash.
     #[must_use]
     pub fn endpoint(&self) -> &str {
         &self.endpoint

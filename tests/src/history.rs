@@ -22,13 +22,16 @@ pub enum Action {
     Write(i64),
     /// `SET v = next` on condition that `v = expected`, or that there is no item (`None`).
     CompareAndSet {
+        /// The value that the condition requires. `None` requires that there is no item.
         expected: Option<i64>,
+        /// The value that is written if the condition holds.
         next: i64,
         /// Whether the condition held; `None` if no answer came.
         held: Option<bool>,
     },
     /// `ADD v by`.
     Add {
+        /// The increment.
         by: i64,
         /// The new value in the answer; `None` if no answer came.
         sum: Option<i64>,
@@ -38,27 +41,37 @@ pub enum Action {
 /// One operation of one client on one key. Times are nanoseconds since the start of the recording.
 #[derive(Clone, Debug)]
 pub struct Recorded {
+    /// The number of the client that sent the operation.
     pub client: u32,
+    /// The partition key of the item.
     pub key: String,
     /// Just before the request was sent.
     pub call: i64,
     /// Just after the answer came; `None` for a write whose outcome is unknown.
     pub answer: Option<i64>,
+    /// What the client asked for, and what the answer showed.
     pub action: Action,
 }
 
+/// Why a history has not passed the check.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
     /// No order of the operations explains the answers.
     #[error("the history of key {key} is not linearizable:\n{operations}")]
     NotLinearizable {
+        /// The key whose history fails.
         key: String,
         /// Its operations, one a line.
         operations: String,
     },
     /// The checker gave up, which is no pass.
     #[error("the check of key {key} with {count} operations took too long")]
-    Undecided { key: String, count: usize },
+    Undecided {
+        /// The key whose check timed out.
+        key: String,
+        /// How many operations its history has.
+        count: usize,
+    },
 }
 
 /// Checks the history of each key by itself.

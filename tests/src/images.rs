@@ -31,6 +31,7 @@ pub struct Program {
     pub target: String,
 }
 
+/// What goes into one container image.
 #[derive(Debug, Clone, Default)]
 pub struct Image {
     /// `local/name:tag`. There is no registry `local`, so a missing image is never pulled from anywhere.

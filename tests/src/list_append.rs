@@ -34,11 +34,13 @@ pub enum Told {
 pub struct Transaction {
     /// Just before it was sent.
     pub call: i64,
+    /// What its client learned about the outcome.
     pub told: Told,
     /// What it did. Reads are known only if it happened.
     pub accesses: Vec<Access>,
 }
 
+/// The anomaly that the check found in a history.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum Failure {
     /// A list holds a value that nobody appended, that is there twice, or that a refused transaction has appended.
@@ -46,7 +48,9 @@ pub enum Failure {
     Value {
         /// The key.
         key: String,
+        /// The value that the list must not hold.
         value: i64,
+        /// Which of the three rules the value breaks.
         why: &'static str,
     },
     /// Two reads of a key disagree about the order.
@@ -54,7 +58,9 @@ pub enum Failure {
     Order {
         /// The key.
         key: String,
+        /// The list that one read saw. It is not a prefix of `longer`.
         shorter: Vec<i64>,
+        /// The list that another read saw, which is at least as long.
         longer: Vec<i64>,
     },
     /// A transaction happened in part, or an acknowledged one not at all.
@@ -72,6 +78,7 @@ pub enum Failure {
     Stale {
         /// The key.
         key: String,
+        /// The reads and appends of the stale transaction.
         accesses: Vec<Access>,
         /// How many values it saw.
         seen: usize,

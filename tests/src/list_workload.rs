@@ -27,12 +27,15 @@ const OPERATIONS_PER_TURN: u64 = 400;
 /// Longer than any node works on a transaction: 5 s in the router, and as long in the coordinator.
 const GIVEN_UP_AFTER: Duration = Duration::from_secs(12);
 
+/// The settings of a [`ListWorkload`].
 pub struct Options {
     /// A client for each endpoint. The workers are spread over them, and go to the next one after an error.
     pub endpoints: Vec<Client>,
     /// The table, with one string partition key `pk`.
     pub table: String,
+    /// How many clients run at once.
     pub workers: u32,
+    /// Seeds the random choices of the clients.
     pub seed: u64,
 }
 

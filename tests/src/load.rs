@@ -29,20 +29,24 @@ const WARM_UP: Duration = Duration::from_secs(1);
 pub struct Parsed {
     /// In bytes.
     pub length: usize,
+    /// Whether the answer counts as a success. Only successes count for the rate.
     pub success: bool,
 }
 
 /// Finds the end of the first answer in a buffer; `None` if it is not complete.
 pub type Parser = fn(&[u8]) -> Option<Parsed>;
 
+/// What to send to one server, over how many connections, and for how long.
 #[derive(Clone)]
 pub struct Load {
+    /// The address of the server.
     pub address: SocketAddr,
     /// What each connection sends first. It has no answer.
     pub opening: Bytes,
     /// Serialised requests. Each connection gets an equal part of them and sends that again and again, so that no two
     /// connections use the same keys.
     pub requests: Vec<Bytes>,
+    /// Finds the answers in the server's protocol.
     pub parser: Parser,
     /// How many connections there are, each with one request in flight.
     pub connections: usize,
@@ -79,6 +83,7 @@ impl Period {
     }
 }
 
+/// The results of one run of a [`Load`], over all its connections.
 pub struct Measured {
     /// Successes per second.
     pub rate: f64,
@@ -90,6 +95,7 @@ pub struct Measured {
     pub answers: u64,
     /// Failures, also during the warm-up.
     pub failures: u64,
+    /// One failed answer as text, for diagnosis. `None` if none failed.
     pub first_failure: Option<String>,
 }
 

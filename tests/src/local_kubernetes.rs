@@ -67,12 +67,14 @@ pub struct LocalKubernetes {
     files: Files,
 }
 
+/// What `up` needs to start a cluster.
 #[derive(Debug)]
 pub struct UpOptions {
     /// The `local-kubernetes` program; a copy of it runs inside as the volume provisioner.
     pub provisioner_program: PathBuf,
 }
 
+/// Which parts of a local cluster run.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Status {
     /// Whether the holder of the namespaces lives.

@@ -169,6 +169,7 @@ impl NodeProcesses {
         program.clone_into(&mut self.program);
     }
 
+    /// Returns the data directory of a node.
     #[must_use]
     pub fn volume(&self, number: usize) -> PathBuf {
         let name = self.nodes.get(number).map_or("", |node| &node.name);
@@ -323,11 +324,13 @@ impl NodeProcesses {
         Client::new(&format!("http://127.0.0.1:{port}"), Some(root_key()))
     }
 
+    /// Returns the host and port at which a node serves its metrics and probes.
     #[must_use]
     pub fn ops_address(&self, number: usize) -> String {
         format!("127.0.0.1:{}", self.nodes.get(number).map_or(0, |node| node.ops))
     }
 
+    /// Returns the whole log of a node. It is empty if the file cannot be read.
     #[must_use]
     pub fn log(&self, number: usize) -> String {
         let name = self.nodes.get(number).map_or("", |node| &node.name);

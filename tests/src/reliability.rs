@@ -35,6 +35,7 @@ use crate::workload::Workload;
 
 /// How long anything that must happen may take on a loaded machine.
 const LIMIT: Duration = Duration::from_secs(240);
+/// How many nodes the cluster begins with.
 pub const FOUNDERS: usize = 3;
 /// The least limit that nodes accept.
 pub const PARTITION_SIZE_BYTES: u32 = 64 * 1024;
@@ -43,9 +44,11 @@ pub const PARTITION_WINDOW_SECONDS: u32 = 4;
 /// Failed requests that are shown.
 const SHOWN_MAX: usize = 20;
 
+/// What one run does to the cluster, and for how long.
 pub struct Plan {
     /// The steps are spread over this time. If they need longer, so does the run.
     pub duration: Duration,
+    /// What happens to the nodes, in order.
     pub steps: Vec<Step>,
     /// How many partitions the table has in the end, at least. It begins with four, and gets some more with each step.
     pub partitions: u32,

@@ -46,8 +46,10 @@ pub struct Balancer {
     start: Instant,
 }
 
+/// Counts the requests and retries of all clients of a [`Balancer`].
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
+    /// All requests. Each counts once, however often it was sent.
     pub requests: u64,
     /// Requests that were sent more than once.
     pub repeated: u64,
@@ -62,10 +64,13 @@ pub struct Tally {
 /// The clients of one workload.
 #[derive(Clone)]
 pub struct Clients {
+    /// The endpoints and the tally that the clients share.
     pub balancer: Balancer,
     /// The table, with one string partition key `pk`.
     pub table: String,
+    /// How many clients run at once.
     pub count: u32,
+    /// Seeds the random choices of each client, together with its number.
     pub seed: u64,
     /// All begin an operation together, once in this time, so that even few operations overlap. With zero they never wait.
     pub pace: Duration,
@@ -76,14 +81,18 @@ pub struct Sdk {
     balancer: Balancer,
     endpoint: usize,
     pace: Duration,
+    /// The client's own generator, for its choices of keys and operations.
     pub random: StdRng,
 }
 
 /// One sending of a request. Times are nanoseconds since the balancer was made.
 #[derive(Debug)]
 pub struct Attempt {
+    /// Just before the request was sent.
     pub call: i64,
+    /// Just after the answer came, or the attempt failed.
     pub end: i64,
+    /// What became of this attempt.
     pub answer: Answer,
 }
 
@@ -106,20 +115,24 @@ impl Balancer {
         Self { boto3: Some(Arc::new(boto3)), ..self }
     }
 
+    /// Returns the endpoints that requests currently go to.
     #[must_use]
     pub fn endpoints(&self) -> Vec<Client> {
         locked(&self.endpoints).clone()
     }
 
+    /// Replaces the endpoints for all clones of this balancer.
     pub fn set_endpoints(&self, endpoints: Vec<Client>) {
         *locked(&self.endpoints) = endpoints;
     }
 
+    /// Returns a copy of the counts so far.
     #[must_use]
     pub fn tally(&self) -> Tally {
         locked(&self.tally).clone()
     }
 
+    /// Returns the time since the balancer was made.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.start.elapsed()
@@ -138,6 +151,7 @@ impl Balancer {
 }
 
 impl Clients {
+    /// Returns the client with this number. The number chooses its first endpoint and its random sequence.
     #[must_use]
     pub fn sdk(&self, number: u32) -> Sdk {
         Sdk {

@@ -26,12 +26,15 @@ const OPERATIONS_PER_KEY: u64 = 120;
 /// doubles the orders that the checker has to try. An outage makes dozens, which no checker could decide for one key.
 const UNKNOWN_PER_TURN: u64 = 8;
 
+/// The settings of a [`Workload`].
 pub struct Options {
     /// A client for each endpoint. The workers are spread over them, and go to the next one after an error.
     pub endpoints: Vec<Client>,
     /// The table, with one string partition key `pk`.
     pub table: String,
+    /// How many clients run at once.
     pub workers: u32,
+    /// Seeds the random choices of the clients.
     pub seed: u64,
     /// How often a worker sends a request before it gives it up. Like an SDK behind a load balancer, it pauses longer each time
     /// and goes to the next endpoint.
@@ -46,9 +49,11 @@ pub struct Workload {
     workers: JoinSet<Vec<Recorded>>,
 }
 
+/// What a workload has recorded when it stops.
 pub struct Report {
     /// All operations but those that surely had no effect.
     pub history: Vec<Recorded>,
+    /// Writes whose success a client was told.
     pub acknowledged_writes: u64,
     /// Writes that may have taken effect or not.
     pub unknown_writes: u64,
@@ -158,6 +163,7 @@ impl Workload {
         &self.table
     }
 
+    /// Returns how many writes were acknowledged so far.
     #[must_use]
     pub fn acknowledged_writes(&self) -> u64 {
         self.shared.acknowledged_writes.load(Ordering::Relaxed)

@@ -9,6 +9,7 @@ use tokio::net::TcpStream;
 
 use super::{Parser, etcd};
 
+/// A TCP connection that sends one request and then waits for its answer.
 pub struct Connection {
     stream: TcpStream,
     buffer: BytesMut,

@@ -22,6 +22,7 @@ const END_HEADERS: u8 = 4;
 /// Half of the initial flow-control window.
 const WINDOW_UPDATE_BYTES: usize = 32 * 1024;
 
+/// Returns a `Put` request that sets `key` to `value`.
 #[must_use]
 pub fn put(key: &str, value: &str) -> Bytes {
     request("Put", &[key, value])

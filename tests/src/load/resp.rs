@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::Parsed;
 
+/// Returns the serialised command `SET key value`.
 #[must_use]
 pub fn set(key: &str, value: &[u8]) -> Bytes {
     let mut request =
@@ -13,6 +14,7 @@ pub fn set(key: &str, value: &[u8]) -> Bytes {
     request.into()
 }
 
+/// Returns the serialised command `GET key`.
 #[must_use]
 pub fn get(key: &str) -> Bytes {
     format!("*2\r\n$3\r\nGET\r\n${}\r\n{key}\r\n", key.len()).into()

@@ -13,11 +13,14 @@ pub(super) const API_SERVER_SERVICE: &str = "10.96.0.1";
 /// Addresses of all pods; each node has a part of it.
 pub(super) const POD_RANGE: &str = "10.244.0.0/16";
 
+/// A Kubernetes node of the local cluster.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Node {
+    /// The name of its Node object.
     pub name: &'static str,
     /// Its `topology.kubernetes.io/zone`.
     pub zone: &'static str,
+    /// Its IPv4 address on the network that it shares with the control plane.
     pub address: &'static str,
     pub(super) pod_range: &'static str,
     /// The name of the network interface that leads from the control plane to it.

@@ -23,6 +23,7 @@ const AIM_FOR: Duration = Duration::from_millis(2_500);
 const AWAY_MAX: Duration = Duration::from_secs(4);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
+/// One fault or change of the cluster's nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     /// A node is killed, and starts again with its volume.
@@ -48,16 +49,23 @@ pub enum Step {
 pub trait Nodes {
     /// As the cluster knows it.
     fn name(&self, node: usize) -> String;
+    /// Returns a client of the node's DynamoDB API.
     fn client(&self, node: usize) -> Client;
+    /// Returns a client of the node's admin API.
     fn admin(&self, node: usize) -> Client;
+    /// Kills the node, and lets it start again with its volume after `away`.
     async fn kill(&mut self, node: usize, away: Duration) -> Result<()>;
     /// Takes its volume away, and has it replaced.
     async fn lose(&mut self, node: usize, witness: usize) -> Result<()>;
     /// Returns when the new node serves.
     async fn add(&mut self) -> Result<usize>;
+    /// Asks the cluster to remove `node`, and does not wait for it to leave. `witness` is a node that stays.
     async fn begin_removal(&mut self, node: usize, witness: usize) -> Result<()>;
+    /// Waits until the node has left the cluster and has ended.
     async fn await_removal(&mut self, node: usize) -> Result<()>;
+    /// Restarts `nodes` gracefully, one after another, as a rolling upgrade does.
     async fn roll(&mut self, nodes: &[usize]) -> Result<()>;
+    /// Raises the cluster's format level to the newest that its nodes know. `witness` is a running node to ask.
     async fn raise_formats(&mut self, witness: usize) -> Result<()>;
     /// A node that has panicked may have been killed before anybody missed it.
     fn check_logs(&self) -> Result<()>;

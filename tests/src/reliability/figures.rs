@@ -7,29 +7,38 @@ use std::time::Duration;
 use crate::history::{Action, Recorded};
 use crate::sdk::Tally;
 
+/// The counts that a run reports. It displays as the run's summary.
 #[derive(Debug, Default)]
 pub struct Figures {
+    /// How long the run took.
     pub duration: Duration,
+    /// The requests and retries of all clients.
     pub tally: Tally,
     /// In the histories of registers, counters and lists.
     pub operations: usize,
     /// Of registers and counters.
     pub acknowledged_writes: usize,
+    /// Writes of registers and counters that got no answer, and so may have taken effect.
     pub unknown_writes: usize,
     /// Write transactions on lists that were acknowledged.
     pub transactions: u64,
+    /// Writes to the journal table.
     pub journal_writes: u64,
     /// How often each thing has happened to a node.
     pub faults: BTreeMap<&'static str, u32>,
     /// Kills and stops right after the admin API had shown a change of partitions, by its kind.
     pub faults_in_changes: BTreeMap<String, u32>,
+    /// How many partitions the table has in the end.
     pub partitions: usize,
+    /// How many partitions the global index has in the end.
     pub index_partitions: usize,
+    /// How many entries the final check found in the global index.
     pub index_entries: usize,
     /// The most that the journal had at the end of a step, and what it had in the end.
     pub journal_partitions: (usize, usize),
     /// Replica groups with data: at first, the most at the end of a step, and in the end.
     pub groups: (usize, usize, usize),
+    /// The records and shards of the table's stream.
     pub stream: StreamFigures,
 }
 

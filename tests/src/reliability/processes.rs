@@ -14,6 +14,7 @@ use crate::node_processes::{NodeProcesses, program};
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
+/// The nodes of a run, as processes on loopback.
 pub struct Processes {
     cluster: NodeProcesses,
 }

@@ -12,6 +12,7 @@ use crate::client::Answer;
 
 /// It ends when this is dropped.
 pub struct Proxy {
+    /// The `http://` URL at which the proxy listens.
     pub url: String,
     _task: JoinSet<()>,
 }

@@ -7,6 +7,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 use clap::ValueEnum;
 
+/// Where the nodes of a cluster have their files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Where {
     /// The nodes of the local cluster share the files of this machine.
@@ -15,6 +16,7 @@ pub enum Where {
     Docker,
 }
 
+/// Makes and removes the directories of volumes, below one root on each node.
 #[derive(Debug)]
 pub struct Directories {
     place: Where,
