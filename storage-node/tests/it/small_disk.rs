@@ -14,6 +14,13 @@ use tempfile::TempDir;
 use crate::clocks;
 use crate::harness::{Client, Process, eventually, pk};
 
+/// The free space on the full disk: enough for a start, and less than the reserve of a node with 54 MB of items.
+const FREE_MIB: u64 = 58;
+/// The size of a segment of the log.
+const SEGMENT_MIB: u64 = 16;
+/// The log that a node keeps on a small disk. A cut never leaves less.
+const LOG_KEPT_MIB: u64 = 2 * SEGMENT_MIB;
+
 /// A small file system. Only its own process sees it, and those that enter its namespace. Dropping this removes it.
 pub(crate) struct SmallDisk {
     holder: Child,
@@ -53,7 +60,7 @@ impl SmallDisk {
         Path::new(&root).join(self.path.strip_prefix("/").unwrap())
     }
 
-    /// Fills it with a file that is not the node's, until only `free_mib` are free.
+    /// Fills it with a file that is not the node's, until only `free_mib` are free. Replaces an earlier such file.
     fn fill(&self, free_mib: u64) -> PathBuf {
         let path = self.seen_from_outside().join("foreign");
         let mut file = std::fs::File::create(&path).unwrap();
@@ -93,6 +100,23 @@ fn put(table: &str, number: usize, size: usize) -> Value {
     json!({"TableName": table, "Item": item(number, size)})
 }
 
+/// Waits until a disk with [`FREE_MIB`] would stay short, whatever the node frees by itself.
+///
+/// The log is cut and memtables are flushed some time after the writes. Until then the log can free two segments, and the reserve
+/// lacks the unflushed items. Afterwards the log can free less than one segment, also across a start, and the reserve exceeds that.
+async fn wait_until_settled(client: &Client, node: &Process) {
+    eventually("cut and flushed", || async {
+        let (_, metrics) = client.get(node.ops, "/metrics").await.unwrap();
+        let mib = |name: &str| {
+            let bytes = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+            bytes.unwrap().parse::<u64>().unwrap() >> 20
+        };
+        mib("stator_log_size_bytes") < LOG_KEPT_MIB + SEGMENT_MIB
+            && mib("stator_disk_reserved_bytes") > FREE_MIB + SEGMENT_MIB
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn a_full_disk_takes_no_more_data_and_deletions_make_room() {
     let disk = SmallDisk::new(320);
@@ -106,8 +130,8 @@ async fn a_full_disk_takes_no_more_data_and_deletions_make_room() {
     for number in 0..180 {
         client.put_item(node.api, "large", &item(number, 300_000)).await;
     }
-    // Enough for a start, and less than a compaction of these 54 MB needs.
-    let _foreign = disk.fill(58);
+    wait_until_settled(&client, &node).await;
+    disk.fill(FREE_MIB);
     // A new item each time: the node accepts an item that is there already, because it adds nothing.
     let tried = AtomicUsize::new(1_000);
     eventually("refusing", || async {
@@ -125,6 +149,8 @@ async fn a_full_disk_takes_no_more_data_and_deletions_make_room() {
 
     // A crash, and a start on the full disk.
     node.kill();
+    // Only now is the free space exact: a running node may still hold a file that it has removed.
+    disk.fill(FREE_MIB);
     node.start();
     node.wait_ready(&client).await;
     eventually("short again", || async {
