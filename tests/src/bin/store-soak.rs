@@ -1,12 +1,13 @@
 //! Overwrites items on three storage nodes with small disks, while tables are made and deleted, followers are paused and
 //! nodes restart. `cargo xtask soak-store` starts it.
 //!
-//! At the end disk, log, memory, open files and the time of a start must be what they were after the first quarter, and
-//! every item must be as it was acknowledged. Node 0 is never restarted: what a process does not give back shows only while
-//! it runs.
+//! At the end disk, log, open files and the time of a start must be what they were after the first quarter, memory must not
+//! have leaked, and every item must be as it was acknowledged. Node 0 is never restarted: what a process does not give back
+//! shows only while it runs.
 
 #![expect(clippy::print_stdout, reason = "a command-line tool")]
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -16,7 +17,8 @@ use serde_json::{Value, json};
 use stator_tests::client::Client;
 use stator_tests::node_processes::NodeProcesses;
 use stator_tests::store_soak::disk::SmallDisk;
-use stator_tests::store_soak::vitals::{Growth, Vitals, millis};
+use stator_tests::store_soak::memory::{Floors, Sample};
+use stator_tests::store_soak::vitals::{Growth, Vitals, allocated_mib, millis};
 use stator_tests::store_soak::writers::{Writers, key, padding};
 use tokio::time::{Instant, sleep};
 
@@ -31,6 +33,10 @@ const WARM_UP_MAX: Duration = Duration::from_secs(1800);
 /// The log that a node retains for absent peers. The node caps it at a sixteenth of its disk.
 const LOG_KEPT_MIB: u64 = 256;
 const SEGMENT_MIB: u64 = 16;
+/// The memory of the pod for which a node's defaults are made.
+const MEMORY_MIB_MAX: u64 = 512;
+/// The pause between two samples of memory. It is short beside the seconds in which a memtable fills.
+const SAMPLE_EVERY: Duration = Duration::from_millis(100);
 
 #[derive(Parser)]
 struct Options {
@@ -49,9 +55,6 @@ struct Options {
     /// How long a follower is paused each time.
     #[arg(long, default_value_t = 60)]
     pause_seconds: u64,
-    /// How much more memory a node may take at the end of the run than early in it, beyond the relative tolerance.
-    #[arg(long, default_value_t = 32)]
-    memory_slack_mib: u64,
 }
 
 #[tokio::main]
@@ -95,26 +98,41 @@ impl Soak {
         let clients: Vec<_> = (0..NODES).map(|node| self.cluster.client(node)).collect();
         create(&clients, TABLE).await?;
         let writers = Writers::start(&clients, TABLE, options.items, options.writers);
-        println!("   s    writes  node  disk MiB  log MiB  memory MiB  open files");
-        self.warm_up(options.disk_mib).await?;
-        let end = Instant::now() + Duration::from_secs(options.seconds);
-        let mut turn = 0;
-        while Instant::now() < end {
-            let node = turn % NODES;
-            self.look(&writers)?;
-            pass_a_table(&clients, turn).await?;
-            self.look(&writers)?;
-            self.pause(node, Duration::from_secs(options.pause_seconds)).await?;
-            self.look(&writers)?;
-            self.restart(1 + turn % (NODES - 1)).await?;
-            turn += 1;
+        let (pid, mut memory) = (self.cluster.pid(0)?, Vec::new());
+        tokio::select! {
+            disturbed = self.disturb(options, &clients, &writers) => disturbed?,
+            Err(problem) = follow_memory(pid, &writers, &mut memory) => return Err(problem),
         }
         let acknowledged = writers.acknowledged();
         writers.stop_and_check(&clients).await?;
         println!(
             "{acknowledged} writes were acknowledged, and every item is there as it should be"
         );
-        self.judge(options.memory_slack_mib)
+        self.judge(&memory)
+    }
+
+    /// Warms up, and then runs rounds of a passing table, a pause and a restart until the time is over.
+    async fn disturb(
+        &mut self,
+        options: &Options,
+        clients: &[Client],
+        writers: &Writers,
+    ) -> Result<()> {
+        println!("   s    writes  node  disk MiB  log MiB  memory MiB  open files");
+        self.warm_up(options.disk_mib).await?;
+        let end = Instant::now() + Duration::from_secs(options.seconds);
+        let mut turn = 0;
+        while Instant::now() < end {
+            let node = turn % NODES;
+            self.look(writers)?;
+            pass_a_table(clients, turn).await?;
+            self.look(writers)?;
+            self.pause(node, Duration::from_secs(options.pause_seconds)).await?;
+            self.look(writers)?;
+            self.restart(1 + turn % (NODES - 1)).await?;
+            turn += 1;
+        }
+        Ok(())
     }
 
     /// Waits until the log is within a segment of the size that a node retains. Growth up to that size is not a leak.
@@ -142,6 +160,10 @@ impl Soak {
                 vitals.log_mib,
                 vitals.memory_mib,
                 vitals.open_files
+            );
+            ensure!(
+                vitals.memory_mib <= MEMORY_MIB_MAX,
+                "node {number} takes more than {MEMORY_MIB_MAX} MiB of memory"
             );
             if let Some(samples) = self.samples.get_mut(number) {
                 samples.push(vitals);
@@ -186,13 +208,12 @@ impl Soak {
         bail!("followers do not catch up: {last}")
     }
 
-    /// Fails if anything grew until the end.
-    fn judge(&self, memory_slack_mib: u64) -> Result<()> {
+    /// Fails if anything grew until the end. `memory` is that of node 0.
+    fn judge(&self, memory: &[Sample]) -> Result<()> {
         type Part = fn(&Vitals) -> u64;
-        let parts: [(&str, Part, u64); 4] = [
+        let parts: [(&str, Part, u64); 3] = [
             ("disk MiB", |vitals| vitals.disk_mib, 64),
             ("log MiB", |vitals| vitals.log_mib, 32),
-            ("memory MiB", |vitals| vitals.memory_mib, memory_slack_mib),
             ("open files", |vitals| vitals.open_files, 32),
         ];
         let mut grew = Vec::new();
@@ -212,8 +233,28 @@ impl Soak {
             }
         }
         judge("ms of a start".to_owned(), &millis(&self.starts), 1000);
+        let what = "node 0, least allocated MiB";
+        match Floors::of(memory) {
+            Some(floors) => {
+                println!("{what}: {floors}");
+                grew.extend(floors.is_leak().then(|| what.to_owned()));
+            }
+            None => println!("{what}: too few writes to judge"),
+        }
         ensure!(grew.is_empty(), "grew until the end: {}", grew.join("; "));
         Ok(())
+    }
+}
+
+/// Adds samples of the process `pid` to `samples`, and ends only if the process is gone.
+async fn follow_memory(
+    pid: u32,
+    writers: &Writers,
+    samples: &mut Vec<Sample>,
+) -> Result<Infallible> {
+    loop {
+        samples.push(Sample { writes: writers.acknowledged(), allocated_mib: allocated_mib(pid)? });
+        sleep(SAMPLE_EVERY).await;
     }
 }
 

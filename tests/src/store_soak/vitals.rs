@@ -26,20 +26,34 @@ impl Vitals {
     /// # Errors
     /// If the process or its folder is gone.
     pub fn read(pid: u32, folder: &Path) -> Result<Self> {
-        let status =
-            fs::read_to_string(format!("/proc/{pid}/status")).context("no such process")?;
-        let resident_kib: u64 = status
-            .lines()
-            .find_map(|line| line.strip_prefix("VmRSS:")?.trim().strip_suffix(" kB")?.parse().ok())
-            .context("a process without memory")?;
+        let memory_mib = status_mib(pid, "VmRSS:")?;
         let open = fs::read_dir(format!("/proc/{pid}/fd")).context("cannot see its files")?;
         Ok(Self {
             disk_mib: size_mib(folder)?,
             log_mib: size_mib(&folder.join("log"))?,
-            memory_mib: resident_kib >> 10,
+            memory_mib,
             open_files: open.count() as u64,
         })
     }
+}
+
+/// The resident memory that the process `pid` has allocated, in MiB. It leaves out the pages of the program, which the kernel
+/// loads and evicts as it likes.
+///
+/// # Errors
+/// If the process is gone.
+pub fn allocated_mib(pid: u32) -> Result<u64> {
+    status_mib(pid, "RssAnon:")
+}
+
+/// The size after `label` in the kernel's status of a process, in MiB.
+fn status_mib(pid: u32, label: &str) -> Result<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).context("no such process")?;
+    let kib: u64 = status
+        .lines()
+        .find_map(|line| line.strip_prefix(label)?.trim().strip_suffix(" kB")?.parse().ok())
+        .context("a process without memory")?;
+    Ok(kib >> 10)
 }
 
 /// The space that files take on the disk, which may be less than their length.

@@ -131,9 +131,7 @@ pub(super) fn upgrade() -> Result<()> {
 
 pub(super) fn soaks() -> Result<()> {
     let [first_release, ..] = upgrade::RELEASES;
-    // Memory rises and falls by about 60 MiB, and a quarter of this short run may see only a part of that cycle.
-    let slack = "--memory-slack-mib=64";
-    xtask(&["soak-store", "--seconds=90", "--pause-seconds=10", "--writers=8", slack])?;
+    xtask(&["soak-store", "--seconds=90", "--pause-seconds=10", "--writers=8"])?;
     xtask(&["soak", "--seconds=60", "--seed=1"])?;
     xtask(&["promotions", "--kills=5"])?;
     xtask(&["fuzz-requests", "--seconds=30", "--seed=1"])?;
