@@ -3,6 +3,8 @@
 pub mod credentials;
 mod outage;
 pub mod query;
+pub mod signed;
+pub mod xml;
 
 use std::time::Duration;
 
@@ -16,12 +18,14 @@ use serde_json::Value;
 use stator_kit::clock::SharedClock;
 use stator_kit::http::{AMZ_JSON, ClientError, HttpClient};
 use stator_kit::rng::{OsRandom, RandomSource as _};
-use stator_kit::sigv4::{AccessKey, sign};
+use stator_kit::sigv4::{AccessKey, Signer};
+use stator_kit::task::boxed;
 use stator_model::error::{ApiError, ErrorCode};
 use tokio::time::{Instant, sleep};
 
 pub use self::outage::Outage;
 use crate::credentials::Credentials;
+use crate::signed::SendError;
 
 /// Where `storage-node dev` listens.
 pub const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:8000";
@@ -106,11 +110,13 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`], after as many retries as the client's [`Patience`] allows if they could have helped.
+    #[boxed]
     pub async fn call(&self, operation: &str, body: Vec<u8>) -> Result<Bytes, CallError> {
         self.retry(operation, body.into(), true).await
     }
 
     /// Calls an operation that must not be executed twice. An error has a [`CallError`] as its cause.
+    #[boxed]
     pub async fn change(&self, operation: &str, request: &Value) -> Result<Value> {
         match self.retry(operation, request.to_string().into(), false).await {
             Ok(answer) => Ok(serde_json::from_slice(&answer).map_err(|_| self.not_served("/"))?),
@@ -153,6 +159,7 @@ impl Client {
 
     /// # Errors
     /// [`CallError`].
+    #[boxed]
     pub async fn call_once(&self, operation: &str, body: Bytes) -> Result<Bytes, CallError> {
         self.send(Self::request(operation), "/", body, ATTEMPT_MAX).await
     }
@@ -216,6 +223,7 @@ impl Client {
         serde_json::from_slice(&answer).map_err(|_| self.not_served(path))
     }
 
+    #[boxed]
     async fn send(
         &self,
         request: Builder,
@@ -230,8 +238,7 @@ impl Client {
         }
 
         let request = request.uri(format!("{}{path}", self.endpoint));
-        let (parts, body) =
-            Box::pin(self.exchange(request, self.service, body, limit)).await?.into_parts();
+        let (parts, body) = self.exchange(request, self.service, body, limit).await?.into_parts();
         if parts.status.is_success() {
             return Ok(body);
         }
@@ -249,35 +256,30 @@ impl Client {
         body: Bytes,
         limit: Duration,
     ) -> Result<Response<Bytes>, CallError> {
-        let key = self.key().await?;
-        let request =
-            self.signed(request, body, &key, service).map_err(|error| CallError::Unreachable {
-                endpoint: self.name.clone(),
-                reason: format!("{error:#}"),
-                outage: Outage::NoConnection,
-            })?;
-        let answer = Box::pin(self.http.send(request, Instant::now() + limit)).await;
-        answer.map_err(|error| CallError::unreachable(&self.name, &error))
+        let signer = Signer::new(self.key().await?, &self.region, service);
+        let answer =
+            signed::send(&self.http, request, body, Some(&signer), self.clock.now(), limit);
+        let not_sent = |reason| CallError::Unreachable {
+            endpoint: self.name.clone(),
+            reason,
+            outage: Outage::NoConnection,
+        };
+        answer.await.map_err(|error| match error {
+            SendError::Malformed(error) => not_sent(with_causes(&error)),
+            SendError::Unsigned(error) => {
+                not_sent(format!("the request cannot be signed: {error}"))
+            }
+            SendError::Transport(error) => CallError::unreachable(&self.name, &error),
+        })
     }
 
+    /// The key to sign with now. That of a role is renewed first if it expires soon.
+    #[boxed]
     pub async fn key(&self) -> Result<AccessKey, CallError> {
         match &self.credentials {
             Credentials::Key(key) => Ok(key.clone()),
             Credentials::Role(role) => role.key(&self.http, self.clock.now()).await,
         }
-    }
-
-    fn signed(
-        &self,
-        request: Builder,
-        body: Bytes,
-        key: &AccessKey,
-        service: &str,
-    ) -> Result<Request<Bytes>> {
-        let (mut parts, body) = request.body(body)?.into_parts();
-        let signed = sign(&mut parts, &body, key, &self.region, service, self.clock.now());
-        signed.context("the request cannot be signed")?;
-        Ok(Request::from_parts(parts, body))
     }
 
     fn not_served(&self, path: &str) -> CallError {
@@ -299,6 +301,8 @@ impl Default for Pause {
 }
 
 impl Pause {
+    /// Sleeps, and doubles the next pause.
+    #[boxed]
     pub async fn wait(&mut self) {
         let part = u32::try_from(OsRandom.next_u128() % 512).unwrap_or(0);
         sleep(self.next / 2 + self.next * part / 1024).await;

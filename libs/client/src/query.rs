@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use http::{Request, Response};
+use stator_kit::task::boxed;
 use stator_model::{ApiError, ErrorCode};
 
-use super::{ATTEMPT_MAX, CallError, Client};
+use super::{ATTEMPT_MAX, CallError, Client, xml};
 
 pub const FORM: &str = "application/x-www-form-urlencoded";
 
@@ -13,11 +14,17 @@ pub struct Xml(String);
 
 impl Client {
     /// Calls an action of IAM once.
+    #[boxed]
     pub async fn iam(&self, action: &str, members: &[(&str, &str)]) -> Result<Xml, CallError> {
         let request = Request::post(format!("{}/", self.endpoint)).header("content-type", FORM);
-        let body = form(action, "2010-05-08", members);
+        let body = iam_form(action, members);
         Xml::of(&self.exchange(request, "iam", body, ATTEMPT_MAX).await?, action, &self.name)
     }
+}
+
+/// The body of a request for an action of IAM.
+pub fn iam_form(action: &str, members: &[(&str, &str)]) -> Bytes {
+    form(action, "2010-05-08", members)
 }
 
 pub fn form(action: &str, version: &str, members: &[(&str, &str)]) -> Bytes {
@@ -50,9 +57,6 @@ impl Xml {
 
     /// The text of the first element with this name.
     pub fn text(&self, name: &str) -> Option<String> {
-        let (text, _) = self.0.split_once(&format!("<{name}>"))?.1.split_once('<')?;
-        let entities =
-            [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&apos;", "'"), ("&amp;", "&")];
-        Some(entities.iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to)))
+        xml::text(&self.0, name)
     }
 }

@@ -1,9 +1,12 @@
 //! IAM's query protocol, and reading the operator's entities with it.
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::Method;
 use percent_encoding::percent_decode_str;
+use stator_client::{
+    query::{FORM, iam_form},
+    xml::{elements, text, texts},
+};
 
 use super::{IamService, ServiceError, signed::SignedClient};
 use crate::{
@@ -16,14 +19,12 @@ const PAGES_MAX: usize = 200;
 
 impl IamService for SignedClient {
     fn call<'a>(&'a self, call: &'a Call) -> BoxFuture<'a, Result<String, ServiceError>> {
-        let form = form_urlencoded::Serializer::new(String::new())
-            .append_pair("Action", &call.action)
-            .append_pair("Version", "2010-05-08")
-            .extend_pairs(&call.parameters)
-            .finish();
+        let members: Vec<(&str, &str)> =
+            call.parameters.iter().map(|(name, value)| (name.as_ref(), value.as_ref())).collect();
+        let form = iam_form(&call.action, &members);
         Box::pin(async move {
-            let headers = [("content-type", "application/x-www-form-urlencoded")];
-            let body = self.send(Method::POST, "/", &headers, Bytes::from(form)).await?;
+            let headers = [("content-type", FORM)];
+            let body = self.send(Method::POST, "/", &headers, form).await?;
             Ok(String::from_utf8_lossy(&body).into_owned())
         })
     }
@@ -153,28 +154,4 @@ fn required(xml: &str, name: &str) -> Result<String, ServiceError> {
 
 fn unreadable(what: &str) -> ServiceError {
     ServiceError::Unreachable(format!("IAM's answer has no valid {what}"))
-}
-
-pub(super) fn text(xml: &str, name: &str) -> Option<String> {
-    texts(xml, name).into_iter().next()
-}
-
-fn texts(xml: &str, name: &str) -> Vec<String> {
-    let escapes = [
-        ("&lt;", "<"),
-        ("&gt;", ">"),
-        ("&quot;", "\""),
-        ("&apos;", "'"),
-        ("&#39;", "'"),
-        ("&amp;", "&"),
-    ];
-    let unescape =
-        |raw: &str| escapes.iter().fold(raw.to_owned(), |text, (from, to)| text.replace(from, to));
-    elements(xml, name).into_iter().map(unescape).collect()
-}
-
-/// The contents of the elements `name`, which must have no attributes and must not nest.
-fn elements<'a>(xml: &'a str, name: &str) -> Vec<&'a str> {
-    let (open, close) = (format!("<{name}>"), format!("</{name}>"));
-    xml.split(&open).skip(1).filter_map(|rest| Some(rest.split_once(&close)?.0)).collect()
 }

@@ -1,4 +1,6 @@
-//! HTTP requests signed with the operator's key.
+//! The operator's rules for signed requests: which CA it trusts, how long it waits, and which errors are final.
+//!
+//! A request is sent once. The next reconcile is its retry, and observes everything again first.
 
 use std::{
     collections::BTreeMap,
@@ -10,8 +12,11 @@ use std::{
 use bytes::Bytes;
 use http::{Method, Request, StatusCode};
 use parking_lot::Mutex;
-use serde::Deserialize;
 use stator_admin_api::ADMIN_SERVICE_NAME;
+use stator_client::{
+    signed::{self, ErrorBody},
+    with_causes,
+};
 use stator_kit::{
     clock::SharedClock,
     http::{ClientOptions, HttpClient},
@@ -19,13 +24,12 @@ use stator_kit::{
     task::TaskOwner,
     tls::ReloadingClientConfig,
 };
-use tokio::time::Instant;
 
 use crate::{leadership::Leadership, names::PUBLIC_ROOTS_FILE};
 
 use super::{
     AdminService, BackupService, Clients, Endpoint, IamService, ServiceError, StateService,
-    TableService, admin::AdminClient, dynamodb::DynamoDbClient, iam, scaling::ScalingClient,
+    TableService, admin::AdminClient, dynamodb::DynamoDbClient, scaling::ScalingClient,
 };
 
 /// Longer than an election and a write to the catalog take. A reconcile that has waited longer should read everything again.
@@ -217,11 +221,6 @@ impl SignedClient {
         }
         let unreachable =
             |error: String| ServiceError::Unreachable(format!("{}: {error}", self.endpoint));
-        let request = request.body(body).map_err(|error| unreachable(error.to_string()))?;
-        let (mut parts, body) = request.into_parts();
-        self.signer
-            .sign(&mut parts, &body, self.clock.now())
-            .map_err(|error| unreachable(error.to_string()))?;
         let lasts = match &self.leadership {
             None => DEADLINE,
             Some(leadership) => leadership
@@ -229,11 +228,8 @@ impl SignedClient {
                 .ok_or_else(|| unreachable("this operator is not the leader".to_owned()))?
                 .min(DEADLINE),
         };
-        let answer = self
-            .http
-            .as_ref()
-            .map_err(|error| unreachable(error.clone()))?
-            .send(Request::from_parts(parts, body), Instant::now() + lasts)
+        let http = self.http.as_ref().map_err(|error| unreachable(error.clone()))?;
+        let answer = signed::send(http, request, body, Some(&self.signer), self.clock.now(), lasts)
             .await
             .map_err(|error| unreachable(with_causes(&error)))?;
         let (parts, body) = answer.into_parts();
@@ -241,41 +237,16 @@ impl SignedClient {
     }
 }
 
-/// The message of an error and of its causes. With hyper the cause says what has happened.
-fn with_causes(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        text = format!("{text}: {error}");
-        cause = error.source();
-    }
-    text
-}
-
-/// DynamoDB's error body. Some errors of the admin API have a message only.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct ErrorBody {
-    #[serde(rename = "__type")]
-    code: String,
-    #[serde(alias = "Message")]
-    message: String,
-}
-
 /// A 4xx is a refusal, unless it asks to try again (throttling, or something that is busy or too new).
 fn refusal(endpoint: &str, status: StatusCode, body: &[u8]) -> ServiceError {
-    let ErrorBody { code, message } = serde_json::from_slice(body).unwrap_or_else(|_| {
-        let text = |name| iam::text(&String::from_utf8_lossy(body), name).unwrap_or_default();
-        ErrorBody { code: text("Code"), message: text("Message") }
-    });
-    let code = code.rsplit('#').next().unwrap_or_default();
+    let ErrorBody { code, message } = ErrorBody::parse(body);
     let code = match status {
         StatusCode::BAD_REQUEST | StatusCode::CONFLICT
             if code.is_empty() && !message.is_empty() =>
         {
             status.canonical_reason().unwrap_or_default()
         }
-        _ => code,
+        _ => &code,
     }
     .to_owned();
     let again = [

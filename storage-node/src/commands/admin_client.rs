@@ -1,4 +1,4 @@
-//! Asks the admin API of a running node, for the commands that need one.
+//! How the commands of `storage-node` reach the admin API of a running node, and how they word its failures.
 
 use std::time::Duration;
 
@@ -7,13 +7,13 @@ use http::{Method, Request, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use stator_admin_api::ADMIN_SERVICE_NAME;
+use stator_client::signed;
 use stator_kit::clock::WallClock;
 use stator_kit::http::{ClientOptions, HttpClient};
 use stator_kit::sigv4::Signer;
 use stator_kit::task::TaskOwner;
 use stator_kit::tls::{ReloadingClientConfig, TlsError};
 use stator_model::error::{ApiError, ErrorCode};
-use tokio::time::Instant;
 
 use crate::config::AdminArgs;
 
@@ -102,17 +102,9 @@ impl<'c> AdminClient<'c> {
         let request = Request::builder()
             .method(method)
             .uri(format!("{}{path}", self.endpoint))
-            .header(http::header::CONTENT_TYPE, "application/json")
-            .body(body)
-            .map_err(|error| unreachable(error.to_string()))?;
-        let (mut parts, body) = request.into_parts();
-        if let Some(signer) = &self.signer {
-            signer
-                .sign(&mut parts, &body, self.clock.now())
-                .map_err(|error| unreachable(error.to_string()))?;
-        }
-        let request = Request::from_parts(parts, body);
-        let answer = self.http.send(request, Instant::now() + DEADLINE).await;
+            .header(http::header::CONTENT_TYPE, "application/json");
+        let (signer, now) = (self.signer.as_ref(), self.clock.now());
+        let answer = signed::send(&self.http, request, body, signer, now, DEADLINE).await;
         let answer = answer.map_err(|error| {
             let cause = std::error::Error::source(&error).map(ToString::to_string);
             unreachable(cause.unwrap_or_else(|| error.to_string()))

@@ -7,6 +7,7 @@ use http::Request;
 use jiff::Timestamp;
 use stator_kit::http::HttpClient;
 use stator_kit::sigv4::{AccessKey, Secret};
+use stator_kit::task::boxed;
 use stator_kit::text::{read, trimmed};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -40,6 +41,8 @@ impl Role {
         })
     }
 
+    /// The key of the session. STS is asked for a new one if there is none, or it expires soon.
+    #[boxed]
     pub async fn key(&self, http: &HttpClient, now: SystemTime) -> Result<AccessKey, CallError> {
         let mut session = self.session.lock().await;
         if let Some((key, expires)) = &*session
