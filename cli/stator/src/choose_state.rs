@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 
 use anyhow::Result;
-use stator_admin_api::{ChooseStateRequest, ChooseStateResponse};
-use stator_client::Patience;
+use stator_admin_api::ChooseStateRequest;
+use stator_client::{Patience, maintenance};
 
 use crate::config::ChooseStateOptions;
 use crate::output::{harmless, print};
@@ -13,8 +13,8 @@ use crate::target::Target;
 pub(crate) async fn run(target: &Target, options: ChooseStateOptions) -> Result<ExitCode> {
     let ChooseStateOptions { node, discard } = options;
     let link = target.link(Patience::Long).await?;
-    let body = serde_json::to_vec(&ChooseStateRequest { node, discard })?;
-    let chosen: ChooseStateResponse = link.admin.post("/v1/choose-state", body).await?;
-    print(&format!("{}\n", harmless(&chosen.to_string()))).await?;
+    let chosen =
+        maintenance::choose_state(&link.admin, &ChooseStateRequest { node, discard }).await?;
+    print(&format!("{}\n", harmless(&chosen))).await?;
     Ok(ExitCode::SUCCESS)
 }

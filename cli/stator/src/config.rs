@@ -6,6 +6,7 @@ mod cluster;
 mod connection;
 mod figures;
 mod items;
+mod maintenance;
 mod migrate;
 mod plan;
 mod regions;
@@ -31,6 +32,7 @@ pub use self::items::{
     DeleteOptions, GetOptions, ItemOutput, ListOptions, PutOptions, QueryOptions, ScanOptions,
     SortKeyOptions, SqlOptions, UpdateOptions,
 };
+pub use self::maintenance::{BackupStoreCommand, MaintenanceCommand};
 pub use self::migrate::{MigrateCommand, MigrateOptions, MigrationName, SourceOptions};
 pub use self::plan::PlanOptions;
 pub use self::regions::{OwnAddress, PeerCommand, ReplicaCommand, TableAndRegion};
@@ -96,6 +98,9 @@ pub enum Command {
     Drain(DrainOptions),
     /// Resume a cluster after several volumes were rolled back to snapshots or copies. All nodes restart.
     ChooseState(ChooseStateOptions),
+    /// The commands that repair, check and upgrade a cluster.
+    #[command(flatten)]
+    Maintenance(MaintenanceCommand),
     /// Write a support bundle: status, metrics and logs, without Secrets, keys or items.
     Report(ReportOptions),
     /// Estimate capacity units and nodes from item sizes and request rates.

@@ -4,13 +4,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use stator_admin_api::{
-    ClusterStatus, DrainLeadersResponse, NodeState, NodeStatus, RemoveNodeResponse,
-};
-use stator_client::{CallError, Client, Patience};
+use stator_admin_api::{ClusterStatus, DrainLeadersResponse, Leaving};
+use stator_client::maintenance::nodes::{self, Departure};
+use stator_client::{Client, Patience};
 use tokio::time::{Instant, sleep};
 
 use crate::config::DrainOptions;
+use crate::maintenance::{cluster_of, require_node};
 use crate::output::{counted, print, say};
 use crate::status::groups_led_by;
 use crate::target::Target;
@@ -18,8 +18,6 @@ use crate::target::Target;
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// A handover takes milliseconds, and an election that it has lost some seconds.
 const HANDOVER_MAX: Duration = Duration::from_secs(30);
-/// The node that is asked may restart while the replicas move.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 pub(crate) async fn run(target: &Target, options: DrainOptions) -> Result<ExitCode> {
     let DrainOptions { node, replicas, no_wait, cancel } = options;
@@ -35,22 +33,14 @@ pub(crate) async fn run(target: &Target, options: DrainOptions) -> Result<ExitCo
     }
     let link = target.link(Patience::Short).await?;
     let admin = &link.admin;
-    let cluster: ClusterStatus = admin.get("/v1/cluster").await?;
-    if cluster.cluster_id.is_empty() {
-        bail!("{} is not part of a cluster; ask another node", admin.name);
-    }
-    // Only a name that the cluster lists gets into a path.
-    let names: Vec<&str> = cluster.nodes.iter().map(|node| node.name.as_str()).collect();
-    if !names.contains(&node.as_str()) {
-        bail!("the cluster has no node {node:?}; it has {}", names.join(", "));
-    }
+    let cluster = cluster_of(admin).await?;
+    require_node(&cluster, &node)?;
     let done = if cancel {
-        admin.post::<RemoveNodeResponse>(&format!("/v1/nodes/{node}/keep"), Vec::new()).await?;
-        format!("{node} stays in the cluster")
+        nodes::keep(admin, &node).await?
     } else if replicas {
         let cancel = format!("{} drain {node} --cancel", commands.stator);
         move_replicas(admin, &node, no_wait, &cancel).await?
-    } else if names.len() == 1 {
+    } else if cluster.nodes.len() == 1 {
         bail!("{node} is the only node: no other one can lead");
     } else {
         move_leaders(admin, &node).await?
@@ -69,7 +59,7 @@ async fn move_leaders(admin: &Client, node: &str) -> Result<String> {
         let cluster: ClusterStatus = admin.get("/v1/cluster").await?;
         let left = groups_led_by(&cluster, node);
         if left == 0 {
-            let warning = match not_ready(&cluster, node).as_slice() {
+            let warning = match cluster.not_ready_beside(node).0.as_slice() {
                 [] => "You can restart it now".to_owned(),
                 away => format!("Do not stop it while {} is not ready", away.join(" or ")),
             };
@@ -87,13 +77,13 @@ async fn move_leaders(admin: &Client, node: &str) -> Result<String> {
 }
 
 async fn move_replicas(admin: &Client, node: &str, no_wait: bool, cancel: &str) -> Result<String> {
-    if !no_wait && admin.get::<NodeStatus>("/v1/node").await?.name == node {
+    if !no_wait && nodes::own_name(admin).await? == node {
         bail!(
             "{} is {node} itself, which exits once it has left the cluster. Ask another node, or add --no-wait",
             admin.name
         );
     }
-    admin.post::<RemoveNodeResponse>(&format!("/v1/nodes/{node}/remove"), Vec::new()).await?;
+    nodes::remove(admin, node).await?;
     let begun = format!(
         "{node} moves its replicas to the other nodes and then leaves, even if this command exits. \
          To cancel: {cancel}"
@@ -102,64 +92,15 @@ async fn move_replicas(admin: &Client, node: &str, no_wait: bool, cancel: &str) 
         return Ok(begun);
     }
     say(&begun);
-    let (mut said, mut heard_at) = (String::new(), Instant::now());
-    loop {
-        match admin.get::<ClusterStatus>("/v1/cluster").await {
-            // A node that starts lists only itself.
-            Ok(cluster) if !cluster.cluster_id.is_empty() => {
-                heard_at = Instant::now();
-                let Some(line) = what_is_left(&cluster, node)? else {
-                    return Ok(format!(
-                        "{node} has left the cluster, and no longer needs its volume"
-                    ));
-                };
-                if line != said {
-                    say(&line);
-                    said = line;
-                }
-            }
-            Ok(_) | Err(CallError::Unreachable { .. }) if heard_at.elapsed() < SILENCE_MAX => {}
-            Ok(_) => bail!("{} is not part of the cluster any more; ask another node", admin.name),
-            Err(error) => return Err(error.into()),
+    let progress = |Leaving { replicas, not_ready }: &Leaving| {
+        say(&format!("{node} still has {}{not_ready}", counted(*replicas, "replica")));
+    };
+    match nodes::wait_until_left(admin, node, LOOK_EVERY, progress).await? {
+        Departure::Left => {
+            Ok(format!("{node} has left the cluster, and no longer needs its volume"))
         }
-        sleep(LOOK_EVERY).await;
-    }
-}
-
-/// `None` when the node has left.
-fn what_is_left(cluster: &ClusterStatus, name: &str) -> Result<Option<String>> {
-    let Some(node) = cluster.nodes.iter().find(|node| node.name == name) else { return Ok(None) };
-    if !node.is_leaving {
-        bail!("{name} stays: its removal was cancelled");
-    }
-    let left = format!("{name} still has {}", counted(node.replicas, "replica"));
-    Ok(Some(match not_ready(cluster, name).as_slice() {
-        [] => left,
-        away => format!("{left}; not ready: {}", away.join(", ")),
-    }))
-}
-
-/// The nodes beside `drained` that do not serve.
-fn not_ready<'c>(cluster: &'c ClusterStatus, drained: &str) -> Vec<&'c str> {
-    let others = cluster.nodes.iter().filter(|node| node.name != drained);
-    others.filter(|node| node.state != NodeState::Ready).map(|node| node.name.as_str()).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_removal_goes_on_until_the_node_is_gone_or_stays() {
-        let leaving = NodeStatus { is_leaving: true, replicas: 1, ..NodeStatus::default() };
-        let nodes = vec![
-            NodeStatus { name: "a".to_owned(), ..leaving },
-            NodeStatus { name: "b".to_owned(), ..NodeStatus::default() },
-        ];
-        let cluster = ClusterStatus { nodes, ..ClusterStatus::default() };
-        let left = what_is_left(&cluster, "a").unwrap();
-        assert_eq!(left.as_deref(), Some("a still has 1 replica; not ready: b"));
-        assert!(what_is_left(&cluster, "b").unwrap_err().to_string().contains("cancelled"));
-        assert_eq!(what_is_left(&cluster, "c").unwrap(), None);
+        Departure::Unknown => {
+            bail!("{} is not part of the cluster any more; ask another node", admin.name)
+        }
     }
 }

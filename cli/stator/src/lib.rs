@@ -22,6 +22,7 @@ pub mod import;
 mod items;
 mod kube;
 mod logs;
+mod maintenance;
 mod migrate;
 mod output;
 mod peer;

@@ -17,8 +17,8 @@ use crate::config::{AccessCommand, Cli, Command, Invocation, MigrateCommand, Tri
 use crate::output::say;
 use crate::target::Target;
 use crate::{
-    access, backups, choose_state, console, drain, export, import, items, logs, migrate, peer,
-    plan, recover, replica, report, status, tables, top, trigger, usage,
+    access, backups, choose_state, console, drain, export, import, items, logs, maintenance,
+    migrate, peer, plan, recover, replica, report, status, tables, top, trigger, usage,
 };
 
 /// The exit code of a command that has worked, and whose answer is no.
@@ -116,6 +116,7 @@ async fn command(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
         Command::Logs(options) => logs::run(&target, options).await,
         Command::Drain(options) => drain::run(&target, options).await,
         Command::ChooseState(options) => choose_state::run(&target, options).await,
+        Command::Maintenance(command) => Box::pin(maintenance::run(&target, command)).await,
         Command::Report(options) => report::run(&target, options).await,
         Command::Plan(options) => plan::run(&options).await,
         Command::Access(command) => access::run(&link(Patience::Short).await?.api, &command).await,

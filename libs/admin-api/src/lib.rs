@@ -21,6 +21,7 @@ mod backup_copy;
 mod cause;
 mod encryption;
 mod findings;
+mod maintenance;
 mod metrics;
 mod replication;
 mod restore;
@@ -33,6 +34,7 @@ pub use backup_copy::BackupCopyResponse;
 pub use cause::NodeCause;
 pub use encryption::{EncryptionState, EncryptionStatus};
 pub use findings::{Commands, Finding, Severity, diagnose};
+pub use maintenance::{Leaving, NotReady, Removal};
 pub use metrics::{MetricsResponse, ProcessMetrics};
 pub use replication::{
     GlobalTableStatus, LinkState, LocalReplicaState, Peer, REPLICATION_PORT, ReplicaLinkStatus,

@@ -22,6 +22,39 @@ pub struct ScrubStatus {
     pub repaired: Option<Damage>,
 }
 
+impl ScrubStatus {
+    /// What the node has found since that time, in words: `Ok` if its data is healthy. `None` while it is still looking.
+    #[must_use]
+    pub fn result_since(&self, since: u64) -> Option<Result<String, String>> {
+        let repaired = self.repaired.as_ref();
+        if let Some(damage) = repaired.filter(|damage| damage.repaired_at_millis >= Some(since)) {
+            return Some(Err(format!(
+                "was damaged: {}. It has discarded its data, and is rebuilding its replicas from the other nodes",
+                damage.description
+            )));
+        }
+        let last = self.last.as_ref().filter(|last| last.started_at_millis >= since)?;
+        let list =
+            |groups: &[u32]| groups.iter().map(u32::to_string).collect::<Vec<_>>().join(", ");
+        Some(if let Some(damage) = &self.damage {
+            let waits = damage.repair_waits_for.as_ref()?;
+            Err(format!("damaged: {}. Not repaired yet: {waits}", damage.description))
+        } else if !last.disputed_groups.is_empty() {
+            Err(format!(
+                "its replicas of these groups differ from others, and no majority says which are right: {}",
+                list(&last.disputed_groups)
+            ))
+        } else if !last.uncompared_groups.is_empty() {
+            Err(format!(
+                "its files are healthy, but these groups were not compared, because nodes are unreachable or the formats are of level 1: {}",
+                list(&last.uncompared_groups)
+            ))
+        } else {
+            Ok(format!("healthy, {} MiB checked", last.checked_bytes.div_ceil(1 << 20)))
+        })
+    }
+}
+
 /// One pass of a node over all its data. It ends early when it finds damage.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]

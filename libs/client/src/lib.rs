@@ -1,6 +1,7 @@
 //! Calls of the DynamoDB API and of the admin API: signed, and retried when that can help.
 
 pub mod credentials;
+pub mod maintenance;
 mod outage;
 pub mod query;
 pub mod signed;

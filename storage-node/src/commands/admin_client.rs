@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use http::{Method, Request, StatusCode};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
 use stator_admin_api::ADMIN_SERVICE_NAME;
+use stator_client::maintenance::{AdminApi, Line, Verdict};
 use stator_client::signed;
 use stator_kit::clock::WallClock;
 use stator_kit::http::{ClientOptions, HttpClient};
@@ -15,7 +14,7 @@ use stator_kit::task::TaskOwner;
 use stator_kit::tls::{ReloadingClientConfig, TlsError};
 use stator_model::error::{ApiError, ErrorCode};
 
-use crate::config::AdminArgs;
+use crate::config::{AdminArgs, is_node_name};
 
 /// Longer than the node waits for the other nodes.
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -70,32 +69,24 @@ impl<'c> AdminClient<'c> {
             clock,
         })
     }
+}
 
-    /// # Errors
-    /// [`AdminError`].
-    pub(crate) async fn ask<T: DeserializeOwned>(
+impl AdminApi for AdminClient<'_> {
+    type Error = AdminError;
+
+    fn is_unreachable(error: &AdminError) -> bool {
+        matches!(error, AdminError::Unreachable { .. })
+    }
+
+    fn failure(reason: String) -> AdminError {
+        AdminError::Refused(reason)
+    }
+
+    async fn request<T: DeserializeOwned>(
         &self,
         method: Method,
         path: &str,
-    ) -> Result<T, AdminError> {
-        self.send(method, path, Bytes::new()).await
-    }
-
-    /// # Errors
-    /// [`AdminError`].
-    pub(crate) async fn post<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        body: &impl Serialize,
-    ) -> Result<T, AdminError> {
-        self.send(Method::POST, path, serde_json::to_vec(body).unwrap_or_default().into()).await
-    }
-
-    async fn send<T: DeserializeOwned>(
-        &self,
-        method: Method,
-        path: &str,
-        body: Bytes,
+        body: Vec<u8>,
     ) -> Result<T, AdminError> {
         let unreachable =
             |reason: String| AdminError::Unreachable { endpoint: self.endpoint.clone(), reason };
@@ -104,7 +95,7 @@ impl<'c> AdminClient<'c> {
             .uri(format!("{}{path}", self.endpoint))
             .header(http::header::CONTENT_TYPE, "application/json");
         let (signer, now) = (self.signer.as_ref(), self.clock.now());
-        let answer = signed::send(&self.http, request, body, signer, now, DEADLINE).await;
+        let answer = signed::send(&self.http, request, body.into(), signer, now, DEADLINE).await;
         let answer = answer.map_err(|error| {
             let cause = std::error::Error::source(&error).map(ToString::to_string);
             unreachable(cause.unwrap_or_else(|| error.to_string()))
@@ -124,5 +115,29 @@ impl<'c> AdminClient<'c> {
             });
         }
         serde_json::from_slice(answer.body()).map_err(|error| unreachable(error.to_string()))
+    }
+}
+
+/// Refuses a name that cannot stand in a path of the admin API.
+pub(crate) fn check_name(name: &str) -> Result<(), AdminError> {
+    match is_node_name(name) {
+        true => Ok(()),
+        false => Err(AdminError::Refused(format!("{name:?} is not a valid node name"))),
+    }
+}
+
+/// Adapts `tell` to the lines of a check. Progress and findings go to the same output.
+pub(crate) fn all_lines(tell: impl Fn(&str)) -> impl AsyncFn(Line) {
+    async move |line: Line| {
+        let (Line::Progress(line) | Line::Finding(line)) = line;
+        tell(&line);
+    }
+}
+
+/// The last line of a check that has passed. A failed check is an error, so that the program exits with 1.
+pub(crate) fn passed(verdict: Verdict) -> Result<String, AdminError> {
+    match verdict {
+        Verdict::Passed(line) => Ok(line),
+        Verdict::Failed(line) => Err(AdminError::Refused(line)),
     }
 }

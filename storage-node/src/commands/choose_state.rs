@@ -1,6 +1,7 @@
 //! The command `storage-node choose-state`: asks a running node to continue its cluster after volumes were rolled back.
 
-use stator_admin_api::{ChooseStateRequest, ChooseStateResponse};
+use stator_admin_api::ChooseStateRequest;
+use stator_client::maintenance;
 use stator_kit::clock::WallClock;
 use stator_kit::task::TaskOwner;
 
@@ -15,7 +16,5 @@ pub async fn run(args: ChooseStateArgs, clock: &dyn WallClock) -> Result<String,
     let ChooseStateArgs { admin, node, discard } = args;
     let tasks = TaskOwner::new("choose state");
     let admin = AdminClient::new(admin, &tasks, clock)?;
-    let request = ChooseStateRequest { node, discard };
-    let chosen: ChooseStateResponse = admin.post("/v1/choose-state", &request).await?;
-    Ok(chosen.to_string())
+    maintenance::choose_state(&admin, &ChooseStateRequest { node, discard }).await
 }
