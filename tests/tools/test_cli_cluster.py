@@ -1,8 +1,10 @@
-"""`stator status`, `drain`, `report` and `console` with an endpoint."""
+"""`stator status`, `drain`, `report`, `console` and the maintenance of nodes, with an endpoint."""
 
 import http.client
 import json
 import pathlib
+import shlex
+import shutil
 import signal
 import tarfile
 import urllib.parse
@@ -168,6 +170,15 @@ def test_the_console_refuses_other_websites(cache):
         assert status(Origin="http://other.example", Host="other.example") == 403
 
 
+def test_scrub_reports_each_node(stator: Stator) -> None:
+    # On a busy machine a replica can miss its comparison.
+    done = eventually(lambda: (done := stator("scrub", code=None)).returncode == 0 and done)
+    *results, verdict = done.out.splitlines()
+    assert sorted(line.split(",")[0] for line in results) == [f"node-{number}: healthy" for number in range(3)]
+    assert verdict == "All data is healthy"
+    assert "continues if you stop" in done.err
+
+
 def test_drain_moves_the_leaderships(stator):
     assert "it has node-0, node-1, node-2" in stator("drain", "../node-1", code=1).err
 
@@ -178,6 +189,7 @@ def test_drain_moves_the_leaderships(stator):
     assert f"{leader} has handed over" in stator("drain", leader).out
     eventually(lambda: leader not in leaders())
     assert "Add another node first" in stator("drain", "node-1", "--replicas", code=1).err
+    assert "Add another node first" in stator("remove-node", "node-1", "--no-wait", code=1).err
 
 
 def test_drain_moves_the_replicas(stator, cluster, tmp_path):
@@ -192,7 +204,29 @@ def test_drain_moves_the_replicas(stator, cluster, tmp_path):
         itself = Stator("--endpoint", f"http://127.0.0.1:{admin}")
         assert "--no-wait" in itself("drain", "node-3", "--replicas", code=1).err
         assert stator("drain", "node-3", "--cancel").out == "node-3 stays in the cluster\n"
+        assert "--no-wait" in itself("remove-node", "node-3", code=1).err
+        assert stator("keep-node", "node-3").out == "node-3 stays in the cluster\n"
         assert not nodes(stator)["node-3"]["isLeaving"]
         done = stator("drain", "node-3", "--replicas")
         assert "drain node-3 --cancel" in done.err and "node-3 has left" in done.out
         assert sorted(nodes(stator)) == ["node-0", "node-1", "node-2"]
+
+
+def test_a_node_that_lost_its_volume_fails_the_scrub_and_is_replaced(
+    stator: Stator, cluster: conformance.Cluster
+) -> None:
+    assert "it has node-0, node-1, node-2" in stator("replace-node", "../node-2", code=1).err
+    cluster.nodes[2].stop()
+    try:
+        scrub = stator("scrub", "--no-wait", code=3).out
+        assert "node-2: not checked" in scrub and "not verified as healthy: " in scrub
+        shutil.rmtree(cluster.folder / "node-2")
+    finally:
+        cluster.nodes[2] = cluster.start(2)
+    remedy = f"{shlex.join(['stator', *stator.command[1:]])} replace-node node-2"
+    eventually(lambda: remedy in stator("status", code=None).out)
+    # The node may lack a leader for a moment, and the command is safe to repeat.
+    done = eventually(lambda: (done := stator("replace-node", "node-2", code=None)).returncode == 0 and done)
+    assert "node-2 is a new member" in done.out and "incarnation 2" in done.out
+    cluster.nodes[2].wait_until_ready()
+    eventually(lambda: nodes(stator)["node-2"]["incarnation"] == 2)

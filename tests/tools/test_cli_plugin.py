@@ -137,6 +137,13 @@ def test_the_plugin_finds_cluster_region_key_and_a_pod_that_answers(kubernetes):
     assert "kubectl -n shop edit storagecluster main" in plugin("drain", POD, "--replicas", code=1).err
 
 
+def test_maintenance_needs_no_port_forward_or_key_from_the_user(kubernetes: Kubernetes) -> None:
+    plugin = kubernetes.plugin("-n", "shop")
+    assert plugin("raise-formats").out.startswith("nothing to raise")
+    assert "`kubectl stator -n shop status --output json`" in plugin("scrub", "--no-wait").out
+    assert "kubectl -n shop edit storagecluster main" in plugin("remove-node", POD, code=1).err
+
+
 def test_a_flag_of_kubernetes_makes_stator_the_plugin_and_reaches_every_kubectl(kubernetes):
     stator = kubernetes.plugin("--context", "it's mine", program=os.environ["STATOR_CLI"])
     assert rows(stator("tables").out)[1][0] == "orders"

@@ -1,0 +1,52 @@
+"""`stator raise-formats` and `backup-store`. The commands that need several nodes are in test_cli_cluster.py."""
+
+import os
+import pathlib
+import shutil
+import subprocess
+
+from cli_support import Stator, dev_node, eventually
+from conftest import ROOT, conformance
+
+
+def test_formats_are_raised_only_with_consent(tmp_path: pathlib.Path) -> None:
+    archive = ROOT / "storage-node/tests/fixtures/volume-008d308.tar.gz"
+    subprocess.run(["tar", "-xzf", archive], cwd=tmp_path, check=True)
+    port, ops = conformance.free_ports(2)
+    command = [os.environ["STATOR_STORAGE_NODE"], "dev", f"--data-dir={tmp_path / 'volume-008d308'}"]
+    command += [f"--listen=127.0.0.1:{port}", f"--ops-listen=127.0.0.1:{ops}"]
+    node = conformance.Running(command, ops, tmp_path / "log")
+    try:
+        stator = Stator("--endpoint", f"http://127.0.0.1:{port}", "--region", "us-east-1")
+        assert f"stator --endpoint http://127.0.0.1:{port} raise-formats" in stator("status", code=None).out
+        assert "add --yes to raise the format level from 1 to" in stator("raise-formats", code=1).err
+        assert "not level 99" in stator("raise-formats", "--level=99", "--yes", code=1).err
+        assert stator.json("status", code=None)["cluster"]["formatLevel"] == 1
+        assert "writes formats of level 2;" in stator("raise-formats", "--level=2", "--yes").out
+        assert "older programs refuse" in stator("raise-formats", "--yes").out
+        assert "the newest that its nodes know" in stator("raise-formats").out
+    finally:
+        node.stop()
+
+
+def test_a_check_of_the_backup_store_misses_a_lost_backup(tmp_path: pathlib.Path) -> None:
+    with dev_node(tmp_path / "node") as url:
+        stator, client = Stator("--endpoint", url), conformance.make_client(url)
+        table = conformance.create_table(client)
+        stator("put", table, "pk=a")
+        stator("backup", table)
+        eventually(lambda: client.list_backups()["BackupSummaries"][0]["BackupStatus"] == "AVAILABLE")
+        done = stator("backup-store", "check", "--contents")
+        assert done.out == "The store has every file, with the right checksum\n"
+        assert "continues if you stop" in done.err
+        assert "needs no new history" in stator("backup-store", "begin-history", code=1).err
+        (manifest,) = (tmp_path / "node").rglob("backup.json")
+        shutil.rmtree(manifest.parent)
+        assert stator("backup-store", "check", code=3).out.endswith("the check is complete, with warnings\n")
+
+
+def test_a_last_backup_is_abandoned_only_with_consent(node: str) -> None:
+    abandon = Stator("--endpoint", node, "backup-store", "abandon-last-backup")
+    assert "add --yes to delete" in abandon("never-made", code=1).err
+    assert "not a valid name" in abandon("../check", "--yes", code=1).err
+    assert "No deleted table named never-made" in abandon("never-made", "--yes", code=1).err
