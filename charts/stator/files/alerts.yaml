@@ -193,7 +193,7 @@ groups:
         annotations:
           summary: "Storage node {{ $labels.instance }} has not checked all its data for {{ $value | humanizeDuration }}"
           description: >-
-            Damage can go unnoticed. Run `storage-node scrub`, and look at --scrub-seconds of the node.
+            Damage can go unnoticed. Run `stator scrub`, and look at --scrub-seconds of the node.
 
   - name: stator-backups
     rules:

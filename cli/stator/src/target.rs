@@ -157,17 +157,16 @@ impl Target {
 
     pub(crate) fn commands(&self) -> Commands {
         let Connection { endpoint, admin, profile, .. } = &self.connection;
-        let admin_flag = format!("--admin {}", shell_word(admin.as_ref().unwrap_or(endpoint)));
         let Some(installation) = &self.installation else {
             let mut stator = match admin {
-                Some(_) => format!("stator {admin_flag}"),
+                Some(admin) => format!("stator --admin {}", shell_word(admin)),
                 None if !self.invocation.has_typed_endpoint => "stator".to_owned(),
                 None => format!("stator --endpoint {}", shell_word(endpoint)),
             };
             if let Some(profile) = profile.as_ref().filter(|_| self.invocation.has_typed_profile) {
                 stator += &format!(" --profile {}", shell_word(profile));
             }
-            return Commands { stator, kubectl: None, admin_flag };
+            return Commands { stator, kubectl: None };
         };
         let flags = installation.kubectl.shown_flags();
         let program = if self.invocation.is_plugin { "kubectl stator" } else { "stator" };
@@ -175,7 +174,7 @@ impl Target {
             Some(_) => format!("{program} {flags} --cluster {}", installation.name()),
             None => format!("{program} {flags}"),
         };
-        Commands { stator, kubectl: Some(format!("kubectl {flags}")), admin_flag }
+        Commands { stator, kubectl: Some(format!("kubectl {flags}")) }
     }
 }
 

@@ -45,17 +45,11 @@ pub struct Commands {
     pub stator: String,
     /// The program `kubectl` with its flags; `None` for an endpoint.
     pub kubectl: Option<String>,
-    /// The flag with which commands of `storage-node` reach an endpoint.
-    pub admin_flag: String,
 }
 
 impl Default for Commands {
     fn default() -> Self {
-        Self {
-            stator: "stator --admin URL".to_owned(),
-            kubectl: None,
-            admin_flag: "--admin URL".to_owned(),
-        }
+        Self { stator: "stator --admin URL".to_owned(), kubectl: None }
     }
 }
 
@@ -231,7 +225,7 @@ fn of_rollback(node: &NodeStatus, cluster: &ClusterStatus, commands: &Commands) 
 }
 
 fn of_state(node: &NodeStatus, cluster: &ClusterStatus, commands: &Commands) -> Option<Finding> {
-    let Commands { stator, kubectl, admin_flag } = commands;
+    let Commands { stator, kubectl } = commands;
     let (nodes, region) = (cluster.nodes.len(), shell_word(&cluster.region));
     let (name, word) = (&node.name, shell_word(&node.name));
     let reason = node.reason.as_deref().unwrap_or("it gives no reason");
@@ -264,7 +258,7 @@ fn of_state(node: &NodeStatus, cluster: &ClusterStatus, commands: &Commands) -> 
         ),
         (NodeState::NotVoting, None) => (
             format!("{name} does not vote: {reason}"),
-            format!("if its data directory was moved or is not mounted, stop it and put the directory back. If the data is lost: storage-node replace-node {word} {admin_flag} --region {region}"),
+            format!("if its data directory was moved or is not mounted, stop it and put the directory back. If the data is lost: {stator} replace-node {word} --region {region}"),
         ),
         // The finding about the groups has this, with the nodes that they need.
         _ if cause == Some(NodeCause::NoLeader) && lacks_leader => return None,
@@ -348,12 +342,10 @@ fn of_the_whole(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
             .push(Severity::Warning.finding(format!("backups are unavailable: {problem}"), remedy));
     }
     for warning in cluster.backup_store.iter().flat_map(|store| &store.warnings) {
-        found.push(
-            Severity::Warning.finding(
-                warning,
-                "to check all backups now, run `storage-node backup-store check`",
-            ),
-        );
+        found.push(Severity::Warning.finding(
+            warning,
+            format!("to check all backups now, run `{} backup-store check`", commands.stator),
+        ));
     }
     if cluster.backup_store.as_ref().is_some_and(|store| store.is_unknown) {
         let what = "the state of the backups is unknown";
@@ -381,14 +373,14 @@ fn of_the_whole(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
             "the cluster writes formats of level {}; it needs level {known_to_all} for {features}",
             cluster.format_level
         );
-        let flag = match commands.kubectl {
-            Some(_) => "through a port-forward to port 7001",
-            None => &commands.admin_flag,
+        // On Kubernetes the program finds the Region itself.
+        let region = match commands.kubectl {
+            Some(_) => String::new(),
+            None => format!(" --region {}", shell_word(&cluster.region)),
         };
-        let region = shell_word(&cluster.region);
-        let remedy = format!(
-            "once you no longer need to downgrade: storage-node raise-formats {flag} --region {region}"
-        );
+        let stator = &commands.stator;
+        let remedy =
+            format!("once you no longer need to downgrade: {stator} raise-formats{region}");
         found.push(Severity::Note.finding(what, remedy));
     }
     found

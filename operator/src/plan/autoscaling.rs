@@ -194,7 +194,7 @@ fn more_nodes(observed: &RoomObservation<'_>) -> RoomStep {
     } else if nodes >= copies {
         stuck("more nodes free no disk space, since each has only one replica group left")
     } else if cluster.format_level < LEVEL {
-        stuck("nodes can be added only after `storage-node raise-formats`")
+        stuck("nodes can be added only after `kubectl stator raise-formats`")
     } else if observed.volumes.iter().any(is_young) {
         RoomStep::Wait
     } else {

@@ -204,9 +204,8 @@ impl<'a> Change<'a> {
         (level < LEVEL).then(|| {
             Refusal::Level(format!(
                 "adding or removing storage nodes requires format level {LEVEL}, and this cluster is at level {level}. To raise it irreversibly, \
-                 run `storage-node raise-formats` beside `kubectl port-forward pod/{} 7001 --namespace={}`",
-                self.observed.present.first().map(String::as_str).unwrap_or_default(),
-                self.names.namespace
+                 run `kubectl stator raise-formats --namespace={} --cluster={}`",
+                self.names.namespace, self.names.cluster
             ))
         })
     }

@@ -248,7 +248,7 @@ async fn nothing_changes_before_the_formats_are_raised() {
     world.passes(3).await;
     let (reason, message) = world.ready(STORAGE);
     assert_eq!(reason, "ResizeRefused");
-    assert!(message.contains("`storage-node raise-formats`"), "{message}");
+    assert!(message.contains("`kubectl stator raise-formats --namespace="), "{message}");
     assert_eq!(names(&world, PODS).len(), 3);
     // The update to a release that knows more is not held up.
     world.api.change(STORAGE, json!({"spec": {"image": "image:2"}}));

@@ -172,9 +172,8 @@ fn a_refusal_is_told_with_what_a_person_can_do() {
     leaderless.cluster.as_mut().unwrap().groups[0].leader = None;
     assert!(said(&leaderless, Some("a majority is lost")).ends_with("a majority is lost"));
     observed.cluster.as_mut().unwrap().format_level = 1;
-    let message =
-        said(&observed, Some("Format level 2 is needed: run `storage-node raise-formats`"));
-    assert!(message.ends_with("run `storage-node raise-formats`"), "{message}");
+    let message = said(&observed, Some("Format level 2 is needed: run `stator raise-formats`"));
+    assert!(message.ends_with("run `stator raise-formats`"), "{message}");
     assert!(said(&observed, None).contains("update spec.image"));
     // In the middle of an update from a release that cannot replace nodes, nothing else would get it on.
     for set in &mut observed.sets {

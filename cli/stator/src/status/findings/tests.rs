@@ -49,7 +49,6 @@ fn check(seen: &Seen, expected: &[(Severity, &str, &str)]) {
     let commands = Commands {
         stator: "stator".to_owned(),
         kubectl: seen.kubernetes.as_ref().map(|_| "kubectl -n shop".to_owned()),
-        admin_flag: "--admin URL".to_owned(),
     };
     let found = of(seen, &commands);
     assert_eq!(found.len(), expected.len(), "{found:#?}");
@@ -118,7 +117,7 @@ fn a_lost_majority_comes_first_and_names_the_nodes_that_would_help() {
         &[
             (Error, "1 replica group without a leader (1)", "bring back b or c"),
             (Warning, "b does not answer", "start it"),
-            (Warning, "c does not vote", "storage-node replace-node c --admin URL"),
+            (Warning, "c does not vote", "stator replace-node c"),
         ],
     );
 }
@@ -184,7 +183,10 @@ fn a_node_tells_of_damage_slowness_and_its_leaving() {
 #[test]
 fn formats_are_not_to_be_raised_in_the_middle_of_an_update() {
     let old = ("/formatLevel", json!(1));
-    check(&seen(std::slice::from_ref(&old)), &[(Note, "level 2", "raise-formats --admin URL")]);
+    check(
+        &seen(std::slice::from_ref(&old)),
+        &[(Note, "level 2", "stator raise-formats --region berlin-1")],
+    );
     check(&seen(&[old, ("/nodes/0/version", json!("2"))]), &[(Note, "1 and 2", "finish")]);
 }
 
@@ -195,7 +197,7 @@ fn a_backup_store_that_refuses_needs_attention() {
         &[(Warning, "unknown", "leader")],
     );
     let warned = seen(&[("/backupStore", json!({"warnings": ["Backup b cannot be restored"]}))]);
-    check(&warned, &[(Warning, "Backup b cannot be restored", "backup-store check")]);
+    check(&warned, &[(Warning, "Backup b cannot be restored", "stator backup-store check")]);
     let keyless = seen(&[("/backupStore", json!({"problem": "no key", "lacksMasterKey": true}))]);
     check(&keyless, &[(Warning, "no key", "master key file")]);
     let seen = seen(&[("/backupStore", json!({"problem": "access denied"}))]);
@@ -273,7 +275,7 @@ fn a_wrong_certificate_costs_no_volume_and_commands_name_the_region() {
     let changes = [("/nodes/2/state", json!("Unreachable")), ("/nodes/2/reason", tls)];
     check(&seen(&changes), &[(Warning, "invalid peer certificate", "keep its volume")]);
     let empty = seen(&[("/nodes/2/state", json!("NotVoting"))]);
-    check(&empty, &[(Warning, "c does not vote", "replace-node c --admin URL --region berlin-1")]);
+    check(&empty, &[(Warning, "c does not vote", "stator replace-node c --region berlin-1")]);
 }
 
 #[test]
