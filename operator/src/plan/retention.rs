@@ -1,6 +1,7 @@
 //! Decides which backups of a schedule may go.
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
+use stator_schedule::{Dialect, Retention, StoredBackup};
 
 use crate::crd::{
     Backup,
@@ -63,20 +64,24 @@ pub fn outdated<'a>(backups: &[BackupView<'a>], keep: &Keep, now: Timestamp) -> 
     let mut good: Vec<&BackupView<'a>> =
         backups.iter().filter(|backup| backup.health == BackupHealth::Good).collect();
     good.sort_by_key(|backup| std::cmp::Reverse(backup.time));
-    let last_checked = good.iter().position(|backup| backup.verified_at.is_some());
-    let last_copied = good.iter().position(|backup| backup.is_copied);
-    let newest = keep.newest.and_then(|count| usize::try_from(count).ok()).unwrap_or_default();
-    // A hundred years, as in the schema.
-    let days = keep.days.unwrap_or_default().clamp(0, 36_500);
-    let age_max = SignedDuration::from_hours(days * 24);
+    let retention = Retention {
+        newest: u32::try_from(keep.newest.unwrap_or_default().max(1)).unwrap_or(u32::MAX),
+        // A hundred years, as in the schema.
+        days: u32::try_from(keep.days.unwrap_or_default().min(36_500)).unwrap_or_default(),
+    };
+    let stored = good.iter().map(|backup| StoredBackup {
+        age: now.duration_since(backup.time),
+        is_intact: true,
+        is_mirrored: backup.is_copied,
+        is_verified: backup.verified_at.is_some(),
+    });
+    let expired = retention.expired(&Vec::from_iter(stored), Dialect::Operator);
     let (mut oldest_kept, mut outdated) = (None, Vec::new());
-    for (rank, backup) in good.iter().enumerate() {
-        let is_young = now.duration_since(backup.time) < age_max;
-        let is_last = rank == 0 || [last_checked, last_copied].contains(&Some(rank));
-        if is_last || rank < newest || is_young {
-            oldest_kept = Some(backup.time);
-        } else {
+    for (backup, has_expired) in good.iter().zip(expired) {
+        if has_expired {
             outdated.push(backup.object);
+        } else {
+            oldest_kept = Some(backup.time);
         }
     }
     // Failures stay as long as the backups around them.

@@ -7,11 +7,12 @@ use std::{
 
 use jiff::{SignedDuration, Timestamp};
 use kube::core::{Selector, SelectorExt as _};
+use stator_schedule::Timetable;
 
 use super::{
     EventDraft, Health,
     retention::{BackupHealth, BackupView, outdated},
-    timetable::Timetable,
+    timetable,
 };
 use crate::{
     crd::{
@@ -55,7 +56,7 @@ pub struct SchedulePlan {
 
 pub fn plan(observed: &ScheduleObservation) -> SchedulePlan {
     let spec = &observed.object.spec;
-    let parsed = Timetable::parse(&spec.schedule, spec.time_zone.as_deref());
+    let parsed = timetable::parse(&spec.schedule, spec.time_zone.as_deref());
     let selected = selected_tables(observed);
     match (parsed, selected) {
         (Ok(timetable), Ok(tables)) if timetable.next(observed.now).is_some() => {

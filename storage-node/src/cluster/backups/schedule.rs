@@ -110,7 +110,8 @@ impl Backups {
                 "The schedule is paused at {ROWS_MAX} backups, including those deleted within a day. Back up less often, or keep fewer"
             ));
         }
-        let expired = by_table.values().flat_map(|attempts| keep.expired(attempts, now_millis));
+        let expired =
+            by_table.values().flat_map(|attempts| policy::expired(keep, attempts, now_millis));
         plan.expired = expired.filter(|id| !state.restores_from(*id)).take(BATCH_MAX).collect();
         plan
     }

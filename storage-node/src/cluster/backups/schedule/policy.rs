@@ -2,17 +2,13 @@
 //!
 //! Every function takes the table's scheduled backups, newest first.
 
+use jiff::SignedDuration;
+pub use stator_schedule::Retention;
+use stator_schedule::{Dialect, StoredBackup};
+
 use crate::cluster::catalog::rows::BackupIdRow;
 
 const HOUR_MILLIS: u64 = 60 * 60 * 1_000;
-
-/// A backup stays while either member covers it.
-#[derive(Debug, Clone, Copy)]
-pub struct Retention {
-    /// Only intact backups count. At least 1.
-    pub newest: u32,
-    pub days: u32,
-}
 
 pub(super) struct Attempt<'a> {
     pub(super) id: BackupIdRow,
@@ -28,22 +24,22 @@ pub(super) enum Outcome<'a> {
     Deleted,
 }
 
-impl Retention {
-    /// The newest mirrored backup never expires, so the second store keeps one while mirroring fails.
-    pub(super) fn expired(self, attempts: &[Attempt<'_>], now_millis: u64) -> Vec<BackupIdRow> {
-        let oldest_millis = now_millis.saturating_sub(u64::from(self.days) * 24 * HOUR_MILLIS);
-        let (mut expired, mut intact, mut has_mirror) = (Vec::new(), 0, false);
-        for Attempt { id, outcome, .. } in attempts {
-            let Outcome::Stored { is_intact, is_mirrored } = *outcome else { continue };
-            if intact >= self.newest && id.millis < oldest_millis && (has_mirror || !is_mirrored) {
-                expired.push(*id);
-            }
-            // A backup from a wrong clock's future would displace every new one.
-            intact += u32::from(is_intact && id.millis <= now_millis);
-            has_mirror |= is_mirrored;
-        }
-        expired
+/// Returns the stored backups that `keep` no longer covers.
+pub(super) fn expired(
+    keep: Retention,
+    attempts: &[Attempt<'_>],
+    now_millis: u64,
+) -> Vec<BackupIdRow> {
+    let time = |millis: u64| SignedDuration::from_millis(i64::try_from(millis).unwrap_or(i64::MAX));
+    let (mut ids, mut stored) = (Vec::new(), Vec::new());
+    for Attempt { id, outcome, .. } in attempts {
+        let Outcome::Stored { is_intact, is_mirrored } = *outcome else { continue };
+        let age = time(now_millis) - time(id.millis);
+        ids.push(*id);
+        stored.push(StoredBackup { age, is_intact, is_mirrored, is_verified: false });
     }
+    let verdicts = ids.into_iter().zip(keep.expired(&stored, Dialect::Node));
+    verdicts.filter_map(|(id, has_expired)| has_expired.then_some(id)).collect()
 }
 
 /// Whether to begin the backup `name` now. A failed one is repeated an hour after it began.
@@ -86,7 +82,7 @@ mod tests {
 
     #[track_caller]
     fn check_expired(newest: u32, days: u32, outcomes: &[Outcome<'static>], ages: &[u32]) {
-        let expired = Retention { newest, days }.expired(&daily(outcomes), TODAY + 1);
+        let expired = expired(Retention { newest, days }, &daily(outcomes), TODAY + 1);
         assert_eq!(Vec::from_iter(expired.iter().map(|id| id.random)), ages);
     }
 
@@ -100,7 +96,9 @@ mod tests {
     #[test]
     fn only_an_intact_backup_of_the_past_displaces_an_older_one() {
         check_expired(1, 0, &[Running, FAILED, DAMAGED, Deleted, GOOD, DAMAGED], &[5]);
-        assert!(Retention { newest: 1, days: 0 }.expired(&daily(&[GOOD; 2]), TODAY - 1).is_empty());
+        assert!(
+            expired(Retention { newest: 1, days: 0 }, &daily(&[GOOD; 2]), TODAY - 1).is_empty()
+        );
     }
 
     #[test]

@@ -1,12 +1,9 @@
 //! The times of a schedule's runs, and the names of their backups.
 
 use std::str::FromStr;
-use std::sync::Arc;
 
-use croner::Cron;
-use croner::parser::{CronParser, Seconds, Year};
 use jiff::Timestamp;
-use jiff::tz::TimeZone;
+use stator_schedule::{Dialect, TimetableError};
 
 const NAME_PREFIX: &str = "stator-scheduled-";
 const NAME_TIME: &str = "%Y%m%d%H%M%S";
@@ -14,7 +11,7 @@ const NAME_DIGITS: usize = 14;
 
 /// A cron expression in UTC.
 #[derive(Debug, Clone)]
-pub struct Timetable(Arc<Cron>);
+pub struct Timetable(stator_schedule::Timetable);
 
 pub(super) struct Run {
     pub(super) millis: u64,
@@ -26,23 +23,23 @@ impl FromStr for Timetable {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let parser =
-            CronParser::builder().seconds(Seconds::Optional).year(Year::Disallowed).build();
-        let cron = parser
-            .parse(text)
-            .map_err(|error| format!("expected cron fields such as `0 2 * * *`: {error}"))?;
-        cron.find_next_occurrence(&Timestamp::UNIX_EPOCH.to_zoned(TimeZone::UTC), true)
-            .map_err(|_| "no date matches this schedule")?;
-        Ok(Self(Arc::new(cron)))
+        stator_schedule::Timetable::parse(text, Dialect::Node).map(Self).map_err(
+            |error| match error {
+                TimetableError::Syntax(_) => {
+                    format!("expected cron fields such as `0 2 * * *`: {error}")
+                }
+                TimetableError::NoDate => error.to_string(),
+            },
+        )
     }
 }
 
 impl Timetable {
     pub(super) fn latest_run(&self, now_millis: u64) -> Option<Run> {
         let now = Timestamp::from_second(i64::try_from(now_millis / 1_000).ok()?).ok()?;
-        let time = self.0.find_previous_occurrence(&now.to_zoned(TimeZone::UTC), true).ok()?;
+        let time = self.0.latest(now)?;
         Some(Run {
-            millis: u64::try_from(time.timestamp().as_millisecond()).ok()?,
+            millis: u64::try_from(time.as_millisecond()).ok()?,
             name: format!("{NAME_PREFIX}{}", time.strftime(NAME_TIME)),
         })
     }
