@@ -1,9 +1,8 @@
 //! The election of the leading operator, by a `coordination.k8s.io` Lease. It is written only with the resourceVersion that was
 //! read, so of two operators that write at once one fails.
 //!
-//! No operator trusts another one's clock: a standby takes the lease when it has seen it unchanged for the whole duration on its
-//! own clock. The leader counts its time from before it sent the renewal, so its time ends first. From then on its clients
-//! refuse to change anything ([`Leadership`]), whatever its tasks still try.
+//! [`stator_lease`] decides when an operator may write the lease, and when the leader's time ends. From then on its clients refuse
+//! to change anything ([`Leadership`]), whatever its tasks still try.
 
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use k8s_openapi::{
 };
 use kube::{Api, Client, api::PostParams};
 use stator_kit::clock::SharedClock;
+use stator_lease::{Decision, Election, Rules};
 use thiserror::Error;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -30,6 +30,13 @@ const PERIOD: Duration = Duration::from_secs(2);
 const RENEWAL: Duration = Duration::from_secs(4);
 /// How long giving the lease back may take. The process ends afterwards in any case.
 const RELEASE: Duration = Duration::from_secs(4);
+/// The rules of the election. An operator makes no promise that outlives its process, so it waits only for another one's lease.
+const RULES: Rules = Rules {
+    tenure: TERM,
+    wait_if_released: Duration::ZERO,
+    wait_if_missing: Duration::ZERO,
+    trusts_own_name: true,
+};
 
 /// The lease is lost. This process must not change anything any more.
 #[derive(Debug, Error)]
@@ -42,15 +49,8 @@ pub struct Elector {
     name: String,
     identity: String,
     clock: SharedClock,
-    /// The last version of the lease that we saw, and when we first saw it on our own clock.
-    seen: Option<(String, Instant)>,
+    election: Election,
     leadership: Leadership,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Decision {
-    Take,
-    Wait,
 }
 
 impl Elector {
@@ -67,7 +67,7 @@ impl Elector {
             name: name.to_owned(),
             identity: identity.to_owned(),
             clock,
-            seen: None,
+            election: Election::new(identity.to_owned(), RULES),
             leadership: Leadership::default(),
         }
     }
@@ -131,53 +131,43 @@ impl Elector {
     /// Takes or renews the lease if it is free or ours. Returns whether we have it.
     async fn try_acquire(&mut self) -> kube::Result<bool> {
         // Taken before the request, so our time ends before a standby's wait does.
-        let until = Instant::now() + TERM;
+        let sent = Instant::now();
         let has_it = self.write().await?;
         if has_it {
-            self.leadership.extend(until);
+            self.leadership.extend(self.election.written(sent));
         }
         Ok(has_it)
     }
 
     async fn write(&mut self) -> kube::Result<bool> {
         let parameters = PostParams::default();
-        let Some(mut lease) = self.api.get_opt(&self.name).await? else {
+        let read = self.api.get_opt(&self.name).await?;
+        if self.decide(read.as_ref(), Instant::now()) == Decision::Wait {
+            return Ok(false);
+        }
+        let Some(mut lease) = read else {
             let lease = Lease {
                 metadata: ObjectMeta { name: Some(self.name.clone()), ..ObjectMeta::default() },
                 spec: Some(self.spec(None)),
             };
             return won(self.api.create(&parameters, &lease).await);
         };
-        if self.decide(&lease, Instant::now()) == Decision::Wait {
-            return Ok(false);
-        }
         // It carries the resourceVersion that was read. If another operator has written since, the server refuses ours.
         lease.spec = Some(self.spec(lease.spec.as_ref()));
         won(self.api.replace(&self.name, &parameters, &lease).await)
     }
 
-    fn decide(&mut self, lease: &Lease, now: Instant) -> Decision {
-        let holder = lease
-            .spec
-            .as_ref()
-            .and_then(|spec| spec.holder_identity.as_deref())
-            .unwrap_or_default();
-        if holder == self.identity || holder.is_empty() {
-            return Decision::Take;
-        }
-        let version = lease.metadata.resource_version.clone().unwrap_or_default();
-        let since = match &self.seen {
-            Some((seen, since)) if *seen == version => *since,
-            _ => {
-                self.seen = Some((version, now));
-                now
-            }
-        };
-        if now.saturating_duration_since(since) >= DURATION {
-            Decision::Take
-        } else {
-            Decision::Wait
-        }
+    /// Returns what this operator may do with the lease that it has read. It waits [`DURATION`], whatever duration the lease names.
+    fn decide(&mut self, read: Option<&Lease>, now: Instant) -> Decision {
+        let lease = read.map(|Lease { metadata, spec }| stator_lease::Lease {
+            version: metadata.resource_version.as_deref().unwrap_or_default(),
+            holder: spec
+                .as_ref()
+                .and_then(|spec| spec.holder_identity.as_deref())
+                .unwrap_or_default(),
+            duration: DURATION,
+        });
+        self.election.decide(lease, now)
     }
 
     fn spec(&self, before: Option<&LeaseSpec>) -> LeaseSpec {
@@ -207,6 +197,7 @@ impl Elector {
     /// Call it when no task of ours changes anything any more: the next leader starts at once.
     pub async fn release(&mut self) {
         self.leadership.end();
+        self.election.resign();
         if tokio::time::timeout(RELEASE, self.empty()).await.is_err() {
             tracing::warn!("cannot release the lease in time");
         }
@@ -271,19 +262,26 @@ mod tests {
     #[tokio::test]
     async fn a_free_lease_and_our_own_are_taken() {
         let mut elector = elector();
-        assert_eq!(elector.decide(&lease("", "1"), Instant::now()), Decision::Take);
-        assert_eq!(elector.decide(&lease("me", "1"), Instant::now()), Decision::Take);
+        assert_eq!(elector.decide(Some(&lease("", "1")), Instant::now()), Decision::Take);
+        assert_eq!(elector.decide(Some(&lease("me", "1")), Instant::now()), Decision::Renew);
+        assert_eq!(elector.decide(None, Instant::now()), Decision::Take);
     }
 
     #[tokio::test]
     async fn anothers_lease_is_taken_only_after_it_stood_still() {
         let mut elector = elector();
         let start = Instant::now();
-        assert_eq!(elector.decide(&lease("other", "1"), start), Decision::Wait);
-        assert_eq!(elector.decide(&lease("other", "1"), start + DURATION - PERIOD), Decision::Wait);
+        assert_eq!(elector.decide(Some(&lease("other", "1")), start), Decision::Wait);
+        assert_eq!(
+            elector.decide(Some(&lease("other", "1")), start + DURATION - PERIOD),
+            Decision::Wait
+        );
         // It was renewed: the time begins again.
-        assert_eq!(elector.decide(&lease("other", "2"), start + DURATION), Decision::Wait);
-        assert_eq!(elector.decide(&lease("other", "2"), start + DURATION * 2), Decision::Take);
+        assert_eq!(elector.decide(Some(&lease("other", "2")), start + DURATION), Decision::Wait);
+        assert_eq!(
+            elector.decide(Some(&lease("other", "2")), start + DURATION * 2),
+            Decision::Take
+        );
     }
 
     #[tokio::test]

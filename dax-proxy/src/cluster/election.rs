@@ -1,12 +1,11 @@
 //! Which node is the primary: the holder of a lease in Kubernetes, or always the first peer.
 //!
-//! The nodes never compare their clocks. For the others the lease has run out when *they* have seen it unchanged for
-//! [`DURATION`] on their own clocks. Its holder stops [`TENURE`] after it *sent* the last write that succeeded. That is
-//! earlier, by the time that the write took and by a margin for clocks of different speed.
+//! [`stator_lease`] decides when a node may write the lease. This module has the times, and the list of the replicas in sync.
 
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use stator_lease::{Decision, Election, Lease, Rules};
 use tokio::time::Instant;
 
 /// How long a silent primary keeps the lease. With [`ROUND`], a replica is promoted within 2.1 s of the primary's
@@ -22,6 +21,13 @@ const TENURE: Duration = Duration::from_millis(1_425);
 pub(crate) const ROUND: Duration = Duration::from_millis(250);
 /// How long one round may take. After a renewal that has timed out, [`TENURE`] leaves time for another.
 const PATIENCE: Duration = Duration::from_millis(700);
+/// The rules of the election. Replicas serve hits under leases that outlive the primary's process, so every new primary waits.
+const RULES: Rules = Rules {
+    tenure: TENURE,
+    wait_if_released: LEASES_OVER,
+    wait_if_missing: FORMER_DURATION,
+    trusts_own_name: false,
+};
 
 /// When the round after the one that `began` is due. The holder does not pause after a slow round, because its tenure is running out.
 pub(crate) fn next_round(began: Instant, is_holder: bool) -> Instant {
@@ -116,26 +122,15 @@ impl View {
 pub(crate) struct Candidate {
     me: String,
     electorate: Electorate,
-    /// The last version seen, and since when on this node's clock.
-    seen: Option<(String, Instant)>,
-    /// When this process has last written the lease, if it holds it. An earlier process of the same name does not
-    /// count: it may have granted leases that have not run out.
-    held: Option<Instant>,
+    election: Election,
     /// Start of the process. A fixed primary must wait as long as a lease of an earlier process may last.
     started: Instant,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Decision {
-    /// The lease is free, or this process holds it: write it.
-    Write,
-    /// Another node holds it.
-    Leave,
-}
-
 impl Candidate {
     pub(crate) fn new(me: String, electorate: Electorate) -> Self {
-        Self { me, electorate, seen: None, held: None, started: Instant::now() }
+        let election = Election::new(me.clone(), RULES);
+        Self { me, electorate, election, started: Instant::now() }
     }
 
     /// Whether another node may take over from this one.
@@ -183,27 +178,16 @@ impl Candidate {
             Some((record, version)) => (record, Some(version)),
             None => (LeaseRecord::default(), None),
         };
-        let (holder, transitions) = (record.holder.as_str(), record.transitions);
-        // If somebody has deleted the lease, its holder writes it again, as long as no other node can have taken it
-        // meanwhile.
-        self.held = self
-            .held
-            .filter(|written| holder == self.me || version.is_none() && written.elapsed() < TENURE);
-        let held = self.held.is_some();
-        let patience = match holder {
-            _ if held => Duration::ZERO,
-            // The last holder has given it back, but replicas still serve hits under leases that it granted.
-            "" if version.is_some() => LEASES_OVER,
-            _ if record.is_brief => DURATION,
-            // The lease may have been deleted while its holder does not know that yet.
-            _ => FORMER_DURATION,
-        };
-        let decision = decide(patience, version.as_deref(), &mut self.seen, Instant::now());
-        if decision == Decision::Leave || !stands {
+        let duration = if record.is_brief { DURATION } else { FORMER_DURATION };
+        let lease =
+            version.as_deref().map(|version| Lease { version, holder: &record.holder, duration });
+        let decision = self.election.decide(lease, Instant::now());
+        if decision == Decision::Wait || !stands {
             return Ok(View::Other { holder: record.holder, read_at, in_sync: record.in_sync });
         }
+        let held = decision == Decision::Renew;
         let was_in_sync = held || record.in_sync.contains(&self.me);
-        let transitions = transitions + u64::from(!held);
+        let transitions = record.transitions + u64::from(!held);
         let taken = LeaseRecord {
             holder: self.me.clone(),
             transitions,
@@ -214,10 +198,8 @@ impl Candidate {
         // Counted from before the write is sent, because the others count from when they see it.
         let sent = Instant::now();
         if store.write(taken, version).await? {
-            // If the lease is missing again later, the wait begins anew.
-            (self.held, self.seen) = (Some(sent), None);
             return Ok(View::Mine {
-                until: Some(sent + TENURE),
+                until: Some(self.election.written(sent)),
                 epoch: transitions,
                 in_sync: was_in_sync,
             });
@@ -229,7 +211,7 @@ impl Candidate {
     /// Gives the lease back, so that the next primary waits only for the leases of the replicas. If this fails, it
     /// waits longer, and nothing else happens.
     pub(crate) async fn release(&mut self) {
-        self.held = None;
+        self.election.resign();
         let Electorate::Lease(store) = &self.electorate else {
             return;
         };
@@ -248,47 +230,10 @@ impl Candidate {
     }
 }
 
-/// `patience` is how long this node must have seen the lease unchanged or missing; zero if this process holds it.
-fn decide(
-    patience: Duration,
-    version: Option<&str>,
-    seen: &mut Option<(String, Instant)>,
-    now: Instant,
-) -> Decision {
-    if patience.is_zero() {
-        return Decision::Write;
-    }
-    let version = version.unwrap_or_default();
-    let since = match seen {
-        Some((seen, since)) if seen == version => *since,
-        _ => {
-            *seen = Some((version.to_owned(), now));
-            now
-        }
-    };
-    if now >= since + patience { Decision::Write } else { Decision::Leave }
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::primary::LEASE;
     use super::*;
-
-    #[test]
-    fn a_lease_runs_out_by_the_clock_of_who_looks_at_it() {
-        let start = Instant::now();
-        let mut seen = None;
-        let mut look = |version: &str, after: u64| {
-            let now = start + Duration::from_millis(after);
-            decide(DURATION, Some(version), &mut seen, now)
-        };
-        assert_eq!(look("1", 0), Decision::Leave);
-        assert_eq!(look("1", 1_499), Decision::Leave);
-        // Renewed just in time.
-        assert_eq!(look("2", 1_500), Decision::Leave);
-        assert_eq!(look("2", 2_999), Decision::Leave);
-        assert_eq!(look("2", 3_000), Decision::Write);
-    }
 
     #[derive(Default)]
     struct InMemory(parking_lot::Mutex<Option<(LeaseRecord, u64)>>);
