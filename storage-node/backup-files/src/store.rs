@@ -4,15 +4,10 @@
 //! with [`StoreError::Unavailable`]. A file appears whole or not at all. In a directory it is also on disk by then.
 
 mod calls;
-mod connect;
 mod connection;
 mod encrypted;
 mod listing;
-mod options;
-mod place;
 mod probe;
-mod redaction;
-mod refusal;
 #[cfg(test)]
 mod tests;
 mod upload;
@@ -22,15 +17,15 @@ use std::sync::Arc;
 
 use object_store::path::Path;
 use stator_keys::KeySource;
+use stator_object_store::{Service, StoreUrl, joined};
 
 use self::connection::Connection;
-use self::place::{Service, StoreUrl, joined};
 
-pub use self::connect::{StoreSettings, parse_option};
+pub use stator_object_store::{RefusalKind, StoreError, StoreSettings, parse_option};
+
 pub use self::encrypted::FileEncryption;
 pub use self::listing::StoredFile;
 pub use self::probe::{ProbeFailure, Rights};
-pub use self::refusal::{RefusalKind, StoreError};
 
 /// The folder of one cluster in an object store. Cheap to clone. Every call has a deadline and retries what can be retried.
 ///
@@ -77,7 +72,8 @@ impl BackupStore {
     pub fn open(settings: &StoreSettings, folder: &str) -> Result<Self, StoreError> {
         let place =
             StoreUrl::parse(&settings.url).map_err(|reason| refused("backup store", reason))?;
-        options::of_flags(place.service, &settings.options)
+        settings
+            .check_option_names(place.service)
             .map_err(|reason| refused(&place.to_string(), reason))?;
         let connection = Connection::new(settings, &place);
         Self::with(settings, place, Arc::new(connection)).folder(folder)

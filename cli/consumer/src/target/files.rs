@@ -7,10 +7,6 @@
 //!
 //! The hash covers the identity of each record in the file. So a retry replaces its own file, and never one with other records.
 
-mod location;
-mod options;
-mod store;
-
 use std::collections::BTreeMap;
 use std::io::Write as _;
 
@@ -22,10 +18,10 @@ use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use stator_kit::task::{TaskOwner, blocking};
+use stator_object_store::{Location, Sink, SinkSettings};
 
-use self::location::Location;
-use self::store::Store;
 use super::change::{Change, fingerprint, malformed};
+use super::endpoint::parse_url;
 use super::secret::Followed;
 use super::{Failure, FilesConfig, Source};
 use crate::reader::Record;
@@ -34,7 +30,7 @@ use crate::reader::Record;
 const SEQUENCE_DIGITS: usize = 40;
 
 pub(super) struct Files {
-    store: Followed<Store>,
+    store: Followed<Sink>,
     source: Source,
 }
 
@@ -60,7 +56,14 @@ impl Files {
         let (location, config) = (Location::parse(&config.url.0)?, config.clone());
         let folders = [config.credentials_dir.clone(), config.tls_dir.clone()];
         let store = Followed::start(folders, tasks, move |[credentials, tls]| {
-            Store::new(&location, &config, credentials, tls)
+            let settings = SinkSettings {
+                endpoint: config.endpoint.as_ref().map(|url| url.0.as_str()),
+                region: config.region.as_deref(),
+                credentials_dir: config.credentials_dir.as_deref(),
+                tls_dir: config.tls_dir.as_deref(),
+                check_endpoint: |url| parse_url(url).map(drop),
+            };
+            Sink::open(&location, &settings, credentials, tls)
         });
         Ok(Self { store: store.await?, source })
     }
@@ -82,7 +85,7 @@ impl Files {
                 format!("{}-{hash}.jsonl.gz", sortable_number(first)),
             ];
             let file = compressed(lines(&records)?).await?;
-            self.store.current().put(&name, file).await?;
+            self.put(&name, file).await?;
         }
         Ok(())
     }
@@ -95,7 +98,14 @@ impl Files {
         let Source { trigger, table, .. } = &self.source;
         let hash = fingerprint([trigger.as_bytes(), shard_id.as_bytes(), message.as_ref()]);
         let name = ["failures".to_owned(), format!("table={table}"), format!("{hash}.json")];
-        self.store.current().put(&name, message).await
+        self.put(&name, message).await
+    }
+
+    /// Writes one file. No record is at fault when a store fails, so every failure is [`Failure::Unavailable`].
+    async fn put(&self, name: &[String], file: Bytes) -> Result<(), Failure> {
+        let written = self.store.current().put(name, file).await;
+        written
+            .map_err(|reason| Failure::Unavailable(format!("cannot write to the store: {reason}")))
     }
 }
 

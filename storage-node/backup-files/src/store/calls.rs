@@ -11,10 +11,8 @@ use object_store::path::Path;
 use object_store::{Error as Cause, ObjectStoreExt as _, PutMode};
 use stator_kit::task::blocking;
 use stator_kit::task::boxed;
+use stator_object_store::{Client, Service, is_missing, joined, missing_directory};
 
-use super::connect::{Client, missing_directory};
-use super::place::{Service, joined};
-use super::refusal::{explain, is_missing};
 use super::upload::{ABORT_TIME, in_parts, is_large};
 use super::{BackupStore, StoreError, refused};
 
@@ -274,7 +272,7 @@ impl BackupStore {
                     return Err(unavailable(reason));
                 }
             }
-            work.await.map_err(|error| explain(&place.to_string(), &error, &client.redaction))
+            work.await.map_err(|error| client.explain(&place.to_string(), &error))
         });
         outcome.await.unwrap_or_else(|_| Err(unavailable(format!("no answer within {time:?}"))))
     }

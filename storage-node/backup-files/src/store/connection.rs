@@ -5,10 +5,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use stator_kit::task::blocking;
+use stator_object_store::{Client, Secret, StoreSettings, StoreUrl, connect, read_secret};
 use tokio::time::Instant;
-
-use super::connect::{Client, Secret, StoreSettings, connect, read_secret};
-use super::place::StoreUrl;
 
 /// How often the folder of a Secret is read again. Kubernetes itself needs up to a minute or two to renew it.
 const SECRET_INTERVAL: Duration = Duration::from_secs(15);

@@ -1,6 +1,7 @@
 //! Stores whose files are encrypted as a request wants it, and not as the options of the node say.
 
-use super::place::Service;
+use stator_object_store::Service;
+
 use super::{BackupStore, StoreError, refused};
 
 /// How S3 encrypts a file.

@@ -4,9 +4,9 @@ use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use object_store::ObjectMeta;
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use stator_kit::task::boxed;
+use stator_object_store::Service;
 
 use super::calls::LIST_TIME;
-use super::place::Service;
 use super::{BackupStore, StoreError};
 
 /// The limit of one listing. It exceeds a month of change files, at one file every three seconds.

@@ -114,17 +114,6 @@ async fn google_and_azure_get_the_credentials_of_the_folder() {
     }
 }
 
-#[test]
-fn incomplete_credentials_are_refused_instead_of_asking_a_metadata_service() {
-    let secret = ["AWS_ROLE_ARN", "AWS_ACCESS_KEY_ID", "AZURE_CLIENT_ID", "AZURE_TENANT_ID"];
-    let secret = secret.map(|name| (name.to_owned(), "x".to_owned())).into();
-    for url in ["s3://lake", "gs://lake", "az://lake"] {
-        let location = Location::parse(url).unwrap();
-        let error = options::gather(&location, &FilesConfig::default(), &secret).unwrap_err();
-        assert!(error.to_string().contains("no credentials"), "{error}");
-    }
-}
-
 #[tokio::test]
 async fn wrong_settings_are_refused_without_their_secrets() {
     let key = folder(&KEY);

@@ -7,13 +7,13 @@ use object_store::aws::AmazonS3ConfigKey;
 use object_store::azure::AzureConfigKey;
 use object_store::gcp::GoogleConfigKey;
 
-use super::place::Service;
-use super::redaction::REDACTED;
+use crate::place::Service;
+use crate::redaction::REDACTED;
 
 /// Options by the names that the crate `object_store` gives them.
-pub(super) type Options = BTreeMap<String, String>;
+pub(crate) type Options = BTreeMap<String, String>;
 
-/// Who let this process in, by the variables that Kubernetes, clouds and people set.
+/// The variables that carry credentials, as Kubernetes, clouds and people set them.
 const CREDENTIALS: &[(Service, &[&str])] = &[
     (
         Service::S3,
@@ -72,8 +72,11 @@ const OTHER_SECRETS: &[(Service, &[&str])] = &[
     (Service::Azure, &["azure_storage_encryption_key", "azure_fabric_session_token"]),
 ];
 
+/// The largest file of a Secret. It is a key, or a JSON document with one.
+pub(crate) const SECRET_BYTES_MAX: u64 = 64 * 1024;
+
 /// The options whose value is the path of a key in JSON.
-pub(super) const GOOGLE_KEY_FILES: [&str; 2] =
+pub(crate) const GOOGLE_KEY_FILES: [&str; 2] =
     ["google_service_account", "google_application_credentials"];
 
 /// The options for the URL of the service, in the order in which `object_store` prefers them.
@@ -135,7 +138,7 @@ const CLIENT: &[&str] = &[
 ];
 
 /// The options of the command line, by their canonical names.
-pub(super) fn of_flags(service: Service, flags: &[(String, String)]) -> Result<Options, String> {
+pub(crate) fn of_flags(service: Service, flags: &[(String, String)]) -> Result<Options, String> {
     let mut options = Options::new();
     for (name, value) in flags {
         let known = known(service, name).ok_or_else(|| unknown(service, shown(name)))?;
@@ -155,7 +158,7 @@ pub(super) fn of_flags(service: Service, flags: &[(String, String)]) -> Result<O
 /// Puts together what flags, a Secret and the environment say. The first of them that has an option counts. The environment gives
 /// credentials only if the others give none, because a key and a token of two sources do not fit. [`WORKLOAD_IDENTITY`] is the
 /// exception.
-pub(super) fn gather(
+pub(crate) fn gather(
     service: Service,
     flags: &[(String, String)],
     secret: Option<&[(String, String)]>,
@@ -201,12 +204,12 @@ pub(super) fn gather(
 }
 
 /// The URL of the service, unless it is the cloud's own.
-pub(super) fn endpoint(options: &Options) -> Option<&str> {
+pub(crate) fn endpoint(options: &Options) -> Option<&str> {
     ENDPOINTS.iter().find_map(|name| options.get(*name)).map(String::as_str)
 }
 
 /// Rejects values that cannot be part of a URL or a header, on which `object_store` panics. The error has no value in it.
-pub(super) fn check_values(options: &Options) -> Result<(), String> {
+pub(crate) fn check_values(options: &Options) -> Result<(), String> {
     for (name, value) in options {
         let name = name.as_str();
         let problem = match name {
@@ -216,7 +219,7 @@ pub(super) fn check_values(options: &Options) -> Result<(), String> {
             _ if value.contains(char::is_control) => {
                 Some("has a line break or a control character")
             }
-            _ if ENDPOINTS.contains(&name) || CREDENTIAL_ENDPOINTS.contains(&name) => {
+            _ if is_endpoint(name) => {
                 (!is_url(value)).then_some("must be a URL such as https://host:9000")
             }
             "aws_region" | "azure_storage_account_name" => {
@@ -231,6 +234,17 @@ pub(super) fn check_values(options: &Options) -> Result<(), String> {
     Ok(())
 }
 
+/// Whether the option `name` is a URL to which requests go.
+pub(crate) fn is_endpoint(name: &str) -> bool {
+    ENDPOINTS.contains(&name) || CREDENTIAL_ENDPOINTS.contains(&name)
+}
+
+/// Whether the option `name` expects the path of a Google key, but `value` is the key itself. In a Secret it usually is.
+pub(crate) fn is_key_instead_of_path(name: &str, value: &str) -> bool {
+    GOOGLE_KEY_FILES.contains(&name) && value.starts_with('{')
+}
+
+/// Whether the text is an HTTP or HTTPS URL with a valid host and port.
 fn is_url(text: &str) -> bool {
     let Ok(url) = text.parse::<http::Uri>() else { return false };
     let (Some("http" | "https"), Some(authority)) = (url.scheme_str(), url.authority()) else {
@@ -241,12 +255,13 @@ fn is_url(text: &str) -> bool {
     is_host && (authority.as_str().ends_with(host) || authority.port_u16().is_some())
 }
 
-fn is_word(text: &str) -> bool {
+/// Whether the text has only letters, digits, `-`, `_` and `.`.
+pub(crate) fn is_word(text: &str) -> bool {
     text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
 }
 
 /// The values that no error may show: credentials, encryption keys, and passwords in URLs.
-pub(super) fn sensitive_values(service: Service, options: &Options) -> Vec<&str> {
+pub(crate) fn sensitive_values(service: Service, options: &Options) -> Vec<&str> {
     let all = names(CREDENTIALS, service).iter().chain(names(OTHER_SECRETS, service));
     let all = all.filter(|name| !name.ends_with("SKIP_SIGNATURE"));
     let values = all.filter_map(|name| options.get(&known(service, name)?)).map(String::as_str);
@@ -258,12 +273,12 @@ pub(super) fn sensitive_values(service: Service, options: &Options) -> Vec<&str>
 }
 
 /// The name of an option, for messages. A key in JSON that was split at its commas yields names that are parts of the key.
-pub(super) fn shown(name: &str) -> &str {
+pub(crate) fn shown(name: &str) -> &str {
     if name.len() <= 40 && is_word(name) { name } else { REDACTED }
 }
 
 /// The name that `object_store` gives an option. `None` if the service has no such option.
-pub(super) fn known(service: Service, name: &str) -> Option<String> {
+pub(crate) fn known(service: Service, name: &str) -> Option<String> {
     fn parse<K: FromStr + AsRef<str>>(name: &str) -> Option<String> {
         name.parse::<K>().ok().map(|key| key.as_ref().to_owned())
     }
@@ -276,6 +291,7 @@ pub(super) fn known(service: Service, name: &str) -> Option<String> {
     }
 }
 
+/// Returns the names that `table` lists for `service`.
 fn names(
     table: &[(Service, &'static [&'static str])],
     service: Service,
@@ -283,6 +299,7 @@ fn names(
     table.iter().find(|(of, _)| *of == service).map_or(&[], |(_, names)| names)
 }
 
+/// Returns the message for an unknown option, with the nearest known name.
 fn unknown(service: Service, name: &str) -> String {
     if matches!(service, Service::Directory | Service::Memory) {
         return format!("{name}: a folder has no options");
@@ -300,6 +317,7 @@ fn unknown(service: Service, name: &str) -> String {
     format!("{name} is not an option of this store{hint}")
 }
 
+/// Returns the message for a Secret in which no file is an option.
 fn useless(service: Service, secret: &[(String, String)]) -> String {
     if matches!(service, Service::Directory | Service::Memory) {
         return "a folder needs no Secret".to_owned();

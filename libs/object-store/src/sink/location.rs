@@ -1,28 +1,27 @@
-//! The URL of a store.
+//! The URL of a sink.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use object_store::path::Path;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Service {
-    S3,
-    Google,
-    Azure,
-    Directory,
-}
+use crate::place::{Service, is_name};
 
+/// Where a [`Sink`](super::Sink) writes: a bucket and a prefix in it, or a directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Location {
+pub struct Location {
+    /// The kind of the store.
     pub(super) service: Service,
-    /// Empty for a directory.
+    /// The name of the bucket or container. It is empty for a directory.
     pub(super) bucket: String,
-    /// For a directory, its path from the root.
+    /// The path below which files go. For a directory, it is its path from the root.
     pub(super) prefix: Path,
 }
 
 impl Location {
-    /// No error quotes the URL, which may have credentials by mistake.
-    pub(super) fn parse(url: &str) -> Result<Self> {
+    /// Reads the `Url` of a target.
+    ///
+    /// # Errors
+    /// The text is no such URL. No error quotes it, because it may have credentials by mistake.
+    pub fn parse(url: &str) -> Result<Self> {
         let (service, rest) = match url.split_once("://") {
             Some(("s3", rest)) => (Service::S3, rest),
             Some(("gs", rest)) => (Service::Google, rest),
@@ -36,16 +35,10 @@ impl Location {
             ensure!(rest.starts_with('/'), "the Url of a folder has three slashes: file:///folder");
             Path::from_url_path(prefix)
         } else {
-            ensure!(is_word(bucket), "Url has no valid bucket name");
+            ensure!(is_name(bucket), "Url has no valid bucket name");
             Path::parse(prefix)
         };
         let prefix = prefix.ok().context("the path of Url has an empty or invalid part")?;
         Ok(Self { service, bucket: bucket.to_owned(), prefix })
     }
-}
-
-/// Whether the text can be a part of a host name.
-pub(super) fn is_word(text: &str) -> bool {
-    text.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && text.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))
 }

@@ -1,23 +1,15 @@
-//! The options of `object_store` for a target. They always name credentials, because without any, that crate asks the cloud's
+//! The options of `object_store` for a sink. They always name credentials, because without any, that crate asks the cloud's
 //! metadata service for those of the machine.
 
 use std::collections::BTreeMap;
-use std::str::FromStr;
 
 use anyhow::{Result, bail, ensure};
-use object_store::aws::AmazonS3ConfigKey;
-use object_store::azure::AzureConfigKey;
-use object_store::gcp::GoogleConfigKey;
 
-use super::location::{Location, Service, is_word};
-use crate::target::FilesConfig;
-use crate::target::endpoint::parse_url;
-use crate::target::secret::Secret;
+use super::{Location, SinkSettings};
+use crate::options::{Options, is_endpoint, is_key_instead_of_path, known};
+use crate::place::{Service, is_name};
 
-/// By the canonical names of `object_store`.
-pub(super) type Options = BTreeMap<String, String>;
-
-/// What counts without `CredentialsDir`. A web identity is left out: a worker's token is for the database, not for a cloud.
+/// The variables that count without `CredentialsDir`. A web identity is left out: a worker's token is for the database, not for a cloud.
 const VARIABLES: [&str; 10] = [
     "AWS_ACCESS_KEY_ID",
     "AWS_SECRET_ACCESS_KEY",
@@ -30,19 +22,21 @@ const VARIABLES: [&str; 10] = [
     "AZURE_STORAGE_ACCOUNT_KEY",
     "AZURE_STORAGE_SAS_TOKEN",
 ];
-/// Each list is enough to get credentials. Messages name the first.
+/// The sets of options that are each enough to get credentials for S3. Messages name the first.
 const S3_CREDENTIALS: &[&[&str]] = &[
     &["aws_access_key_id", "aws_secret_access_key"],
     &["aws_role_arn", "aws_web_identity_token_file"],
     &["aws_container_credentials_full_uri", "aws_container_authorization_token_file"],
     &["aws_metadata_endpoint"],
 ];
+/// Like [`S3_CREDENTIALS`], for Google.
 const GOOGLE_CREDENTIALS: &[&[&str]] = &[
     &["google_service_account_key"],
     &["google_service_account"],
     &["google_application_credentials"],
     &["google_bearer_token"],
 ];
+/// Like [`S3_CREDENTIALS`], for Azure.
 const AZURE_CREDENTIALS: &[&[&str]] = &[
     &["azure_storage_account_key"],
     &["azure_storage_sas_key"],
@@ -51,39 +45,30 @@ const AZURE_CREDENTIALS: &[&[&str]] = &[
     &["azure_storage_client_id", "azure_storage_tenant_id", "azure_federated_token_file"],
     &["azure_msi_endpoint"],
 ];
-/// Their value is the path of a key. In a Secret, a file of such a name usually is the key.
-const KEY_FILES: [&str; 2] = ["google_service_account", "google_application_credentials"];
-const ENDPOINTS: [&str; 3] = ["aws_endpoint", "google_base_url", "azure_storage_endpoint"];
-const CREDENTIAL_ENDPOINTS: [&str; 5] = [
-    "aws_endpoint_url_sts",
-    "aws_metadata_endpoint",
-    "aws_container_credentials_full_uri",
-    "azure_storage_authority_host",
-    "azure_msi_endpoint",
-];
 
-pub(super) fn of_environment() -> Secret {
+/// Returns those of [`VARIABLES`] that are set, with their values.
+pub(super) fn of_environment() -> BTreeMap<String, String> {
     let variable = |name: &str| Some((name.to_owned(), std::env::var(name).ok()?));
     VARIABLES.into_iter().filter_map(variable).collect()
 }
 
-/// The configuration counts before the secret.
+/// Returns the options of a sink. The settings count before the secret.
 pub(super) fn gather(
     location: &Location,
-    config: &FilesConfig,
-    secret: &Secret,
+    config: &SinkSettings<'_>,
+    secret: &BTreeMap<String, String>,
 ) -> Result<Options> {
     let (endpoint, credentials) = match location.service {
         Service::S3 => ("aws_endpoint", S3_CREDENTIALS),
         Service::Google => ("google_base_url", GOOGLE_CREDENTIALS),
         Service::Azure => ("azure_storage_endpoint", AZURE_CREDENTIALS),
-        Service::Directory => return Ok(Options::new()),
+        Service::Directory | Service::Memory => return Ok(Options::new()),
     };
     let mut options = Options::new();
     for (file, value) in secret.iter().filter(|(_, value)| !value.is_empty()) {
-        let Some(name) = canonical(location.service, file) else { continue };
-        let is_key = KEY_FILES.contains(&name.as_str()) && value.starts_with('{');
-        let folder = config.credentials_dir.as_ref().filter(|_| is_key);
+        let Some(name) = known(location.service, file) else { continue };
+        let is_key = is_key_instead_of_path(&name, value);
+        let folder = config.credentials_dir.filter(|_| is_key);
         let path = folder.map(|folder| folder.join(file).display().to_string());
         options.insert(name, path.unwrap_or_else(|| value.clone()));
     }
@@ -93,47 +78,35 @@ pub(super) fn gather(
     if let Some(region) = options.remove("aws_default_region") {
         options.entry("aws_region".to_owned()).or_insert(region);
     }
-    if let Some(url) = &config.endpoint {
-        options.insert(endpoint.to_owned(), url.0.clone());
+    if let Some(url) = config.endpoint {
+        options.insert(endpoint.to_owned(), url.to_owned());
     }
-    if let Some(region) = &config.region {
+    if let Some(region) = config.region {
         ensure!(location.service == Service::S3, "Region is only for s3://");
-        options.insert("aws_region".to_owned(), region.clone());
+        options.insert("aws_region".to_owned(), region.to_owned());
     }
     if !credentials.iter().any(|names| names.iter().all(|name| options.contains_key(*name))) {
         let names = credentials.first().copied().unwrap_or_default().join(" and ").to_uppercase();
         bail!("the store has no credentials: CredentialsDir needs files such as {names}");
     }
-    options.iter().try_for_each(|(name, value)| check(name, value))?;
+    options.iter().try_for_each(|(name, value)| check(config, name, value))?;
     add_defaults(location, options.get(endpoint).cloned().as_deref(), &mut options);
     Ok(options)
 }
 
-fn canonical(service: Service, name: &str) -> Option<String> {
-    fn parse<K: FromStr + AsRef<str>>(name: &str) -> Option<String> {
-        name.parse::<K>().ok().map(|key| key.as_ref().to_owned())
-    }
-    let name = name.to_ascii_lowercase().replace('-', "_");
-    match service {
-        Service::S3 => parse::<AmazonS3ConfigKey>(&name),
-        Service::Google => parse::<GoogleConfigKey>(&name),
-        Service::Azure => parse::<AzureConfigKey>(&name),
-        Service::Directory => None,
-    }
-}
-
-/// `object_store` panics on values that do not fit into a URL or a header.
-fn check(name: &str, value: &str) -> Result<()> {
-    if ENDPOINTS.contains(&name) || CREDENTIAL_ENDPOINTS.contains(&name) {
-        parse_url(value).map_err(|error| error.context(name.to_owned()))?;
+/// Rejects a value that does not fit into a URL or a header, on which `object_store` panics.
+fn check(config: &SinkSettings<'_>, name: &str, value: &str) -> Result<()> {
+    if is_endpoint(name) {
+        (config.check_endpoint)(value).map_err(|error| error.context(name.to_owned()))?;
     } else if matches!(name, "aws_region" | "azure_storage_account_name") {
-        ensure!(is_word(value), "{name} may have only letters, digits, '-', '_' and '.'");
+        ensure!(is_name(value), "{name} may have only letters, digits, '-', '_' and '.'");
     } else if !matches!(name, "google_service_account_key" | "proxy_ca_certificate") {
         ensure!(!value.contains(char::is_control), "{name} has a control character");
     }
     Ok(())
 }
 
+/// Adds the options that the endpoint needs, unless they are given.
 fn add_defaults(location: &Location, endpoint: Option<&str>, options: &mut Options) {
     let mut add = |name: &str, value: &str| {
         options.entry(name.to_owned()).or_insert_with(|| value.to_owned());
@@ -147,6 +120,28 @@ fn add_defaults(location: &Location, endpoint: Option<&str>, options: &mut Optio
         // Amazon's certificates do not fit buckets with a dot.
         if !location.bucket.contains('.') {
             add("aws_virtual_hosted_style_request", "true");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn incomplete_credentials_are_refused_instead_of_asking_a_metadata_service() {
+        let secret = ["AWS_ROLE_ARN", "AWS_ACCESS_KEY_ID", "AZURE_CLIENT_ID", "AZURE_TENANT_ID"];
+        let secret = secret.map(|name| (name.to_owned(), "x".to_owned())).into();
+        let settings = SinkSettings {
+            endpoint: None,
+            region: None,
+            credentials_dir: None,
+            tls_dir: None,
+            check_endpoint: |_| Ok(()),
+        };
+        for url in ["s3://lake", "gs://lake", "az://lake"] {
+            let error = gather(&Location::parse(url).unwrap(), &settings, &secret).unwrap_err();
+            assert!(error.to_string().contains("no credentials"), "{error}");
         }
     }
 }

@@ -1,38 +1,72 @@
 //! Says in words why a store did not do what it should.
+//!
+//! Of a server's answer, a message shows only the status or the error code. Servers quote the request with its token, and
+//! [`Redaction`] does not know the tokens that a client has fetched by itself.
 
 use std::error::Error;
 
 use object_store::Error as Cause;
 
-use super::place::Service;
-use super::redaction::Redaction;
+use crate::place::Service;
+use crate::redaction::Redaction;
 
+/// The error codes for a bucket or container that does not exist.
 const NO_BUCKET_CODES: &[&str] = &["NoSuchBucket", "ContainerNotFound"];
+/// The advice for [`RefusalKind::InvalidKey`].
 const INVALID_KEY: &str =
     "the name of an object has an empty segment, `.`, `..` or a control character";
+/// What precedes the status in the error for a server's answer. The body follows the status, after a colon.
+const STATUS_MARK: &str = "status code: ";
+/// The most characters of an error code that a message shows.
+const CODE_CHARS_MAX: usize = 64;
 
 /// Why a call to the store failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
     /// The store itself says that it has no such file. Only reads fail this way.
     #[error("{path} is missing in the backup store")]
-    Missing { path: String },
+    Missing {
+        /// The path of the file, relative to the folder.
+        path: String,
+    },
     /// Somebody has to change something first: a key, a right, a setting.
     #[error("{store}: {reason}")]
-    Refused { store: String, kind: RefusalKind, reason: String },
+    Refused {
+        /// The URL of the store.
+        store: String,
+        /// The refusal, for callers that tell some apart.
+        kind: RefusalKind,
+        /// What to change, without secrets.
+        reason: String,
+    },
     /// The store cannot be reached, is too slow or full. Worth another try later.
     #[error("{store} is unavailable: {reason}")]
-    Unavailable { store: String, reason: String },
+    Unavailable {
+        /// The URL of the store.
+        store: String,
+        /// What has failed, without secrets.
+        reason: String,
+    },
     /// The file or the folder is larger than anything that Stator writes.
     #[error("{path} in {store} has more than {limit}")]
-    TooLarge { store: String, path: String, limit: String },
+    TooLarge {
+        /// The URL of the store.
+        store: String,
+        /// The path of the file or folder.
+        path: String,
+        /// The limit, with its unit.
+        limit: String,
+    },
 }
 
 /// The refusals that callers tell apart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RefusalKind {
+    /// The bucket or container does not exist.
     MissingBucket,
+    /// A listing has an object whose name the client cannot address.
     InvalidKey,
+    /// Any other refusal.
     Other,
 }
 
@@ -49,6 +83,7 @@ impl StoreError {
         matches!(self, Self::Unavailable { .. })
     }
 
+    /// Whether the bucket or container does not exist.
     #[must_use]
     pub fn is_missing_bucket(&self) -> bool {
         matches!(self, Self::Refused { kind: RefusalKind::MissingBucket, .. })
@@ -122,7 +157,8 @@ const REFUSALS: &[(&[&str], &str)] = &[
 
 /// Whether the store itself says that the file does not exist. The status 404 alone is no proof: a gateway without a healthy
 /// backend sends it too.
-pub(super) fn is_missing(service: Service, error: &Cause) -> bool {
+#[must_use]
+pub fn is_missing(service: Service, error: &Cause) -> bool {
     if !matches!(error, Cause::NotFound { .. }) {
         return false;
     }
@@ -139,7 +175,7 @@ pub(super) fn is_missing(service: Service, error: &Cause) -> bool {
 }
 
 /// What `error` means for a call to `store`, unless it [`is_missing`].
-pub(super) fn explain(store: &str, error: &Cause, redaction: &Redaction) -> StoreError {
+pub(crate) fn explain(store: &str, error: &Cause, redaction: &Redaction) -> StoreError {
     // The outer errors have the URL of the request, which may be signed.
     let cause = causes(error).pop().unwrap_or_default();
     let (store, detail) = (store.to_owned(), redaction.apply(&detail(&cause)));
@@ -165,7 +201,7 @@ pub(super) fn explain(store: &str, error: &Cause, redaction: &Redaction) -> Stor
 }
 
 /// Why a client cannot be built, down to the innermost cause.
-pub(super) fn explain_build(error: &Cause, redaction: &Redaction) -> String {
+pub(crate) fn explain_build(error: &Cause, redaction: &Redaction) -> String {
     // The outermost text of a generic error only adds the name of the service.
     let causes = causes(error).into_iter().skip(matches!(error, Cause::Generic { .. }).into());
     let text = causes.reduce(|text, cause| match text.contains(&cause) {
@@ -180,6 +216,7 @@ pub(super) fn explain_build(error: &Cause, redaction: &Redaction) -> String {
     }
 }
 
+/// Returns what somebody has to change, if `cause` is one of the [`REFUSALS`].
 fn advice(cause: &str) -> Option<&'static str> {
     let refusal = REFUSALS.iter().find(|(marks, _)| marks.iter().any(|mark| cause.contains(mark)));
     refusal.map(|(_, words)| *words)
@@ -191,13 +228,36 @@ fn causes(error: &Cause) -> Vec<String> {
     std::iter::successors(Some(first), |&cause| cause.source()).map(ToString::to_string).collect()
 }
 
-/// The part of it that fits on a line.
+/// Returns the status and the error code of a server's answer, or else the innermost cause. It gives no advice.
+pub(crate) fn summary(error: &Cause, redaction: &Redaction) -> String {
+    let cause = causes(error).pop().unwrap_or_default();
+    redaction.apply(&match (status(&cause), code(&cause)) {
+        (Some((_, status)), Some(code)) => format!("{status} ({code})"),
+        (Some((_, status)), None) => status.to_owned(),
+        (None, _) => detail(&cause),
+    })
+}
+
+/// Returns the error code of a server's answer. Without one it returns the first line of `cause`, up to the answer's body.
 fn detail(cause: &str) -> String {
-    match ["Code", "Message"].map(|name| element(cause, name)) {
-        [Some(code), Some(message)] => format!("{code}: {message}"),
-        [Some(code), None] => code.to_owned(),
-        _ => cause.lines().next().unwrap_or_default().trim().to_owned(),
-    }
+    let line = cause.lines().next().unwrap_or_default().trim();
+    code(cause).unwrap_or_else(|| match status(line) {
+        Some((before, status)) => format!("{before}{STATUS_MARK}{status}"),
+        None => line.to_owned(),
+    })
+}
+
+/// Returns the text before [`STATUS_MARK`] and the status after it, if `cause` is a server's answer.
+fn status(cause: &str) -> Option<(&str, &str)> {
+    let (before, answer) = cause.split_once(STATUS_MARK)?;
+    Some((before, answer.split(':').next()?))
+}
+
+/// Returns the error code in a server's answer, such as `AccessDenied` or `KMS.DisabledException`.
+fn code(cause: &str) -> Option<String> {
+    let text = cause.split_once("<Code>")?.1.trim_start();
+    let code = text.chars().take_while(|c| c.is_ascii_alphanumeric() || *c == '.');
+    Some(code.take(CODE_CHARS_MAX).collect())
 }
 
 /// The text of an element of XML.
@@ -227,12 +287,12 @@ mod tests {
         };
         check(
             &answer("RequestTimeTooSkewed", "The difference is too large."),
-            "s3://bucket: the clock of this node differs from the store's; synchronize it with NTP (RequestTimeTooSkewed: The difference is too large.)",
+            "s3://bucket: the clock of this node differs from the store's; synchronize it with NTP (RequestTimeTooSkewed)",
             false,
         );
         check(
             &answer("SignatureDoesNotMatch", "Check your key."),
-            "s3://bucket: the store does not accept the key (SignatureDoesNotMatch: Check your key.)",
+            "s3://bucket: the store does not accept the key (SignatureDoesNotMatch)",
             false,
         );
         check(
@@ -240,6 +300,25 @@ mod tests {
             "s3://bucket: the certificate of the store is from an authority that this node does not know (invalid peer certificate: UnknownIssuer)",
             false,
         );
+    }
+
+    #[test]
+    fn no_message_shows_the_body_of_an_answer() {
+        let answer = "Server returned non-2xx status code: 400 Bad Request";
+        for (text, explained, summarized) in [
+            (format!("{answer}: token hush"), answer, "400 Bad Request"),
+            (
+                format!("{answer}: <Code>Odd.Token hush</Code><Message>hush</Message>"),
+                "Odd.Token",
+                "400 Bad Request (Odd.Token)",
+            ),
+            ("error response: <Code>Odd</Code>hush".to_owned(), "Odd", "Odd"),
+            ("Connection reset\nhush".to_owned(), "Connection reset", "Connection reset"),
+        ] {
+            check(&text, &format!("s3://bucket is unavailable: {explained}"), true);
+            let error = Cause::Generic { store: "S3", source: text.into() };
+            assert_eq!(summary(&error, &Redaction::default()), summarized);
+        }
     }
 
     #[test]

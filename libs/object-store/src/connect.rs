@@ -1,33 +1,26 @@
-//! Makes a client of a store from the flags, a Secret and the environment.
+//! Makes a client of a backup store from the flags, a Secret and the environment.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
-use object_store::aws::AmazonS3Builder;
-use object_store::azure::MicrosoftAzureBuilder;
-use object_store::gcp::GoogleCloudStorageBuilder;
-use object_store::list::PaginatedListStore;
-use object_store::local::LocalFileSystem;
-use object_store::memory::InMemory;
-use object_store::{
-    BackoffConfig, Certificate, ClientOptions, HeaderValue, ObjectStore, RetryConfig,
-};
+use object_store::{BackoffConfig, Certificate, ClientOptions, HeaderValue, RetryConfig};
 use stator_kit::text;
 
-use super::options::{self, GOOGLE_KEY_FILES, Options};
-use super::place::{Service, StoreUrl};
-use super::redaction::Redaction;
-use super::refusal::explain_build;
+use crate::client::Client;
+use crate::options::{self, Options, SECRET_BYTES_MAX};
+use crate::place::{Service, StoreUrl};
+use crate::redaction::Redaction;
+use crate::refusal::explain_build;
 
-/// A file of a Secret is a key or a JSON document with one.
-const SECRET_BYTES_MAX: u64 = 64 * 1024;
+/// The largest bundle of CA certificates.
 const CA_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
+/// The time for opening a connection.
 const CONNECT_TIME: Duration = Duration::from_secs(5);
-/// For sending a request with its body, and for each read of the answer: a part of 8 MiB at two megabits a second.
+/// The time for sending a request with its body, and for each read of the answer: a part of 8 MiB at two megabits a second.
 const STEP_TIME: Duration = Duration::from_secs(35);
+/// How often a failed request is repeated.
 const RETRIES: usize = 6;
 /// After this time a failed request is not repeated.
 const RETRY_TIME: Duration = Duration::from_secs(45);
@@ -45,7 +38,17 @@ pub struct StoreSettings {
     pub ca: Option<PathBuf>,
 }
 
-/// The options may have keys in them.
+impl StoreSettings {
+    /// Checks the names of the options. Unlike the files, they cannot be repaired while the process runs.
+    ///
+    /// # Errors
+    /// `service` has no such option, or backups cannot work with it.
+    pub fn check_option_names(&self, service: Service) -> Result<(), String> {
+        options::of_flags(service, &self.options).map(drop)
+    }
+}
+
+/// Shows only the names of the options, because their values may be keys.
 impl fmt::Debug for StoreSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names: Vec<_> = self.options.iter().map(|(name, _)| options::shown(name)).collect();
@@ -74,10 +77,13 @@ pub fn parse_option(text: &str) -> Result<(String, String), String> {
 }
 
 /// The files of a Secret with their texts, by name.
-pub(super) type Secret = Vec<(String, String)>;
+pub type Secret = Vec<(String, String)>;
 
-/// Reads the folder of a Secret. A mounted one also has hidden files and folders, with which Kubernetes replaces all files at once.
-pub(super) fn read_secret(folder: &Path) -> Result<Secret, String> {
+/// Returns the files of a Secret that are not empty. It skips the hidden entries with which Kubernetes replaces all files at once.
+///
+/// # Errors
+/// The folder or one of its files cannot be read.
+pub fn read_secret(folder: &Path) -> Result<Secret, String> {
     let told = |error: &dyn fmt::Display| format!("{}: {error}", folder.display());
     let mut secret = Secret::new();
     for entry in std::fs::read_dir(folder).map_err(|error| told(&error))? {
@@ -97,28 +103,11 @@ pub(super) fn read_secret(folder: &Path) -> Result<Secret, String> {
     Ok(secret)
 }
 
-/// A client of one bucket.
-pub(super) struct Client {
-    pub(super) store: Arc<dyn ObjectStore>,
-    /// The same client, if the service lists by any prefix and not only by folder.
-    pub(super) pages: Option<Arc<dyn PaginatedListStore>>,
-    /// Removes secrets from the client's errors.
-    pub(super) redaction: Redaction,
-}
-
-impl Client {
-    fn local(store: impl ObjectStore) -> Self {
-        Self { store: Arc::new(store), pages: None, redaction: Redaction::default() }
-    }
-
-    fn remote(store: impl ObjectStore + PaginatedListStore) -> Self {
-        let store = Arc::new(store);
-        Self { store: store.clone(), pages: Some(store), redaction: Redaction::default() }
-    }
-}
-
-/// Makes a client. It connects with the first request.
-pub(super) fn connect(
+/// Returns a client of the bucket of `place`. It blocks while it reads files, and connects with the first request.
+///
+/// # Errors
+/// The options, the Secret, the CA file or the directory cannot be used. The text has no secret.
+pub fn connect(
     place: &StoreUrl,
     settings: &StoreSettings,
     secret: Option<&Secret>,
@@ -129,33 +118,37 @@ pub(super) fn connect(
         options::gather(place.service, &settings.options, given.as_deref(), |variable| {
             std::env::var(variable).ok()
         })?;
-    let build = match place.service {
-        Service::Memory => return Ok(Client::local(InMemory::new())),
+    match place.service {
+        Service::Memory => return Ok(Client::memory()),
         Service::Directory => return directory(Path::new(&place.bucket)),
-        Service::S3 => s3,
-        Service::Google => google,
-        Service::Azure => azure,
-    };
+        Service::S3 | Service::Google | Service::Azure => {}
+    }
     options::check_values(&options)?;
-    let redaction = redaction(place.service, &options, secret);
+    let of_secret = secret.into_iter().flatten().map(|(_, value)| value.as_str());
+    let redaction = Redaction::of_store(place.service, &options, of_secret);
     let http = http_client(settings)?;
-    let mut built = build(place, options.clone(), http.clone());
+    match place.service {
+        Service::Google => allow_plain(&mut options, "google_base_url"),
+        Service::Azure => allow_plain(&mut options, "azure_storage_endpoint"),
+        _ => adapt_s3(&place.bucket, &mut options),
+    }
+    let build = |options: &Options| {
+        Client::remote(place.service, &place.bucket, options, http.clone(), retries(), &redaction)
+    };
+    let mut built = build(&options);
     if built.is_err() && options::endpoint(&options).is_some_and(|url| url.starts_with("http://")) {
         // The HTTP client insists on the system's CA roots, although it needs none for this endpoint.
         options.insert("disable_system_certificates".to_owned(), "true".to_owned());
-        built = build(place, options, http);
+        built = build(&options);
     }
-    match built {
-        Ok(client) => Ok(Client { redaction, ..client }),
-        Err(error) => Err(explain_build(&error, &redaction)),
-    }
+    built.map_err(|error| explain_build(&error, &redaction))
 }
 
-/// Two of Google's options name a key file. In a Secret, a file of such a name usually is the key.
+/// Returns `secret` with the path of each Google key in place of its text, where the option expects a path.
 fn with_key_files(service: Service, secret: &Secret, folder: &Path) -> Secret {
     let entries = secret.iter().map(|(name, value)| {
         let option = options::known(service, name).unwrap_or_default();
-        if GOOGLE_KEY_FILES.contains(&option.as_str()) && value.starts_with('{') {
+        if options::is_key_instead_of_path(&option, value) {
             return (name.clone(), folder.join(name).display().to_string());
         }
         (name.clone(), value.clone())
@@ -163,31 +156,21 @@ fn with_key_files(service: Service, secret: &Secret, folder: &Path) -> Secret {
     entries.collect()
 }
 
-/// Covers every value of the Secret, all credentials among the options, and the key files that they name.
-fn redaction(service: Service, options: &Options, secret: Option<&Secret>) -> Redaction {
-    let files = GOOGLE_KEY_FILES.iter().filter_map(|name| options.get(*name));
-    let files: Vec<String> =
-        files.filter_map(|path| text::read(Path::new(path), SECRET_BYTES_MAX).ok()).collect();
-    let of_secret = secret.into_iter().flatten().map(|(_, value)| value.as_str());
-    let values = options::sensitive_values(service, options).into_iter().chain(of_secret);
-    Redaction::of(values.chain(files.iter().map(String::as_str)))
-}
-
-/// The reason for users, if the directory of a store does not exist.
-pub(super) fn missing_directory(path: &Path) -> Option<String> {
+/// Returns the reason for users, if the directory of a store does not exist.
+pub fn missing_directory(path: &Path) -> Option<String> {
     (!path.is_dir())
         .then(|| format!("there is no folder {}; is the volume mounted?", path.display()))
 }
 
+/// Returns a client of a directory. A missing one is not created, because its volume may not be mounted.
 fn directory(path: &Path) -> Result<Client, String> {
     if let Some(reason) = missing_directory(path) {
         return Err(reason);
     }
-    let files = LocalFileSystem::new_with_prefix(path).map_err(|error| error.to_string())?;
-    // By default a file could be empty after a power cut.
-    Ok(Client::local(files.with_fsync(true)))
+    Client::directory(path).map_err(|error| error.to_string())
 }
 
+/// Returns the options of the HTTP client: timeouts, content types and further CAs.
 fn http_client(settings: &StoreSettings) -> Result<ClientOptions, String> {
     let agent = HeaderValue::from_static(concat!("stator/", env!("CARGO_PKG_VERSION")));
     let mut client = ClientOptions::new()
@@ -213,6 +196,7 @@ fn http_client(settings: &StoreSettings) -> Result<ClientOptions, String> {
     Ok(client)
 }
 
+/// Returns how failed requests are repeated.
 fn retries() -> RetryConfig {
     let backoff = BackoffConfig {
         init_backoff: Duration::from_millis(100),
@@ -222,48 +206,7 @@ fn retries() -> RetryConfig {
     RetryConfig { backoff, max_retries: RETRIES, retry_timeout: RETRY_TIME }
 }
 
-fn s3(
-    place: &StoreUrl,
-    mut options: Options,
-    client: ClientOptions,
-) -> object_store::Result<Client> {
-    adapt_s3(&place.bucket, &mut options);
-    let mut builder = AmazonS3Builder::new().with_client_options(client).with_retry(retries());
-    for (name, value) in options {
-        builder = builder.with_config(name.parse()?, value);
-    }
-    Ok(Client::remote(builder.with_bucket_name(&place.bucket).build()?))
-}
-
-fn google(
-    place: &StoreUrl,
-    mut options: Options,
-    client: ClientOptions,
-) -> object_store::Result<Client> {
-    allow_plain(&mut options, "google_base_url");
-    let mut builder =
-        GoogleCloudStorageBuilder::new().with_client_options(client).with_retry(retries());
-    for (name, value) in options {
-        builder = builder.with_config(name.parse()?, value);
-    }
-    Ok(Client::remote(builder.with_bucket_name(&place.bucket).build()?))
-}
-
-fn azure(
-    place: &StoreUrl,
-    mut options: Options,
-    client: ClientOptions,
-) -> object_store::Result<Client> {
-    allow_plain(&mut options, "azure_storage_endpoint");
-    let mut builder =
-        MicrosoftAzureBuilder::new().with_client_options(client).with_retry(retries());
-    for (name, value) in options {
-        builder = builder.with_config(name.parse()?, value);
-    }
-    Ok(Client::remote(builder.with_container_name(&place.bucket).build()?))
-}
-
-/// An endpoint with `http://` says that its user wants no TLS.
+/// Allows HTTP without TLS if the option `endpoint` begins with `http://`.
 fn allow_plain(options: &mut Options, endpoint: &str) {
     if options.get(endpoint).is_some_and(|url| url.starts_with("http://")) {
         options.entry("allow_http".to_owned()).or_insert_with(|| "true".to_owned());

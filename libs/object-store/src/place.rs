@@ -2,27 +2,40 @@
 
 use std::fmt;
 
-/// What speaks to the store.
+use crate::options::is_word;
+
+/// The kind of a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Service {
+pub enum Service {
+    /// Amazon S3, or a server with its API.
     S3,
+    /// Google Cloud Storage.
     Google,
+    /// Azure Blob Storage.
     Azure,
+    /// A directory of this machine.
     Directory,
+    /// The memory of this process, for tests. No URL selects it.
     Memory,
 }
 
 /// A bucket, a container or a directory, and a folder in it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct StoreUrl {
+pub struct StoreUrl {
+    /// The kind of the store.
     pub service: Service,
+    /// The name of the bucket or container, or the absolute path of the directory.
     pub bucket: String,
+    /// The path within the bucket, without a slash at either end. It may be empty.
     pub folder: String,
 }
 
 impl StoreUrl {
-    /// Reads the URL of a store.
-    pub(super) fn parse(url: &str) -> Result<Self, String> {
+    /// Reads the URL of a backup store.
+    ///
+    /// # Errors
+    /// The text is no such URL. The message quotes it, unless it has credentials.
+    pub fn parse(url: &str) -> Result<Self, String> {
         let url = url.trim();
         if has_credentials(url) {
             return Err(
@@ -56,15 +69,18 @@ impl StoreUrl {
     }
 
     /// Whether `other` is this place or lies in it.
-    pub(super) fn has(&self, other: &Self) -> bool {
+    pub fn has(&self, other: &Self) -> bool {
         let [own, path] = [self, other].map(|place| joined(&place.bucket, &place.folder));
         let rest = path.strip_prefix(&own);
         self.service == other.service
             && rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 
-    /// Another bucket of the same service. A directory has no buckets: there it is a folder of this name.
-    pub(super) fn other(&self, bucket: &str, folder: &str) -> Result<Self, String> {
+    /// Returns a folder in another bucket of the same service. A directory has no buckets: there it is a folder of this name.
+    ///
+    /// # Errors
+    /// The bucket or the folder has an invalid name.
+    pub fn other(&self, bucket: &str, folder: &str) -> Result<Self, String> {
         let (name, folder) = (checked_bucket(bucket)?, checked_folder(folder)?);
         let (bucket, folder) = match self.service {
             Service::Directory | Service::Memory => (self.bucket.clone(), joined(&name, &folder)),
@@ -74,7 +90,7 @@ impl StoreUrl {
     }
 }
 
-/// As in a URL.
+/// Writes the place as a URL.
 impl fmt::Display for StoreUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scheme = match self.service {
@@ -88,8 +104,8 @@ impl fmt::Display for StoreUrl {
     }
 }
 
-/// One path below another. Either may be empty.
-pub(super) fn joined(folder: &str, path: &str) -> String {
+/// Returns `path` below `folder`. Either may be empty.
+pub fn joined(folder: &str, path: &str) -> String {
     match (folder, path) {
         ("", one) | (one, "") => one.to_owned(),
         (folder, path) => format!("{folder}/{path}"),
@@ -106,6 +122,7 @@ fn has_credentials(url: &str) -> bool {
         || url.contains("&sig=")
 }
 
+/// Returns the place of a `file://` URL. `rest` is the part after the scheme.
 fn directory(url: &str, rest: &str) -> Result<StoreUrl, String> {
     match unescaped(rest) {
         Some(path) if path.starts_with('/') => {
@@ -116,12 +133,21 @@ fn directory(url: &str, rest: &str) -> Result<StoreUrl, String> {
     }
 }
 
-fn checked_bucket(name: &str) -> Result<String, String> {
-    let is_name = name.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
-    if is_name { Ok(name.to_owned()) } else { Err(format!("{name:?} is not a valid bucket name")) }
+/// Whether the text can be a part of a host name, as buckets, Regions and accounts are.
+pub(crate) fn is_name(text: &str) -> bool {
+    text.starts_with(|c: char| c.is_ascii_alphanumeric()) && is_word(text)
 }
 
+/// Returns the name of a bucket, if it is valid.
+fn checked_bucket(name: &str) -> Result<String, String> {
+    if is_name(name) {
+        Ok(name.to_owned())
+    } else {
+        Err(format!("{name:?} is not a valid bucket name"))
+    }
+}
+
+/// Returns the path without its outer slashes, if no segment is empty, `.` or `..`.
 fn checked_folder(folder: &str) -> Result<String, String> {
     let folder = folder.trim_matches('/');
     let is_odd = |part: &str| matches!(part, "" | "." | "..");
