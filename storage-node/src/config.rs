@@ -14,20 +14,20 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
+use stator_core::options::{PartitionLimits, ScrubOptions, Upkeep};
 use stator_kit::memory::MemoryArgs;
 use stator_kit::sigv4::AccessKeyArgs;
 use stator_kit::telemetry::TelemetryArgs;
 use stator_model::wording::Wording;
+use stator_throttle::Throttling;
+pub(crate) use stator_volume::identity::names::is_node_name;
+use stator_volume::identity::names::{is_address, is_region};
 
 pub use self::access::{AccessArgs, AccessOptions};
 pub use self::backup_store::{AdoptCopyArgs, BackupStoreArgs, BackupStoreCommand};
 pub use self::backups::BackupArgs;
 pub use self::configure::{ConfigureArgs, ConfigureCommand, Machine};
 pub use self::mirrors::{MirrorArgs, MirrorSettings};
-use crate::cluster::{PartitionLimits, ScrubOptions, Upkeep};
-pub(crate) use crate::identity::names::is_node_name;
-use crate::identity::names::{is_address, is_region};
-use crate::throttle::Throttling;
 
 /// The port of node-to-node RPC, unless told otherwise.
 pub(crate) const RPC_PORT: u16 = 7000;
@@ -208,7 +208,7 @@ pub struct DevArgs {
     #[command(flatten)]
     pub backups: BackupArgs,
     #[command(flatten)]
-    pub keys: crate::keys::KeyArgs,
+    pub keys: stator_keys::KeyArgs,
     #[command(flatten)]
     pub upkeep: UpkeepArgs,
 }
@@ -372,7 +372,7 @@ pub struct ServeArgs {
     #[command(flatten)]
     pub backups: BackupArgs,
     #[command(flatten)]
-    pub keys: crate::keys::KeyArgs,
+    pub keys: stator_keys::KeyArgs,
     #[command(flatten)]
     pub upkeep: UpkeepArgs,
 }

@@ -4,9 +4,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use crate::cluster::catalog::CatalogError;
-use crate::engine::EngineError;
-use crate::identity::{BootstrapError, IdentityError};
+use stator_catalog::CatalogError;
+use stator_engine::EngineError;
+use stator_volume::identity::{BootstrapError, IdentityError};
 
 /// Why a node cannot start. Every variant ends the process with its message.
 #[derive(Debug, thiserror::Error)]
@@ -68,7 +68,7 @@ impl StartError {
                 Some(cause.to_string())
             }
             Self::Replication(cause) => {
-                cause.downcast_ref::<crate::replication::StartError>()?.loss()
+                cause.downcast_ref::<stator_replication::StartError>()?.loss()
             }
             _ => None,
         }

@@ -6,20 +6,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Parser;
+use stator_catalog::groups::{GROUPS_MAX, GROUPS_PER_NODE};
+use stator_formats as formats;
+use stator_formats::FormatLevel;
 use stator_kit::clock::SystemWallClock;
 use stator_kit::rng::OsRandom;
 use stator_kit::shutdown::Signals;
 use stator_kit::task::TaskOwner;
-use stator_storage_node::cluster::UnsupportedSettings;
-use stator_storage_node::cluster::catalog::groups::{GROUPS_MAX, GROUPS_PER_NODE};
+use stator_storage_node::commands;
 use stator_storage_node::commands::admin_client::AdminError;
-use stator_storage_node::commands::{self, remove_node};
+use stator_storage_node::commands::remove_node;
 use stator_storage_node::config::{Cli, Command, DevArgs, Peer, ServeArgs};
-use stator_storage_node::formats::{self, FormatLevel};
-use stator_storage_node::identity::volume::BACKUPS;
+use stator_storage_node::log_targets;
 use stator_storage_node::node::{
     BackupPlace, DataDir, Node, NodeOptions, Regions, Seams, Security,
 };
+use stator_tables::unsupported::UnsupportedSettings;
+use stator_volume::identity::volume::BACKUPS;
 
 /// The number of data groups of `dev`: one for each partition of a table.
 const DEV_GROUPS: u32 = 4;
@@ -44,7 +47,8 @@ fn main() -> ExitCode {
 
 fn run(cli: Cli) -> anyhow::Result<()> {
     let Cli { command, wording, telemetry } = cli;
-    let log_filter = stator_kit::telemetry::init(&telemetry)?;
+    let log_filter =
+        stator_kit::telemetry::init_with_moved_modules(&telemetry, log_targets::MOVED)?;
     stator_model::wording::choose(wording);
     let options = match command {
         Command::Dev(args) => dev(args)?,

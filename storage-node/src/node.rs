@@ -24,18 +24,29 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use prometheus_client::registry::Registry;
+use stator_api::ApiMetrics;
 use stator_audit::AuditWriter;
+use stator_database::{Database, DatabaseMetrics};
+use stator_engine::Engine;
+use stator_global::RegionTransport;
 use stator_kit::http::ServerMetrics;
 use stator_kit::ops::Readiness;
 use stator_kit::task::{TaskFailure, TaskOwner};
+use stator_membership::joining::OwnAddress;
+use stator_replication::ReplicationMetrics;
+use stator_replication::rpc::AddressBook;
+use stator_scrub::startup::Repair;
+use stator_scrub::state::Scrub;
+use stator_volume::checked_clock::CheckedClock;
+use stator_volume::disk::DiskMetrics;
+use stator_volume::identity::Bootstrap;
+use stator_volume::identity::bootstrap::BootstrapOptions;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use self::access::Access;
 pub use self::backups::BackupPlace;
 use self::join::Joining;
-#[cfg(test)]
-pub(crate) use self::join::group_configs;
 pub use self::listeners::Addresses;
 use self::listeners::Listeners;
 use self::memory::Budgets;
@@ -46,16 +57,7 @@ use self::regions::keep_recorded;
 use self::rpc_handler::NodeRpc;
 use self::transport::Ways;
 use self::volume::Volume;
-use crate::api::ApiMetrics;
-use crate::checked_clock::CheckedClock;
-use crate::cluster::{Database, DatabaseMetrics, OwnAddress, RegionTransport, Repair, Scrub};
-use crate::disk::DiskMetrics;
-use crate::engine::Engine;
 use crate::error::StartError;
-use crate::identity::Bootstrap;
-use crate::identity::bootstrap::BootstrapOptions;
-use crate::replication::ReplicationMetrics;
-use crate::rpc::AddressBook;
 
 /// How long requests in flight may take to end after the node has stopped accepting.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);

@@ -13,6 +13,8 @@ mod decisions;
 mod documents;
 #[path = "tidy/markdown.rs"]
 mod markdown;
+#[path = "tidy/module_order.rs"]
+mod module_order;
 #[path = "tidy/walls.rs"]
 mod walls;
 #[path = "tidy/words.rs"]
@@ -52,81 +54,50 @@ fn files(ending: &str) -> Vec<PathBuf> {
 
 #[test]
 fn services_share_libraries_and_never_depend_on_each_other() {
-    let check = |folder: &str, allowed: &[&str]| {
+    let check = |folder: &str, allowed: &str| {
         let manifest = fs::read_to_string(root().join(folder).join("Cargo.toml")).unwrap();
-        let ours: Vec<_> = manifest
+        let mut ours: Vec<_> = manifest
             .lines()
             .take_while(|line| *line != "[dev-dependencies]")
-            .filter(|line| line.starts_with("stator-"))
+            .filter_map(|line| line.strip_prefix("stator-"))
             .map(|line| line.split(['.', ' ', '=']).next().unwrap())
             .collect();
-        for name in &ours {
-            assert!(allowed.contains(name), "{folder} depends on {name}");
-        }
-        assert_eq!(ours.len(), allowed.len(), "{folder}: {ours:?}");
+        ours.sort_unstable();
+        assert_eq!(ours.join(" "), allowed, "the crates of ours that {folder} depends on");
     };
-    check("libs/model", &[]);
-    check("libs/kit", &[]);
-    check("libs/front", &["stator-kit", "stator-model"]);
-    check("libs/exchange", &["stator-kit", "stator-model"]);
-    check("libs/policy", &[]);
-    check("libs/iam", &["stator-policy"]);
-    check("libs/scaling", &["stator-model"]);
-    check("libs/audit", &["stator-kit"]);
-    check(
-        "libs/access",
-        &["stator-audit", "stator-iam", "stator-kit", "stator-model", "stator-policy"],
-    );
-    check("storage-node/keys", &["stator-kit"]);
-    check("libs/client", &["stator-kit", "stator-model"]);
-    check("cli/consumer", &["stator-client", "stator-kit", "stator-model"]);
-    check("libs/console", &[]);
-    check("storage-node/types", &[]);
-    check("storage-node/engine", &["stator-types"]);
-    check("storage-node/replication", &["stator-engine", "stator-kit", "stator-types"]);
-    check("storage-node/table", &["stator-model", "stator-types"]);
-    check(
-        "storage-node/backup-files",
-        &["stator-keys", "stator-kit", "stator-model", "stator-table", "stator-types"],
-    );
-    let shared =
-        ["stator-console", "stator-exchange", "stator-front", "stator-kit", "stator-model"];
-    let own = [
-        "stator-backup-files",
-        "stator-engine",
-        "stator-replication",
-        "stator-table",
-        "stator-types",
-    ];
-    let access = ["stator-access", "stator-audit", "stator-iam", "stator-keys", "stator-policy"];
-    check("storage-node", &[&shared[..], &own, &access, &["stator-scaling"]].concat());
-    check(
-        "dax-proxy",
-        &[
-            "stator-access",
-            "stator-audit",
-            "stator-front",
-            "stator-iam",
-            "stator-kit",
-            "stator-model",
-            "stator-policy",
-        ],
-    );
-    check("operator", &["stator-kit", "stator-model"]);
-    check(
-        "cli/stator",
-        &[
-            "stator-client",
-            "stator-console",
-            "stator-consumer",
-            "stator-exchange",
-            "stator-iam",
-            "stator-kit",
-            "stator-model",
-            "stator-policy",
-        ],
-    );
-    check("tools/xtask", &[]);
+    check("libs/access", "admin-api audit iam kit model policy");
+    check("libs/admin-api", "model");
+    check("libs/audit", "kit");
+    check("libs/client", "admin-api kit model");
+    check("libs/console", "");
+    check("libs/exchange", "kit model");
+    check("libs/front", "kit model");
+    check("libs/iam", "policy");
+    check("libs/kit", "");
+    check("libs/lease", "");
+    check("libs/model", "");
+    check("libs/object-store", "kit");
+    check("libs/policy", "");
+    check("libs/scaling", "model");
+    check("libs/schedule", "");
+    check("storage-node/types", "");
+    check("storage-node/keys", "kit");
+    check("storage-node/engine", "types");
+    check("storage-node/replication", "engine kit types");
+    check("storage-node/table", "model types");
+    check("storage-node/backup-files", "keys kit model object-store table types");
+    check("cli/consumer", "client kit model object-store");
+    check("cli/stator", "admin-api client console consumer exchange iam kit model policy");
+    check("dax-proxy", "access audit front iam kit lease model policy");
+    check("operator", "admin-api client kit lease model schedule");
+    check("tools/xtask", "");
+    let node = root().join("storage-node");
+    for manifest in files("Cargo.toml").iter().filter(|manifest| manifest.starts_with(&node)) {
+        let text = fs::read_to_string(manifest).unwrap();
+        for other in ["stator-dax-proxy", "stator-operator", "stator-consumer", "stator."] {
+            assert!(!text.contains(other), "{} depends on {other}", manifest.display());
+        }
+    }
 }
 
 #[test]

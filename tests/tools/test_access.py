@@ -72,7 +72,7 @@ def test_no_operation_serves_a_key_without_rights_or_another_tenant(admin: Calle
 
 def test_no_admin_route_serves_a_key_without_its_action(cluster: Any, admin: Caller) -> None:
     port = f"http://127.0.0.1:{cluster.ports[1][2]}"
-    source = (ROOT / "storage-node/src/api/admin.rs").read_text()
+    source = (ROOT / "storage-node/api/src/admin.rs").read_text()
     routes = re.findall(r'\.route\(\s*"([^"]+)",\s*\w+,\s*(get|post)', source)
     assert len(routes) == source.count(".route(")
     tenant, reader = (admin.new_user(allow(action)).at(port) for action in ("dynamodb:*", "stator-admin:Read"))

@@ -39,7 +39,7 @@ UNSEEN = {
         "reconciles_total",
         "storage_cluster_available",
     },
-    "storage-node/src": {
+    "storage-node": {
         "stator_backups_total",
         "stator_global_table_lag_seconds",
         "stator_global_table_received_items_total",

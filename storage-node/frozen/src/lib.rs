@@ -4,7 +4,9 @@
 //! test calls a line *changed*, another release cannot read the format any more; `docs/internals/formats.md`, section "Changing a
 //! format", says what to do instead.
 
+use serde::Serialize;
 use serde::de::DeserializeOwned;
+use stator_formats::message::{decode, encode};
 use stator_kit::testing::Frozen;
 
 /// Compares every variant of a format that begins with `level`.
@@ -16,6 +18,12 @@ pub fn hold<T: DeserializeOwned>(
     decode: impl Fn(&[u8]) -> Option<T>,
 ) {
     check(level, |frozen| frozen.hold(kind, encode, decode));
+}
+
+/// Compares every variant of a message between nodes, in the envelope of level 1.
+#[track_caller]
+pub fn hold_message<T: Serialize + DeserializeOwned>(kind: &str) {
+    hold::<T>(1, kind, |message| encode(message).to_vec(), |bytes| decode(bytes).ok());
 }
 
 /// Compares one value of a format that begins with `level` and is not in postcard.

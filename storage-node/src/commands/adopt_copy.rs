@@ -3,16 +3,18 @@
 //! Nodes refuse peers with another cluster id, and the id names the cluster's folder in the backup store. So the copy can reach
 //! neither the nodes nor the backups of its original.
 
-use std::fs::{self, File, TryLockError};
+use std::fs;
+use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 
+use stator_formats::FormatLevel;
+use stator_volume::identity::bootstrap::hex_id;
+use stator_volume::identity::volume;
+use stator_volume::identity::volume::REGIONS;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::config::AdoptCopyArgs;
 use crate::error::StartError;
-use crate::formats::FormatLevel;
-use crate::identity::bootstrap::hex_id;
-use crate::identity::volume::{self, REGIONS};
 
 /// Why no volume was changed, or only some. The command may be repeated.
 #[derive(Debug, thiserror::Error)]

@@ -1,12 +1,12 @@
 //! The command `storage-node raise-formats`: asks a running node to raise the level of its cluster's formats.
 
 use stator_client::maintenance;
+use stator_formats::FormatLevel;
 use stator_kit::clock::WallClock;
 use stator_kit::task::TaskOwner;
 
 use super::admin_client::{AdminClient, AdminError};
 use crate::config::RaiseFormatsArgs;
-use crate::formats::FormatLevel;
 
 /// Raises the formats. Returns a line for people that says what has happened.
 ///

@@ -4,10 +4,10 @@ use std::fmt;
 use std::path::PathBuf;
 
 use clap::Args;
+use stator_backup_files::store::StoreSettings;
+use stator_backups::schedule::{BackupSchedule, Retention, Timetable};
 
 use super::mirrors::{MirrorArgs, OptionParser};
-use crate::backup_files::store::StoreSettings;
-use crate::cluster::{BackupSchedule, Retention, Timetable};
 
 /// Flags for backups and recovery.
 #[derive(Clone, Args)]

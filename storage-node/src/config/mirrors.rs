@@ -8,9 +8,9 @@ use std::time::Duration;
 use clap::builder::TypedValueParser;
 use clap::error::ErrorKind;
 use clap::{Arg, Args, Command};
+use stator_backup_files::store::{StoreSettings, overlap, parse_option};
 
 use super::ConfigError;
-use crate::backup_files::store::{StoreSettings, overlap, parse_option};
 
 /// The second store.
 #[derive(Debug, Clone)]

@@ -10,13 +10,13 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use prometheus_client::registry::Registry;
 use stator_audit::{AuditLog, AuditStore, AuditWriter, Process};
+use stator_backup_files::BackupStore;
+use stator_database::Database;
 use stator_kit::access::CredentialsStore;
 use stator_kit::task::TaskOwner;
 use stator_kit::tls::{ALPN_HTTP1, MutualTls, ReloadingServerConfig, TlsFiles};
 
 use super::{BackupPlace, NodeOptions, Seams};
-use crate::backup_files::BackupStore;
-use crate::cluster::Database;
 use crate::error::StartError;
 
 const RELOAD_EVERY: Duration = Duration::from_secs(2);

@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
-use crate::backup_files::{BackupStore, StoreError, StoreSettings};
-use crate::cluster::SecondStoreOptions;
+use stator_backup_files::{BackupStore, StoreError, StoreSettings};
+use stator_backups::second_store::state::SecondStoreOptions;
+
 use crate::config::MirrorSettings;
 
 /// Where backups go.

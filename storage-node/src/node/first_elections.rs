@@ -9,11 +9,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use stator_database::Database;
 use stator_kit::task::TaskOwner;
+use stator_replication::{GroupHandle, NodeId};
 use tokio::time::sleep;
-
-use crate::cluster::Database;
-use crate::replication::{GroupHandle, NodeId};
 
 /// The pause between two attempts. The peers are starting, too, and a living leader is heard within two heartbeats.
 const ATTEMPT_EVERY: Duration = Duration::from_millis(200);

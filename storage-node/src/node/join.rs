@@ -5,8 +5,24 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use prometheus_client::registry::Registry;
+use stator_database::{Database, DatabaseMetrics, DatabaseOptions};
+use stator_engine::Engine;
+use stator_global::RegionTransport;
+use stator_group::state::GroupRanges;
 use stator_kit::ops::Readiness;
 use stator_kit::task::TaskOwner;
+use stator_replication::rpc::{AddressBook, Transport};
+use stator_replication::{
+    Execution, GroupHandle, GroupId, Replication, ReplicationMetrics, ReplicationOptions,
+};
+use stator_rollback::guard::RollbackGuard;
+use stator_scrub::startup::Repair;
+use stator_volume::checked_clock::CheckedClock;
+use stator_volume::disk::Disk;
+use stator_volume::identity::volume::record_start;
+use stator_volume::identity::{
+    Bootstrap, IdentityError, VolumeIdentity, group_configs, node_id_at,
+};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -14,21 +30,7 @@ use super::rpc_handler::NodeRpc;
 use super::seats::Follower;
 use super::volume::{Volume, timing};
 use super::{NodeOptions, Seams, first_elections, ready};
-use crate::checked_clock::CheckedClock;
-use crate::cluster::group_state::GroupRanges;
-use crate::cluster::{
-    Database, DatabaseMetrics, DatabaseOptions, RegionTransport, Repair, RollbackGuard,
-};
-use crate::disk::Disk;
-use crate::engine::Engine;
 use crate::error::StartError;
-use crate::identity::volume::record_start;
-use crate::identity::{Bootstrap, IdentityError, VolumeIdentity, node_id_at};
-use crate::replication::{
-    Execution, GroupConfig, GroupHandle, GroupId, NodeId, Replication, ReplicationMetrics,
-    ReplicationOptions,
-};
-use crate::rpc::{AddressBook, Transport};
 
 /// The pause before a node tries again to bring its row of the catalog up to date.
 const UPDATE_AGAIN_AFTER: Duration = Duration::from_secs(1);
@@ -383,68 +385,4 @@ fn begin_with_catalog(
 async fn begin_group(replication: &Replication, group: GroupId) -> Result<(), StartError> {
     let begun = replication.initialize_group(group).await;
     begun.map_err(|e| StartError::Replication(Box::new(e)))
-}
-
-/// The groups with which the volume of this node begins: those in which its name votes by the founding plan, and the meta group,
-/// which every node follows. So a node that replaces a founder has its groups, and one that joins has none of its own.
-///
-/// The members are those with which a group begins. A group that exists knows its own.
-pub(crate) fn group_configs(identity: &VolumeIdentity) -> Vec<GroupConfig> {
-    let founders = &identity.founding.nodes;
-    let me = founders.iter().find(|founder| founder.name == identity.name);
-    let votes = |voters: &[NodeId]| me.is_some_and(|me| voters.contains(&me.node_id));
-    (0_u32..)
-        .zip(&identity.founding.groups)
-        .filter(|(id, voters)| *id == GroupId::META.0 || votes(voters))
-        .map(|(id, voters)| {
-            let all = founders.iter().map(|founder| founder.node_id);
-            let others = all.filter(|node| id == GroupId::META.0 && !voters.contains(node));
-            GroupConfig { id: GroupId(id), voters: voters.clone(), learners: others.collect() }
-        })
-        .collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::formats::FormatLevel;
-    use crate::identity::{Founding, FoundingNode};
-
-    #[test]
-    fn a_node_that_joins_begins_with_the_catalog_alone() {
-        let founder = |node_id, name: &str| FoundingNode {
-            node_id,
-            name: name.to_owned(),
-            rack: String::new(),
-        };
-        let groups = |name: &str, node_id| {
-            let identity = VolumeIdentity {
-                name: name.to_owned(),
-                node_id,
-                incarnation: 1,
-                founding: Founding {
-                    cluster_id: 1,
-                    region: String::new(),
-                    account_id: String::new(),
-                    nodes: vec![
-                        founder(NodeId(1), "a"),
-                        founder(NodeId(2), "b"),
-                        founder(NodeId(3), "c"),
-                    ],
-                    groups: vec![
-                        vec![NodeId(1), NodeId(2)],
-                        vec![NodeId(1), NodeId(2)],
-                        vec![NodeId(2), NodeId(3)],
-                    ],
-                },
-                complete: true,
-                level: FormatLevel::NEWEST,
-            };
-            group_configs(&identity).iter().map(|group| group.id.0).collect::<Vec<_>>()
-        };
-        assert_eq!(groups("a", NodeId(1)), [0, 1]);
-        assert_eq!(groups("c", NodeId(3)), [0, 2]);
-        assert_eq!(groups("d", NodeId(4)), [0]);
-        assert_eq!(groups("b", NodeId(5)), [0, 1, 2], "it has replaced a founder");
-    }
 }

@@ -5,17 +5,19 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use stator_backups::schedule::BackupSchedule;
+use stator_core::options::Upkeep;
+use stator_formats::FormatLevel;
 use stator_kit::clock::WallClock;
 use stator_kit::rng::RandomSource;
 use stator_kit::telemetry::LogFilterHandle;
+use stator_membership::joining::OwnAddress;
+use stator_tables::unsupported::UnsupportedSettings;
+use stator_throttle::Throttling;
 
 use super::backups::BackupPlace;
 use super::regions::Regions;
-use crate::cluster::{BackupSchedule, OwnAddress, UnsupportedSettings, Upkeep};
-use crate::config::AccessOptions;
-use crate::config::Peer;
-use crate::formats::FormatLevel;
-use crate::throttle::Throttling;
+use crate::config::{AccessOptions, Peer};
 
 #[derive(Debug, Clone)]
 pub enum DataDir {
@@ -80,7 +82,7 @@ pub struct NodeOptions {
     /// The longest time that a read of a global index waits for changes that were acknowledged before it.
     pub index_wait: Duration,
     /// Master keys and the key service.
-    pub keys: Arc<crate::keys::KeySource>,
+    pub keys: Arc<stator_keys::KeySource>,
     /// Times of background work.
     pub upkeep: Upkeep,
     /// Where backups go.

@@ -5,10 +5,16 @@ use std::sync::Arc;
 use axum::Router;
 use prometheus_client::registry::Registry;
 use stator_access::{Authenticator, Service};
+use stator_api::admin::{Admin, Caches};
+use stator_api::{Api, ApiMetrics, Guard, Port, RegionalDatabases};
 use stator_front::Front;
+use stator_global::RegionTransport;
 use stator_kit::http::{ServerMetrics, ServerOptions};
 use stator_kit::sigv4::VerifierOptions;
 use stator_kit::tls::ReloadingServerConfig;
+use stator_replication::rpc::RpcHandler;
+use stator_volume::checked_clock::CheckedClock;
+use stator_volume::identity::Bootstrap;
 use tokio::net::TcpListener;
 
 use super::access::Access;
@@ -17,12 +23,6 @@ use super::memory::Budgets;
 use super::regions::OtherRegions;
 use super::replication_port::ReplicationPort;
 use super::{Node, NodeOptions, Regions, Seams};
-use crate::api::admin::{Admin, Caches};
-use crate::api::{Api, ApiMetrics, Guard, Port, RegionalDatabases};
-use crate::checked_clock::CheckedClock;
-use crate::cluster::RegionTransport;
-use crate::identity::Bootstrap;
-use crate::rpc::RpcHandler;
 
 /// What the ports need to answer.
 pub(super) struct Ports<'n> {
@@ -84,7 +84,7 @@ impl Ports<'_> {
     fn serve_rpc(&self, listener: TcpListener) {
         let handler = Arc::clone(&self.node.rpc) as Arc<dyn RpcHandler>;
         let (tls, memory) = (self.server_tls.clone(), self.budgets.rpc.clone());
-        crate::rpc::serve(listener, tls, handler, memory, &self.node.tasks.node);
+        stator_replication::rpc::serve(listener, tls, handler, memory, &self.node.tasks.node);
     }
 
     fn serve_admin(&self, listener: TcpListener, metrics: ApiMetrics) {

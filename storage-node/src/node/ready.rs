@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use stator_core::obstacle::{Extent, Obstacle};
+use stator_database::Database;
 use stator_kit::ops::Readiness;
 use stator_kit::task::TaskOwner;
+use stator_volume::identity::{Bootstrap, Outcome};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
-
-use crate::cluster::{Database, Extent, Obstacle};
-use crate::identity::{Bootstrap, Outcome};
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 const LOOK_EVERY_IF_READY: Duration = Duration::from_millis(250);

@@ -16,19 +16,21 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use stator_access::not_verified;
+use stator_api::RegionalDatabases;
+use stator_core::routing::REQUEST_TIMEOUT;
+use stator_database::Database;
+use stator_formats::FormatLevel;
+use stator_global::{RegionError, RegionTransport};
 use stator_kit::task::TaskOwner;
 use stator_model::error::{ApiError, ErrorCode};
+use stator_volume::identity::names::is_region;
+use stator_volume::identity::{Founding, volume};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::volume::Volume;
 use super::{DataDir, Node, NodeOptions, Seams};
-use crate::api::RegionalDatabases;
-use crate::cluster::{Database, REQUEST_TIMEOUT, RegionError, RegionTransport};
 use crate::error::StartError;
-use crate::formats::FormatLevel;
-use crate::identity::names::is_region;
-use crate::identity::{Founding, volume};
 
 /// More than DynamoDB has. Each Region costs threads, memory and 32 MiB of disk.
 const REGIONS_MAX: usize = 64;

@@ -12,17 +12,18 @@ use http::{Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use parking_lot::Mutex;
+use stator_catalog::rows::global::PeerRow;
+use stator_database::Database;
+use stator_global::{RegionError, RegionTransport};
 use stator_kit::clock::WallClock;
 use stator_kit::http::{ClientOptions, HttpClient, HttpServer, ServerOptions, read_body};
 use stator_kit::task::TaskOwner;
 use stator_kit::tls::issue::CertificateAuthority;
-use stator_kit::tls::paired::{self, Pairing};
+use stator_kit::tls::paired;
+use stator_kit::tls::paired::Pairing;
+use stator_table::version::RegionId;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, timeout};
-
-use crate::cluster::catalog::rows::global::PeerRow;
-use crate::cluster::{Database, RegionError, RegionTransport};
-use crate::table::version::RegionId;
 
 const PATH: &str = "/v1/replicate";
 const REQUEST_SIZE_BYTES_MAX: usize = 1 << 20;

@@ -7,12 +7,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
-
-use crate::cluster::Database;
-use crate::identity::bootstrap::{applicant_in, lineage_question_in, renewal_in};
-use crate::identity::{Bootstrap, VolumeIdentity};
-use crate::replication::Replication;
-use crate::rpc::{NodeId, RpcError, RpcHandler, Service};
+use stator_database::Database;
+use stator_replication::Replication;
+use stator_replication::rpc::{NodeId, RpcError, RpcHandler, Service};
+use stator_volume::identity::bootstrap::{applicant_in, lineage_question_in, renewal_in};
+use stator_volume::identity::{Bootstrap, VolumeIdentity};
 
 /// The handler of the RPC port.
 pub(super) struct NodeRpc {
@@ -105,9 +104,10 @@ fn is_meant(to: Option<NodeId>, identity: &VolumeIdentity) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use stator_formats::FormatLevel;
+    use stator_volume::identity::Founding;
+
     use super::*;
-    use crate::formats::FormatLevel;
-    use crate::identity::Founding;
 
     #[test]
     fn a_new_node_takes_no_call_for_the_one_before_it() {

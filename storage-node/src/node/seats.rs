@@ -4,17 +4,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use stator_catalog::CatalogState;
+use stator_database::Database;
+use stator_formats::FormatLevel;
 use stator_kit::task::TaskOwner;
+use stator_replication::rpc::{AddressBook, NodeId, Transport};
+use stator_volume::identity::Bootstrap;
+use stator_volume::identity::bootstrap::{Retirement, Seat, Seats, Tenure};
 use tokio::time::sleep;
 
 use super::Node;
-use crate::cluster::Database;
-use crate::cluster::catalog::CatalogState;
 use crate::config::Peer;
-use crate::formats::FormatLevel;
-use crate::identity::Bootstrap;
-use crate::identity::bootstrap::{Retirement, Seat, Seats, Tenure};
-use crate::rpc::{AddressBook, NodeId, Transport};
 
 /// The pause before other nodes are asked again whether this one still has its place. Right after a start of all nodes, none knows.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(5);
@@ -184,8 +184,9 @@ fn seats(state: &CatalogState) -> Seats {
 
 #[cfg(test)]
 mod tests {
+    use stator_catalog::rows::{NodeExtras, NodeRow, ReplacementRow};
+
     use super::*;
-    use crate::cluster::catalog::rows::{NodeExtras, NodeRow, ReplacementRow};
 
     #[test]
     fn a_node_that_has_left_keeps_its_seat_free_for_the_next() {

@@ -10,12 +10,12 @@ use stator_kit::task::TaskOwner;
 use stator_kit::tls::{
     MutualTls, ReloadingClientConfig, ReloadingServerConfig, TlsError, TlsFiles,
 };
+use stator_replication::rpc::{AddressBook, NodeId, RpcClient, Service, Transport, TransportError};
+use stator_volume::identity::contact_at;
 use tokio::time::Instant;
 
 use super::{NodeOptions, Security};
 use crate::error::StartError;
-use crate::identity::contact_at;
-use crate::rpc::{AddressBook, NodeId, RpcClient, Service, Transport, TransportError};
 
 /// How often the node looks for renewed certificates.
 const CERTIFICATES_EVERY: Duration = Duration::from_secs(5);

@@ -1,18 +1,20 @@
 //! A node's data directory: identity, engine, log, and the lock that keeps a second process out.
 
-use std::fs::{self, File};
-use std::io;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
+
+use stator_engine::{Engine, FjallEngine, FjallOptions, MemoryEngine};
+use stator_replication as replication;
+use stator_replication::{DiskDirectory, LogDirectory, NodeId, Timing};
+use stator_rollback::guard::RollbackGuard;
+use stator_volume::disk::{Disk, DiskMetrics};
+use stator_volume::identity::volume::{ENGINE, LOG, has_started};
 
 use super::DataDir;
-use crate::cluster::RollbackGuard;
-use crate::disk::{Disk, DiskMetrics};
-use crate::engine::{Engine, FjallEngine, FjallOptions, MemoryEngine};
 use crate::error::StartError;
-use crate::identity::volume::{ENGINE, LOG, has_started};
-use crate::replication::{self, DiskDirectory, LogDirectory, NodeId, Timing};
 
 /// An open data directory. Another process may open it once this is dropped.
 pub(super) struct Volume {

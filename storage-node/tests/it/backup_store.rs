@@ -6,14 +6,12 @@ use std::process::{Child, Command, Stdio};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _};
-use stator_storage_node::backup_files::claim::claim;
-use stator_storage_node::backup_files::manifest::ClusterManifest;
-use stator_storage_node::backup_files::names::{ChangeFile, changes, span};
-use stator_storage_node::backup_files::store::Rights;
-use stator_storage_node::backup_files::{
-    BackupStore, ChangeFileWriter, StoreError, StoreSettings, StoredFile,
-};
-use stator_storage_node::table::change_log::ChangePosition;
+use stator_backup_files::claim::claim;
+use stator_backup_files::manifest::ClusterManifest;
+use stator_backup_files::names::{ChangeFile, changes, span};
+use stator_backup_files::store::Rights;
+use stator_backup_files::{BackupStore, ChangeFileWriter, StoreError, StoreSettings, StoredFile};
+use stator_table::change_log::ChangePosition;
 
 /// An S3 server with the bucket `backups`. It ends when it is dropped.
 struct S3Server {

@@ -9,16 +9,17 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use serde_json::json;
+use stator_core::options::Upkeep;
+use stator_formats::FormatLevel;
 use stator_kit::clock::{SystemWallClock, WallClock};
 use stator_kit::rng::OsRandom;
 use stator_kit::telemetry::LogFilterHandle;
-use stator_storage_node::cluster::{UnsupportedSettings, Upkeep};
 use stator_storage_node::config::Peer;
-use stator_storage_node::formats::FormatLevel;
 use stator_storage_node::node::{
     BackupPlace, DataDir, Node, NodeOptions, Regions, Seams, Security,
 };
-use stator_storage_node::throttle::Throttling;
+use stator_tables::unsupported::UnsupportedSettings;
+use stator_throttle::Throttling;
 use tokio::time::sleep;
 
 use crate::harness::{Client, eventually, free_port, loopback, pk};

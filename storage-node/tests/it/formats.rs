@@ -9,19 +9,20 @@ use std::time::Duration;
 
 use http::StatusCode;
 use serde_json::Value;
+use stator_catalog::message::{DataAnswer, DataRequest, decode, encode};
+use stator_core::options::Upkeep;
+use stator_formats::FormatLevel;
 use stator_kit::clock::SystemWallClock;
 use stator_kit::rng::OsRandom;
 use stator_kit::task::TaskOwner;
 use stator_kit::telemetry::LogFilterHandle;
-use stator_storage_node::cluster::message::{DataAnswer, DataRequest, decode, encode};
-use stator_storage_node::cluster::{UnsupportedSettings, Upkeep};
+use stator_replication::rpc::{AddressBook, RpcClient, Service};
 use stator_storage_node::config::Peer;
-use stator_storage_node::formats::FormatLevel;
 use stator_storage_node::node::{
     BackupPlace, DataDir, Node, NodeOptions, Regions, Seams, Security,
 };
-use stator_storage_node::rpc::{AddressBook, RpcClient, Service};
-use stator_storage_node::throttle::Throttling;
+use stator_tables::unsupported::UnsupportedSettings;
+use stator_throttle::Throttling;
 use tokio::time::Instant;
 
 use crate::harness::{Client, Cluster, KEY_ID, PROGRAM, SECRET, eventually, loopback, pk};

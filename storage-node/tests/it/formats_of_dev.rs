@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use serde_json::json;
-use stator_storage_node::formats::FormatLevel;
+use stator_formats::FormatLevel;
 use stator_storage_node::node::Node;
 
 use crate::formats::{dev_of_release, raise_by_command, seams};

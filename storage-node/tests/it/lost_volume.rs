@@ -80,7 +80,7 @@ async fn wait_out(client: &Client, cluster: &Cluster, asked: usize, at: usize) {
     eventually("seen without its volume", || async {
         let node = seen(client, cluster, asked, at).await;
         let reason = node["reason"].as_str().unwrap_or_default().to_owned();
-        node["state"] == "NotVoting" && reason.contains("storage-node replace-node")
+        node["state"] == "NotVoting" && reason.contains("stator replace-node")
     })
     .await;
 }

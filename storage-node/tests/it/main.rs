@@ -21,6 +21,8 @@ mod growing;
 mod harness;
 mod histories;
 mod incomplete_volume;
+mod index_backlog;
+mod index_metrics;
 mod indexes;
 mod lost_volume;
 mod many_tables;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use stator_kit::rng::{RandomSource as _, SeededRandom};
 use stator_kit::task::TaskOwner;
-use stator_storage_node::rpc::{AddressBook, RpcClient, Service};
+use stator_replication::rpc::{AddressBook, RpcClient, Service};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};

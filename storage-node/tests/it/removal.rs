@@ -4,7 +4,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use serde_json::json;
-use stator_storage_node::engine::{Direction, Engine as _, FjallEngine, FjallOptions, Keyspace};
+use stator_engine::{Direction, Engine as _, FjallEngine, FjallOptions, Keyspace};
 use tokio::time::{Instant, sleep};
 
 use crate::harness::{SOON, dev};

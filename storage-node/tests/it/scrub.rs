@@ -9,10 +9,8 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use serde_json::{Value, json};
+use stator_engine::{Direction, Engine as _, FjallEngine, FjallOptions, Keyspace, WriteBatch};
 use stator_kit::task::blocking;
-use stator_storage_node::engine::{
-    Direction, Engine as _, FjallEngine, FjallOptions, Keyspace, WriteBatch,
-};
 
 use crate::harness::{
     Client, Cluster, KEY_ID, PROGRAM, Process, SECRET, dev, eventually, loopback, pk,

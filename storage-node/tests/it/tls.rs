@@ -11,7 +11,7 @@ use stator_kit::clock::{SystemWallClock, WallClock as _};
 use stator_kit::task::TaskOwner;
 use stator_kit::tls::issue::CertificateAuthority;
 use stator_kit::tls::{ALPN_HTTP2, MutualTls, ReloadingClientConfig, TlsFiles};
-use stator_storage_node::rpc::{AddressBook, RpcClient, Service, TransportError};
+use stator_replication::rpc::{AddressBook, RpcClient, Service, TransportError};
 use tokio::time::Instant;
 
 use crate::harness::{Cluster, SECRET, eventually, loopback, pk};

@@ -132,7 +132,7 @@ fn assert_listed(page: &str, names: &[&str]) {
 
 #[test]
 fn every_route_of_the_admin_api_is_on_its_page() {
-    let router = read("storage-node/src/api/admin.rs");
+    let router = read("storage-node/api/src/admin.rs");
     let routes = router.split(".route(").skip(1).map(|call| call.split('"').nth(1).unwrap());
     assert_listed("docs/reference/admin-api.md", &routes.collect::<Vec<_>>());
 }

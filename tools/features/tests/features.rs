@@ -10,7 +10,7 @@ fn crates(selection: &[&str]) -> BTreeSet<String> {
     let tree = Command::new(env!("CARGO"))
         .current_dir(env!("STATOR_WORKSPACE"))
         .args(["tree", "--locked", "--offline", "--prefix=none", "--edges=normal,build,dev"])
-        .args(["--format={p} [{f}]"])
+        .args(["--format={p} [{f}]", "--features=stator-features/as-in-tests"])
         .args(selection)
         .output()
         .unwrap();
@@ -24,9 +24,9 @@ fn a_single_package_gets_the_features_of_the_whole_workspace() {
     let whole = crates(&["--workspace"]);
     let single = crates(&["--package=stator-features"]);
     assert!(single.len() > 100, "only {} crates", single.len());
-    // These two packages have no library, so nothing can depend on them.
-    let is_tool =
-        |line: &&String| line.starts_with("xtask ") || line.starts_with("stator-packaging ");
+    // No other package depends on these.
+    let tools = ["xtask ", "stator-packaging ", "stator-storage-node-sim "];
+    let is_tool = |line: &&String| tools.iter().any(|tool| line.starts_with(tool));
     let different: Vec<_> = whole.difference(&single).filter(|line| !is_tool(line)).collect();
     assert!(
         different.is_empty(),

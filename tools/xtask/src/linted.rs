@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unit_tests_are_not_optimised_except_those_of_the_storage_node() {
+    fn unit_tests_are_not_optimised_except_those_of_the_engine() {
         let arguments = |name: &str, flag: &str| {
             let mut compiler = Command::new(process::workspace_root().join("tools/xtask/compiler"));
             compiler.envs([("STATOR_CLIPPY_DRIVER", "echo"), ("CARGO_CRATE_NAME", name)]);
@@ -92,7 +92,7 @@ mod tests {
             arguments("stator_model", "--crate-type=lib"),
             "rustc --crate-type=lib lib.rs\n"
         );
-        assert_eq!(arguments("stator_storage_node", "--test"), "rustc --test lib.rs\n");
+        assert_eq!(arguments("stator_storage_node_engine", "--test"), "rustc --test lib.rs\n");
     }
 
     #[test]

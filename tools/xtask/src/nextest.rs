@@ -25,7 +25,7 @@ pub(crate) fn command(report: &Path) -> Result<Command> {
     let text = format!("profile.default.junit.path = {:?}\n", report.display().to_string());
     fs::write(&settings, text).context("cannot write the settings of nextest")?;
     let mut command = run()?;
-    command.args(["--workspace", "--features", AS_IN_TESTS]);
+    command.arg("--workspace");
     command.arg(format!("--tool-config-file=xtask:{}", settings.display()));
     Ok(command)
 }
@@ -41,6 +41,8 @@ pub(crate) fn of_package(package: &str) -> Result<Command> {
 fn run() -> Result<Command> {
     let mut command = Command::new(program()?);
     command.current_dir(workspace_root()).envs(linted::variables()?);
-    command.args(["nextest", "run", "--locked"]).args(linted::optimised());
+    command
+        .args(["nextest", "run", "--locked", "--features", AS_IN_TESTS])
+        .args(linted::optimised());
     Ok(command)
 }

@@ -96,7 +96,7 @@ pub(crate) fn output_of(command: &mut Command) -> Result<String> {
 }
 
 /// Gives each crate the features that it has in the tests.
-pub(crate) const AS_IN_TESTS: &str = "stator-tests/as-in-tests,stator-storage-node/as-in-tests";
+pub(crate) const AS_IN_TESTS: &str = "stator-features/as-in-tests";
 
 /// The programs that a user runs.
 pub(crate) const PROGRAMS: [&str; 3] = ["storage-node", "dax-proxy", "operator"];
@@ -118,6 +118,11 @@ pub(crate) fn build_command(profile: &str, programs: &[&str]) -> Command {
         // Without optimisation, the C compiler spends much of its time on warnings, which cargo hides for dependencies.
         command.env("CFLAGS", "-w");
     }
+    if profile == "demo" {
+        // The profile inherits these from the release profile, and cargo has no other way to undo that.
+        let unoptimised = |package| format!("--config=profile.demo.package.{package}.opt-level=0");
+        command.args(optimised_for_size().map(unoptimised));
+    }
     if profile == "dev" {
         // The dependencies get the features that they have in the tests, so each is compiled once for both.
         command.args(["--workspace", "--features", AS_IN_TESTS]);
@@ -129,6 +134,12 @@ pub(crate) fn build_command(profile: &str, programs: &[&str]) -> Command {
     }
     command.args(programs.iter().map(|program| format!("--bin={program}")));
     command
+}
+
+/// Returns the packages that the release profile optimises for size.
+fn optimised_for_size() -> impl Iterator<Item = &'static str> {
+    let manifest = include_str!("../../../Cargo.toml");
+    manifest.lines().filter_map(|line| line.strip_suffix(".opt-level = \"s\""))
 }
 
 /// The folder of all that cargo builds.

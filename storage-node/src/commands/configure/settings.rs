@@ -5,10 +5,10 @@ use std::path::Path;
 
 use clap::parser::ValueSource;
 use clap::{Args as _, Command, FromArgMatches as _};
+use stator_backup_files::BackupStore;
 
 use super::files::Files;
 use super::{CREDENTIALS, ConfigureError, TLS};
-use crate::backup_files::BackupStore;
 use crate::config::{Machine, RPC_PORT, ServeArgs};
 
 pub(super) const API_PORT: u16 = 8000;

@@ -8,12 +8,13 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use serde::Deserialize;
+use stator_core::routing::REQUEST_TIMEOUT;
+use stator_database::Database;
 use stator_kit::http::{ClientOptions, HttpClient};
 use stator_kit::task::TaskOwner;
 use stator_kit::tls::{RELOAD_INTERVAL, ReloadingClientConfig, TlsError};
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{Database, REQUEST_TIMEOUT};
 use crate::config::AccessOptions;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);

@@ -1,0 +1,326 @@
+//! A request before and after authorisation.
+//!
+//! A handler receives a [`Gate`], which hides the cluster. Only a successful permission check yields the [`Call`], which has it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use stator_access::{
+    Authorizer, Facts, NeedsPermission, Permission, Requester, ResourceRules, TableRules,
+};
+use stator_catalog::Table;
+use stator_catalog::message::ControlOperation;
+use stator_core::routing::REQUEST_TIMEOUT;
+use stator_database::Database;
+use stator_kit::memory::Reservation;
+use stator_model::error::{ApiError, ErrorCode, Usage};
+use stator_model::operations::Authorized;
+use stator_scaling::Account;
+use tokio::time::Instant;
+
+use super::guard::Guard;
+
+/// An authenticated request that is not authorised yet. It shows nothing of the catalog or of any table.
+pub(super) struct Gate<'a> {
+    call: Call<'a>,
+    authorizer: Authorizer<'a>,
+    checks: Mutex<Checks>,
+    /// After a refusal, the request runs once more on the newest catalog.
+    is_first_try: bool,
+}
+
+/// What the permission checks of a request have seen.
+#[derive(Default)]
+pub(super) struct Checks {
+    /// ARNs, collected only for an audit log.
+    pub(super) resources: Vec<String>,
+    /// A denial, if there was one. BatchExecuteStatement succeeds despite it.
+    pub(super) refusal: Option<ApiError>,
+    /// How long the request has waited at the caller's wish. This is not latency.
+    pub(super) waited: Duration,
+}
+
+/// A request that has passed at least one permission check.
+#[derive(Clone)]
+pub(super) struct Call<'a> {
+    pub(super) database: &'a Arc<Database>,
+    pub(super) guard: &'a Guard,
+    pub(super) requester: &'a Requester,
+    /// Private, so that no other module can construct a `Call`.
+    body: &'a Bytes,
+    /// When the server gives up.
+    pub(super) deadline: Instant,
+    /// The host that the caller has named.
+    pub(super) host: Option<&'a str>,
+    pub(super) memory: &'a Reservation,
+}
+
+impl<'a> Gate<'a> {
+    /// Starts the request's timeout.
+    pub(super) fn new(
+        database: &'a Arc<Database>,
+        guard: &'a Guard,
+        requester: &'a Requester,
+        body: &'a Bytes,
+        host: Option<&'a str>,
+        memory: &'a Reservation,
+        is_first_try: bool,
+    ) -> Self {
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        let (region, account_id) = (database.cluster.region(), database.cluster.account_id());
+        Self {
+            call: Call { database, guard, requester, body, deadline, host, memory },
+            authorizer: Authorizer { requester, region, account_id, now: guard.now() },
+            checks: Mutex::default(),
+            is_first_try,
+        }
+    }
+
+    pub(super) fn into_checks(self) -> Checks {
+        self.checks.into_inner()
+    }
+
+    pub(super) fn note_wait(&self, waited: Duration) {
+        self.checks.lock().waited = waited;
+    }
+
+    pub(super) fn body(&self) -> &'a Bytes {
+        self.call.body
+    }
+
+    pub(super) fn memory(&self) -> &'a Reservation {
+        self.call.memory
+    }
+
+    pub(super) fn region(&self) -> &str {
+        self.call.database.cluster.region()
+    }
+
+    pub(super) fn account_id(&self) -> &str {
+        self.call.database.cluster.account_id()
+    }
+
+    pub(super) fn cluster_id(&self) -> u128 {
+        self.call.database.cluster.identity().founding.cluster_id
+    }
+
+    pub(super) fn now_millis(&self) -> u64 {
+        self.call.database.cluster.now_millis()
+    }
+
+    /// See [`Call::table_name`].
+    pub(super) fn table_name<'n>(&self, given: &'n str) -> Result<&'n str, ApiError> {
+        self.call.table_name(given)
+    }
+
+    /// `resource` is an ARN, or `*`.
+    ///
+    /// # Errors
+    /// AccessDeniedException.
+    pub(super) fn authorize(&self, action: &str, resource: &str) -> Result<Call<'a>, ApiError> {
+        self.authorize_with(action, resource, Facts::default())
+    }
+
+    pub(super) fn authorize_with(
+        &self,
+        action: &str,
+        resource: &str,
+        facts: Facts<'_>,
+    ) -> Result<Call<'a>, ApiError> {
+        let state = self.call.database.cluster.catalog().current();
+        let table = state.rules_for(resource);
+        if table.is_none() && TableRules::table_in(resource).is_some() {
+            self.note_unknown_table()?;
+        }
+        if self.call.guard.audit.is_on() && resource != "*" {
+            self.checks.lock().resources.push(resource.to_owned());
+        }
+        self.pass(self.authorizer.on_resource(action, resource, facts, table.as_deref()))
+    }
+
+    /// # Errors
+    /// AccessDeniedException.
+    pub(super) fn authorize_table(
+        &self,
+        action: &'static str,
+        name: &str,
+    ) -> Result<Call<'a>, ApiError> {
+        self.authorize_table_with(action, name, Facts::default())
+    }
+
+    pub(super) fn authorize_table_with(
+        &self,
+        action: &'static str,
+        name: &str,
+        facts: Facts<'_>,
+    ) -> Result<Call<'a>, ApiError> {
+        self.check(Permission { action, table: name, index: None, facts })
+    }
+
+    /// `resource` is the ARN of a scalable target, or `*`.
+    pub(super) fn authorize_target(
+        &self,
+        action: &str,
+        resource: &str,
+        facts: Facts<'_>,
+    ) -> Result<Call<'a>, ApiError> {
+        let state = self.call.database.cluster.catalog().current();
+        let id = Account { region: self.region(), id: self.account_id() }.target_in(resource);
+        let rules = id.and_then(|id| state.scalable_targets.get(&id)).map(|target| TableRules {
+            arn: resource.to_owned(),
+            own: ResourceRules { policy: None, tags: target.tags.clone() },
+            ..TableRules::default()
+        });
+        if self.call.guard.audit.is_on() && resource != "*" {
+            self.checks.lock().resources.push(resource.to_owned());
+        }
+        self.pass(self.authorizer.on_resource(action, resource, facts, rules.as_ref()))
+    }
+
+    /// The node reaches the object store with its own credentials, so it checks the caller's right to the files itself.
+    pub(super) fn authorize_input(
+        &self,
+        bucket: &str,
+        key_prefix: Option<&str>,
+    ) -> Result<Call<'a>, ApiError> {
+        let prefix = key_prefix.unwrap_or_default().trim_start_matches('/');
+        self.authorize("s3:GetObject", &format!("arn:aws:s3:::{bucket}/{prefix}*"))
+    }
+
+    /// See [`Self::authorize_input`].
+    pub(super) fn authorize_output(
+        &self,
+        bucket: &str,
+        folder: Option<&str>,
+    ) -> Result<Call<'a>, ApiError> {
+        let folder = folder.unwrap_or_default().trim_matches('/');
+        let slash = if folder.is_empty() { "" } else { "/" };
+        self.authorize(
+            "s3:PutObject",
+            &format!("arn:aws:s3:::{bucket}/{folder}{slash}AWSDynamoDB/*"),
+        )
+    }
+
+    fn check(&self, permission: Permission<'_>) -> Result<Call<'a>, ApiError> {
+        let permission = Permission { table: self.table_name(permission.table)?, ..permission };
+        stator_kit::trace::record_table(permission.table);
+        let table = self.call.database.cluster.catalog().table(permission.table);
+        let rules = table.as_deref().map(Table::rules);
+        if rules.is_none() {
+            self.note_unknown_table()?;
+        }
+        if self.call.guard.audit.is_on() {
+            self.checks.lock().resources.push(self.authorizer.arn(&permission, rules).into_owned());
+        }
+        self.pass(self.authorizer.on_table(&permission, rules))
+    }
+
+    /// The handler might find the table in a newer catalog, with a policy that this check has not seen.
+    fn note_unknown_table(&self) -> Result<(), ApiError> {
+        if self.is_first_try && !self.call.requester.identity.is_administrator() {
+            self.pass(Err(ApiError::not_found()))?;
+        }
+        Ok(())
+    }
+
+    /// For a request that continues after a refusal. Call it before any effect.
+    pub(super) fn retry_if_refused(&self) -> Result<(), ApiError> {
+        self.checks.lock().refusal.clone().filter(|_| self.is_first_try).map_or(Ok(()), Err)
+    }
+
+    fn pass(&self, decision: Result<(), ApiError>) -> Result<Call<'a>, ApiError> {
+        if let Err(refusal) = &decision {
+            let held = &mut self.checks.lock().refusal;
+            if held.is_none() || refusal.code == ErrorCode::AccessDeniedException {
+                *held = Some(refusal.clone());
+            }
+        }
+        decision.map(|()| self.call.clone())
+    }
+
+    /// Checks every permission that a parsed request on items needs.
+    ///
+    /// # Errors
+    /// AccessDeniedException, or ResourceNotFoundException for the ARN of a table in another account or Region.
+    pub(super) fn authorize_items<R: NeedsPermission>(
+        &self,
+        request: R,
+    ) -> Result<(Call<'a>, Authorized<R>), ApiError> {
+        self.authorize_part(request, None)
+    }
+
+    /// As [`Self::authorize_items`]. A statement or a part of a batch inherits some facts from its `whole` request.
+    pub(super) fn authorize_part<R: NeedsPermission>(
+        &self,
+        request: R,
+        whole: Option<Facts<'_>>,
+    ) -> Result<(Call<'a>, Authorized<R>), ApiError> {
+        let mut call = None;
+        let request = Authorized::new(request, |request| {
+            for permission in request.permissions() {
+                let facts = whole.map_or(permission.facts, |whole| permission.facts.within(&whole));
+                call = Some(self.check(Permission { facts, ..permission })?);
+            }
+            Ok(())
+        })?;
+        Ok((call.ok_or_else(nothing_to_authorize)?, request))
+    }
+
+    /// Authorises and validates each part of a request before the next part.
+    ///
+    /// # Errors
+    /// The first error of [`Self::authorize_items`] or of `validate`.
+    pub(super) fn authorize_each<R: NeedsPermission, T>(
+        &self,
+        parts: impl IntoIterator<Item = (R, Facts<'static>)>,
+        validate: impl Fn(Authorized<R>) -> Result<T, ApiError>,
+    ) -> Result<(Call<'a>, Vec<T>), ApiError> {
+        let parts = parts.into_iter();
+        let mut validated = Vec::with_capacity(parts.size_hint().0);
+        let mut last = None;
+        for (part, whole) in parts {
+            let (call, part) = self.authorize_part(part, Some(whole))?;
+            validated.push(validate(part)?);
+            last = Some(call);
+        }
+        Ok((last.ok_or_else(nothing_to_authorize)?, validated))
+    }
+}
+
+/// An empty set of permissions proves nothing. The parsers refuse empty batches and transactions first.
+fn nothing_to_authorize() -> ApiError {
+    ApiError::internal("the request names no table to authorise")
+}
+
+impl Call<'_> {
+    /// Runs the operation on the leader of the catalog.
+    pub(super) async fn control(&self, operation: ControlOperation) -> Result<Bytes, ApiError> {
+        self.database.cluster.control(operation, self.body.clone(), self.deadline).await
+    }
+
+    /// Counts the `ConsumedCapacity` of an answer as usage of the table, which the request has `given` by name or ARN.
+    pub(super) fn count_usage(&self, given: &str, usage: Usage, units: f64) {
+        if let Ok(name) = self.table_name(given) {
+            self.database.usage.count(name, usage, units);
+        }
+    }
+
+    /// The table's name in a `TableName` member, which may be a whole ARN.
+    ///
+    /// # Errors
+    /// ResourceNotFoundException for an ARN of another account or Region.
+    pub(super) fn table_name<'n>(&self, given: &'n str) -> Result<&'n str, ApiError> {
+        let Some(rest) = given.strip_prefix("arn:") else {
+            return Ok(given);
+        };
+        let ours = rest
+            .strip_prefix("aws:dynamodb:")
+            .and_then(|rest| rest.strip_prefix(self.database.cluster.region()))
+            .and_then(|rest| rest.strip_prefix(':'))
+            .and_then(|rest| rest.strip_prefix(self.database.cluster.account_id()))
+            .and_then(|rest| rest.strip_prefix(":table/"));
+        ours.ok_or_else(ApiError::not_found)
+    }
+}

@@ -1,0 +1,58 @@
+//! GetItem.
+
+use bytes::Bytes;
+use stator_model::capacity::read_units;
+use stator_model::error::{ApiError, Usage};
+use stator_model::expression::ProjectionExpression;
+use stator_model::json::write_item;
+use stator_model::operations::GetItemRequest;
+use stator_table::StoredItem;
+use stator_table::codec::CodecError;
+
+use super::call::Gate;
+use super::request::active_table;
+use super::respond::Body;
+
+pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let (call, request) = gate.authorize_items(GetItemRequest::parse(gate.body())?)?;
+    let (request, projection) = request.validate()?;
+    let table = active_table(&call, &request.table_name).await?;
+    let key = table.key_schema.key_from_map(&request.key)?;
+    if let Some(projection) = &projection {
+        projection.check_key_attributes_scalar(&table.key_schema)?;
+    }
+    let stored =
+        call.database.items.get(&table, &key, request.consistent_read, call.deadline).await?;
+    let size = stored.as_ref().map_or(0, |stored| stored.size_bytes);
+    // JSON adds quotes, names of types and escapes: about a quarter for typical items.
+    let mut body = Body::begin(size + size / 4 + 64);
+    if let Some(stored) = &stored {
+        write_stored(stored, projection.as_ref(), body.member("Item"))?;
+    }
+    let units = read_units(size, request.consistent_read);
+    call.count_usage(&request.table_name, Usage::Read, units);
+    body.capacity(request.return_consumed_capacity, &request.table_name, units);
+    Ok(body.end())
+}
+
+/// Appends a stored item, or what the projection leaves of it.
+///
+/// # Errors
+/// An internal error for bytes that cannot be decoded.
+pub(super) fn write_stored(
+    stored: &StoredItem,
+    projection: Option<&ProjectionExpression>,
+    out: &mut Vec<u8>,
+) -> Result<(), ApiError> {
+    match projection {
+        None => stored.write_json(out),
+        Some(projection) => stored.item().map(|item| write_item(&projection.project(&item), out)),
+    }
+    .map_err(unreadable)
+}
+
+/// Logs that a stored item cannot be decoded, and hides the details from the client.
+pub(super) fn unreadable(problem: CodecError) -> ApiError {
+    tracing::error!(%problem, "a stored item cannot be read");
+    ApiError::internal("a stored item cannot be read")
+}

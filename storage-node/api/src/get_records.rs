@@ -1,0 +1,144 @@
+//! GetRecords.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::Deserialize;
+use stator_access::Facts;
+use stator_model::error::ApiError;
+use stator_model::operations::{
+    GetRecordsRequest, GetRecordsResponse, Operation, Record, RecordEvent,
+};
+use stator_model::value::Item;
+use stator_streams::StreamSource;
+use stator_table::change_log::{ChangePosition, StreamEvent, StreamRecord};
+use stator_table::codec::{CodecError, decode_attributes};
+use stator_table::keys::StorageId;
+use stator_table::shards::sequence_number;
+use stator_types::Hlc;
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::call::{Call, Gate};
+use super::shard_iterator::ShardPlace;
+use super::streams::{find_stream, no_such_stream};
+
+/// A stopping node waits for the calls in flight.
+const WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// Stator's extension of GetRecords: the call waits for a record, and its answer tells the retention (ADR 0045).
+#[derive(Deserialize)]
+struct LongPoll {
+    #[serde(rename = "StatorWaitMillis")]
+    wait_millis: Option<serde_json::Value>,
+}
+
+impl LongPoll {
+    fn of(body: &[u8]) -> Result<Option<Duration>, ApiError> {
+        let Ok(Self { wait_millis: Some(millis) }) = serde_json::from_slice(body) else {
+            return Ok(None);
+        };
+        let millis = millis.as_u64().ok_or_else(|| {
+            ApiError::validation("StatorWaitMillis must be a whole number, at least 0")
+        })?;
+        Ok(Some(Duration::from_millis(millis).min(WAIT_MAX)))
+    }
+}
+
+pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let request = GetRecordsRequest::parse(gate.body())?;
+    let cluster_id = gate.cluster_id();
+    let now_millis = gate.now_millis();
+    let (arn, place) = ShardPlace::from_iterator(&request.shard_iterator, cluster_id, now_millis)?;
+    let call = gate.authorize_with(Operation::GetRecords.action(), arn, Facts::whole_table())?;
+    let source = find_stream(&call, arn).await?;
+    if source.storage_id != StorageId(place.storage_id)
+        || source.row.enabled_millis != place.enabled_millis
+    {
+        return Err(no_such_stream(arn));
+    }
+    let shard = (place.start_millis, place.partition_id);
+    let limit = u32::try_from(request.page_length()).unwrap_or(u32::MAX);
+    let streams = &call.database.streams;
+    let wait = LongPoll::of(gate.body())?;
+    let mut changes = streams.changes(&source, place.partition_id, wait.unwrap_or_default());
+    let page = loop {
+        let deadline = call.deadline + changes.waited();
+        let since = place.since_millis;
+        let page =
+            streams.stream_records(&source, shard, place.from, since, limit, deadline).await?;
+        let has_news = !page.records.is_empty() || page.at_end || page.next > place.from;
+        if has_news || !changes.wait().await {
+            break page;
+        }
+    };
+    gate.note_wait(changes.waited());
+    let records = page
+        .records
+        .iter()
+        .map(|(position, stored)| record(&call, &source, place.partition_id, *position, stored))
+        .collect::<Result<Vec<_>, CodecError>>()
+        .map_err(|problem| {
+            tracing::error!(%problem, "a stream record cannot be read");
+            ApiError::internal("a stream record cannot be read")
+        })?;
+    let next = ShardPlace {
+        from: page.next,
+        // Once a record of that time or later was found, all records after it are wanted.
+        since_millis: place.since_millis.filter(|_| records.is_empty()),
+        issued_millis: now_millis,
+        ..place
+    };
+    let response = GetRecordsResponse {
+        records,
+        next_shard_iterator: (!page.at_end).then(|| next.to_iterator(arn, cluster_id)),
+    };
+    let mut answer = response.to_json();
+    if wait.is_some() {
+        // Replaces the closing brace.
+        answer.pop();
+        let seconds = streams.retention().as_secs();
+        answer.extend(format!(r#","StatorRetentionSeconds":{seconds}}}"#).bytes());
+    }
+    let answer = Bytes::from(answer);
+    call.database.throughput.count_returned_records(
+        &source.table_name,
+        response.records.len(),
+        &answer,
+    );
+    Ok(answer)
+}
+
+fn record(
+    call: &Call<'_>,
+    source: &StreamSource,
+    partition_id: u64,
+    position: ChangePosition,
+    stored: &[u8],
+) -> Result<Record, CodecError> {
+    let stored = StreamRecord::decode(stored)?;
+    let image = |bytes: &Option<Bytes>| -> Result<Option<Item>, CodecError> {
+        bytes.as_deref().map(decode_attributes).transpose()
+    };
+    let sequence_number = sequence_number(position);
+    let identity = format!(
+        "{}/{}/{partition_id}/{sequence_number}",
+        source.storage_id.0, source.row.enabled_millis
+    );
+    Ok(Record {
+        event_id: format!("{:032x}", xxh3_128(identity.as_bytes())),
+        event_name: match stored.event {
+            StreamEvent::Insert => RecordEvent::Insert,
+            StreamEvent::Modify => RecordEvent::Modify,
+            StreamEvent::Remove => RecordEvent::Remove,
+        },
+        aws_region: call.database.cluster.region().to_owned(),
+        approximate_creation_date_time: Hlc(stored.hlc).millis() / 1_000,
+        keys: decode_attributes(&stored.keys)?,
+        new_image: image(&stored.new_image)?,
+        old_image: image(&stored.old_image)?,
+        sequence_number,
+        size_bytes: stored.size_bytes,
+        stream_view_type: source.row.view.into(),
+        by_expiry: stored.is_expiry,
+    })
+}

@@ -1,0 +1,49 @@
+//! UpdateTable.
+
+use bytes::Bytes;
+use stator_access::Facts;
+use stator_catalog::message::ControlOperation;
+use stator_catalog::table::table_arn;
+use stator_model::error::ApiError;
+use stator_model::operations::{Operation, UpdateTableRequest};
+
+use super::call::Gate;
+use super::request::change_table;
+
+pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
+    let request = UpdateTableRequest::parse(gate.body())?;
+    if !request.replica_updates.is_empty() {
+        let call = gate.authorize_table(
+            Operation::UpdateTable.action(),
+            gate.table_name(&request.table_name)?,
+        )?;
+        authorize_replicas(gate, &request)?;
+        return Box::pin(call.database.global.update_replicas(&request)).await;
+    }
+    let message = ControlOperation::UpdateTable;
+    change_table(gate, Operation::UpdateTable, &request.table_name, message).await
+}
+
+/// The other Region trusts this one, and does not know the caller. So this one checks the rights to the replica.
+fn authorize_replicas(gate: &Gate<'_>, request: &UpdateTableRequest) -> Result<(), ApiError> {
+    let name = gate.table_name(&request.table_name)?;
+    for update in &request.replica_updates {
+        for (replica, action) in [
+            (&update.create, "dynamodb:CreateTableReplica"),
+            (&update.update, Operation::UpdateTable.action()),
+            (&update.delete, "dynamodb:DeleteTableReplica"),
+        ] {
+            if let Some(replica) = replica {
+                gate.authorize_with(
+                    action,
+                    &table_arn(replica.region(), gate.account_id(), name),
+                    Facts::whole_table(),
+                )?;
+            }
+        }
+        if update.create.is_some() {
+            gate.authorize_table_with(Operation::Scan.action(), name, Facts::whole_table())?;
+        }
+    }
+    Ok(())
+}

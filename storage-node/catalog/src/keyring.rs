@@ -1,0 +1,206 @@
+//! The data keys that this node has unwrapped. They exist only in memory.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::RwLock;
+use stator_access::STALENESS_MAX;
+use stator_keys::{DataKey, KeySource, MasterKeyId, WrappedKey};
+use stator_kit::rng::RandomSource;
+use stator_model::error::ApiError;
+use stator_table::TableKey;
+use stator_table::encryption::Cipher;
+use stator_table::keys::StorageId;
+use tokio::time::Instant;
+
+use super::rows::keys::{CLUSTER_KEY_ID, DataKeyRow, KeyAccess};
+use super::{Catalog, CatalogState};
+
+/// This node cannot use a data key now. That says nothing about the data.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum KeyUnavailable {
+    #[error("this node lacks the master key {0}; add that key to its --master-key-file")]
+    Master(MasterKeyId),
+    #[error(
+        "this node has not obtained the table's data key; check that the key service is reachable and accepts the nodes' credentials"
+    )]
+    NotFetched,
+    #[error("the value was not encrypted with this cluster's data key")]
+    Foreign,
+    #[error(
+        "this node cannot confirm with a majority of its cluster that the table's key is still enabled"
+    )]
+    Unconfirmed,
+}
+
+impl From<KeyUnavailable> for ApiError {
+    fn from(problem: KeyUnavailable) -> Self {
+        Self::unavailable(problem.to_string())
+    }
+}
+
+pub struct Keyring {
+    source: Arc<KeySource>,
+    random: Arc<dyn RandomSource>,
+    unwrapped: RwLock<BTreeMap<StorageId, Arc<Unwrapped>>>,
+    /// The catalog has every revocation from before this moment.
+    confirmed: RwLock<Instant>,
+}
+
+pub struct Unwrapped(pub Arc<DataKey>);
+
+impl Cipher for Unwrapped {
+    fn seal(&self, context: &[u8], plain: &[u8], out: &mut Vec<u8>) {
+        self.0.seal(context, plain, out);
+    }
+
+    fn open(&self, context: &[u8], sealed: &[u8], out: &mut Vec<u8>) -> bool {
+        self.0.open(context, sealed, out)
+    }
+}
+
+impl Keyring {
+    pub fn new(source: Arc<KeySource>, random: Arc<dyn RandomSource>) -> Self {
+        Self {
+            source,
+            random,
+            unwrapped: RwLock::default(),
+            confirmed: RwLock::new(Instant::now()),
+        }
+    }
+
+    pub fn confirm(&self, as_of: Instant) {
+        *self.confirmed.write() = as_of;
+    }
+
+    /// Refuses a customer managed key whose revocation this node may have missed.
+    pub fn check_confirmed(&self, key: &WrappedKey) -> Result<(), KeyUnavailable> {
+        let is_stale =
+            key.customer_arn().is_some() && self.confirmed.read().elapsed() > STALENESS_MAX;
+        if is_stale { Err(KeyUnavailable::Unconfirmed) } else { Ok(()) }
+    }
+
+    pub fn get(&self, row: &DataKeyRow) -> Result<Arc<DataKey>, KeyUnavailable> {
+        Ok(Arc::clone(&self.cipher(row)?.0))
+    }
+
+    pub fn insert(&self, id: StorageId, key: DataKey) {
+        self.unwrapped.write().insert(id, Arc::new(Unwrapped(Arc::new(key))));
+    }
+
+    pub fn retain(&self, keep: impl Fn(StorageId) -> bool) {
+        self.unwrapped.write().retain(|id, _| keep(*id));
+    }
+
+    fn cipher(&self, row: &DataKeyRow) -> Result<Arc<Unwrapped>, KeyUnavailable> {
+        if let Some(key) = self.unwrapped.read().get(&row.storage_id) {
+            return Ok(Arc::clone(key));
+        }
+        let master = row.wrapped.master_key_id().ok_or(KeyUnavailable::NotFetched)?;
+        let key = self
+            .source
+            .unwrap_local(&row.wrapped, &self.random)
+            .map_err(|_| KeyUnavailable::Master(master))?;
+        let key = Arc::new(Unwrapped(Arc::new(key)));
+        self.unwrapped.write().insert(row.storage_id, Arc::clone(&key));
+        Ok(key)
+    }
+}
+
+impl Catalog {
+    pub fn key_source(&self) -> &Arc<KeySource> {
+        &self.keyring.source
+    }
+
+    /// Also answers for a table that has just been closed, so that accepted work can finish.
+    ///
+    /// # Errors
+    /// The table is encrypted, and this node lacks its key.
+    pub fn table_key(&self, table: StorageId) -> Result<TableKey, KeyUnavailable> {
+        self.table_key_in(&self.current.read(), table)
+    }
+
+    /// [`Self::table_key`] for a new request. The outer error goes to the client. After the inner one, the router may retry.
+    pub fn accessible_key(
+        &self,
+        table: StorageId,
+    ) -> Result<Result<TableKey, KeyUnavailable>, ApiError> {
+        let state = self.current.read();
+        state.check_accessible(table)?;
+        if let Some(row) = state.keys.get(&table) {
+            self.keyring.check_confirmed(&row.wrapped)?;
+        }
+        Ok(self.table_key_in(&state, table))
+    }
+
+    /// `None` if this node's catalog has no such key.
+    ///
+    /// # Errors
+    /// As [`Self::table_key`].
+    pub fn data_key(
+        &self,
+        id: StorageId,
+    ) -> Result<Option<(Arc<DataKey>, WrappedKey)>, KeyUnavailable> {
+        self.current()
+            .keys
+            .get(&id)
+            .map(|row| Ok((self.keyring.get(row)?, row.wrapped.clone())))
+            .transpose()
+    }
+
+    /// Why this node cannot read the encrypted cluster that it belongs to.
+    pub fn missing_master_key(&self) -> Option<KeyUnavailable> {
+        let state = self.current();
+        let mut rows = state.keys.values().filter(|row| row.wrapped.master_key_id().is_some());
+        // One master key wraps them all. If it has left the file of a running node, only the newest keys are missing.
+        [rows.next(), rows.next_back()]
+            .into_iter()
+            .flatten()
+            .find_map(|row| self.keyring.cipher(row).err())
+    }
+
+    fn table_key_in(
+        &self,
+        state: &CatalogState,
+        table: StorageId,
+    ) -> Result<TableKey, KeyUnavailable> {
+        let Some(row) = state.keys.get(&table) else { return Ok(TableKey::default()) };
+        let cipher = self.keyring.cipher(row)?;
+        Ok(TableKey::new(cipher))
+    }
+}
+
+impl CatalogState {
+    /// The master key that wraps the data keys.
+    pub fn master_key_id(&self) -> Option<MasterKeyId> {
+        self.keys.get(&CLUSTER_KEY_ID)?.wrapped.master_key_id()
+    }
+
+    /// Whether the cluster has a data key. It never loses it.
+    pub fn is_encrypted(&self) -> bool {
+        self.keys.contains_key(&CLUSTER_KEY_ID)
+    }
+
+    /// # Errors
+    /// A ValidationException if the table is closed because of its customer managed key.
+    pub fn check_accessible(&self, table: StorageId) -> Result<(), ApiError> {
+        match self.keys.get(&table).map(|row| &row.access) {
+            Some(KeyAccess::Closed { message, .. }) => Err(ApiError::validation(message.clone())),
+            _ => Ok(()),
+        }
+    }
+
+    /// How many tables may have unencrypted items.
+    pub fn plain_tables(&self) -> usize {
+        let keys = self.tables.values().map(|table| self.keys.get(&table.storage_id()));
+        keys.filter(|key| key.is_none_or(|key| key.sweep_from.is_some())).count()
+    }
+
+    /// The names of the tables whose key access `matches`.
+    pub fn tables_by_access(&self, matches: fn(&KeyAccess) -> bool) -> Vec<String> {
+        let tables = self.tables.values().filter(|table| {
+            self.keys.get(&table.storage_id()).is_some_and(|key| matches(&key.access))
+        });
+        tables.map(|table| table.row.own_name().to_owned()).collect()
+    }
+}

@@ -1,0 +1,379 @@
+//! What nodes say to each other about data: one versioned request, one answer. Data only.
+//!
+//! A message is a format version byte and postcard. Items travel in the encoding of `table::codec`.
+//!
+//! During an upgrade, nodes of two releases exchange these messages. Therefore:
+//! - Existing messages never change. No field is added, dropped, moved or given another type, and no variant is inserted or
+//!   removed. `frozen/level-1.txt` holds the bytes, and a test compares them.
+//! - A new kind of message is a variant at the end of [`DataRequest`] and one at the end of [`DataAnswer`]. An older node
+//!   refuses an unknown request before it does anything, so the sender must be able to go on without an answer. A new
+//!   answer is sent only to a new request.
+//! - What a node reports about itself, such as its clock, is a member of the JSON that answers [`DataRequest::NodeInfo`]
+//!   (`status.rs`). Readers ignore unknown members and have defaults for missing ones.
+//! - Everything else waits for the next format level (`formats.rs`).
+
+pub mod archive;
+pub mod count;
+pub mod figures;
+pub mod global;
+mod items;
+pub mod load;
+mod readers;
+pub mod report;
+pub mod reshape;
+pub mod scrub;
+pub mod store;
+mod streams;
+pub mod transactions;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use stator_formats::FormatLevel;
+pub use stator_formats::message::{MESSAGE_VERSION, MessageError, decode, encode};
+use stator_replication::{Epoch, GroupId, NodeId, PartitionId, RequestId};
+pub use stator_table::ReturnValues as ReturnValuesMessage;
+use stator_table::keys::StorageId;
+use stator_throttle::{Share, ShareRequest};
+
+use self::archive::{ArchiveAnswer, ArchiveRequest};
+use self::count::{CompareMessage, CountAnswer, CountMessage};
+pub use self::items::{
+    PageMessage, PageOutcome, ReadMessage, WriteMessage, WriteMessageAction, WriteOutcome,
+};
+use self::load::{LoadAnswer, LoadMessage};
+pub use self::readers::{
+    BackfillMessage, BackfillProgress, Parcel, ParcelChange, SetReadersMessage,
+};
+use self::reshape::{ReshapeAnswer, ReshapeMessage};
+use self::scrub::{ScrubAnswer, ScrubRequest};
+pub use self::streams::{
+    ShardOutcome, StreamAnswer, StreamAsk, StreamMessage, StreamPage, StreamPlace,
+};
+use self::transactions::{TransactionAnswer, TransactionRequest};
+use crate::rows::PartitionRow;
+
+/// A request to another node.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum DataRequest {
+    /// Write one item, as the leader of its group.
+    Write(WriteMessage),
+    /// Read items of one group.
+    Read(ReadMessage),
+    /// Read a page of one partition.
+    Page(PageMessage),
+    /// Run an operation that changes the catalog, as the leader of the meta group.
+    Control(ControlMessage),
+    /// Confirm that you lead the meta group, and name its current log index.
+    Barrier {
+        /// Time left for the request.
+        deadline_millis: u32,
+    },
+    /// Report your status and that of the groups that you lead.
+    NodeInfo,
+    /// Hand every leadership of yours to another node.
+    DrainLeaders,
+    /// Hand the leadership of a group to the asking node, which is preferred and caught up.
+    YieldLeader {
+        group: GroupId,
+        /// The node that asks.
+        to: NodeId,
+    },
+    /// Close partitions for ever, because their table was deleted.
+    Retire {
+        /// All of one group.
+        partitions: Vec<PartitionRow>,
+    },
+    /// Remove the next rows that a retired partition keeps beside its items.
+    Purge {
+        /// Storage id of the table.
+        storage_id: StorageId,
+        partition: PartitionRow,
+        /// Storage ids of the table's local indexes.
+        local_indexes: Vec<StorageId>,
+        /// Keep the records of the table's streams.
+        keep_streams: bool,
+    },
+    /// Tell partitions who reads their changes from now on.
+    SetReaders(SetReadersMessage),
+    /// A part of a transaction.
+    Transaction(TransactionRequest),
+    /// Read a stream in partitions of one group.
+    Stream(StreamMessage),
+    /// Apply changes to a global index.
+    Deliver(Parcel),
+    /// Carry the next existing items of a partition to a new global index.
+    Backfill(BackfillMessage),
+    /// Book what was consumed, and deal shares of throughput. Only the leader of the group does so.
+    Throughput(ThroughputMessage),
+    /// Make every volume demand a program that knows this level of the formats.
+    DemandFormats {
+        level: FormatLevel,
+        /// Time left for the request.
+        deadline_millis: u32,
+    },
+    /// Report how many items tables and indexes have, as you last counted them.
+    TableSizes,
+    /// Something about the archive of a table's changes. Since format level 2.
+    Archive(ArchiveRequest),
+    /// Put items into a partition of a table that is being filled. Since format level 2.
+    Load(LoadMessage),
+    /// Count items of a partition. Since format level 2.
+    Count(CountMessage),
+    /// Have a restored table compared with its files, as the leader of the meta group. Since format level 2.
+    Compare(CompareMessage),
+    /// Name the members of a group, as its leader. Since format level 2.
+    Members {
+        group: GroupId,
+        /// Time left for the request.
+        deadline_millis: u32,
+    },
+    /// Report your metrics. Release 0.1 refuses it.
+    Metrics,
+    /// Check your data, or help to check that of the asking node.
+    Scrub(ScrubRequest),
+    /// Something about partitions that split, move or merge. Since format level 2.
+    Reshape(ReshapeMessage),
+    /// A request about the backup store, for the leader of the meta group. Release 0.2 refuses it.
+    Store(store::StoreMessage),
+    /// Since format level 3.
+    Global(global::GlobalMessage),
+    /// Encrypt the next existing items of a partition. Since format level 3.
+    Sweep(SweepMessage),
+    /// Share a data key that a key service has unwrapped for you. Since format level 3.
+    DataKey(StorageId),
+    /// Report the units that each scalable target has consumed on your node. Since format level 3.
+    Consumption,
+    /// Since format level 3.
+    Figures(figures::FiguresRequest),
+    /// Return the UpdateTableReplicaAutoScaling request that you hold under this id. Since format level 3.
+    ScalingUpdate(u128),
+}
+
+/// The answer of another node.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum DataAnswer {
+    /// To `Write`.
+    Written(WriteOutcome),
+    /// To `Read`: stored items as they lie in the engine.
+    Items(Vec<Option<Bytes>>),
+    /// To `Page`.
+    Page(PageOutcome),
+    /// To `Control`: the response body, JSON.
+    Control(Bytes),
+    /// To `Barrier`.
+    Barrier {
+        /// Log index of the meta group that the asker must have applied.
+        log_index: u64,
+    },
+    /// To `NodeInfo`: JSON of the admin API.
+    NodeInfo(Bytes),
+    /// To `DrainLeaders`.
+    Drained {
+        /// How many leaderships were handed over.
+        moved_leaders: u32,
+    },
+    /// Done, or there was nothing to do.
+    Done,
+    /// To `Purge`.
+    Purged {
+        /// Something is left: ask again.
+        more: bool,
+    },
+    /// Not done.
+    Refused(Refusal),
+    /// To `Transaction`.
+    Transaction(TransactionAnswer),
+    /// To `Stream`.
+    Stream(StreamAnswer),
+    /// To `Backfill`.
+    Backfilled(BackfillProgress),
+    /// To `Throughput`: a share for each request.
+    Shares(Vec<Share>),
+    /// To `TableSizes`. A table without items may be missing.
+    TableSizes(Vec<TableSize>),
+    /// To `Archive`.
+    Archive(ArchiveAnswer),
+    /// To `Load`.
+    Loaded(LoadAnswer),
+    /// To `Count`.
+    Counted(CountAnswer),
+    /// To `Members`: all nodes that vote in the group or follow it.
+    Members(Vec<NodeId>),
+    /// To `Metrics`: OpenMetrics text.
+    Metrics(String),
+    /// To `Scrub`.
+    Scrub(ScrubAnswer),
+    /// To `Reshape`.
+    Reshape(ReshapeAnswer),
+    /// To `Global`.
+    Global(global::GlobalAnswer),
+    /// To `Sweep`: the position at which to continue, unless the table ends.
+    Swept(Option<Bytes>),
+    /// To `DataKey`: wrapped by the master key.
+    DataKey(stator_keys::WrappedKey),
+    /// To `Consumption`.
+    Consumption(stator_scaling::Reading),
+    /// To `Figures`.
+    Figures(figures::FiguresAnswer),
+    /// To `ScalingUpdate`: the request body, JSON.
+    ScalingUpdate(Option<Bytes>),
+}
+
+/// Why a node did not do what it was asked.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Refusal {
+    /// Another node leads, or none. Surely not executed.
+    NotLeader {
+        /// The leader, if known.
+        hint: Option<NodeId>,
+    },
+    /// Surely not executed. The request may be repeated.
+    NotExecuted,
+    /// The outcome is open. The request may be repeated under the same request id.
+    Unknown,
+    /// The partition is not here, is closed, or has another epoch. Surely not executed.
+    StaleRoute,
+    /// The store of the node failed. Surely not executed.
+    StorageFailed,
+    /// The client gets an error of the API.
+    Api {
+        /// HTTP status.
+        status: u16,
+        /// The error body, JSON.
+        body: Bytes,
+    },
+}
+
+/// Where an item or an entry of a global index lies, as the router sees it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Route {
+    /// Prefix of the keys of the table or global index.
+    pub storage_id: StorageId,
+    pub partition_id: PartitionId,
+    pub group_id: GroupId,
+    /// Of the partition. It grows when the items migrate to a successor.
+    pub epoch: Epoch,
+}
+
+/// Operations that change the catalog.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ControlOperation {
+    CreateTable,
+    UpdateTable,
+    DeleteTable,
+    UpdateTimeToLive,
+    TagResource,
+    UntagResource,
+    UpdateContinuousBackups,
+    UpdateContributorInsights,
+    PutResourcePolicy,
+    DeleteResourcePolicy,
+    /// Since format level 2, as all that follow.
+    CreateBackup,
+    DeleteBackup,
+    /// With a `RestoreOrder` (`backups/restore/plan.rs`) as its body.
+    RestoreTable,
+    /// With a `ReplaceOrder` (`membership/replace_plan.rs`) as its body.
+    ReplaceNode,
+    /// With a `TransferOrder` (`backups/transfers/plan.rs`) as its body.
+    Transfer,
+    /// With an `Applicant` (`identity/bootstrap/joining.rs`) as its body.
+    JoinNode,
+    /// With a `LeaveOrder` (`membership/leave_plan.rs`) as its body.
+    SetLeaving,
+    /// With a `NodeOrder` (`membership/node_plan.rs`) as its body.
+    UpdateNode,
+    /// With an `Order` (`global/plan.rs`) as its body. Since format level 3.
+    Global,
+    /// With an `Order` (`identities/plan.rs`) as its body. Since format level 3.
+    Identities,
+    /// With a `stator_scaling::Command` as its body. Since format level 3.
+    AutoScaling,
+}
+
+impl ControlOperation {
+    /// Whether the backup store may matter. A deleted table with recovery leaves a backup.
+    pub fn uses_backups(self) -> bool {
+        matches!(
+            self,
+            Self::CreateBackup
+                | Self::RestoreTable
+                | Self::Transfer
+                | Self::UpdateContinuousBackups
+                | Self::DeleteTable
+        )
+    }
+}
+
+/// An operation that changes the catalog.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ControlMessage {
+    /// The same for every repetition of the request.
+    pub request_id: RequestId,
+    pub operation: ControlOperation,
+    /// The request body, mostly JSON.
+    pub body: Bytes,
+    /// Time left for the request.
+    pub deadline_millis: u32,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct SweepMessage {
+    pub table: String,
+    pub route: Route,
+    /// A position in the partition.
+    pub from: Bytes,
+    pub deadline_millis: u32,
+}
+
+/// What a node consumed, with a request for a new share of each account.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ThroughputMessage {
+    /// The group whose leader keeps the accounts.
+    pub group_id: GroupId,
+    /// The node that consumed.
+    pub node_id: NodeId,
+    /// By table or index, and by reads or writes.
+    pub requests: Vec<ShareRequest>,
+}
+
+/// The items of a table, or the entries of an index.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TableSize {
+    pub storage_id: StorageId,
+    pub items: u64,
+    pub bytes: u64,
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn what_another_node_sends_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+            let _request = decode::<DataRequest>(&bytes);
+            let _answer = decode::<DataAnswer>(&bytes);
+            let current = [vec![MESSAGE_VERSION], bytes].concat();
+            let _request = decode::<DataRequest>(&current);
+            let _answer = decode::<DataAnswer>(&current);
+        }
+    }
+
+    #[test]
+    fn messages_are_those_of_every_release() {
+        stator_frozen::hold_message::<DataRequest>("data request");
+        stator_frozen::hold_message::<DataAnswer>("data answer");
+    }
+
+    #[test]
+    fn a_message_of_another_version_is_refused_by_name() {
+        let mut bytes = encode(&DataRequest::NodeInfo).to_vec();
+        assert!(decode::<DataRequest>(&bytes).is_ok());
+        bytes[0] = MESSAGE_VERSION + 1;
+        let refused = decode::<DataRequest>(&bytes).unwrap_err().to_string();
+        assert_eq!(refused, "message has format version 3, this release speaks 2");
+    }
+}

@@ -1,0 +1,65 @@
+//! Messages about tables that are being filled. Nodes send them since format level 2.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use stator_table::version::Version;
+
+use super::archive::ArchiveRequest;
+use super::{DataRequest, Route};
+use crate::rows::LoadId;
+
+/// Puts items into one partition of a table that is being filled. Without items it only asks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoadMessage {
+    /// The table's name.
+    pub table: String,
+    pub route: Route,
+    /// The job that fills the table. Any other one is refused.
+    pub job: LoadId,
+    pub items: Vec<LoadedItem>,
+    /// Time left for the request.
+    pub deadline_millis: u32,
+}
+
+impl LoadMessage {
+    /// Uses the request of format level 2 unless an item has an origin.
+    pub fn into_request(mut self) -> DataRequest {
+        if self.items.iter().all(|item| item.origin.is_none()) {
+            return DataRequest::Load(self);
+        }
+        let origins = self.items.iter_mut().map(|item| item.origin.take()).collect();
+        DataRequest::Archive(ArchiveRequest::Load(self, origins))
+    }
+
+    pub fn with_origins(mut self, origins: Vec<Option<Version>>) -> Self {
+        for (item, origin) in self.items.iter_mut().zip(origins) {
+            item.origin = origin;
+        }
+        self
+    }
+}
+
+/// An item on its way into a table.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoadedItem {
+    /// Its key in the engine.
+    pub key: Bytes,
+    /// DynamoDB's size of the item.
+    pub size_bytes: u32,
+    /// As `table::codec` writes them.
+    pub attributes: Bytes,
+    /// When it was last written. An item in the table that is as new or newer stays.
+    pub hlc: Option<u64>,
+    /// Sent beside the message, in [`ArchiveRequest::Load`].
+    #[serde(skip)]
+    pub origin: Option<Version>,
+}
+
+/// How a partition is that is being filled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoadAnswer {
+    /// Whether the items were put. If not, the partition has to rest for a moment.
+    pub taken: bool,
+    /// Entries of global indexes that still have to be carried there.
+    pub waiting: u64,
+}

@@ -1,0 +1,80 @@
+//! What a node reports about itself, as JSON.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use stator_admin_api::{BackupStoreStatus, GroupStatus, NodeStatus};
+use stator_keys::MasterKeyId;
+use stator_replication::{GroupId, NodeId};
+
+/// What a node reports to another about itself and the groups that it leads, as JSON.
+///
+/// Readers ignore members that they do not know and have defaults for those that are missing, so a member may be added at
+/// any time.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeReport {
+    pub node: NodeStatus,
+    pub led: Vec<GroupStatus>,
+    /// The ids of all nodes that vote in the groups that it leads, by group. Since format level 2.
+    pub voters: BTreeMap<GroupId, BTreeSet<NodeId>>,
+    /// The groups of which it has a replica, or remains of one. Since format level 2.
+    pub holds: BTreeSet<GroupId>,
+    /// The groups whose committed entries it does not apply. Older versions do not report them.
+    pub stalled: BTreeSet<GroupId>,
+    /// The node's clock in milliseconds since 1970. Older versions do not report it.
+    pub clock_millis: Option<u64>,
+    /// Older versions do not report them.
+    pub vitals: Option<Vitals>,
+    /// The ids of its master keys, the current one first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub master_keys: Vec<MasterKeyId>,
+    /// What it knows of the object store for backups. Since format level 2.
+    pub backup_store: StoreReport,
+    /// Whether the cluster can back up. Only the leader of the meta group knows.
+    pub backups: Option<BackupStoreStatus>,
+}
+
+/// What a node tells the others.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Vitals {
+    /// For each node that it asks: how many answers in a row it has missed.
+    pub missed: BTreeMap<NodeId, u32>,
+    /// The mean time of a sync of its log, in the last round that had one.
+    pub sync_millis: Option<u64>,
+    /// Rounds since it started, or was paused.
+    pub rounds: u32,
+    pub is_unfit: bool,
+}
+
+/// What a node has found out about the object store. Nodes tell each other in their reports.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct StoreReport {
+    /// Whether the node was given a store.
+    pub is_set: bool,
+    /// The token in the cluster's folder. Nodes that read another one see another folder.
+    pub token: Option<String>,
+    /// Why the node cannot read it.
+    pub problem: Option<String>,
+    /// URL of the cluster's folder. Release 0.2 reports neither this nor what follows.
+    pub location: Option<String>,
+    /// Number of the history that the node has checked.
+    pub history: u32,
+    pub sight: Sight,
+    /// What the check of the store at the node's start has found.
+    pub probe_failure: Option<String>,
+}
+
+/// What a node has last seen in the folder of a history.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Sight {
+    /// Only the token, or nothing yet.
+    #[default]
+    Unmarked,
+    /// The confirmed marker.
+    Marked,
+    /// The store lacks the cluster's files.
+    Lacking,
+}

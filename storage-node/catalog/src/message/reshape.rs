@@ -1,0 +1,87 @@
+//! Messages about partitions that split, move and merge. Nodes send them since format level 2.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use stator_replication::{GroupId, PartitionId};
+use stator_table::change_log::ChangePosition;
+
+/// A request to the leader of a group.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ReshapeMessage {
+    pub group: GroupId,
+    pub ask: ReshapeAsk,
+    /// Time left for the request.
+    pub deadline_millis: u32,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum ReshapeAsk {
+    /// Report size and traffic of the group's partitions.
+    Measure,
+    /// To the group of the sources: migrate items for a while, if there are any.
+    Prepare(ReshapeName),
+    /// To the same: end the sources.
+    HandOver(ReshapeName),
+    /// To the same: tell whether they have ended. The catalog no longer allows it.
+    Withdraw(ReshapeName),
+    /// To the group of the successor that the items migrate to.
+    Fill(ReshapeName, ItemParcel),
+    /// To the same: serve. The sources have ended at this timestamp.
+    Open(ReshapeName, u64),
+    /// To any data group: tell whether a transaction that this other group coordinates runs there, or has a lock there.
+    AwaitsCoordinator(GroupId),
+}
+
+/// Where the catalog has a reshape.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReshapeName {
+    pub table: String,
+    /// See `ReshapeRow::id`.
+    pub id: PartitionId,
+}
+
+/// A part of a migration.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ItemParcel {
+    /// Random. A successor takes parcels of one copier only.
+    pub migration: u64,
+    /// From 1. A parcel that arrives after a later one is dropped: the later one has its keys, or they follow.
+    pub number: u64,
+    /// Keys as the sources have them, with stored items. `None` for a key that was removed.
+    pub entries: Vec<(Bytes, Option<Bytes>)>,
+    /// The delivery marks of a partition of a global index, by partition of the table. Only in the last parcel.
+    pub marks: Vec<(PartitionId, ChangePosition)>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReshapeAnswer {
+    /// To `Measure`. Partitions of which the leader knows nothing are left out.
+    Measured(Vec<(PartitionId, Measure)>),
+    /// To `Prepare`: the scan has got further.
+    Copying,
+    /// To `Prepare`: a hand-over would be short now.
+    Ready,
+    /// To `Prepare`, `HandOver` and `Withdraw`: the sources go on serving. To `AwaitsCoordinator`: there is such a transaction.
+    NotYet,
+    /// To `Prepare`: the migration cannot be finished.
+    Lost,
+    /// To `HandOver` and `Withdraw`: the sources have ended at this timestamp.
+    Ended(u64),
+    /// To `Fill` and `Open`. To `AwaitsCoordinator`: there is none.
+    Done,
+}
+
+/// What the leader knows of a partition.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Measure {
+    /// DynamoDB's size of its items at the last count.
+    pub size_bytes: Option<u64>,
+    /// Their number.
+    pub items: Option<u64>,
+    /// Reads a second in the last window, of which a write counts as three.
+    pub heat: Option<u64>,
+    /// A position that divides the bytes, if there is one.
+    pub cut_by_size: Option<Bytes>,
+    /// A position that divides the requests, if there is one.
+    pub cut_by_heat: Option<Bytes>,
+}

@@ -1,0 +1,237 @@
+//! Messages about transactions.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use stator_model::error::{CancellationCode, CancellationReason};
+use stator_replication::{GroupId, PartitionId, RequestId};
+use stator_table::IndexUnits;
+use stator_table::codec::{attributes_to_bytes, decode_attributes};
+
+use super::WriteMessage;
+
+/// One attempt to run a transaction. The attempts of one record are ordered by age.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Attempt {
+    /// Identifies the request, also when it is repeated.
+    pub record: u128,
+    /// Term of the coordinator that runs it.
+    pub term: u64,
+    /// A timestamp of the coordinator's group. Later attempts in the term have later timestamps.
+    pub number: u64,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum TransactionRequest {
+    /// Coordinate a transaction.
+    Run(RunMessage),
+    /// Evaluate the actions of one group and lock their items.
+    Prepare(PrepareMessage),
+    /// Carry out the decision in one group.
+    Finish(FinishMessage),
+    /// Tell the decision.
+    Outcome(OutcomeMessage),
+    /// Read items with their versions.
+    Read(ReadVersionsMessage),
+    /// Asks for the timestamp of a group's oldest lock.
+    OldestLock {
+        group: GroupId,
+        /// Time left for the request.
+        deadline_millis: u32,
+    },
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum TransactionAnswer {
+    /// To `Run`.
+    Ran(TransactWritten),
+    /// To `Prepare`.
+    Prepared(Prepared),
+    /// To `Finish`.
+    Finished,
+    /// To `Outcome`.
+    Outcome(Outcome),
+    /// To `Read`: one entry a key.
+    Versions(Vec<Version>),
+    /// To `OldestLock`. `None` if the group has no locks.
+    OldestLock(Option<u64>),
+}
+
+/// A whole transaction, for its coordinator.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct RunMessage {
+    /// The same for every repetition by the router.
+    pub request_id: RequestId,
+    /// Identifies the coordinator's record. Derived from the client's token, else the request id.
+    pub record: u128,
+    /// Hash of the parameters, to recognise a token that is used with others.
+    pub fingerprint: u128,
+    /// The group that coordinates.
+    pub coordinator: GroupId,
+    /// In the client's order.
+    pub actions: Vec<ActionMessage>,
+    /// Time left for the request.
+    pub deadline_millis: u32,
+}
+
+/// One action of a transaction.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ActionMessage {
+    /// The same as a single write. Its request id and deadline are not used.
+    pub write: WriteMessage,
+    /// Only the condition is evaluated, and nothing is written.
+    pub check_only: bool,
+}
+
+/// The actions of a transaction on items of one group.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct PrepareMessage {
+    pub group: GroupId,
+    pub attempt: Attempt,
+    /// The group that coordinates.
+    pub coordinator: GroupId,
+    pub actions: Vec<ActionMessage>,
+    /// Time left for the request.
+    pub deadline_millis: u32,
+}
+
+/// The answer of one group to a transaction.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum Prepared {
+    /// Every action may happen. The items are locked until the decision.
+    Locked {
+        /// Timestamp of the locks.
+        hlc: u64,
+        /// For each action.
+        charges: Vec<Charge>,
+    },
+    /// Nothing is locked. A reason for each action.
+    Failed(Vec<Reason>),
+}
+
+/// The capacity that an action consumes.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Charge {
+    /// The larger of the item before and after.
+    pub size_bytes: u32,
+    /// Write units of each index that changes.
+    pub index_units: Vec<IndexUnits>,
+}
+
+/// The answer to a write transaction.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct TransactWritten {
+    /// An earlier request with the same token has done it. Nothing was done now.
+    pub replayed: bool,
+    /// For each action, in the order of the request.
+    pub charges: Vec<Charge>,
+}
+
+/// A [`CancellationReason`].
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Reason {
+    code: String,
+    message: Option<String>,
+    item: Option<Bytes>,
+}
+
+impl From<CancellationReason> for Reason {
+    fn from(reason: CancellationReason) -> Self {
+        Self {
+            code: reason.code.as_str().to_owned(),
+            message: reason.message,
+            item: reason.item.as_ref().map(attributes_to_bytes),
+        }
+    }
+}
+
+impl From<Reason> for CancellationReason {
+    fn from(reason: Reason) -> Self {
+        let mut out = Self::none();
+        // Another release may know more codes. The client sees an unknown one as a ValidationError.
+        out.code =
+            CancellationCode::from_name(&reason.code).unwrap_or(CancellationCode::ValidationError);
+        out.message = reason.message;
+        out.item = reason.item.and_then(|item| decode_attributes(&item).ok());
+        out
+    }
+}
+
+/// The decision about an attempt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    /// Still open.
+    Pending,
+    /// All actions happen.
+    Committed {
+        /// Timestamp of all its changes.
+        hlc: u64,
+    },
+    /// No action ever happens.
+    Aborted,
+}
+
+/// The decision about an attempt, for one group.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct FinishMessage {
+    pub group: GroupId,
+    pub attempt: Attempt,
+    /// Never pending.
+    pub outcome: Outcome,
+    /// Time left for the request.
+    pub deadline_millis: u32,
+}
+
+/// A question about an attempt.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct OutcomeMessage {
+    /// The group that coordinates.
+    pub coordinator: GroupId,
+    pub attempt: Attempt,
+    /// Time left for the request.
+    pub deadline_millis: u32,
+}
+
+/// Reads of one group.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ReadVersionsMessage {
+    pub group: GroupId,
+    /// Partition and engine key of each item.
+    pub keys: Vec<(PartitionId, Bytes)>,
+    /// Return the items, too, and not only their versions.
+    pub with_items: bool,
+    /// Time left for the request.
+    pub deadline_millis: u32,
+}
+
+/// An item as a transaction sees it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Version {
+    /// The stored item, if it exists and was asked for.
+    pub item: Option<Bytes>,
+    pub exists: bool,
+    /// Timestamp of the last write. For an absent item, that of the newest deletion that may have removed it.
+    pub hlc: u64,
+    /// A transaction has locked it.
+    pub is_locked: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use stator_model::error::ApiError;
+    use stator_model::value::{AttributeValue, Item};
+
+    use super::*;
+
+    #[test]
+    fn reasons_survive_the_wire() {
+        let item = Item::from([("pk".to_owned(), AttributeValue::string("a"))]);
+        for reason in [
+            CancellationReason::none(),
+            CancellationReason::conflict(),
+            CancellationReason::of(ApiError::conditional_check_failed(Some(item))),
+        ] {
+            let sent = Reason::from(reason.clone());
+            assert_eq!(CancellationReason::from(sent), reason);
+        }
+    }
+}

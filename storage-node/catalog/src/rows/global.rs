@@ -1,0 +1,309 @@
+//! What the catalog has about global tables and paired Regions (ADR 0040). Format level 3 has added it.
+//!
+//! Regions send [`MemberRow`], [`StampRow`], [`Cursor`] and [`Span`] to each other as JSON, so their field names are fixed, too.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use stator_replication::PartitionId;
+use stator_table::change_log::ChangePosition;
+
+use super::{IndexStatusRow, Row, TableRow};
+
+/// Key of the [`PeersRow`].
+pub const PEERS_KEY: &[u8] = &[0x08];
+
+/// The keys of [`GlobalRow::stamps`].
+pub const BILLING_SETTING: &str = "billing";
+pub const TTL_SETTING: &str = "ttl";
+pub const INDEX_SETTING_PREFIX: &str = "index/";
+
+/// The cluster's certificate authority for replication, and the Regions that it trusts.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PeersRow {
+    /// A clone with another id ignores the row.
+    pub cluster_id: u128,
+    /// In PEM, like `key`.
+    pub certificate: String,
+    pub key: String,
+    pub peers: BTreeMap<String, PeerRow>,
+}
+
+impl std::fmt::Debug for PeersRow {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PeersRow").field("peers", &self.peers).finish_non_exhaustive()
+    }
+}
+
+impl Row for PeersRow {
+    const KIND: &'static str = "peers";
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PeerRow {
+    pub addresses: Vec<String>,
+    pub certificate: String,
+}
+
+/// Part of the row of a table from the time when it first becomes global.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GlobalRow {
+    /// This Region.
+    pub region: String,
+    /// A clone with another id does not replicate the table.
+    pub cluster_id: u128,
+    pub phase: PhaseRow,
+    /// Whether the table may join one that has items, too.
+    pub merges: bool,
+    /// An administrator has asked this incarnation to rejoin, and it has not been admitted yet.
+    pub is_commanded: bool,
+    /// This table, or one that it has admitted, had items when they met.
+    pub has_items: bool,
+    /// This incarnation began when a detached table joined again.
+    pub was_detached: bool,
+    /// The only Region that may delete this table.
+    pub created_by: Option<String>,
+    /// By Region, including this one and those that were removed.
+    pub members: BTreeMap<String, MemberRow>,
+    /// The last change of each shared setting.
+    pub stamps: BTreeMap<String, StampRow>,
+    /// The overrides for this Region that were last applied to the table.
+    pub applied_overrides: OverridesRow,
+    /// Older tombstones may be gone, in any Region.
+    pub horizon_millis: u64,
+    /// This replica has missed no older deletion. 0 until it is first admitted.
+    pub current_millis: u64,
+    pub links: BTreeMap<String, LinkRow>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PhaseRow {
+    #[default]
+    Replicating,
+    Outdated,
+    Rejoining,
+    Detached {
+        since_millis: u64,
+    },
+}
+
+/// What all Regions know of one of them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberRow {
+    /// The last change of the next two fields. The later change wins.
+    pub changed_millis: u64,
+    pub is_removed: bool,
+    pub overrides: OverridesRow,
+    /// When its table last joined or rejoined, by its own clock. 0 until it is admitted.
+    pub incarnation: u64,
+    /// Its older writes have reached the Region that has this row.
+    pub delivered_millis: u64,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct OverridesRow {
+    pub read_units: Option<i64>,
+    pub read_limit: Option<i64>,
+    pub infrequent_access: Option<bool>,
+}
+
+/// The greater stamp wins.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct StampRow {
+    /// 0 for a setting from before the table was global.
+    pub millis: u64,
+    pub region: String,
+}
+
+/// What this Region alone knows about another.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkRow {
+    pub duty: Option<DutyRow>,
+    /// When this Region asked for the replica.
+    pub seeded_millis: Option<u64>,
+    /// The id of the cluster in which the replica was last seen, and [`MemberRow::changed_millis`] at that time.
+    pub seen_in: Option<(u128, u64)>,
+    pub progress: ProgressRow,
+    /// The other Region has the changes of all members up to this time.
+    pub peer_synced_millis: u64,
+    /// Whether the other Region has completed its first copy from this one.
+    pub is_filled_there: bool,
+    /// The other replica was outdated or rejoining when it last answered, so a rejoin does not wait for it.
+    pub is_returning: bool,
+    /// A change of this value makes the other Region compare its items with this one's.
+    pub comparison: u64,
+    /// The Regions that were asked for a comparison since this link last delivered anything.
+    pub relayed_to: BTreeSet<String>,
+    /// Why the link has delivered nothing for a long time.
+    pub problem: Option<String>,
+}
+
+/// The next step of a `ReplicaUpdates` request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DutyRow {
+    Create,
+    AwaitCopy,
+    /// In the new replica: copy the items of the Region that created it.
+    Copy,
+    /// Fetch the last writes of the replica.
+    Drain {
+        since_millis: u64,
+    },
+    Delete {
+        since_millis: u64,
+    },
+}
+
+/// How much this Region has fetched from another. A leader that resumes from an older value only repeats work.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProgressRow {
+    /// Of the other replica.
+    pub incarnation: u64,
+    /// Empty until the link has begun.
+    pub cursors: Vec<Cursor>,
+    /// The other Region's [`LinkRow::comparison`] when the last comparison began.
+    pub comparison: u64,
+    pub uncompared: Vec<Span>,
+    /// This Region has everything that the other had at this time. 0 until the first copy is complete.
+    pub synced_millis: u64,
+}
+
+/// The last record that was read from a partition of another Region.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cursor {
+    pub partition_id: PartitionId,
+    pub position: ChangePosition,
+    /// Of that record. A log that was rolled back has none there, or another one.
+    pub hlc: u64,
+}
+
+/// A half-open interval of key positions.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Span {
+    pub from: Bytes,
+    /// `None` for the end of the table.
+    pub before: Option<Bytes>,
+}
+
+impl GlobalRow {
+    /// The other Regions of the table.
+    pub fn replicas(&self) -> impl Iterator<Item = (&String, &MemberRow)> {
+        let is_attached = !matches!(self.phase, PhaseRow::Detached { .. });
+        self.members.iter().filter(move |(region, member)| {
+            is_attached && !member.is_removed && **region != self.region
+        })
+    }
+
+    #[must_use]
+    pub fn has_replica(&self, region: &str) -> bool {
+        self.replicas().any(|(name, _)| name == region)
+    }
+
+    #[must_use]
+    pub fn member(&self, region: &str) -> MemberRow {
+        self.members.get(region).copied().unwrap_or_default()
+    }
+
+    #[must_use]
+    pub fn incarnation(&self) -> u64 {
+        self.member(&self.region).incarnation
+    }
+
+    #[must_use]
+    pub fn link(&self, region: &str) -> &LinkRow {
+        static UNUSED: std::sync::LazyLock<LinkRow> = std::sync::LazyLock::new(LinkRow::default);
+        self.links.get(region).unwrap_or(&UNUSED)
+    }
+
+    pub fn link_mut(&mut self, region: &str) -> &mut LinkRow {
+        self.links.entry(region.to_owned()).or_default()
+    }
+}
+
+impl LinkRow {
+    /// Whether both Regions have completed their first copy.
+    #[must_use]
+    pub fn is_established(&self) -> bool {
+        self.progress.synced_millis > 0 && self.is_filled_there
+    }
+}
+
+/// As much of a shared setting as shows whether a request has changed it.
+#[derive(PartialEq)]
+enum Shared<'a> {
+    Writes { units: u64, limit: Option<i64> },
+    Ttl(&'a str),
+}
+
+impl TableRow {
+    #[must_use]
+    pub fn global(&self) -> Option<&GlobalRow> {
+        self.extras.global.as_deref()
+    }
+
+    #[must_use]
+    pub fn has_replicas(&self) -> bool {
+        self.global().is_some_and(|global| global.replicas().next().is_some())
+    }
+
+    #[must_use]
+    pub fn shared_setting_names(&self) -> Vec<String> {
+        self.shared_settings().into_keys().collect()
+    }
+
+    /// Marks the shared settings that differ from `before`, so that the other Regions follow.
+    pub fn mark_shared_changes(&mut self, before: &Self, now_millis: u64) {
+        let (old, new) = (before.shared_settings(), self.shared_settings());
+        let changed: BTreeSet<String> = old
+            .keys()
+            .chain(new.keys())
+            .filter(|name| old.get(*name) != new.get(*name))
+            .cloned()
+            .collect();
+        let Some(global) = &mut self.extras.global else { return };
+        for name in changed {
+            let millis = global
+                .stamps
+                .get(&name)
+                .map_or(0, |stamp| stamp.millis.saturating_add(1))
+                .max(now_millis);
+            global.stamps.insert(name, StampRow { millis, region: global.region.clone() });
+        }
+    }
+
+    fn shared_settings(&self) -> BTreeMap<String, Shared<'_>> {
+        let billing = Shared::Writes {
+            units: self.billing.write_units,
+            limit: self.billing.max_write_request_units,
+        };
+        let mut all = BTreeMap::from([(BILLING_SETTING.to_owned(), billing)]);
+        if let Some(ttl) = self.ttl.as_ref().filter(|ttl| ttl.enabled) {
+            all.insert(TTL_SETTING.to_owned(), Shared::Ttl(&ttl.attribute));
+        }
+        for index in
+            self.global_indexes.iter().filter(|index| index.status != IndexStatusRow::Deleting)
+        {
+            let writes = Shared::Writes {
+                units: index.billing.write_units,
+                limit: index.billing.max_write_request_units,
+            };
+            all.insert(format!("{INDEX_SETTING_PREFIX}{}", index.name), writes);
+        }
+        all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rows_of_level_3_stay() {
+        crate::frozen::hold_row::<PeersRow>(3);
+        let encode = |row: &GlobalRow| postcard::to_extend(row, Vec::new()).unwrap();
+        stator_frozen::hold(3, "global part of a table row", encode, |bytes| {
+            postcard::from_bytes(bytes).ok()
+        });
+    }
+}

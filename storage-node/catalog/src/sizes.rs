@@ -1,0 +1,97 @@
+//! Number and bytes of the items of each table and index, as DescribeTable reports them. `sizes.rs` counts them.
+
+use std::collections::BTreeMap;
+
+use stator_table::keys::StorageId;
+
+use super::CatalogState;
+use super::rows::PartitionRow;
+
+/// The items of a table, or the entries of an index.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct Size {
+    pub items: u64,
+    /// DynamoDB's size of all of them (docs/internals/dynamodb.md, "Item size").
+    pub bytes: u64,
+}
+
+impl Size {
+    /// An estimate for `all` partitions from those that were counted. Hashes spread items evenly.
+    fn extrapolated(self, counted: usize, all: usize) -> Self {
+        if counted == 0 || counted == all {
+            return self;
+        }
+        let scale = |value: u64| {
+            let scaled = u128::from(value) * all as u128 / counted as u128;
+            u64::try_from(scaled).unwrap_or(u64::MAX)
+        };
+        Self { items: scale(self.items), bytes: scale(self.bytes) }
+    }
+}
+
+/// Sizes by storage id, as last counted.
+#[derive(Clone, Debug, Default)]
+pub struct Sizes(BTreeMap<StorageId, Size>);
+
+impl Sizes {
+    #[cfg(any(test, feature = "testing"))]
+    pub const EMPTY: Self = Self(BTreeMap::new());
+
+    /// Zero for a table that is younger than the last count.
+    pub fn of(&self, storage_id: StorageId) -> Size {
+        self.0.get(&storage_id).copied().unwrap_or_default()
+    }
+
+    pub fn set(&mut self, storage_id: StorageId, size: Size) {
+        self.0.insert(storage_id, size);
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = (StorageId, Size)> {
+        self.0.iter().map(|(storage_id, size)| (*storage_id, *size))
+    }
+
+    /// Counts more items.
+    pub fn add(&mut self, storage_id: StorageId, more: Size) {
+        let size = self.0.entry(storage_id).or_default();
+        size.items += more.items;
+        size.bytes += more.bytes;
+    }
+
+    /// Completes the count of a node with estimates for the partitions that it does not hold.
+    pub fn extrapolate(&mut self, state: &CatalogState, is_here: impl Fn(&PartitionRow) -> bool) {
+        for (storage_id, partitions) in state.parts() {
+            let here = partitions.iter().filter(|partition| is_here(partition)).count();
+            if let Some(size) = self.0.get_mut(&storage_id) {
+                *size = size.extrapolated(here, partitions.len());
+            }
+        }
+    }
+}
+
+impl CatalogState {
+    /// Storage id and partitions of each table and index. Entries of a local index lie in the partitions of its table.
+    pub fn parts(&self) -> impl Iterator<Item = (StorageId, &[PartitionRow])> {
+        self.tables.values().flat_map(|table| {
+            let row = &table.row;
+            let local =
+                row.local_indexes.iter().map(move |index| (index.storage_id, &*row.partitions));
+            let global =
+                row.global_indexes.iter().map(|index| (index.storage_id, &*index.partitions));
+            std::iter::once((row.storage_id, &*row.partitions)).chain(local).chain(global)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn partitions_on_other_nodes_are_taken_to_be_like_those_here() {
+        let size = Size { items: 10, bytes: 1_001 };
+        assert_eq!(size.extrapolated(4, 4), size);
+        assert_eq!(size.extrapolated(0, 4), size);
+        let twice = Size { items: 20, bytes: 2_002 };
+        assert_eq!(size.extrapolated(2, 4), twice);
+    }
+}

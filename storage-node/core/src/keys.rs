@@ -1,0 +1,176 @@
+//! How requests get data keys, and the status of encryption.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use stator_admin_api::text::counted;
+use stator_admin_api::{EncryptionState, EncryptionStatus};
+use stator_catalog::keyring::KeyUnavailable;
+use stator_catalog::message::Refusal;
+use stator_catalog::rows::keys::{CLUSTER_KEY_ID, KeyAccess};
+use stator_catalog::{CatalogState, Table};
+use stator_formats::FormatLevel;
+use stator_keys::MasterKeyId;
+use stator_model::error::ApiError;
+use stator_table::TableKey;
+use stator_table::codec::CodecError;
+use stator_table::keys::StorageId;
+use tokio::time::{Instant, sleep};
+
+use super::Cluster;
+
+const FETCH_POLL: Duration = Duration::from_millis(10);
+
+impl Cluster {
+    /// Encrypts a small value for the catalog. `None` while the cluster is unencrypted.
+    ///
+    /// # Errors
+    /// This node lacks the master key.
+    pub fn seal_secret(
+        &self,
+        context: &[u8],
+        plain: &[u8],
+    ) -> Result<Option<Bytes>, KeyUnavailable> {
+        Ok(self.catalog.data_key(CLUSTER_KEY_ID)?.map(|(key, _)| {
+            let mut sealed = Vec::new();
+            key.seal(context, plain, &mut sealed);
+            sealed.into()
+        }))
+    }
+
+    /// # Errors
+    /// This node lacks the master key, or the value was sealed by another cluster or with another `context`.
+    pub fn open_secret(&self, context: &[u8], sealed: &[u8]) -> Result<Vec<u8>, KeyUnavailable> {
+        let (key, _) = self.catalog.data_key(CLUSTER_KEY_ID)?.ok_or(KeyUnavailable::Foreign)?;
+        let mut plain = Vec::new();
+        if key.open(context, sealed, &mut plain) { Ok(plain) } else { Err(KeyUnavailable::Foreign) }
+    }
+
+    /// A running node still serves from the data keys in its memory.
+    pub fn master_key_warning(&self) -> Option<String> {
+        let source = self.catalog.key_source();
+        let lacking = self
+            .catalog
+            .current()
+            .master_key_id()
+            .filter(|id| !source.master_key_ids().contains(id));
+        lacking
+            .map(|id| lacks_master_key(&self.identity.name, id))
+            .or_else(|| source.file_problem())
+    }
+
+    /// For a replica that begins a request. Its router retries if only this node lacks the key.
+    pub fn serving_key(&self, table: &Table) -> Result<TableKey, Refusal> {
+        Ok(self
+            .catalog
+            .accessible_key(table.storage_id())
+            .map_err(|error| Refusal::api(&error))??)
+    }
+
+    /// For a router that has read stored bytes. Waits if its catalog is older than these, or if the key is being fetched.
+    pub async fn decrypt<T>(
+        &self,
+        table: StorageId,
+        deadline: Instant,
+        open: impl Fn(&TableKey) -> Result<T, CodecError>,
+    ) -> Result<T, ApiError> {
+        let mut has_caught_up = false;
+        loop {
+            // The waits are boxed, so that they do not enlarge the future of every read.
+            match self.catalog.accessible_key(table)?.map(|key| open(&key)) {
+                Ok(Ok(opened)) => return Ok(opened),
+                Ok(Err(CodecError::Encrypted)) | Err(KeyUnavailable::Master(_))
+                    if !has_caught_up =>
+                {
+                    Box::pin(self.barrier(deadline)).await?;
+                    has_caught_up = true;
+                }
+                // The key was removed with its table.
+                Ok(Err(CodecError::Encrypted)) => return Err(ApiError::not_found()),
+                Ok(Err(problem)) => {
+                    tracing::error!(%problem, "a stored item cannot be read");
+                    return Err(ApiError::internal("a stored item cannot be read"));
+                }
+                Err(KeyUnavailable::NotFetched) if Instant::now() + FETCH_POLL < deadline => {
+                    Box::pin(sleep(FETCH_POLL)).await;
+                }
+                Err(problem) => return Err(problem.into()),
+            }
+        }
+    }
+}
+
+fn lacks_master_key(node: &str, id: MasterKeyId) -> String {
+    format!(
+        "{node} lacks the master key {id}, and cannot back up: put that key back before you restart any node"
+    )
+}
+
+/// `nodes` has the master keys of each node that has answered, the current one first.
+pub(super) fn encryption_status(
+    catalog: &CatalogState,
+    nodes: &[(&str, Vec<MasterKeyId>)],
+) -> EncryptionStatus {
+    let (in_use, plain_tables) = (catalog.master_key_id(), catalog.plain_tables());
+    let may_rotate = |ids: &[MasterKeyId]| in_use.is_none_or(|used| ids.contains(&used));
+    let next = nodes
+        .iter()
+        .filter(|(_, ids)| may_rotate(ids))
+        .filter_map(|(_, ids)| ids.first())
+        .find(|id| Some(**id) != in_use);
+    let (state, mut message) = match (in_use, next) {
+        (None, None) => (
+            EncryptionState::Off,
+            "volumes and backups are not encrypted: the nodes have no master key".to_owned(),
+        ),
+        (None, Some(_)) => (EncryptionState::Waiting, "nothing is encrypted yet".to_owned()),
+        (Some(id), _) if plain_tables > 0 => (
+            EncryptionState::Encrypting,
+            format!("encrypting {} under the master key {id}", counted(plain_tables, "table")),
+        ),
+        (Some(id), _) => (
+            EncryptionState::On,
+            format!(
+                "all tables are encrypted under the master key {id}; keep earlier keys for backups, recovery windows and volume snapshots"
+            ),
+        ),
+    };
+    let mut problems = Vec::new();
+    if let Some(next) = next {
+        message = format!(
+            "{message}; the master key {next} takes effect once all nodes run with it as their first key"
+        );
+        let new_keys = nodes
+            .iter()
+            .filter_map(|(node, ids)| Some((node, ids.first().filter(|id| Some(**id) != in_use)?)));
+        if new_keys.clone().any(|(_, id)| id != next) {
+            let listed: Vec<_> = new_keys.map(|(node, id)| format!("{node} has {id}")).collect();
+            problems
+                .push(format!("the nodes have different new master keys: {}", listed.join(", ")));
+        }
+        if catalog.formats.level < FormatLevel::ENCRYPTION {
+            problems.push("encryption needs format level 3: run stator raise-formats".to_owned());
+        }
+    }
+    for (node, ids) in nodes {
+        let lacking = in_use.filter(|needed| !ids.contains(needed));
+        problems.extend(lacking.map(|id| lacks_master_key(node, id)));
+    }
+    let unreachable = catalog.tables_by_access(KeyAccess::is_unreachable);
+    if !unreachable.is_empty() {
+        problems.push(format!(
+            "a key service is unreachable or rejects the nodes' credentials (see their log); these tables fail after the grace period, \
+             or once all nodes have restarted together: {}",
+            unreachable.join(", ")
+        ));
+    }
+    EncryptionStatus {
+        state,
+        message,
+        master_key_ids: in_use.map(|id| id.to_string()).into_iter().collect(),
+        problem: (!problems.is_empty()).then(|| problems.join("; ")),
+        plain_tables,
+        inaccessible_tables: catalog.tables_by_access(KeyAccess::is_closed),
+        may_hold_plain_remnants: catalog.keys.values().any(|row| row.follows_plain_data),
+    }
+}

@@ -1,0 +1,333 @@
+//! Finding the node that answers a request, and repeating the request until one does.
+//!
+//! Every node is a router. A request that was surely not executed is repeated after a short pause. One with a lost reply or
+//! an unknown outcome is repeated under the same request id: the group remembers the id, so a repeated `ADD` counts once.
+//! All attempts share one deadline. At the deadline the caller learns that the outcome is unknown.
+//!
+//! [`locate`] finds tables and partitions in the catalog, [`barrier`] makes sure that the catalog is the newest.
+
+mod barrier;
+pub mod calls;
+mod locate;
+
+use std::future::Future;
+use std::time::Duration;
+
+use stator_catalog::message::{DataAnswer, DataRequest, Refusal, decode, encode};
+use stator_model::error::ApiError;
+use stator_replication::rpc::{Service, TransportError};
+use stator_replication::{GroupId, NodeId};
+use stator_table::keys::StorageId;
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+
+use super::Cluster;
+
+/// How long a request may take. An election mostly ends within 2 s, so even a request that arrives at its beginning is usually
+/// answered.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// After this time another replica is asked. A leader that is cut off does not answer at all, and its successor is elected
+/// meanwhile.
+const ATTEMPT_MAX: Duration = Duration::from_millis(1_500);
+/// How often a router that waits for an answer looks whether the group has another leader by now.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+const BACK_OFF_FIRST: Duration = Duration::from_millis(5);
+const BACK_OFF_MAX: Duration = Duration::from_millis(100);
+
+/// Why a request has no result.
+#[derive(Debug)]
+pub enum RouteError {
+    Api(ApiError),
+    /// The partition is not where the router thought. Surely not executed.
+    Stale,
+}
+
+impl From<ApiError> for RouteError {
+    fn from(error: ApiError) -> Self {
+        Self::Api(error)
+    }
+}
+
+/// For requests that are not routed by a table's partitions.
+impl From<RouteError> for ApiError {
+    fn from(error: RouteError) -> Self {
+        match error {
+            RouteError::Api(error) => error,
+            RouteError::Stale => Self::internal("the route to the partition is stale"),
+        }
+    }
+}
+
+/// For a node's own work, which is repeated later.
+impl From<RouteError> for Refusal {
+    fn from(error: RouteError) -> Self {
+        match error {
+            RouteError::Api(_) => Self::NotExecuted,
+            RouteError::Stale => Self::StaleRoute,
+        }
+    }
+}
+
+/// A request that the leader of a group answers, or any of its replicas.
+pub trait Routed: Sync {
+    type Output: Send;
+
+    fn group(&self) -> GroupId;
+
+    /// Whether any replica may answer.
+    fn any_replica(&self) -> bool {
+        false
+    }
+
+    /// The tables whose data keys the replica needs to answer.
+    fn tables(&self) -> Vec<StorageId> {
+        Vec::new()
+    }
+
+    /// Answers on this node. By default the node handles the message like that of a peer.
+    fn local(
+        &self,
+        cluster: &Cluster,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<Self::Output, Refusal>> + Send {
+        async move {
+            let rooms = cluster.rooms.upgrade().ok_or(Refusal::NotExecuted)?;
+            let answer = rooms.answer(self.request(millis_until(deadline))).await?;
+            self.output(answer).ok_or(Refusal::Unknown)
+        }
+    }
+
+    /// The message for another node.
+    fn request(&self, deadline_millis: u32) -> DataRequest;
+
+    /// The result in another node's answer; `None` for an answer to something else.
+    fn output(&self, answer: DataAnswer) -> Option<Self::Output>;
+}
+
+impl Cluster {
+    /// Sends a request to the node that can answer it, as often as necessary.
+    pub async fn route<R: Routed>(
+        &self,
+        routed: &R,
+        deadline: Instant,
+    ) -> Result<R::Output, RouteError> {
+        self.route_on(routed, deadline, &mut false).await
+    }
+
+    /// As [`Cluster::route`]. `unknown` says, before and afterwards, whether an attempt may have been executed.
+    pub async fn route_on<R: Routed>(
+        &self,
+        routed: &R,
+        deadline: Instant,
+        unknown: &mut bool,
+    ) -> Result<R::Output, RouteError> {
+        stator_kit::trace::record_group(routed.group().0);
+        let mut hint = None;
+        let mut back_off = BACK_OFF_FIRST;
+        let mut tried = 0_usize;
+        loop {
+            let attempt_deadline = deadline.min(Instant::now() + ATTEMPT_MAX);
+            let target = self.target(routed, hint.take(), tried);
+            let refusal = match target {
+                Some(node) if node == self.node_id() => {
+                    match routed.local(self, attempt_deadline).await {
+                        Ok(output) => return Ok(output),
+                        Err(refusal) => refusal,
+                    }
+                }
+                Some(node) => match self.ask(routed, node, attempt_deadline).await {
+                    Ok(output) => {
+                        if !routed.any_replica() {
+                            self.reach.note_leader(routed.group(), Some(node));
+                        }
+                        return Ok(output);
+                    }
+                    Err(refusal) => refusal,
+                },
+                None => Refusal::NotLeader { hint: None },
+            };
+            tried += 1;
+            if let Refusal::NotLeader { hint } = &refusal {
+                self.reach.note_leader(routed.group(), *hint);
+            }
+            match refusal {
+                Refusal::Api { status, body } => {
+                    return Err(RouteError::Api(ApiError::from_json_body(status, &body)));
+                }
+                Refusal::StaleRoute => return Err(RouteError::Stale),
+                Refusal::Unknown => *unknown = true,
+                Refusal::StorageFailed if routed.any_replica() => {
+                    hint = target.and_then(|failed| self.voter_after(routed.group(), failed));
+                }
+                Refusal::NotLeader { hint: Some(leader) } => {
+                    // Follow a hint at once, but not in circles. Others name a dead leader until they elect a new one, so
+                    // ask a node that did not answer only every other time.
+                    let is_silent = self.reach.is_silent(leader) && !tried.is_multiple_of(2);
+                    let in_circles = tried >= 3 && tried.is_multiple_of(4);
+                    hint = Some(leader).filter(|_| !is_silent && !in_circles);
+                }
+                Refusal::NotLeader { hint: None }
+                | Refusal::NotExecuted
+                | Refusal::StorageFailed => {}
+            }
+            if self.catalog.current().has_ended(routed.group()) {
+                // Only that group knew what became of an attempt without an answer.
+                return Err(if *unknown {
+                    self.expired(routed, true).into()
+                } else {
+                    RouteError::Stale
+                });
+            }
+            let again = Instant::now() + back_off / 2 + self.random.jitter(back_off);
+            if again >= deadline {
+                return Err(RouteError::Api(self.expired(routed, *unknown)));
+            }
+            Box::pin(self.pause(routed.group(), again)).await;
+            back_off = (back_off * 2).min(BACK_OFF_MAX);
+        }
+    }
+
+    /// The error at the deadline, which SDKs retry.
+    ///
+    /// A replica without a table's key refuses and gives no reason. Nodes share their keys, so the router then lacks it too.
+    fn expired<R: Routed>(&self, routed: &R, unknown: bool) -> ApiError {
+        const UNKNOWN: &str = "The request timed out and its outcome is unknown";
+        const NO_LEADER: &str =
+            "No leader for the partition could be reached in time; the request was not executed";
+        const OUTDATED: &str = "this node stays out of its replica groups while a volume may be outdated; see `stator status`";
+        let missing = routed.tables().into_iter().find_map(|id| self.catalog.table_key(id).err());
+        let cause = missing
+            .map(|missing| missing.to_string())
+            .or_else(|| self.replication.is_gate_closed().then(|| OUTDATED.to_owned()));
+        ApiError::internal(match (unknown, cause) {
+            (true, None) => UNKNOWN.to_owned(),
+            (true, Some(cause)) => format!("{UNKNOWN}; {cause}"),
+            (false, None) => NO_LEADER.to_owned(),
+            (false, Some(cause)) => format!("The request was not executed, because {cause}"),
+        })
+    }
+
+    /// Waits until `again`, or until shortly after `group` has changed its leader.
+    async fn pause(&self, group: GroupId, again: Instant) {
+        let Some(local) = self.groups.get(group) else { return sleep_until(again).await };
+        if timeout_at(again, local.replica.leadership_changed()).await.is_ok() {
+            sleep_until(again.min(Instant::now() + BACK_OFF_FIRST)).await;
+        }
+    }
+
+    /// The voter to ask when `failed` cannot read its own replica: the next one in turn that is not known to be silent.
+    fn voter_after(&self, group: GroupId, failed: NodeId) -> Option<NodeId> {
+        let catalog = self.catalog.current();
+        let voters = &catalog.groups.get(&group)?.voters;
+        let next = voters.iter().position(|voter| *voter == failed).map_or(0, |at| at + 1);
+        let mut in_turn = voters.iter().cycle().skip(next).take(voters.len()).copied();
+        in_turn.find(|voter| *voter != failed && !self.reach.is_silent(*voter))
+    }
+
+    /// The node to ask next.
+    fn target<R: Routed>(&self, routed: &R, hint: Option<NodeId>, tried: usize) -> Option<NodeId> {
+        if hint.is_some() {
+            return hint;
+        }
+        let local = self.groups.get(routed.group());
+        if let Some(local) = &local {
+            if routed.any_replica() && tried == 0 && local.replica.is_readable() {
+                return Some(self.node_id());
+            }
+            if let Some(leader) = local.replica.leader() {
+                return Some(leader);
+            }
+        }
+        let group = routed.group();
+        let catalog = self.catalog.current();
+        let founders: Vec<NodeId>;
+        let voters = match catalog.groups.get(&group) {
+            Some(row) => &row.voters,
+            // The meta group is asked before this node has the catalog.
+            None => {
+                let ids = self.identity.founding.groups.get(group.0 as usize)?;
+                founders = ids.clone();
+                &founders
+            }
+        };
+        // A voter learns of the next leader as soon as any other node, unless the others have taken its vote without its knowledge.
+        let is_voter = local.is_some_and(|local| local.replica.is_voter());
+        if is_voter && !routed.any_replica() && voters.contains(&self.node_id()) {
+            return None;
+        }
+        self.reach.whom(group, voters, routed.any_replica(), tried)
+    }
+
+    async fn ask<R: Routed>(
+        &self,
+        routed: &R,
+        node: NodeId,
+        deadline: Instant,
+    ) -> Result<R::Output, Refusal> {
+        let request = routed.request(millis_until(deadline));
+        let answer = tokio::select! {
+            biased;
+            answer = self.call(node, &request, deadline) => answer?,
+            () = self.has_other_leader(routed.group(), node), if !routed.any_replica() => {
+                return Err(Refusal::Unknown);
+            }
+        };
+        match answer {
+            DataAnswer::Refused(refusal) => Err(refusal),
+            answer => routed.output(answer).ok_or(Refusal::Unknown),
+        }
+    }
+
+    /// Waits until this node knows a leader of `group` other than `asked`. A silent leader never says that it was replaced.
+    async fn has_other_leader(&self, group: GroupId, asked: NodeId) {
+        loop {
+            sleep(LOOK_EVERY).await;
+            let leader = self.groups.get(group).and_then(|local| local.replica.leader());
+            if leader.is_some_and(|leader| leader != asked) {
+                return;
+            }
+        }
+    }
+
+    /// Sends one message to one node. A lost reply is [`Refusal::Unknown`].
+    pub async fn call(
+        &self,
+        node: NodeId,
+        request: &DataRequest,
+        deadline: Instant,
+    ) -> Result<DataAnswer, Refusal> {
+        let answer = self.transport.call(node, Service::Data, encode(request), deadline).await;
+        // An older node refuses these questions, and answers all others.
+        if answer.is_ok()
+            || !matches!(
+                request,
+                DataRequest::TableSizes | DataRequest::Metrics | DataRequest::Reshape(_)
+            )
+        {
+            self.reach.note(node, answer.is_ok());
+        }
+        match answer {
+            Ok(bytes) => decode(&bytes).map_err(|problem| {
+                tracing::warn!(%problem, node = node.0, "unreadable answer");
+                Refusal::Unknown
+            }),
+            Err(TransportError::NotSent { reason, .. } | TransportError::Tls { reason, .. }) => {
+                // Perhaps the node cannot read the message. The reason then names its version.
+                tracing::debug!(reason, node = node.0, "cannot deliver a message");
+                Err(Refusal::NotExecuted)
+            }
+            Err(_) => Err(Refusal::Unknown),
+        }
+    }
+}
+
+/// Milliseconds until `deadline`, as messages carry it.
+pub fn millis_until(deadline: Instant) -> u32 {
+    let left = deadline.saturating_duration_since(Instant::now());
+    u32::try_from(left.as_millis()).unwrap_or(u32::MAX)
+}
+
+/// The deadline that a message carries, but at most [`REQUEST_TIMEOUT`] from now.
+pub fn deadline_in(millis: u32) -> Instant {
+    Instant::now() + Duration::from_millis(u64::from(millis)).min(REQUEST_TIMEOUT)
+}

@@ -1,0 +1,172 @@
+//! Answers the messages of other nodes: each kind goes to the room that does the work.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use stator_catalog::message::archive::{ArchiveAnswer, ArchiveRequest};
+use stator_catalog::message::figures::{FiguresAnswer, FiguresRequest};
+use stator_catalog::message::{DataAnswer, DataRequest, Refusal, decode, encode};
+use stator_core::routing::deadline_in;
+use stator_kit::task::boxed;
+use stator_replication::rpc::RpcError;
+
+use super::Database;
+
+impl Database {
+    /// Answers one message of another node. Malformed bytes are refused and never cause a panic.
+    ///
+    /// # Errors
+    /// [`RpcError::Refused`] if the message cannot be read. Nothing was done then.
+    #[boxed]
+    pub async fn handle(self: Arc<Self>, payload: Bytes) -> Result<Bytes, RpcError> {
+        let request: DataRequest =
+            decode(&payload).map_err(|problem| RpcError::Refused(problem.to_string()))?;
+        let answer = self.dispatch(request).await.unwrap_or_else(DataAnswer::Refused);
+        Ok(encode(&answer))
+    }
+
+    #[expect(clippy::too_many_lines, reason = "one arm for each kind of message")]
+    pub(super) async fn dispatch(&self, request: DataRequest) -> Result<DataAnswer, Refusal> {
+        let Self { cluster, items, tables, indexes, streams, backups, health, .. } = self;
+        let Self { transactions, membership, formats, scrubber, .. } = self;
+        let done = |()| DataAnswer::Done;
+        match request {
+            DataRequest::Write(ask) => items.write_for_router(ask).await.map(DataAnswer::Written),
+            DataRequest::Read(ask) => items.read_for_router(ask).await.map(DataAnswer::Items),
+            DataRequest::Page(ask) => items.page_for_router(ask).await.map(DataAnswer::Page),
+            DataRequest::Control(ask) => {
+                let deadline = deadline_in(ask.deadline_millis);
+                self.control.control_as_leader(&ask, deadline).await.map(DataAnswer::Control)
+            }
+            DataRequest::Barrier { deadline_millis } => {
+                let log_index = cluster.barrier_as_leader(deadline_in(deadline_millis)).await?;
+                Ok(DataAnswer::Barrier { log_index })
+            }
+            DataRequest::NodeInfo => Ok(DataAnswer::NodeInfo(self.status.node_report_json())),
+            DataRequest::Metrics => Ok(DataAnswer::Metrics(self.status.own_metrics())),
+            DataRequest::DrainLeaders => {
+                Ok(DataAnswer::Drained { moved_leaders: health.drain_leaders().await })
+            }
+            DataRequest::YieldLeader { group, to } => {
+                health.yield_leader(group, to).await;
+                Ok(DataAnswer::Done)
+            }
+            DataRequest::Retire { partitions } => {
+                tables.retire_as_leader(&partitions).await.map(done)
+            }
+            DataRequest::Purge { partition, keep_streams, .. } => {
+                let more = tables.purge_as_leader(&partition, keep_streams).await?;
+                Ok(DataAnswer::Purged { more })
+            }
+            DataRequest::SetReaders(ask) => {
+                let deadline = deadline_in(ask.deadline_millis);
+                tables.set_readers_as_leader(&ask, deadline).await.map(done)
+            }
+            DataRequest::Transaction(ask) => Box::pin(transactions.transaction_for_router(ask))
+                .await
+                .map(DataAnswer::Transaction),
+            DataRequest::Stream(ask) => {
+                streams.stream_for_router(ask).await.map(DataAnswer::Stream)
+            }
+            DataRequest::Deliver(parcel) => indexes.take_parcel(parcel).await.map(done),
+            DataRequest::Backfill(ask) => {
+                indexes.backfill_as_leader(&ask).await.map(DataAnswer::Backfilled)
+            }
+            DataRequest::Throughput(ask) => {
+                self.throughput.share_as_leader(&ask).map(DataAnswer::Shares)
+            }
+            DataRequest::DemandFormats { level, deadline_millis } => formats
+                .demand_formats_as_leader(level, deadline_in(deadline_millis))
+                .await
+                .map(done),
+            DataRequest::TableSizes => Ok(DataAnswer::TableSizes(self.sizes.table_sizes())),
+            DataRequest::Consumption => Ok(DataAnswer::Consumption(self.auto_scaler.reading())),
+            DataRequest::Load(ask) => {
+                let deadline = deadline_in(ask.deadline_millis);
+                backups.load_as_leader(&ask, deadline).await.map(DataAnswer::Loaded)
+            }
+            DataRequest::Count(ask) => {
+                let deadline = deadline_in(ask.deadline_millis);
+                backups.count_as_leader(&ask, deadline).await.map(DataAnswer::Counted)
+            }
+            DataRequest::Compare(ask) => {
+                backups.compare_as_leader(ask, deadline_in(ask.deadline_millis)).await.map(done)
+            }
+            DataRequest::Members { group, deadline_millis } => {
+                membership.members_for_router(group, deadline_millis).await.map(DataAnswer::Members)
+            }
+            DataRequest::Reshape(ask) => {
+                let deadline = deadline_in(ask.deadline_millis);
+                self.reshape.reshape_as_leader(&ask, deadline).await.map(DataAnswer::Reshape)
+            }
+            DataRequest::Sweep(ask) => {
+                self.encryption.sweep_as_leader(&ask).await.map(DataAnswer::Swept)
+            }
+            DataRequest::DataKey(id) => self.encryption.key_for_peer(id).map(DataAnswer::DataKey),
+            DataRequest::Figures(ask) => Box::pin(self.figures_for_peer(ask)).await,
+            DataRequest::ScalingUpdate(id) => {
+                Ok(DataAnswer::ScalingUpdate(self.global.scaling_updates.get(id)))
+            }
+            DataRequest::Scrub(ask) => scrubber.scrub_for_peer(ask).await.map(DataAnswer::Scrub),
+            DataRequest::Store(ask) => Box::pin(backups.store_for_router(ask)).await.map(done),
+            DataRequest::Global(ask) => {
+                Box::pin(self.global.answer_as_leader(ask)).await.map(DataAnswer::Global)
+            }
+            DataRequest::Archive(ask) => {
+                Box::pin(self.archive_for_router(ask)).await.map(DataAnswer::Archive)
+            }
+        }
+    }
+
+    async fn figures_for_peer(&self, request: FiguresRequest) -> Result<DataAnswer, Refusal> {
+        let done = |()| DataAnswer::Done;
+        match request {
+            FiguresRequest::HotKeys(ask) => {
+                let rules = self.throughput.hot_keys.counted(ask).await;
+                Ok(DataAnswer::Figures(FiguresAnswer::HotKeys(rules)))
+            }
+            FiguresRequest::SaveUsage => self.usage.save_with_sizes().await.map(done),
+            FiguresRequest::BookUsage { booking, deadline_millis } => {
+                self.usage.book_as_leader(&booking, deadline_in(deadline_millis)).await.map(done)
+            }
+            FiguresRequest::Collection(ask) => {
+                let (bytes, is_complete) = self.items.collection_as_leader(&ask).await?;
+                Ok(DataAnswer::Figures(FiguresAnswer::Collection { bytes, is_complete }))
+            }
+        }
+    }
+
+    async fn archive_for_router(&self, request: ArchiveRequest) -> Result<ArchiveAnswer, Refusal> {
+        match request {
+            ArchiveRequest::SetReaders(mut message, archive) => {
+                message.readers.archive = Some(archive);
+                let deadline = deadline_in(message.deadline_millis);
+                self.tables.set_readers_as_leader(&message, deadline).await?;
+                Ok(ArchiveAnswer::ReadersSet)
+            }
+            ArchiveRequest::Progress(message) => {
+                let deadline = deadline_in(message.deadline_millis);
+                self.archive
+                    .progress_as_leader(message, deadline)
+                    .await
+                    .map(ArchiveAnswer::Progress)
+            }
+            ArchiveRequest::Copy(message) => {
+                let deadline = deadline_in(message.deadline_millis);
+                self.archive.copy_as_leader(&message, deadline).await.map(ArchiveAnswer::Copy)
+            }
+            ArchiveRequest::Load(message, origins) => {
+                let message = message.with_origins(origins);
+                let deadline = deadline_in(message.deadline_millis);
+                self.backups.load_as_leader(&message, deadline).await.map(ArchiveAnswer::Loaded)
+            }
+            ArchiveRequest::Clock(message) => {
+                let deadline = deadline_in(message.deadline_millis);
+                self.archive
+                    .clock_as_leader(message.group, deadline)
+                    .await
+                    .map(ArchiveAnswer::Clock)
+            }
+        }
+    }
+}

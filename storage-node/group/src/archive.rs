@@ -1,0 +1,31 @@
+//! How far the archive is in one group (`archive`), as the group's leader knows it.
+
+use std::sync::Arc;
+
+use stator_catalog::message::archive::GroupProgress;
+use stator_types::Hlc;
+use tokio::sync::{RwLock, watch};
+use tokio::time::Instant;
+
+#[derive(Default)]
+pub struct GroupArchive {
+    /// The latest timestamp that somebody waits for.
+    pub wanted: watch::Sender<Hlc>,
+    pub reached: watch::Sender<Reached>,
+    /// Commands that remove records hold it for reading until their outcome is settled. Whoever reads anew what is left, or closes a
+    /// partition for ever, holds it for writing.
+    pub removing: Arc<RwLock<()>>,
+}
+
+/// How far a group is.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Reached {
+    /// The term of this node in which it was found out. No leader's term is 0.
+    pub term: u64,
+    pub progress: GroupProgress,
+    /// The group has had no change between its published progress and this timestamp. It publishes this only on request.
+    pub idle_through: Hlc,
+    /// Set during a leader's first round, in which it does not know the idle time that earlier leaders have reported.
+    /// Until this moment, requests for the idle time wait for that round.
+    pub idle_unknown_until: Option<Instant>,
+}

@@ -1,0 +1,51 @@
+//! Bugs that tests put in, to see that they would notice them.
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fault {
+    LatchesIgnored,
+    LocksIgnored,
+    NothingLogged,
+    /// The leader of a partition copies its items as they are later, although no changes are recorded then.
+    NothingHeld,
+    /// A partition ends while a transaction has a lock in it.
+    HandedOverLocked,
+    /// A migration target serves without the writes that came just before the hand-over.
+    LastWritesNotMigrated,
+    /// A restore reads the changes of a partition, but not those of its successors.
+    SuccessorsIgnored,
+    /// A node removes a replica as soon as the catalog wants it elsewhere.
+    MembersNotAsked,
+    /// The cluster writes into the backup store whatever its markers show.
+    MarkersIgnored,
+    /// The daily check looks at no file.
+    NothingChecked,
+    /// A write of another Region revives a deleted item.
+    TombstonesIgnored,
+    /// A Region that was away continues behind the changes that have expired.
+    TrimmedChangesSkipped,
+    /// The last writes of a lost Region stay where they arrived.
+    NothingRelayed,
+    /// A restored Region keeps the items whose tombstones are gone.
+    NothingPruned,
+}
+
+#[cfg(any(test, feature = "testing"))]
+thread_local! {
+    static PRESENT: std::cell::Cell<Option<Fault>> = const { std::cell::Cell::new(None) };
+}
+
+/// Puts a bug into all groups of this thread, or takes it out.
+#[cfg(any(test, feature = "testing"))]
+pub fn set(fault: Option<Fault>) {
+    PRESENT.set(fault);
+}
+
+#[cfg(any(test, feature = "testing"))]
+pub fn has(fault: Fault) -> bool {
+    PRESENT.get() == Some(fault)
+}
+
+#[cfg(not(any(test, feature = "testing")))]
+pub const fn has(_fault: Fault) -> bool {
+    false
+}

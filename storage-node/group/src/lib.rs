@@ -1,0 +1,150 @@
+//! The replica groups that live on this node, and what leading one takes.
+//!
+//! A [`LocalGroup`] is one of them. Everybody may look at its [`replica`]. Whoever answers or writes as the group's
+//! leader does so through [`leader`], which is the only file that proposes to the log. The files in reading order:
+//!
+//! - [`leader`]: confirms the answers to writes and logs their changes. Strongly consistent reads make sure themselves
+//!   that this node leads, by [`replica`].
+//! - [`partition`] and [`changes`]: what may be written, once the leader has checked the partition.
+//! - [`guard`], [`locks`], [`latch`], [`backlog`]: what the leader holds in memory about partitions, transactions,
+//!   writes in flight and index entries that wait.
+//! - [`collections`]: the sizes of item collections.
+//! - [`close`]: until when nothing will change any more.
+//! - [`archive`], [`tasks`]: how far the group's archive is, and the background work that ends with the group.
+//! - [`state`], [`transaction_rows`], [`outcome`], [`purge`]: what the group keeps on disk beside items, and its removal.
+//!
+//! [`stage`], [`fence`] and [`migration`] are what the leader needs to hand a partition to its successors (`reshape.rs`).
+
+pub mod archive;
+pub mod backlog;
+pub mod changes;
+pub mod close;
+pub mod collections;
+pub mod faults;
+mod fence;
+pub mod guard;
+pub mod latch;
+pub mod leader;
+pub mod locks;
+pub mod migration;
+mod outcome;
+pub mod partition;
+mod purge;
+pub mod replica;
+pub mod stage;
+pub mod state;
+mod tasks;
+pub mod transaction_rows;
+mod versions;
+
+use std::sync::Arc;
+
+use stator_catalog::message::Refusal;
+use stator_engine::Engine;
+use stator_kit::rng::RandomSource;
+use stator_kit::task::boxed;
+use stator_replication::GroupHandle;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use self::archive::GroupArchive;
+use self::backlog::Backlog;
+use self::collections::Collections;
+use self::fence::Fenced;
+use self::guard::GroupGuard;
+use self::latch::{Latch, Latches};
+use self::locks::GroupLocks;
+use self::migration::{Migration, Watch};
+use self::purge::Purges;
+use self::replica::Replica;
+use self::tasks::GroupTasks;
+
+/// A group that lives on this node.
+pub struct LocalGroup {
+    pub replica: Replica,
+    engine: Arc<dyn Engine>,
+    /// For ids of entries that no client asked for.
+    random: Arc<dyn RandomSource>,
+    /// Region of the cluster, which every change names as its origin.
+    region: String,
+    /// Of the items of its partitions. Each group has its own: while a group has lost its majority, its writes hold
+    /// their latches, and those of other groups must not wait for them.
+    pub latches: Latches,
+    pub guard: GroupGuard,
+    locks: Arc<GroupLocks>,
+    pub backlog: Backlog,
+    pub collections: Collections,
+    pub(crate) purges: Purges,
+    pub archive: GroupArchive,
+    pub tasks: GroupTasks,
+    /// Held while partitions are told their readers.
+    pub updating_readers: Mutex<()>,
+    /// Held while the leader migrates or ends partitions.
+    pub reshaping: Arc<Mutex<Option<Migration>>>,
+    pub watch: Watch,
+    fenced: Fenced,
+}
+
+impl LocalGroup {
+    pub fn new(
+        handle: GroupHandle,
+        engine: Arc<dyn Engine>,
+        random: Arc<dyn RandomSource>,
+        region: String,
+    ) -> Self {
+        Self {
+            replica: Replica::new(handle),
+            engine,
+            random,
+            region,
+            latches: Latches::default(),
+            guard: GroupGuard::default(),
+            locks: Arc::default(),
+            backlog: Backlog::default(),
+            collections: Collections::default(),
+            purges: Purges::default(),
+            archive: GroupArchive::default(),
+            tasks: GroupTasks::default(),
+            updating_readers: Mutex::default(),
+            reshaping: Arc::default(),
+            watch: Watch::default(),
+            fenced: Fenced::default(),
+        }
+    }
+
+    /// The refusal of a replica that does not lead.
+    pub fn not_leader(&self) -> Refusal {
+        Refusal::NotLeader { hint: self.replica.leader() }
+    }
+
+    /// Refuses what was read while the replica must not be read ([`Replica::is_readable`]).
+    pub fn check_readable(&self) -> Result<(), Refusal> {
+        if self.replica.is_readable() { Ok(()) } else { Err(Refusal::NotExecuted) }
+    }
+
+    /// Waits for the latch of an item.
+    ///
+    /// # Errors
+    /// [`Refusal::NotExecuted`] at the deadline.
+    pub async fn latch(&self, key: &[u8], deadline: Instant) -> Result<Latch, Refusal> {
+        self.latches.lock(key, deadline).await.ok_or(Refusal::NotExecuted)
+    }
+
+    /// Waits for the latches of several items.
+    ///
+    /// # Errors
+    /// [`Refusal::NotExecuted`] at the deadline.
+    pub async fn latch_all(
+        &self,
+        keys: impl Iterator<Item = &[u8]>,
+        deadline: Instant,
+    ) -> Result<Vec<Latch>, Refusal> {
+        self.latches.lock_all(keys, deadline).await.ok_or(Refusal::NotExecuted)
+    }
+
+    /// Waits until every write of the group that is being evaluated now is settled.
+    #[boxed]
+    pub async fn settle_writes(&self, deadline: Instant) -> Result<(), Refusal> {
+        if self.latches.all_were_free(deadline).await { Ok(()) } else { Err(Refusal::NotExecuted) }
+    }
+}

@@ -1,0 +1,270 @@
+//! The leader's cache of the locks that transactions have on items of its group. Thanks to it a write of one item need
+//! not ask the engine.
+//!
+//! The leader fills the cache once in each term. Whoever changes locks holds the latches of their items and hands them to
+//! the log in a [`LockGuard`]. The guard reads the changed locks from the engine before it frees the latches, so under an
+//! item's latch the cache is current.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
+use stator_catalog::message::Refusal;
+use stator_catalog::message::transactions::Attempt;
+use stator_engine::{Engine, EngineError, Keyspace};
+use stator_replication::{GroupId, PartitionId};
+use stator_types::Hlc;
+use tokio::time::Instant;
+
+use super::LocalGroup;
+use super::guard::Known;
+use super::latch::Latch;
+use super::leader::Leader;
+use super::state::{partitions_of, retired_of};
+use super::transaction_rows::{LockRow, decode, lock_key, locks_of};
+
+#[derive(Debug, Default)]
+pub(super) struct GroupLocks {
+    held: Mutex<Held>,
+}
+
+#[derive(Debug, Default)]
+struct Held {
+    /// The term in which the rest was read. No leader's term is 0.
+    term: u64,
+    by_item: BTreeMap<Bytes, Holder>,
+    /// A lock could not be read, and may be missing here.
+    is_incomplete: bool,
+}
+
+/// The transaction that has locked an item.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Holder {
+    pub partition_id: PartitionId,
+    pub attempt: Attempt,
+    /// The group that knows the outcome.
+    pub coordinator: GroupId,
+    /// The timestamp that it was locked with.
+    pub hlc: u64,
+    /// When this node saw the item being locked. `None` for a lock that is older than its leadership. A wrong wall clock
+    /// does not matter here.
+    pub since: Option<Instant>,
+}
+
+impl Holder {
+    fn of(partition_id: PartitionId, row: &LockRow, since: Option<Instant>) -> Self {
+        Self {
+            partition_id,
+            attempt: row.attempt,
+            coordinator: row.coordinator,
+            hlc: row.hlc,
+            since,
+        }
+    }
+}
+
+impl Leader {
+    /// Who has locked the item of `key`. The caller holds the item's latch.
+    ///
+    /// While somebody has, the item must not change: a client's request gets `ApiError::transaction_conflict`, and work
+    /// that no client asked for is tried again later.
+    pub fn holder(&self, key: &[u8]) -> Result<Option<Holder>, Refusal> {
+        let held = self.held_locks()?;
+        Ok(held.by_item.get(key).copied())
+    }
+
+    /// The locks that `wanted` picks, by item key. Locks in partitions that are closed for ever are left out.
+    pub fn locks(&self, wanted: impl Fn(&Holder) -> bool) -> Result<Vec<(Bytes, Holder)>, Refusal> {
+        let held = self.held_locks()?;
+        let picked = held.by_item.iter().filter(|(_, holder)| wanted(holder));
+        let picked: Vec<_> = picked.map(|(key, holder)| (key.clone(), *holder)).collect();
+        drop(held);
+        let mut living = Vec::with_capacity(picked.len());
+        for (key, holder) in picked {
+            if self.known(holder.partition_id)? == Known::Retired {
+                self.local.locks.held.lock().by_item.remove(&key);
+            } else {
+                living.push((key, holder));
+            }
+        }
+        Ok(living)
+    }
+
+    /// The timestamp of the oldest lock in the group. Locks in partitions that are closed for ever are left out.
+    ///
+    /// # Errors
+    /// Also if a lock could not be read in this term.
+    pub fn oldest_lock(&self) -> Result<Option<Hlc>, Refusal> {
+        if self.held_locks()?.is_incomplete {
+            return Err(Refusal::StorageFailed);
+        }
+        Ok(self.locks(|_| true)?.into_iter().map(|(_, holder)| Hlc(holder.hlc)).min())
+    }
+
+    fn held_locks(&self) -> Result<MutexGuard<'_, Held>, Refusal> {
+        let mut held = self.local.locks.held.lock();
+        held.load(self.engine(), self.local.replica.id(), self.term())?;
+        Ok(held)
+    }
+}
+
+impl GroupLocks {
+    /// Reads the lock of an item from the engine. The caller holds the item's latch.
+    fn follow(&self, engine: &dyn Engine, partition_id: PartitionId, key: &Bytes) {
+        let row = engine
+            .get(Keyspace::System, &lock_key(partition_id, key))
+            .and_then(|value| value.map(|value| decode::<LockRow>(&value)).transpose());
+        let mut held = self.held.lock();
+        match row {
+            Ok(Some(row)) => {
+                let known = held.by_item.get(key);
+                let known = known.filter(|known| known.attempt == row.attempt);
+                let since = known.map_or_else(|| Some(Instant::now()), |known| known.since);
+                held.by_item.insert(key.clone(), Holder::of(partition_id, &row, since));
+            }
+            Ok(None) => {
+                held.by_item.remove(key);
+            }
+            Err(problem) => {
+                // Until the next term this leader goes by what it knew. The next leader reads all locks anew, and fails.
+                tracing::error!(%problem, "a lock cannot be read");
+                held.is_incomplete = true;
+            }
+        }
+    }
+}
+
+impl Held {
+    fn load(&mut self, engine: &dyn Engine, group: GroupId, term: u64) -> Result<(), EngineError> {
+        if term <= self.term {
+            return Ok(());
+        }
+        let state = engine.snapshot();
+        let retired = retired_of(&*state, group)?;
+        self.by_item.clear();
+        self.is_incomplete = false;
+        for (partition_id, _) in partitions_of(&*state, group)? {
+            if retired.contains(&partition_id) {
+                continue;
+            }
+            for (key, row) in locks_of(&*state, partition_id)? {
+                self.by_item.insert(key, Holder::of(partition_id, &row, None));
+            }
+        }
+        self.term = term;
+        Ok(())
+    }
+}
+
+/// Latches of items whose locks are about to change. The log drops it when the change is settled.
+pub struct LockGuard {
+    locks: Arc<GroupLocks>,
+    engine: Arc<dyn Engine>,
+    /// Partition and key of each item.
+    items: Vec<(PartitionId, Bytes)>,
+    /// Freed last.
+    latches: Vec<Latch>,
+}
+
+impl LocalGroup {
+    /// Guards a change of the locks of `items` (partition and key), whose latches the caller holds.
+    pub fn lock_guard(
+        &self,
+        items: impl Iterator<Item = (PartitionId, Bytes)>,
+        latches: Vec<Latch>,
+    ) -> Arc<LockGuard> {
+        Arc::new(LockGuard {
+            locks: Arc::clone(&self.locks),
+            engine: Arc::clone(&self.engine),
+            items: items.collect(),
+            latches,
+        })
+    }
+}
+
+impl Drop for LockGuard {
+    fn drop(&mut self) {
+        for (partition_id, key) in &self.items {
+            self.locks.follow(&*self.engine, *partition_id, key);
+        }
+        self.latches.clear();
+    }
+}
+
+/// Whether `asking` may take an item that `holder` has locked. Only an older attempt of the same request gives way: its
+/// coordinator was replaced or has given it up, so it will never be decided.
+pub fn gives_way(holder: Attempt, asking: Attempt) -> bool {
+    holder.record == asking.record && holder <= asking
+}
+
+#[cfg(test)]
+mod tests {
+    use stator_catalog::message::Route;
+    use stator_engine::{MemoryEngine, WriteBatch};
+    use stator_replication::Epoch;
+    use stator_table::keys::StorageId;
+
+    use super::*;
+    use crate::transaction_rows::{LockedChange, lock_write};
+
+    fn attempt(record: u128, term: u64, number: u64) -> Attempt {
+        Attempt { record, term, number }
+    }
+
+    #[test]
+    fn only_an_older_attempt_of_the_same_request_gives_way() {
+        let asking = attempt(1, 5, 10);
+        assert!(gives_way(attempt(1, 4, 99), asking));
+        assert!(gives_way(attempt(1, 5, 9), asking));
+        assert!(gives_way(asking, asking), "a repetition of the message");
+        assert!(!gives_way(attempt(1, 5, 11), asking));
+        assert!(!gives_way(attempt(1, 6, 1), asking));
+        assert!(!gives_way(attempt(2, 1, 1), asking));
+    }
+
+    #[test]
+    fn the_copy_follows_the_engine_when_the_latches_are_freed() {
+        let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::new());
+        let locks = Arc::new(GroupLocks::default());
+        let group = GroupId(1);
+        let key = Bytes::from_static(b"item");
+        let holder = || {
+            let mut held = locks.held.lock();
+            held.load(&*engine, group, 1).unwrap();
+            held.by_item.get(&key).copied()
+        };
+        assert_eq!(holder(), None);
+        let guard = |items| LockGuard {
+            locks: Arc::clone(&locks),
+            engine: Arc::clone(&engine),
+            items,
+            latches: Vec::new(),
+        };
+        let row = LockRow {
+            attempt: attempt(1, 1, 1),
+            coordinator: GroupId(2),
+            hlc: 3,
+            table: "T".to_owned(),
+            route: Route {
+                storage_id: StorageId(1),
+                partition_id: PartitionId(9),
+                group_id: GroupId(1),
+                epoch: Epoch(1),
+            },
+            change: LockedChange::Nothing,
+        };
+        for (row, expected) in [(Some(&row), Some(row.attempt)), (None, None)] {
+            let guard = guard(vec![(PartitionId(9), key.clone())]);
+            let write = lock_write(PartitionId(9), &key, row);
+            let mut batch = WriteBatch::new();
+            match write.value {
+                Some(value) => batch.put(write.keyspace, write.key, value),
+                None => batch.delete(write.keyspace, write.key),
+            }
+            engine.write(batch).unwrap();
+            drop(guard);
+            assert_eq!(holder().map(|holder| holder.attempt), expected);
+        }
+    }
+}

@@ -1,0 +1,250 @@
+//! Tracks the keys that a migration still has to send while clients keep writing.
+//!
+//! It scans the items once. A key that is written after the scan has passed it is sent again, with the value that it has then.
+//! All this is in memory: another leader cannot continue the migration.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::ops::{Bound, RangeBounds};
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use parking_lot::{Mutex, RwLock};
+use stator_engine::{Direction, Engine, EngineError, Keyspace};
+use stator_replication::{EngineWrite, PartitionId};
+use stator_table::keys::{KeyRange, borrowed};
+
+/// Keys and bytes of one parcel. Its entry is applied within milliseconds, so the writes of clients need not wait for it.
+const PARCEL_KEYS_MAX: usize = 1_024;
+const PARCEL_SIZE_BYTES_MAX: usize = 512 << 10;
+/// Bytes of the keys that wait to be sent again. Beyond it, clients write faster than the migration can follow.
+const WRITTEN_SIZE_BYTES_MAX: usize = 32 << 20;
+
+/// Keys with their values. `None` for a key that was removed.
+pub(crate) type Entries = Vec<(Bytes, Option<Bytes>)>;
+
+/// The migration that the log of a group reports its writes to, while there is one.
+#[derive(Debug, Default)]
+pub struct Watch(RwLock<Weak<Written>>);
+
+/// The keys in some ranges that were written.
+#[derive(Debug)]
+struct Written {
+    ranges: Vec<KeyRange>,
+    keys: Mutex<Keys>,
+}
+
+#[derive(Debug, Default)]
+struct Keys {
+    waiting: BTreeSet<Bytes>,
+    size_bytes: usize,
+    has_overflowed: bool,
+}
+
+/// Notes the keys of an entry when it is dropped. By then the entry is applied, or never will be.
+pub(super) struct Noting {
+    written: Arc<Written>,
+    keys: Vec<Bytes>,
+}
+
+/// One migration.
+#[derive(Debug)]
+pub struct Unsent {
+    written: Arc<Written>,
+    /// What the scan has not passed.
+    unread: VecDeque<KeyRange>,
+    /// The keys of the last parcel, until it has arrived.
+    in_flight: Vec<Bytes>,
+}
+
+/// A migration with what its parcels say of it.
+#[derive(Debug)]
+pub struct Migration {
+    /// See `ReshapeRow::id`.
+    pub reshape: PartitionId,
+    pub term: u64,
+    pub id: u64,
+    /// How many were sent.
+    pub parcels: u64,
+    pub unsent: Unsent,
+}
+
+impl Migration {
+    /// A migration of an earlier term has missed what other leaders wrote.
+    pub fn is_for(&self, reshape: PartitionId, term: u64) -> bool {
+        (self.reshape, self.term) == (reshape, term)
+    }
+}
+
+impl Watch {
+    /// Begins a migration of `ranges`. It misses writes that are under way, so wait for those before the first parcel.
+    pub fn begin(&self, ranges: Vec<KeyRange>) -> Unsent {
+        let unread = ranges.iter().cloned().collect();
+        let written = Arc::new(Written { ranges, keys: Mutex::default() });
+        *self.0.write() = Arc::downgrade(&written);
+        Unsent { written, unread, in_flight: Vec::new() }
+    }
+
+    pub(super) fn noting(&self, writes: &[EngineWrite]) -> Option<Noting> {
+        let written = self.0.read().upgrade()?;
+        let items = writes.iter().filter(|write| write.keyspace == Keyspace::Items);
+        let keys = items.filter(|write| is_in(&written.ranges, &write.key));
+        // Copy the bytes, because a key may share its allocation with a large value.
+        let keys = keys.map(|write| Bytes::copy_from_slice(&write.key)).collect();
+        Some(Noting { written, keys })
+    }
+}
+
+impl Drop for Noting {
+    fn drop(&mut self) {
+        self.written.keys.lock().extend(self.keys.drain(..));
+    }
+}
+
+impl Keys {
+    fn extend(&mut self, keys: impl Iterator<Item = Bytes>) {
+        for key in keys {
+            self.has_overflowed |= self.size_bytes >= WRITTEN_SIZE_BYTES_MAX;
+            let size_bytes = key.len();
+            if !self.has_overflowed && self.waiting.insert(key) {
+                self.size_bytes += size_bytes;
+            }
+        }
+    }
+
+    fn pop(&mut self) -> Option<Bytes> {
+        self.waiting.pop_first().inspect(|key| self.size_bytes -= key.len())
+    }
+}
+
+impl Unsent {
+    /// Whether the set of written keys overflowed, which invalidates the migration.
+    pub fn has_overflowed(&self) -> bool {
+        self.written.keys.lock().has_overflowed
+    }
+
+    /// How many keys are left to send. `None` before the scan has ended.
+    pub fn left(&self) -> Option<usize> {
+        let waiting = self.written.keys.lock().waiting.len();
+        self.unread.is_empty().then_some(waiting + self.in_flight.len())
+    }
+
+    /// Whether one more parcel may be enough.
+    pub fn is_nearly_done(&self) -> bool {
+        self.left().is_some_and(|left| left <= PARCEL_KEYS_MAX)
+    }
+
+    /// Reads the next parcel. Unless [`Unsent::arrived`] is called, its keys are sent again.
+    pub fn next(&mut self, engine: &dyn Engine) -> Result<Entries, EngineError> {
+        self.written.keys.lock().extend(self.in_flight.drain(..));
+        let (mut entries, mut size_bytes) = (Entries::new(), 0_usize);
+        let has_room = |entries: &Entries, size_bytes: usize| {
+            entries.len() < PARCEL_KEYS_MAX && size_bytes < PARCEL_SIZE_BYTES_MAX
+        };
+        while has_room(&entries, size_bytes) {
+            let Some(key) = self.written.keys.lock().pop() else { break };
+            // The scan will find what the key has then.
+            if is_in(&self.unread, &key) {
+                continue;
+            }
+            self.in_flight.push(key.clone());
+            let value = engine.get(Keyspace::Items, &key)?;
+            size_bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
+            entries.push((key, value));
+        }
+        while let Some(range) = self.unread.front_mut() {
+            let from = range.clone();
+            let (lower, upper) = borrowed(&from);
+            for row in engine.scan(Keyspace::Items, lower, upper, Direction::Forward) {
+                if !has_room(&entries, size_bytes) {
+                    return Ok(entries);
+                }
+                let (key, value) = row?;
+                range.0 = Bound::Excluded(key.to_vec());
+                self.in_flight.push(key.clone());
+                size_bytes += key.len() + value.len();
+                entries.push((key, Some(value)));
+            }
+            self.unread.pop_front();
+        }
+        Ok(entries)
+    }
+
+    pub fn arrived(&mut self) {
+        self.in_flight.clear();
+    }
+}
+
+fn is_in<'a>(ranges: impl IntoIterator<Item = &'a KeyRange>, key: &[u8]) -> bool {
+    ranges.into_iter().any(|range| RangeBounds::<[u8]>::contains(&borrowed(range), key))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use stator_engine::{MemoryEngine, WriteBatch};
+    use stator_kit::rng::{RandomSource as _, SeededRandom};
+
+    use super::*;
+
+    fn write(engine: &MemoryEngine, watch: &Watch, key: u64, value: Option<u64>) {
+        let bytes = |number: u64| Bytes::copy_from_slice(&number.to_be_bytes());
+        let write =
+            EngineWrite { keyspace: Keyspace::Items, key: bytes(key), value: value.map(bytes) };
+        let _noting = watch.noting(std::slice::from_ref(&write));
+        let mut batch = WriteBatch::new();
+        match write.value {
+            Some(value) => batch.put(write.keyspace, write.key, value),
+            None => batch.delete(write.keyspace, write.key),
+        };
+        engine.write(batch).unwrap();
+    }
+
+    #[test]
+    fn a_copy_ends_equal_although_keys_change_and_parcels_or_their_answers_are_lost() {
+        for seed in 0..8 {
+            let (random, engine, watch) =
+                (SeededRandom::new(seed), MemoryEngine::new(), Watch::default());
+            (0..6_000).for_each(|key| write(&engine, &watch, key, Some(0)));
+            let key = |number: u64| number.to_be_bytes().to_vec();
+            let range = (Bound::Included(key(500)), Bound::Excluded(key(5_500)));
+            let mut unsent = watch.begin(vec![range.clone()]);
+            let mut target = BTreeMap::new();
+            for round in 1.. {
+                let fate = random.below(4);
+                for (key, value) in unsent.next(&engine).unwrap().into_iter().filter(|_| fate > 0) {
+                    target.insert(key, value);
+                }
+                if fate > 1 {
+                    unsent.arrived();
+                }
+                for _ in (0..300).filter(|_| round < 12) {
+                    let value = (random.below(2) == 0).then_some(round);
+                    write(&engine, &watch, random.below(6_000), value);
+                }
+                if round >= 12 && unsent.left() == Some(0) {
+                    break;
+                }
+            }
+            let target: Vec<_> =
+                target.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
+            let (lower, upper) = borrowed(&range);
+            let rows = engine.scan(Keyspace::Items, lower, upper, Direction::Forward);
+            assert!(target == rows.map(Result::unwrap).collect::<Vec<_>>(), "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn too_many_written_keys_end_the_copy_instead_of_filling_the_memory() {
+        let watch = Watch::default();
+        let unsent = watch.begin(vec![(Bound::Unbounded, Bound::Unbounded)]);
+        for number in 0..40_u8 {
+            let key = Bytes::from(vec![number; 1 << 20]);
+            drop(watch.noting(&[EngineWrite { keyspace: Keyspace::Items, key, value: None }]));
+        }
+        assert!(unsent.has_overflowed());
+        assert_eq!(unsent.written.keys.lock().size_bytes, WRITTEN_SIZE_BYTES_MAX);
+        drop(unsent);
+        assert!(watch.noting(&[]).is_none());
+    }
+}

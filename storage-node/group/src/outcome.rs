@@ -1,0 +1,106 @@
+//! What a group remembers of a request, to answer a repetition of it as it answered the first time.
+//!
+//! The bytes are in the log and in the rows of the group, so they outlive the program that wrote them. They have a
+//! version of their own: what nodes say to each other may change without them.
+
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use stator_catalog::message::transactions::Prepared;
+use stator_catalog::message::{Refusal, WriteOutcome};
+
+/// The version that is written, and the only one that is read. The first release wrote its messages' version here,
+/// which was 2.
+const OUTCOME_VERSION: u8 = 2;
+
+/// An answer that a group remembers under the id of its request.
+pub trait Outcome: Sized {
+    fn remember(&self) -> Bytes;
+
+    /// # Errors
+    /// [`Refusal::Unknown`] if the bytes cannot be read. The request took effect: a refusal that says otherwise would let
+    /// the client repeat an `ADD`.
+    fn recall(remembered: &Bytes) -> Result<Self, Refusal>;
+}
+
+impl Outcome for WriteOutcome {
+    fn remember(&self) -> Bytes {
+        encode(self)
+    }
+
+    fn recall(remembered: &Bytes) -> Result<Self, Refusal> {
+        decode(remembered)
+    }
+}
+
+impl Outcome for Prepared {
+    fn remember(&self) -> Bytes {
+        encode(self)
+    }
+
+    fn recall(remembered: &Bytes) -> Result<Self, Refusal> {
+        decode(remembered)
+    }
+}
+
+/// The response body of an operation that changed the catalog.
+impl Outcome for Bytes {
+    fn remember(&self) -> Bytes {
+        self.clone()
+    }
+
+    fn recall(remembered: &Bytes) -> Result<Self, Refusal> {
+        Ok(remembered.clone())
+    }
+}
+
+/// Work that no client asked for has no answer.
+impl Outcome for () {
+    fn remember(&self) -> Bytes {
+        Bytes::new()
+    }
+
+    fn recall(_: &Bytes) -> Result<Self, Refusal> {
+        Ok(())
+    }
+}
+
+fn encode<T: Serialize>(outcome: &T) -> Bytes {
+    let encoded = postcard::to_extend(outcome, vec![OUTCOME_VERSION]);
+    assert!(encoded.is_ok(), "outcomes hold only types that postcard can write");
+    Bytes::from(encoded.unwrap_or_default())
+}
+
+fn decode<T: DeserializeOwned>(remembered: &[u8]) -> Result<T, Refusal> {
+    let body = remembered.strip_prefix(&[OUTCOME_VERSION]);
+    let outcome = body.and_then(|body| postcard::from_bytes(body).ok());
+    outcome.ok_or_else(|| {
+        let version = remembered.first();
+        tracing::error!(version, "the stored outcome of a retried request cannot be read");
+        Refusal::Unknown
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn outcomes_are_those_of_every_release() {
+        fn hold<T: Outcome + DeserializeOwned>(kind: &str) {
+            let encode = |outcome: &T| outcome.remember().to_vec();
+            let decode = |bytes: &[u8]| T::recall(&Bytes::copy_from_slice(bytes)).ok();
+            stator_frozen::hold::<T>(1, kind, encode, decode);
+        }
+        hold::<WriteOutcome>("remembered write");
+        hold::<Prepared>("remembered preparation");
+    }
+
+    #[test]
+    fn an_outcome_that_cannot_be_read_is_unknown() {
+        for remembered in [&b""[..], &[1, 0, 0], &[3, 0, 0], &[2]] {
+            let recalled = WriteOutcome::recall(&Bytes::copy_from_slice(remembered));
+            assert_eq!(recalled.err(), Some(Refusal::Unknown));
+        }
+    }
+}

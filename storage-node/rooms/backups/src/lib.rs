@@ -1,0 +1,134 @@
+//! Backups, point-in-time recovery, and restores (ADR 0025).
+//!
+//! The catalog holds the desired state: backups, archives and jobs. The leader of the meta group does the work.
+//!
+//! CreateBackup goes from `control.rs` to `backup/plan.rs`, which plans the backup's row. [`due`] finds that row, [`driver`] starts a
+//! task, and [`backup`] writes the files. The leaders of the partitions copy the items (`archive/partition_copy.rs`).
+//!
+//! | file | job |
+//! |---|---|
+//! | [`due`], `driver` | derive the pending work from the catalog, and run it as tasks |
+//! | `backup`, `table_copy` | make a backup |
+//! | `schedule` | request and expire the backups of `--backup-schedule` |
+//! | `archives`, `recovery` | keep the archives of tables: spans and copies |
+//! | `history` | keep the cluster the only writer of its folder in the store |
+//! | `check`, `warnings` | find and report missing files |
+//! | `store_work` | queue requests for `history` and `check` |
+//! | `removal` | delete files a day after their deletion note |
+//! | `lineage` | continue an archive when partitions split and move |
+//! | [`window`] | between which times a table can be restored |
+//! | [`source`], `changes`, [`reading`] | find and merge the files that hold a table as of a timestamp |
+//! | `restore`, [`load`] | fill a new table |
+//! | `comparison` | verify a restored table against its source files |
+//! | `request`, `describe` | handle client requests, and describe backups |
+//! | `restore_cluster` | restore all tables of a lost cluster |
+//! | `identities` | save users, roles and policies for `restore_cluster` |
+//! | `stores` | whether all nodes see the same object store |
+//! | `second_store` | mirror backups into another store |
+//! | `retry.rs` | when a job retries, and when it fails |
+
+pub mod archives;
+pub mod backup;
+mod changes;
+mod check;
+mod comparison;
+pub mod describe;
+pub mod driver;
+pub mod due;
+pub mod history;
+mod identities;
+pub mod lineage;
+pub mod load;
+pub mod metrics;
+pub mod reading;
+pub mod recovery;
+mod removal;
+mod request;
+pub mod restore;
+pub mod restore_cluster;
+pub mod retry;
+pub mod schedule;
+pub mod second_store;
+pub mod source;
+mod store_work;
+mod stores;
+mod table_copy;
+mod warnings;
+pub mod window;
+
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock, Weak};
+
+use stator_archive::Archive;
+use stator_core::Cluster;
+use stator_core::options::StoreTiming;
+use stator_core::room::Room;
+use stator_identities::Identities;
+
+use self::driver::TransferJobs;
+use self::metrics::BackupMetrics;
+use self::schedule::BackupSchedule;
+use self::second_store::state::{SecondStore, SecondStoreOptions};
+use self::store_work::StoreWork;
+
+pub struct Backups {
+    cluster: Arc<Cluster>,
+    identities: Arc<Identities>,
+    archive: Arc<Archive>,
+    timing: StoreTiming,
+    store_work: StoreWork,
+    pub second: SecondStore,
+    /// Days of recovery for tables that never set it.
+    recovery_days: Option<u32>,
+    schedule: Option<BackupSchedule>,
+    /// A directory for temporary files.
+    scratch: PathBuf,
+    /// Weak, because that room holds this one.
+    transfers: OnceLock<Weak<dyn TransferJobs>>,
+    pub metrics: BackupMetrics,
+}
+
+pub struct BackupsOptions {
+    pub timing: StoreTiming,
+    pub second_store: SecondStoreOptions,
+    pub recovery_days: Option<u32>,
+    pub schedule: Option<BackupSchedule>,
+    pub scratch: PathBuf,
+}
+
+impl Room for Backups {
+    fn start(self: Arc<Self>) {
+        self.cluster.run("tend backups", &self, async |room| room.tend_backups().await);
+        self.cluster.run("watch backup store", &self, async |room| room.watch_backup_store().await);
+        self.cluster.run("watch second store", &self, async |room| room.watch_second_store().await);
+        if self.schedule.is_some() {
+            self.cluster.run_as_meta_leader("schedule backups", &self, Self::follow_schedule);
+        }
+    }
+}
+
+impl Backups {
+    pub fn new(
+        cluster: &Arc<Cluster>,
+        identities: &Arc<Identities>,
+        archive: &Arc<Archive>,
+        options: BackupsOptions,
+        metrics: BackupMetrics,
+    ) -> Arc<Self> {
+        let (mut second, keys) = (options.second_store, cluster.catalog.key_source());
+        second.store = second.store.map(|opened| opened.map(|store| store.with_keys(keys)));
+        Arc::new(Self {
+            cluster: Arc::clone(cluster),
+            identities: Arc::clone(identities),
+            archive: Arc::clone(archive),
+            timing: options.timing,
+            store_work: StoreWork::default(),
+            second: SecondStore::new(second),
+            recovery_days: options.recovery_days,
+            schedule: options.schedule,
+            scratch: options.scratch,
+            transfers: OnceLock::new(),
+            metrics,
+        })
+    }
+}

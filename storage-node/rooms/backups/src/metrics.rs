@@ -1,0 +1,71 @@
+//! Metrics of backups and of the second store.
+
+pub mod transfers;
+
+use std::sync::atomic::AtomicU64;
+
+use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::{Registry, Unit};
+
+use self::transfers::TransferMetrics;
+
+/// Backups that were made or have failed: `stator_backups_total{result}`.
+const BACKUPS: &str = "backups";
+/// Attempts to copy a backup into the second store: `stator_backup_copies_total{result}`.
+const BACKUP_COPIES: &str = "backup_copies";
+/// The time since the request for the oldest complete backup that the second store lacks: `stator_backup_uncopied_age_seconds`.
+const UNCOPIED_AGE: &str = "backup_uncopied_age";
+
+#[derive(Clone, Default)]
+pub struct BackupMetrics {
+    backups: Family<OfResult, Counter>,
+    mirrors: Family<OfResult, Counter>,
+    unmirrored_age: Gauge<f64, AtomicU64>,
+    pub transfers: TransferMetrics,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct OfResult {
+    result: &'static str,
+}
+
+impl BackupMetrics {
+    pub fn register(registry: &mut Registry) -> Self {
+        let metrics = Self { transfers: TransferMetrics::register(registry), ..Self::default() };
+        registry.register(
+            BACKUPS,
+            "Backups that were made, or could not be made",
+            metrics.backups.clone(),
+        );
+        registry.register(
+            BACKUP_COPIES,
+            "Attempts to copy a backup into the second store",
+            metrics.mirrors.clone(),
+        );
+        registry.register_with_unit(
+            UNCOPIED_AGE,
+            "Age of the oldest complete backup that is not in the second store, counted from its request",
+            Unit::Seconds,
+            metrics.unmirrored_age.clone(),
+        );
+        metrics
+    }
+
+    /// Counts a backup.
+    pub(super) fn backed_up(&self, result: &'static str) {
+        self.backups.get_or_create(&OfResult { result }).inc();
+    }
+
+    /// Counts an attempt to copy a backup.
+    pub(super) fn backup_mirrored(&self, result: &'static str) {
+        self.mirrors.get_or_create(&OfResult { result }).inc();
+    }
+
+    pub(super) fn unmirrored(&self, age_millis: u64) {
+        // There is no lossless conversion from u64 to f64, and a u32 of seconds is enough for a century.
+        self.unmirrored_age.set(f64::from(u32::try_from(age_millis / 1_000).unwrap_or(u32::MAX)));
+    }
+}

@@ -1,0 +1,56 @@
+//! Metrics of encryption at rest. They stay 0 on a node without a master key.
+
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+use stator_catalog::CatalogState;
+use stator_catalog::rows::keys::KeyAccess;
+
+#[derive(Clone, Default)]
+pub struct EncryptionMetrics {
+    enabled: Gauge,
+    pending: Gauge,
+    unreachable: Gauge,
+    inaccessible: Gauge,
+    pub(super) swept: Counter,
+}
+
+impl EncryptionMetrics {
+    pub fn register(registry: &mut Registry) -> Self {
+        let metrics = Self::default();
+        for (name, help, gauge) in [
+            ("encryption_enabled", "1 once the cluster encrypts at rest", &metrics.enabled),
+            (
+                "encryption_pending_tables",
+                "Existing tables that are not fully encrypted yet",
+                &metrics.pending,
+            ),
+            (
+                "encryption_unreachable_keys",
+                "Tables that serve although their key service is unreachable",
+                &metrics.unreachable,
+            ),
+            (
+                "encryption_inaccessible_tables",
+                "Tables that refuse requests because of their key",
+                &metrics.inaccessible,
+            ),
+        ] {
+            registry.register(name, help, gauge.clone());
+        }
+        registry.register(
+            "encryption_swept_items",
+            "Existing items that this node has encrypted as a leader",
+            metrics.swept.clone(),
+        );
+        metrics
+    }
+
+    pub(super) fn observe(&self, state: &CatalogState) {
+        let set = |gauge: &Gauge, count: usize| gauge.set(i64::try_from(count).unwrap_or(i64::MAX));
+        set(&self.enabled, state.is_encrypted().into());
+        set(&self.pending, state.plain_tables());
+        set(&self.unreachable, state.tables_by_access(KeyAccess::is_unreachable).len());
+        set(&self.inaccessible, state.tables_by_access(KeyAccess::is_closed).len());
+    }
+}

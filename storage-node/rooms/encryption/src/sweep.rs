@@ -1,0 +1,186 @@
+//! Encrypts the items that are older than their table's key.
+//!
+//! The leader of the meta group walks the table by position, so splits and moves do not disturb it. The leader of each partition
+//! rewrites items and local index entries under the items' latches, with their headers unchanged. Entries of global indexes go
+//! through the outbox as in a backfill, in order with the writes of clients. Streams and the archive get no record.
+
+use std::ops::Bound;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use stator_catalog::Table;
+use stator_catalog::bounds::holder_of;
+use stator_catalog::message::{Refusal, SweepMessage};
+use stator_catalog::rows::PartitionRow;
+use stator_catalog::rows::keys::DataKeyRow;
+use stator_core::routing::{REQUEST_TIMEOUT, deadline_in};
+use stator_engine::{Direction, Keyspace};
+use stator_group::LocalGroup;
+use stator_group::changes::Changes;
+use stator_group::leader::{Entry, Unconfirmed};
+use stator_group::partition::LedPartition;
+use stator_kit::task::boxed;
+use stator_table::changes::backfill;
+use stator_table::keys::{borrowed, in_epoch, position_of_key};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::Encryption;
+
+/// Writes that share a latch with one of these items wait for the step. Tests need many steps in a small table.
+const STEP_ITEMS_MAX: usize = if cfg!(test) { 1 } else { 128 };
+const STEP_SIZE_BYTES_MAX: usize = 256 << 10;
+/// After this time the position is saved, and the next table has its turn.
+const TURN: Duration = Duration::from_secs(5);
+
+impl Encryption {
+    pub(super) async fn sweep_tables(&self) {
+        let seen = self.cluster.catalog.current();
+        for table in seen.tables.values() {
+            let id = table.storage_id();
+            let Some(from) = seen.keys.get(&id).and_then(|key| key.sweep_from.as_ref()) else {
+                continue;
+            };
+            let next = self.sweep_turn(table, from.clone()).await;
+            if next.as_ref() == Some(from) {
+                continue;
+            }
+            self.write_rows(&|state, _| {
+                let held =
+                    state.keys.get(&id).filter(|held| held.sweep_from.as_ref() == Some(from));
+                Ok(Vec::from_iter(held.map(|held| {
+                    DataKeyRow { sweep_from: next.clone(), ..DataKeyRow::clone(held) }.put()
+                })))
+            })
+            .await;
+        }
+    }
+
+    /// Returns the position that it has reached, or `None` at the end of the table.
+    async fn sweep_turn(&self, table: &Table, mut from: Bytes) -> Option<Bytes> {
+        let until = Instant::now() + TURN;
+        let is_ready = |newest: &Arc<Table>| {
+            newest.storage_id() == table.storage_id()
+                && newest.is_active()
+                && newest.row.readers_settled
+        };
+        while Instant::now() < until
+            && self.cluster.leads_meta()
+            && let Some(table) = self.cluster.catalog.table(&table.row.name).filter(is_ready)
+            && let Some(partition) = holder_of(&table.row.partitions, &from)
+        {
+            let message = SweepMessage {
+                table: table.row.name.clone(),
+                route: table.route(partition),
+                from: from.clone(),
+                deadline_millis: 0,
+            };
+            let started = Instant::now();
+            match self.cluster.route(&message, started + REQUEST_TIMEOUT).await {
+                Ok(next) => from = next?,
+                Err(problem) => {
+                    tracing::debug!(
+                        ?problem,
+                        table = table.row.name,
+                        "cannot encrypt items; will retry"
+                    );
+                    break;
+                }
+            }
+            sleep(started.elapsed()).await;
+        }
+        Some(from)
+    }
+
+    /// Does one step. It may be repeated.
+    #[boxed]
+    pub async fn sweep_as_leader(&self, message: &SweepMessage) -> Result<Option<Bytes>, Refusal> {
+        let (cluster, deadline) = (&self.cluster, deadline_in(message.deadline_millis));
+        let (table, partition) =
+            cluster.resolve_route(&message.table, message.route, deadline).await?;
+        let local = cluster.local_group(partition.group_id)?;
+        let leader = local.lead()?;
+        cluster.serving_key(&table)?;
+        cluster.check_disk_space(&table, &partition).map_err(|error| Refusal::api(&error))?;
+        // Otherwise repeated steps would fill the outbox of an index that is stuck.
+        self.await_delivery(&local, &partition, deadline).await?;
+        let (keys, next) = self.next_keys(&table, &partition, &message.from)?;
+        // A hand-over waits only for those who hold a latch, so a step without items takes one too.
+        let latched: Vec<&[u8]> = keys.iter().chain([&message.from]).map(Bytes::as_ref).collect();
+        let latches = local.latch_all(latched.into_iter(), deadline).await?;
+        let led = leader.admit(&partition)?.with_readers(&cluster.catalog, &table)?;
+        if !led.key.encrypts() {
+            return Err(Refusal::NotExecuted);
+        }
+        let mut changes = Changes::default();
+        for key in &keys {
+            changes.extend(self.rewritten(&led, key)?);
+        }
+        leader
+            .log(Entry::new(&partition, changes), Unconfirmed::new(()), latches, deadline)
+            .await?;
+        self.metrics.swept.inc_by(keys.len() as u64);
+        self.await_delivery(&local, &partition, deadline).await?;
+        Ok(next)
+    }
+
+    fn next_keys(
+        &self,
+        table: &Table,
+        partition: &PartitionRow,
+        from: &[u8],
+    ) -> Result<(Vec<Bytes>, Option<Bytes>), Refusal> {
+        let first = table.storage_id().in_epoch(partition.epoch.0).key(from);
+        let range = (Bound::Included(first), partition.stored_range(table.storage_id()).1);
+        let (lower, upper) = borrowed(&range);
+        let (mut keys, mut size_bytes) = (Vec::new(), 0);
+        for row in self.cluster.engine.scan(Keyspace::Items, lower, upper, Direction::Forward) {
+            let (key, value) = row?;
+            if keys.len() >= STEP_ITEMS_MAX || size_bytes >= STEP_SIZE_BYTES_MAX {
+                return Ok((keys, Some(key.slice_ref(position_of_key(&key)))));
+            }
+            size_bytes += value.len();
+            keys.push(key);
+        }
+        Ok((keys, partition.end()))
+    }
+
+    /// Also for an item that is encrypted already: its last write may have left its index entries as they were.
+    fn rewritten(&self, led: &LedPartition, key: &Bytes) -> Result<Changes, Refusal> {
+        let engine = &*self.cluster.engine;
+        let Some(stored) = led.item(engine, key)? else { return Ok(Changes::default()) };
+        let (item, readers) = (stored.item()?, led.item_readers());
+        let (id, epoch) = (led.partition().partition_id.0, led.partition().epoch.0);
+        let mut puts = vec![(key.clone(), stored.as_bytes().clone())];
+        for key in readers.local.iter().filter_map(|index| index.entry_key(&item)) {
+            let key = in_epoch(key, epoch);
+            puts.extend(engine.get(Keyspace::Items, &key)?.map(|entry| (key, entry)));
+        }
+        let records =
+            readers.global.iter().filter_map(|index| backfill(id, epoch, index, &item, stored.hlc));
+        let mut changes = led.puts(puts.into_iter())?;
+        changes.extend(led.sealed(Changes::of_rows(Vec::new(), records.collect()))?);
+        Ok(changes)
+    }
+
+    /// Waits until the global indexes have every record that is in the partition's outbox now.
+    async fn await_delivery(
+        &self,
+        local: &LocalGroup,
+        partition: &PartitionRow,
+        deadline: Instant,
+    ) -> Result<(), Refusal> {
+        let mut applied = local.replica.applied();
+        let through = *applied.borrow_and_update();
+        while local
+            .backlog
+            .oldest(&*self.cluster.engine, partition.partition_id)?
+            .is_some_and(|oldest| oldest.log_index <= through)
+        {
+            if !matches!(timeout_at(deadline, applied.changed()).await, Ok(Ok(()))) {
+                return Err(Refusal::NotExecuted);
+            }
+        }
+        Ok(())
+    }
+}

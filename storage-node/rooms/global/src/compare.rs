@@ -1,0 +1,100 @@
+//! Compares all items with those of another Region, and fetches the pages that differ. A new replica is filled in the same way.
+
+use bytes::Bytes;
+use futures::future::try_join_all;
+use stator_catalog::rows::global::{PhaseRow, Span};
+use stator_catalog::table::even_ranges;
+use stator_group::faults;
+use stator_group::faults::Fault;
+use stator_table::replicated::VersionedItem;
+use stator_table::version::RegionId;
+
+use super::link::{Interrupt, Link};
+use super::protocol::{Ask, ReplicaState, Reply};
+use super::scan::{digest, is_before};
+
+/// Spans that are compared at the same time.
+const LANES: u32 = 4;
+
+pub(super) fn whole_table() -> Vec<Span> {
+    let position = |hash: u64| Bytes::copy_from_slice(&hash.to_be_bytes());
+    even_ranges(LANES)
+        .into_iter()
+        .map(|(first, last)| Span {
+            from: position(first),
+            before: last.checked_add(1).map(position),
+        })
+        .collect()
+}
+
+impl Link {
+    pub(super) async fn compare(&self, other: &ReplicaState) -> Result<(), Interrupt> {
+        let spans = self.progress.lock().uncompared.clone();
+        self.note(|health| health.is_comparing = !spans.is_empty());
+        try_join_all(spans.into_iter().map(|span| self.compare_span(other, span))).await?;
+        self.note(|health| health.is_comparing = false);
+        self.advanced.notify_one();
+        Ok(())
+    }
+
+    async fn compare_span(&self, other: &ReplicaState, mut span: Span) -> Result<(), Interrupt> {
+        loop {
+            let next = self
+                .compare_page(other, &span)
+                .await?
+                .filter(|next| is_before(next, span.before.as_ref()));
+            let uncompared = &mut self.progress.lock().uncompared;
+            uncompared.retain(|held| *held != span);
+            let Some(next) = next else { return Ok(()) };
+            span.from = next;
+            uncompared.push(span.clone());
+        }
+    }
+
+    /// Returns where the next page begins.
+    async fn compare_page(
+        &self,
+        other: &ReplicaState,
+        span: &Span,
+    ) -> Result<Option<Bytes>, Interrupt> {
+        let own = self.room.scan(&self.table, span).await?;
+        let page = Span { from: span.from.clone(), before: own.next.clone() };
+        let mut answer =
+            self.ask(other.digest, Ask::Compare { span: page, digest: digest(&own.items) }).await?;
+        let next = match answer.reply {
+            Reply::Equal => return Ok(own.next),
+            Reply::Items { next } if is_before(&span.from, next.as_ref()) => next,
+            reply => return Err(self.refused(reply)),
+        };
+        let (_, global) = self.current()?;
+        let mut deletions = Vec::new();
+        if global.phase == PhaseRow::Rejoining && !faults::has(Fault::NothingPruned) {
+            let lacking = own.items.iter().filter(|item| {
+                is_before(&item.position, next.as_ref()) && find(&answer.items, item).is_none()
+            });
+            let deleted = lacking.filter(|item| was_delivered(item, &global.region, other));
+            deletions.extend(deleted.map(|item| VersionedItem {
+                position: item.position.clone(),
+                version: item.version.expired(),
+                attributes: None,
+            }));
+        }
+        answer.items.retain(|item| item.beats(find(&own.items, item)));
+        answer.items.extend(deletions);
+        self.receive(answer.items).await?;
+        Ok(next)
+    }
+}
+
+fn find<'a>(page: &'a [VersionedItem], item: &VersionedItem) -> Option<&'a VersionedItem> {
+    page.get(page.binary_search_by(|held| held.position.cmp(&item.position)).ok()?)
+}
+
+/// Whether `other` has surely had the item. If it has nothing under its key now, the item was deleted, and the tombstone is gone.
+fn was_delivered(item: &VersionedItem, local: &str, other: &ReplicaState) -> bool {
+    let mut members = other.members.iter().filter(|(_, member)| !member.is_removed);
+    let origin = members.find(|(region, _)| RegionId::of(region) == item.version.region);
+    // Any other item reached the members together with this Region's own.
+    let carrier = origin.map_or(local, |(region, _)| region);
+    item.attributes.is_some() && item.version.millis() < other.member(carrier).delivered_millis
+}

@@ -1,0 +1,230 @@
+//! Global tables: each Region fetches the changes of every other, and the last writer wins (ADR 0040).
+//!
+//! The leader of the meta group runs one *link* for each table and other Region. In reading order:
+//!
+//! - [`protocol`]: what Regions ask each other. [`source`] answers.
+//! - [`link`]: follows another Region's change log. [`compare`] repairs what the log does not have.
+//! - [`log`], [`scan`], [`apply`]: what the leaders of partitions do for them.
+//! - [`adopt`], [`settings`], [`upkeep`]: pure decisions on members, shared settings and tombstones.
+//! - [`plan`], [`replica_updates`], [`scaling`], [`peers`]: the requests of clients and administrators.
+//! - [`supervise`], [`report`]: which links run, and their status.
+//!
+//! Invariant: a Region takes items, members and settings only from the answers to its own calls.
+
+mod adopt;
+mod apply;
+mod compare;
+mod link;
+mod log;
+pub mod metrics;
+mod peers;
+pub mod plan;
+pub mod protocol;
+mod replica_updates;
+mod report;
+mod scaling;
+mod scan;
+mod settings;
+mod source;
+mod supervise;
+mod upkeep;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use stator_admin_api::ReplicationChange;
+use stator_auto_scaling::AutoScaler;
+use stator_catalog::Table;
+use stator_catalog::message::global::{GlobalAnswer, GlobalAsk, GlobalMessage};
+use stator_catalog::message::{ControlOperation, Refusal};
+use stator_catalog::rows::global::GlobalRow;
+use stator_core::Cluster;
+use stator_core::options::GlobalTiming;
+use stator_core::room::Room;
+use stator_core::routing::{REQUEST_TIMEOUT, RouteError, deadline_in};
+use stator_kit::task::boxed;
+use stator_model::error::ApiError;
+use stator_replication::GroupId;
+use stator_streams::Streams;
+use stator_table::keys::StorageId;
+use stator_throughput::Throughput;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use self::metrics::GlobalMetrics;
+use self::plan::Order;
+use self::report::LinkHealth;
+use self::scaling::HeldUpdates;
+
+/// Carries a request to [`GlobalTables::answer_region`] of any node in another Region, and proves who calls.
+pub trait RegionTransport: Send + Sync {
+    fn call<'a>(
+        &'a self,
+        region: &'a str,
+        request: Bytes,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<Bytes, RegionError>>;
+}
+
+#[derive(Debug)]
+pub enum RegionError {
+    NotPaired,
+    Unreachable(String),
+}
+
+pub struct GlobalTables {
+    cluster: Arc<Cluster>,
+    throughput: Arc<Throughput>,
+    streams: Arc<Streams>,
+    auto_scaler: Arc<AutoScaler>,
+    pub scaling_updates: HeldUpdates,
+    timing: GlobalTiming,
+    transport: OnceLock<Arc<dyn RegionTransport>>,
+    /// By table and Region, while this node leads the meta group.
+    health: Mutex<BTreeMap<(StorageId, String), LinkHealth>>,
+    /// Wakes the supervisor, which sleeps while no table is global.
+    changed: Notify,
+    metrics: GlobalMetrics,
+}
+
+impl Room for GlobalTables {
+    fn start(self: Arc<Self>) {
+        self.cluster.run("replicate", &self, async |room| {
+            room.cluster.tasks.token().run_until_cancelled(room.supervise()).await;
+        });
+    }
+
+    fn catalog_changed(&self) {
+        self.changed.notify_one();
+    }
+}
+
+impl GlobalTables {
+    pub fn new(
+        cluster: &Arc<Cluster>,
+        throughput: &Arc<Throughput>,
+        streams: &Arc<Streams>,
+        auto_scaler: &Arc<AutoScaler>,
+        timing: GlobalTiming,
+        metrics: GlobalMetrics,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            cluster: Arc::clone(cluster),
+            throughput: Arc::clone(throughput),
+            streams: Arc::clone(streams),
+            auto_scaler: Arc::clone(auto_scaler),
+            scaling_updates: HeldUpdates::default(),
+            timing,
+            transport: OnceLock::new(),
+            health: Mutex::default(),
+            changed: Notify::new(),
+            metrics,
+        })
+    }
+
+    /// Without a transport no Region is paired. Only the first call counts.
+    pub fn connect(&self, transport: Arc<dyn RegionTransport>) {
+        self.transport.get_or_init(|| transport);
+    }
+
+    /// # Errors
+    /// The caller's error, or a 500 at the deadline.
+    #[boxed]
+    pub async fn change_replication(
+        &self,
+        table: &str,
+        change: ReplicationChange,
+    ) -> Result<(), ApiError> {
+        self.order(&Order::Change { table: table.to_owned(), change }).await
+    }
+
+    #[boxed]
+    pub async fn answer_as_leader(&self, message: GlobalMessage) -> Result<GlobalAnswer, Refusal> {
+        let deadline = deadline_in(message.deadline_millis);
+        let leader = self.cluster.local_group(message.group)?.lead()?;
+        match message.ask {
+            GlobalAsk::Heads(partitions) => {
+                self.heads_as_leader(&leader, &partitions, deadline).await.map(GlobalAnswer::Heads)
+            }
+            GlobalAsk::Changes(ask) => {
+                self.changes_as_leader(&leader, &ask, deadline).await.map(GlobalAnswer::Changes)
+            }
+            GlobalAsk::Scan(target, span) => self
+                .scan_as_leader(&leader, &target, &span, deadline)
+                .await
+                .map(GlobalAnswer::Scanned),
+            GlobalAsk::Apply(target, items) => self
+                .apply_as_leader(&leader, &target, &items, deadline)
+                .await
+                .map(GlobalAnswer::Deferred),
+            GlobalAsk::Collect(target, from) => self
+                .collect_as_leader(&leader, &target, from, deadline)
+                .await
+                .map(GlobalAnswer::Collected),
+            GlobalAsk::Status => {
+                Ok(GlobalAnswer::Status(protocol::to_json(&self.status_as_leader())))
+            }
+        }
+    }
+
+    async fn ask_group(
+        &self,
+        group: GroupId,
+        ask: GlobalAsk,
+        deadline: Instant,
+    ) -> Result<GlobalAnswer, RouteError> {
+        self.cluster.route(&GlobalMessage { group, ask, deadline_millis: 0 }, deadline).await
+    }
+
+    async fn order(&self, order: &Order) -> Result<(), ApiError> {
+        // The leader of the meta group may run a release that does not know the operation.
+        plan::check_level(&self.cluster.catalog.current())?;
+        self.cluster
+            .control(ControlOperation::Global, protocol::to_json(order), soon())
+            .await
+            .map(drop)
+    }
+
+    /// Edits the newest row of `table` as the leader of the meta group, unless the table has rejoined since.
+    async fn edit(
+        &self,
+        table: &Table,
+        edit: impl Fn(&mut GlobalRow) + Send + Sync,
+    ) -> Result<(), Refusal> {
+        let edited = |newest: &Table| {
+            let held = newest.row.global().filter(|held| {
+                Some(held.incarnation()) == table.row.global().map(GlobalRow::incarnation)
+            })?;
+            let mut global = held.clone();
+            edit(&mut global);
+            (global != *held).then(|| plan::with_global(&newest.row, global))
+        };
+        if self.newest(table).is_ok_and(|newest| edited(&newest).is_some()) {
+            self.cluster.change_table(&table.row, |_, newest, _| edited(newest)).await?;
+        }
+        Ok(())
+    }
+
+    /// The same table in this node's catalog, and never a later one with its name.
+    fn newest(&self, table: &Table) -> Result<Arc<Table>, ApiError> {
+        let newest = self.cluster.catalog.table(&table.row.name);
+        newest
+            .filter(|newest| newest.storage_id() == table.storage_id() && newest.is_active())
+            .ok_or_else(ApiError::not_found)
+    }
+
+    fn cluster_id(&self) -> u128 {
+        self.cluster.identity.founding.cluster_id
+    }
+}
+
+pub fn soon() -> Instant {
+    Instant::now() + REQUEST_TIMEOUT
+}
+
+fn unexpected() -> ApiError {
+    ApiError::internal("another node sent an unexpected type of answer")
+}

@@ -1,0 +1,415 @@
+//! Fetches the changes of one table from one other Region.
+//!
+//! A *session* lasts while the other replica's state stays the same. It follows the change log, compares what is due, and saves its
+//! progress, all at the same time. Any step can be repeated, so a session may be dropped wherever it waits.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use stator_catalog::Table;
+use stator_catalog::message::ControlOperation;
+use stator_catalog::rows::global::{Cursor, DutyRow, GlobalRow, PhaseRow, ProgressRow};
+use stator_model::error::ApiError;
+use stator_table::replicated::VersionedItem;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::adopt::{Verdict, judge, must_rejoin};
+use super::plan::Order;
+use super::protocol::{Answer, Ask, LONG_POLL, Problem, ReplicaState, Reply, Request, to_json};
+use super::report::LinkHealth;
+use super::upkeep::millis;
+use super::{GlobalTables, compare, settings, soon};
+use crate::adopt::{admit, adopt, has_rejoined, note_missing};
+
+const CALL_TIMEOUT: Duration = LONG_POLL.saturating_add(Duration::from_secs(10));
+const BACK_OFF_FIRST: Duration = Duration::from_millis(20);
+const BACK_OFF_MAX: Duration = Duration::from_secs(2);
+/// Between two requests of a link that has caught up. Each request costs the source a confirmation of each leader.
+const FETCH_EVERY: Duration = Duration::from_millis(40);
+const TEND_EVERY: Duration = Duration::from_millis(500);
+/// Twice what the clocks within one cluster may differ.
+pub(super) const AHEAD_MILLIS_MAX: u64 = 10_000;
+
+pub(super) struct Link {
+    pub(super) room: Arc<GlobalTables>,
+    /// As it was when the link started.
+    pub(super) table: Arc<Table>,
+    pub(super) region: String,
+    /// Ahead of the catalog, and never ahead of the applied items.
+    pub(super) progress: Mutex<ProgressRow>,
+    /// The time up to which this task has applied the change log.
+    caught_up_millis: Mutex<Option<u64>>,
+    /// Something has happened that should be saved at once.
+    pub(super) advanced: Notify,
+}
+
+/// Why a session ends.
+pub(super) enum Interrupt {
+    /// The next session begins with this state.
+    State(Box<ReplicaState>),
+    Problem(Problem),
+}
+
+impl<P: Into<Problem>> From<P> for Interrupt {
+    fn from(problem: P) -> Self {
+        Self::Problem(problem.into())
+    }
+}
+
+impl Link {
+    pub(super) fn new(room: Arc<GlobalTables>, table: Arc<Table>, region: String) -> Self {
+        let progress = table.row.global().map(|global| global.link(&region).progress.clone());
+        Self {
+            room,
+            table,
+            region,
+            progress: Mutex::new(progress.unwrap_or_default()),
+            caught_up_millis: Mutex::default(),
+            advanced: Notify::new(),
+        }
+    }
+
+    pub(super) async fn run(&self) -> Infallible {
+        let mut state: Option<Box<ReplicaState>> = None;
+        let mut back_off = BACK_OFF_FIRST;
+        loop {
+            let started = Instant::now();
+            let Err(interrupt) = match state.take() {
+                None => Box::pin(self.greet()).await,
+                Some(other) => Box::pin(self.session(&other)).await,
+            };
+            match interrupt {
+                Interrupt::State(other) => {
+                    state = Some(other);
+                    sleep_until(started + BACK_OFF_FIRST).await;
+                }
+                Interrupt::Problem(problem) => {
+                    self.note(|health| {
+                        if health.is_delivering() {
+                            back_off = BACK_OFF_FIRST;
+                        }
+                        health.failed(&self.table.row.name, problem);
+                    });
+                    sleep(back_off).await;
+                    back_off = (back_off * 3 / 2).min(BACK_OFF_MAX);
+                }
+            }
+        }
+    }
+
+    /// Creates the other replica if that is due, and asks for its state.
+    async fn greet(&self) -> Result<Infallible, Interrupt> {
+        let (table, global) = self.current()?;
+        if global.link(&self.region).duty == Some(DutyRow::Create) {
+            let own = self.room.state_for(&table, &global, &self.region, 0).await?;
+            match self.ask(0, Ask::Create(Box::new(own))).await?.reply {
+                Reply::Created => self.next_duty(DutyRow::Create, DutyRow::AwaitCopy).await?,
+                reply => return Err(self.refused(reply)),
+            }
+        }
+        Err(self.refused(self.ask(0, Ask::State).await?.reply))
+    }
+
+    async fn session(&self, other: &ReplicaState) -> Result<Infallible, Interrupt> {
+        self.edit(|global| {
+            global.link_mut(&self.region).is_returning = other.phase != PhaseRow::Replicating
+        })
+        .await?;
+        self.admit(other).await?;
+        if other.phase == PhaseRow::Rejoining && self.current()?.1.phase == PhaseRow::Rejoining {
+            return Err(Problem::waiting(format!("the table in {} is rejoining, too; if all Regions are, repeat `stator replica rejoin` with --keep-items in the most current one", self.region)).into());
+        }
+        if other.phase == PhaseRow::Rejoining {
+            return Err(
+                Problem::waiting(format!("the table in {} is rejoining", self.region)).into()
+            );
+        }
+        let held = self.progress.lock().clone();
+        if held.incarnation != other.incarnation() || held.cursors.is_empty() {
+            // The log is followed from before the comparison, so no change falls between the two.
+            let cursors = match self.ask(other.digest, Ask::Heads).await?.reply {
+                Reply::Heads(cursors) => cursors,
+                reply => return Err(self.refused(reply)),
+            };
+            let synced_millis =
+                if held.incarnation == other.incarnation() { held.synced_millis } else { 0 };
+            *self.caught_up_millis.lock() = None;
+            *self.progress.lock() = ProgressRow {
+                incarnation: other.incarnation(),
+                cursors,
+                comparison: other.comparison,
+                uncompared: compare::whole_table(),
+                synced_millis,
+            };
+        } else if held.comparison != other.comparison && held.uncompared.is_empty() {
+            *self.progress.lock() = ProgressRow {
+                comparison: other.comparison,
+                uncompared: compare::whole_table(),
+                ..held
+            };
+        }
+        futures::future::try_join3(self.follow(other), self.compare(other), self.tend(other))
+            .await
+            .map(|(never, ..)| never)
+    }
+
+    async fn admit(&self, other: &ReplicaState) -> Result<(), Problem> {
+        let (table, global) = self.current()?;
+        let region = &self.region;
+        if other.region != *region || other.incarnation() == 0 {
+            return Err(Problem::stopped(format!(
+                "the cluster that is paired as {region} is in Region {}",
+                other.region
+            )));
+        }
+        if settings::parse(&other.definition)?.key_schema != table.key_schema {
+            return Err(Problem::stopped(format!(
+                "the table in {region} has a different primary key"
+            )));
+        }
+        let own = self.room.state_for(&table, &global, region, other.incarnation()).await?;
+        match judge(&own, other) {
+            Verdict::Admitted => {}
+            Verdict::Refused(problem) => return Err(problem),
+            Verdict::Outdated => {
+                self.room
+                    .order(&Order::MarkOutdated {
+                        table: table.row.name.clone(),
+                        incarnation: global.incarnation(),
+                    })
+                    .await?;
+                return Err(must_rejoin(&global.region));
+            }
+        }
+        if other.wants_deletion
+            && global.created_by.as_ref() == Some(region)
+            && other.member(&global.region).incarnation == global.incarnation()
+        {
+            let request = to_json(&serde_json::json!({ "TableName": table.row.name }));
+            self.room.cluster.control(ControlOperation::DeleteTable, request, soon()).await?;
+        }
+        let now_millis = self.room.cluster.now_millis();
+        self.edit(|global| admit(global, &own, other, now_millis)).await?;
+        if self.current()?.1.link(region).progress.incarnation != other.incarnation() {
+            return Err(Problem::waiting(format!(
+                "the table has just joined a Region other than {region}"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Fetches the next changes while it applies the last ones.
+    async fn follow(&self, other: &ReplicaState) -> Result<Infallible, Interrupt> {
+        let (cursors, mut asked) = (self.progress.lock().cursors.clone(), Instant::now());
+        let mut answer = self.fetch(other, cursors, false).await?;
+        loop {
+            let Answer { clock_millis, reply, items } = answer;
+            let (cursors, is_complete) = match reply {
+                Reply::Changes { cursors, is_complete } => (cursors, is_complete),
+                Reply::Trimmed => {
+                    tracing::warn!(
+                        table = self.table.row.name,
+                        region = self.region,
+                        "the other Region's change log has expired; comparing all items"
+                    );
+                    self.progress.lock().cursors.clear();
+                    return Err(Interrupt::State(Box::new(other.clone())));
+                }
+                reply => return Err(self.refused(reply)),
+            };
+            let has_backlog = !is_complete && !items.is_empty();
+            let next = async {
+                if !has_backlog {
+                    sleep_until(asked + FETCH_EVERY).await;
+                }
+                asked = Instant::now();
+                self.fetch(other, cursors.clone(), is_complete).await
+            };
+            let applied = async {
+                self.receive(items).await?;
+                self.progress.lock().cursors.clone_from(&cursors);
+                let now_millis = self.room.cluster.now_millis();
+                let caught_up = is_complete.then_some(clock_millis.min(now_millis));
+                if caught_up.is_some()
+                    && std::mem::replace(&mut *self.caught_up_millis.lock(), caught_up).is_none()
+                {
+                    self.advanced.notify_one();
+                }
+                self.note(|health| health.delivered(caught_up, now_millis));
+                Ok(())
+            };
+            // A failed fetch does not cancel the changes that have arrived: they may be the last ones of their Region.
+            let fetched;
+            (fetched, ()) =
+                futures::future::try_join(async { Ok::<_, Interrupt>(next.await) }, applied)
+                    .await?;
+            answer = fetched?;
+        }
+    }
+
+    async fn fetch(
+        &self,
+        other: &ReplicaState,
+        cursors: Vec<Cursor>,
+        waits: bool,
+    ) -> Result<Answer, Interrupt> {
+        // This cluster may have just started from a snapshot.
+        let echoes = !waits && self.caught_up_millis.lock().is_none();
+        self.ask(other.digest, Ask::Changes { cursors, echoes, waits }).await
+    }
+
+    pub(super) async fn receive(&self, items: Vec<VersionedItem>) -> Result<(), Problem> {
+        self.note(LinkHealth::received);
+        self.edit(|global| {
+            let link = global.link_mut(&self.region);
+            link.relayed_to.clear();
+            link.problem = None;
+        })
+        .await?;
+        let count = items.len();
+        self.room.apply(&self.table, items).await?;
+        self.room.metrics.received(&self.region, count);
+        Ok(())
+    }
+
+    /// Saves the progress, and follows the other replica's settings.
+    async fn tend(&self, other: &ReplicaState) -> Result<Infallible, Interrupt> {
+        loop {
+            self.save(other).await?;
+            let (table, global) = self.current()?;
+            let has_all = self.caught_up_millis.lock().is_some()
+                && self.progress.lock().uncompared.is_empty();
+            // A comparison that was asked for during another begins after it, so that the first copy always ends.
+            if has_all && self.progress.lock().comparison != other.comparison {
+                return Err(Interrupt::State(Box::new(other.clone())));
+            }
+            if has_all && let Some(drain @ DutyRow::Drain { .. }) = global.link(&self.region).duty {
+                self.next_duty(
+                    drain,
+                    DutyRow::Delete { since_millis: self.room.cluster.now_millis() },
+                )
+                .await?;
+            }
+            let mut problem = other.problem.as_ref().map(|problem| {
+                format!("{} does not receive the changes of this Region: {problem}", self.region)
+            });
+            if settings::is_behind(&table.row, other) {
+                let order = Order::FollowSettings {
+                    table: table.row.name.clone(),
+                    state: Box::new(other.clone()),
+                };
+                problem = self.room.order(&order).await.err().map(|error| {
+                    format!("a setting of {} cannot be applied here: {error}", self.region)
+                });
+            }
+            self.note(|health| health.warning = problem);
+            let _due = tokio::time::timeout(TEND_EVERY, self.advanced.notified()).await;
+        }
+    }
+
+    async fn save(&self, other: &ReplicaState) -> Result<(), Problem> {
+        let (timing, now_millis) = (self.room.timing, self.room.cluster.now_millis());
+        let progress = {
+            let mut progress = self.progress.lock();
+            // In coarse steps, because each is a change of the catalog and ends the other Region's session.
+            let due = progress.synced_millis + millis(timing.tombstone_retention) / 8;
+            if let Some(caught_up) = self
+                .caught_up_millis
+                .lock()
+                .filter(|caught_up| progress.uncompared.is_empty() && *caught_up >= due)
+            {
+                progress.synced_millis = caught_up;
+            }
+            progress.clone()
+        };
+        let mut is_due = false;
+        self.note(|health| is_due = health.is_checkpoint_due(timing.checkpoint_every));
+        self.edit(|global| {
+            let held = &mut global.link_mut(&self.region).progress;
+            if is_due || held.synced_millis != progress.synced_millis {
+                held.clone_from(&progress);
+            }
+            if global.phase == PhaseRow::Rejoining && has_rejoined(global) {
+                global.phase = PhaseRow::Replicating;
+            }
+            adopt(global, other, now_millis);
+        })
+        .await
+    }
+
+    /// Holds back everything from a Region whose clock is far ahead.
+    pub(super) async fn ask(&self, state_digest: u64, ask: Ask) -> Result<Answer, Interrupt> {
+        let incarnation = self.table.row.global().map_or(0, GlobalRow::incarnation);
+        let request =
+            Request { table: self.table.row.name.clone(), incarnation, state_digest, ask };
+        let answer = self.room.call(&self.region, &request, CALL_TIMEOUT).await?;
+        self.note(LinkHealth::answered);
+        let now_millis = self.room.cluster.now_millis();
+        let of_state = match &answer.reply {
+            Reply::State(other) => other
+                .members
+                .values()
+                .map(|member| member.incarnation)
+                .fold(other.horizon_millis, u64::max),
+            _ => 0,
+        };
+        let newest = answer
+            .items
+            .iter()
+            .map(|item| item.version.millis())
+            .fold(answer.clock_millis.max(of_state), u64::max);
+        if newest > now_millis + AHEAD_MILLIS_MAX {
+            let (region, seconds) = (&self.region, (newest - now_millis) / 1_000);
+            return Err(Problem::stopped(format!("the timestamps of {region} are {seconds} s ahead of this Region's clock, so its changes are held back; correct the clock that is wrong")).into());
+        }
+        if let Reply::NoTable { cluster_id } = answer.reply {
+            self.edit(|global| note_missing(global, &self.region, cluster_id, now_millis)).await?;
+        }
+        Ok(answer)
+    }
+
+    pub(super) fn refused(&self, reply: Reply) -> Interrupt {
+        match reply {
+            Reply::State(other) => Interrupt::State(other),
+            reply => Problem::of_reply(&self.region, reply).into(),
+        }
+    }
+
+    async fn next_duty(&self, done: DutyRow, next: DutyRow) -> Result<(), Problem> {
+        self.edit(|global| {
+            let duty = &mut global.link_mut(&self.region).duty;
+            if *duty == Some(done) {
+                *duty = Some(next);
+            }
+        })
+        .await
+    }
+
+    async fn edit(&self, edit: impl Fn(&mut GlobalRow) + Send + Sync) -> Result<(), Problem> {
+        Ok(self
+            .room
+            .edit(&self.table, |global| {
+                if global.has_replica(&self.region) {
+                    edit(global);
+                }
+            })
+            .await?)
+    }
+
+    pub(super) fn current(&self) -> Result<(Arc<Table>, GlobalRow), ApiError> {
+        let table = self.room.newest(&self.table)?;
+        let global = table.row.global().cloned().ok_or_else(ApiError::not_found)?;
+        Ok((table, global))
+    }
+
+    pub(super) fn note(&self, change: impl FnOnce(&mut LinkHealth)) {
+        if let Some(health) =
+            self.room.health.lock().get_mut(&(self.table.storage_id(), self.region.clone()))
+        {
+            change(health);
+        }
+    }
+}

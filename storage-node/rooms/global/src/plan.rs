@@ -1,0 +1,317 @@
+//! Plans the changes of the catalog that administrators and other Regions ask for. Pure.
+
+use serde::{Deserialize, Serialize};
+use stator_admin_api::ReplicationChange;
+use stator_catalog::rows::global::{DutyRow, GlobalRow, PhaseRow, StampRow};
+use stator_catalog::rows::{ClusterRow, CountersRow, TableRow};
+use stator_catalog::{CatalogState, Table};
+use stator_core::change::{Change, change_of};
+use stator_formats::{FormatLevel, needs_level};
+use stator_model::error::ApiError;
+use stator_model::operations::replica_exists;
+use stator_model::table::StreamViewType;
+use stator_tables::describe::chosen_settings;
+use stator_tables::plan::{Planner, check_not_changing, find};
+use stator_tables::stream_plan::take_stream;
+use stator_volume::identity::names::is_region;
+
+use super::adopt::MEMBERS_MAX;
+use super::link::AHEAD_MILLIS_MAX;
+use super::peers::PeersOrder;
+use super::protocol::ReplicaState;
+use super::{peers, settings};
+use crate::adopt::{adopt, change_member, remove_member};
+use crate::settings::{follow_settings, ttl_of};
+use crate::upkeep::ask_for_comparison;
+
+const REGION_LENGTH_MAX: usize = 64;
+const STREAM: Option<StreamViewType> = Some(StreamViewType::NewAndOldImages);
+
+/// The body of `ControlOperation::Global`, as JSON.
+#[derive(Serialize, Deserialize)]
+pub(super) enum Order {
+    Change {
+        table: String,
+        change: ReplicationChange,
+    },
+    /// An UpdateTable request.
+    UpdateReplicas {
+        request: String,
+    },
+    CreateReplica {
+        state: Box<ReplicaState>,
+    },
+    FollowSettings {
+        table: String,
+        state: Box<ReplicaState>,
+    },
+    MarkOutdated {
+        table: String,
+        incarnation: u64,
+    },
+    Peers(PeersOrder),
+}
+
+/// A [`Planner`] with the cluster that it plans for.
+#[derive(Clone, Copy)]
+pub(super) struct GlobalPlanner<'a> {
+    pub(super) planner: Planner<'a>,
+    pub(super) state: &'a CatalogState,
+    pub(super) cluster: &'a ClusterRow,
+}
+
+pub fn plan_global(
+    planner: Planner<'_>,
+    body: &[u8],
+    state: &CatalogState,
+    cluster: &ClusterRow,
+    counters: &mut CountersRow,
+) -> Result<Change, ApiError> {
+    check_level(state)?;
+    let order = serde_json::from_slice(body)
+        .map_err(|_| ApiError::internal("unreadable order for a global table"))?;
+    let global = GlobalPlanner { planner, state, cluster };
+    let row = match order {
+        Order::Peers(order) => return peers::plan(order, global),
+        Order::UpdateReplicas { request } => {
+            return global.update_replicas(request.as_bytes(), counters);
+        }
+        Order::CreateReplica { state } => global.create_replica(&state, counters)?,
+        Order::Change { table, change } => {
+            global.change(active(state, &table)?, change, counters)?
+        }
+        Order::FollowSettings { table, state: other } => {
+            let table = active(state, &table)?;
+            follow_settings(planner, table, global_of(table)?, &other, counters)?
+        }
+        Order::MarkOutdated { table, incarnation } => {
+            let table = active(state, &table)?;
+            let mut global = global_of(table)?;
+            let is_attached = matches!(global.phase, PhaseRow::Replicating | PhaseRow::Rejoining);
+            if global.incarnation() == incarnation && is_attached {
+                global.phase = PhaseRow::Outdated;
+            }
+            with_global(&table.row, global)
+        }
+    };
+    let is_same = find(state, &row.name).is_ok_and(|held| held.row == row);
+    Ok(if is_same { Change::default() } else { change_of(&row, Vec::new()) })
+}
+
+impl GlobalPlanner<'_> {
+    fn change(
+        self,
+        table: &Table,
+        change: ReplicationChange,
+        counters: &CountersRow,
+    ) -> Result<TableRow, ApiError> {
+        let now_millis = self.planner.now_millis;
+        let (mut global, regions) = match change {
+            ReplicationChange::Detach => {
+                let mut global = global_of(table)?;
+                if !matches!(global.phase, PhaseRow::Detached { .. }) {
+                    global.phase = PhaseRow::Detached { since_millis: now_millis };
+                }
+                return Ok(with_global(&table.row, global));
+            }
+            ReplicationChange::Remove { region } => {
+                let mut global = global_of(table)?;
+                if region == global.region || !global.members.contains_key(&region) {
+                    return Err(ApiError::validation(format!(
+                        "{region} is not one of the other Regions of table {}",
+                        table.row.name
+                    )));
+                }
+                remove_member(&mut global, &region, now_millis);
+                return Ok(with_global(&table.row, global));
+            }
+            ReplicationChange::Join { regions, merge } => {
+                let mut global = self.attached(table)?;
+                global.merges = merge;
+                // A table that was detached is no restored one, so a merge is all that it needs.
+                global.is_commanded |= merge && global.current_millis == 0 && global.was_detached;
+                (global, regions)
+            }
+            ReplicationChange::Rejoin { regions, keep_items } => {
+                let phase = if keep_items { PhaseRow::Replicating } else { PhaseRow::Rejoining };
+                (
+                    GlobalRow { phase, is_commanded: true, ..self.new_incarnation(&table.row) },
+                    regions,
+                )
+            }
+        };
+        for region in regions.iter().filter(|region| **region != self.cluster.region) {
+            self.add(&mut global, region)?;
+        }
+        if global.replicas().next().is_none() {
+            return Err(ApiError::validation(format!(
+                "Name at least one Region other than this one, {}",
+                self.cluster.region
+            )));
+        }
+        self.replicating(table, global, counters)
+    }
+
+    /// The row of a table that is global, or one that makes it so.
+    pub(super) fn attached(self, table: &Table) -> Result<GlobalRow, ApiError> {
+        match table.row.global() {
+            Some(global) if matches!(global.phase, PhaseRow::Detached { .. }) => {
+                let mut global =
+                    GlobalRow { was_detached: true, ..self.new_incarnation(&table.row) };
+                global.members.retain(|region, _| *region == self.cluster.region);
+                Ok(global)
+            }
+            Some(global) if global.cluster_id != self.planner.cluster_id => {
+                Err(ApiError::validation(format!(
+                    "Table {} was global in the cluster that this one is a copy of. Detach it or rejoin it first",
+                    table.row.name
+                )))
+            }
+            Some(global) => Ok(global.clone()),
+            None => Ok(self.new_incarnation(&table.row)),
+        }
+    }
+
+    /// Keeps the list of Regions, and forgets all progress with them.
+    fn new_incarnation(self, row: &TableRow) -> GlobalRow {
+        let earlier = row.global().cloned().unwrap_or_default();
+        // No other Region has accepted an incarnation from a clock that was far ahead.
+        let now_millis = self.planner.now_millis;
+        let next = Some(earlier.incarnation().saturating_add(1))
+            .filter(|next| *next <= now_millis + AHEAD_MILLIS_MAX);
+        let incarnation = now_millis.max(next.unwrap_or_default());
+        let GlobalRow { mut members, mut stamps, merges, created_by, applied_overrides, .. } =
+            earlier;
+        let region = self.cluster.region.clone();
+        for member in members.values_mut() {
+            (member.incarnation, member.delivered_millis) = (0, 0);
+        }
+        members.entry(region.clone()).or_default().incarnation = incarnation;
+        for name in row.shared_setting_names() {
+            stamps.entry(name).or_insert_with(|| StampRow { millis: 0, region: region.clone() });
+        }
+        GlobalRow {
+            region,
+            cluster_id: self.planner.cluster_id,
+            members,
+            stamps,
+            merges,
+            created_by,
+            applied_overrides,
+            ..GlobalRow::default()
+        }
+    }
+
+    /// A Region that this one has never heard of loses to a removal that another Region knows.
+    pub(super) fn add(self, global: &mut GlobalRow, region: &str) -> Result<(), ApiError> {
+        check_region(region)?;
+        if global.members.entry(region.to_owned()).or_default().is_removed {
+            change_member(global, region, self.planner.now_millis).is_removed = false;
+            let link = global.link_mut(region);
+            (link.duty, link.problem) = (None, None);
+            // The stream may have been off meanwhile.
+            ask_for_comparison(link, self.planner.now_millis);
+        }
+        if global.current_millis == 0 {
+            global.horizon_millis = 0;
+        }
+        if global.members.len() > MEMBERS_MAX {
+            return Err(ApiError::validation(format!(
+                "A table can have {MEMBERS_MAX} Regions, including those that were removed"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Enables the stream that replication reads, and has the partitions told.
+    pub(super) fn replicating(
+        self,
+        table: &Table,
+        global: GlobalRow,
+        counters: &CountersRow,
+    ) -> Result<TableRow, ApiError> {
+        if chosen_settings(table).stream_view_type.or(STREAM) != STREAM {
+            return Err(ApiError::validation(format!(
+                "Table {} needs a stream with NEW_AND_OLD_IMAGES, or none, to get a replica",
+                table.row.name
+            )));
+        }
+        let mut row = with_global(&table.row, global);
+        if take_stream(&mut row, STREAM, self.planner.now_millis) || table.row.global().is_none() {
+            row.unsettle_readers(counters.version + 1);
+        }
+        Ok(row)
+    }
+
+    fn create_replica(
+        self,
+        creator: &ReplicaState,
+        counters: &mut CountersRow,
+    ) -> Result<TableRow, ApiError> {
+        let (mut wanted, region) = (settings::parse(&creator.definition)?, &self.cluster.region);
+        if let Ok(held) = find(self.state, &wanted.table_name) {
+            let is_retry = held.row.global().is_some_and(|global| {
+                global.created_by.as_ref() == Some(&creator.region)
+                    && global.member(region).changed_millis == creator.member(region).changed_millis
+            });
+            return if is_retry {
+                Ok(held.row.clone())
+            } else {
+                Err(replica_exists(&wanted.table_name))
+            };
+        }
+        let mut global = GlobalRow {
+            region: region.clone(),
+            cluster_id: self.planner.cluster_id,
+            created_by: Some(creator.region.clone()),
+            stamps: creator.stamps.clone(),
+            ..GlobalRow::default()
+        };
+        let incarnation =
+            self.planner.now_millis.max(creator.member(region).incarnation.saturating_add(1));
+        global.members.entry(region.clone()).or_default().incarnation = incarnation;
+        adopt(&mut global, creator, self.planner.now_millis);
+        global.link_mut(&creator.region).duty = Some(DutyRow::Copy);
+        settings::apply_overrides(&mut global, &mut wanted);
+        let mut row = self.planner.new_table(wanted.into(), self.state, self.cluster, counters)?;
+        take_stream(&mut row, STREAM, self.planner.now_millis);
+        row.ttl = ttl_of(self.planner, creator);
+        Ok(with_global(&row, global))
+    }
+}
+
+pub(super) fn check_level(state: &CatalogState) -> Result<(), ApiError> {
+    if state.formats.level < FormatLevel::GLOBAL_TABLES {
+        return Err(needs_level("global tables", FormatLevel::GLOBAL_TABLES, state.formats.level));
+    }
+    Ok(())
+}
+
+pub(super) fn check_region(region: &str) -> Result<(), ApiError> {
+    if is_region(region) && region.len() <= REGION_LENGTH_MAX {
+        return Ok(());
+    }
+    Err(ApiError::validation(format!(
+        "'{region}' is no Region name: it needs 1 to {REGION_LENGTH_MAX} letters, digits or hyphens"
+    )))
+}
+
+pub(super) fn with_global(row: &TableRow, global: GlobalRow) -> TableRow {
+    let mut row = row.clone();
+    row.extras.global = Some(Box::new(global));
+    row
+}
+
+pub(super) fn active<'a>(state: &'a CatalogState, name: &str) -> Result<&'a Table, ApiError> {
+    let table = find(state, name)?;
+    if !table.is_active() {
+        check_not_changing(&table.row)?;
+    }
+    Ok(table)
+}
+
+fn global_of(table: &Table) -> Result<GlobalRow, ApiError> {
+    table.row.global().cloned().ok_or_else(|| {
+        ApiError::validation(format!("Table {} is not a global table", table.row.name))
+    })
+}

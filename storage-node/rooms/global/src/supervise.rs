@@ -1,0 +1,165 @@
+//! Starts and stops the tasks of global tables, as the leader of the meta group. The catalog says which should run.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use stator_catalog::Table;
+use stator_catalog::rows::global::{DutyRow, GlobalRow, PhaseRow};
+use stator_table::keys::StorageId;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::DropGuard;
+
+use super::GlobalTables;
+use super::link::Link;
+use super::report::LinkHealth;
+use crate::upkeep::{advance_horizon, tend_links};
+
+const CHECK_EVERY: Duration = Duration::from_millis(250);
+const COLLECT_CHECK_EVERY: Duration = Duration::from_secs(5);
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Task {
+    CollectTombstones,
+    /// A link restarts for a drain, so that "caught up" means after the request.
+    Link {
+        region: String,
+        incarnation: u64,
+        is_draining: bool,
+    },
+}
+
+impl GlobalTables {
+    pub(super) async fn supervise(self: &Arc<Self>) {
+        let mut running: BTreeMap<(StorageId, Task), DropGuard> = BTreeMap::new();
+        loop {
+            let state = self.cluster.catalog.current();
+            let mut tables: Vec<_> = state
+                .tables
+                .values()
+                .filter(|table| table.is_active() && table.row.global().is_some())
+                .cloned()
+                .collect();
+            let has_tables = !tables.is_empty();
+            tables.retain(|_| self.cluster.leads_meta());
+            self.track_health(&tables);
+            let mut earlier = std::mem::take(&mut running);
+            for table in &tables {
+                for task in
+                    table.row.global().map(|global| self.tasks_of(global)).unwrap_or_default()
+                {
+                    let key = (table.storage_id(), task.clone());
+                    let guard =
+                        earlier.remove(&key).unwrap_or_else(|| self.start_task(table, task));
+                    running.insert(key, guard);
+                }
+            }
+            drop(earlier);
+            self.metrics.show(tables.iter().filter_map(|table| self.table_status(table)));
+            for table in &tables {
+                self.tend_table(table).await;
+            }
+            if has_tables {
+                let _due = timeout(CHECK_EVERY, self.changed.notified()).await;
+            } else {
+                self.changed.notified().await;
+            }
+            if !state.scan_pause().is_zero() {
+                sleep(state.scan_pause()).await;
+            }
+        }
+    }
+
+    fn tasks_of(&self, global: &GlobalRow) -> Vec<Task> {
+        let replicates =
+            global.cluster_id == self.cluster_id() && global.phase != PhaseRow::Outdated;
+        let links = global.replicas().filter(|_| replicates).map(|(region, _)| Task::Link {
+            region: region.clone(),
+            incarnation: global.incarnation(),
+            is_draining: matches!(
+                global.link(region).duty,
+                Some(DutyRow::Drain { .. } | DutyRow::Delete { .. })
+            ),
+        });
+        links.chain([Task::CollectTombstones]).collect()
+    }
+
+    fn start_task(self: &Arc<Self>, table: &Arc<Table>, task: Task) -> DropGuard {
+        let (room, table, token) =
+            (Arc::clone(self), Arc::clone(table), self.cluster.tasks.token().child_token());
+        let guard = token.clone().drop_guard();
+        self.cluster.tasks.spawn("global table", async move {
+            match task {
+                Task::CollectTombstones => {
+                    token.run_until_cancelled(room.keep_collecting(&table)).await;
+                }
+                Task::Link { region, .. } => {
+                    token.run_until_cancelled(Link::new(room, table, region).run()).await;
+                }
+            }
+        });
+        guard
+    }
+
+    /// Removed Regions have an entry, too: they count as silent.
+    fn track_health(&self, tables: &[Arc<Table>]) {
+        let mut health = self.health.lock();
+        let mut earlier = std::mem::take(&mut *health);
+        for (table, global) in tables.iter().filter_map(|table| Some((table, table.row.global()?)))
+        {
+            for region in global.members.keys().filter(|region| **region != global.region) {
+                let (key, epoch) = (
+                    (table.storage_id(), region.clone()),
+                    (global.incarnation(), global.has_replica(region)),
+                );
+                let held = earlier.remove(&key).filter(|held| held.epoch == epoch);
+                health.insert(key, held.unwrap_or_else(|| LinkHealth::new(epoch)));
+            }
+        }
+    }
+
+    async fn tend_table(&self, table: &Table) {
+        let links: BTreeMap<_, _> = {
+            let health = self.health.lock();
+            let own = health
+                .range((table.storage_id(), String::new())..)
+                .take_while(|((id, _), _)| *id == table.storage_id());
+            own.filter_map(|((_, region), health)| {
+                Some((region.clone(), health.steady(self.timing.silence)?))
+            })
+            .collect()
+        };
+        let (now_millis, is_time_sure) =
+            (self.cluster.now_millis(), self.cluster.may_delete_by_time());
+        let edited = self.edit(table, |global| {
+            tend_links(global, &links, now_millis, self.timing);
+            if is_time_sure {
+                advance_horizon(global, now_millis, self.timing);
+            }
+        });
+        if let Err(refusal) = edited.await {
+            tracing::debug!(
+                table = table.row.name,
+                ?refusal,
+                "cannot update a global table; will retry"
+            );
+        }
+    }
+
+    async fn keep_collecting(&self, table: &Table) {
+        let mut collected = 0;
+        while let Ok(newest) = self.newest(table) {
+            let horizon = newest.row.global().map_or(0, |global| global.horizon_millis);
+            // Meanwhile the leaders of the partitions learn the horizon.
+            sleep(COLLECT_CHECK_EVERY).await;
+            if horizon != collected {
+                match Box::pin(self.collect_tombstones(table)).await {
+                    Ok(()) => collected = horizon,
+                    Err(error) => {
+                        tracing::debug!(table = table.row.name, %error, "cannot remove tombstones; will retry")
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! What follows from the passing of time: tombstones expire, and silent Regions need others to stand in. Pure.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use stator_catalog::rows::global::{DutyRow, GlobalRow, LinkRow, PhaseRow};
+use stator_core::options::GlobalTiming;
+use stator_group::faults;
+use stator_group::faults::Fault;
+
+use crate::adopt::remove_member;
+
+/// What a link has done for all of [`GlobalTiming::silence`].
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Steady {
+    Delivering,
+    Silent { problem: Option<String> },
+}
+
+pub(super) fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// This replica has the changes of all admitted members up to this time. `None` without such members.
+pub(super) fn synced_until_millis(global: &GlobalRow) -> Option<u64> {
+    least_of_links(global, |link| link.progress.synced_millis)
+}
+
+fn least_of_links(global: &GlobalRow, time: impl Fn(&LinkRow) -> u64) -> Option<u64> {
+    let admitted = global.replicas().filter(|(_, member)| member.incarnation > 0);
+    admitted
+        .map(|(region, member)| {
+            Some(global.link(region))
+                .filter(|link| link.progress.incarnation == member.incarnation)
+                .map_or(0, &time)
+        })
+        .min()
+}
+
+/// A tombstone may go once every member has the changes of every other from well after its time.
+pub(super) fn advance_horizon(global: &mut GlobalRow, now_millis: u64, timing: GlobalTiming) {
+    let may_return = |since_millis: u64| {
+        now_millis < since_millis.saturating_add(millis(timing.removed_retention))
+    };
+    let is_held = match global.phase {
+        PhaseRow::Replicating => global.current_millis == 0 && global.replicas().next().is_some(),
+        PhaseRow::Outdated | PhaseRow::Rejoining => true,
+        PhaseRow::Detached { since_millis } => may_return(since_millis),
+    };
+    if is_held {
+        return;
+    }
+    global.current_millis =
+        global.current_millis.max(synced_until_millis(global).unwrap_or_default());
+    let retention = millis(timing.tombstone_retention);
+    let everywhere =
+        least_of_links(global, |link| link.progress.synced_millis.min(link.peer_synced_millis))
+            .unwrap_or(now_millis);
+    let horizon = everywhere.saturating_sub(retention);
+    let mut removed =
+        global.members.values().filter(|member| member.is_removed && member.incarnation > 0);
+    // Each step costs a scan of all tombstones.
+    if horizon < global.horizon_millis.saturating_add(retention / 4)
+        || removed.any(|member| may_return(member.changed_millis))
+    {
+        return;
+    }
+    global.horizon_millis = horizon;
+    if global.current_millis > 0 {
+        global.current_millis = global.current_millis.max(everywhere);
+    }
+    for member in global
+        .members
+        .values_mut()
+        .filter(|member| !member.is_removed && (1..=everywhere).contains(&member.incarnation))
+    {
+        member.delivered_millis = horizon;
+    }
+}
+
+/// A silent Region may have sent changes to this one alone. So the others are asked to compare their items with this one's.
+pub(super) fn tend_links(
+    global: &mut GlobalRow,
+    links: &BTreeMap<String, Steady>,
+    now_millis: u64,
+    timing: GlobalTiming,
+) {
+    for (region, steady) in links {
+        let Steady::Silent { problem } = steady else { continue };
+        let link = global.link_mut(region);
+        link.problem = link.problem.take().or_else(|| problem.clone());
+        if link.progress.incarnation == 0 || faults::has(Fault::NothingRelayed) {
+            continue;
+        }
+        for (other, _) in links.iter().filter(|(_, steady)| **steady == Steady::Delivering) {
+            if global.link_mut(region).relayed_to.insert(other.clone()) {
+                ask_for_comparison(global.link_mut(other), now_millis);
+            }
+        }
+    }
+    let is_overdue = |(region, link): &(&String, &LinkRow)| match link.duty {
+        Some(DutyRow::Drain { .. }) => {
+            matches!(links.get(*region), Some(Steady::Silent { .. }))
+        }
+        Some(DutyRow::Delete { since_millis }) => {
+            now_millis.saturating_sub(since_millis) > millis(timing.silence)
+        }
+        _ => false,
+    };
+    let overdue: Vec<String> =
+        global.links.iter().filter(is_overdue).map(|(region, _)| region.clone()).collect();
+    overdue.iter().for_each(|region| remove_member(global, region, now_millis));
+}
+
+pub(super) fn ask_for_comparison(link: &mut LinkRow, now_millis: u64) {
+    link.comparison = now_millis.max(link.comparison + 1);
+}

@@ -1,0 +1,209 @@
+//! Judges whether a node is fit to lead, from what it and the other voters of its groups observe. Pure.
+//!
+//! Disk and network are judged against the other nodes: where all have the same trouble, a new leader would not help.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use stator_catalog::message::report::Vitals;
+use stator_replication::NodeId;
+
+/// The time between two rounds, and the time for an answer. Trouble shows within five rounds.
+pub(crate) const ROUND: Duration = Duration::from_millis(700);
+/// Consecutive rounds after which a link counts as cut, or a disk as slow. With fewer, a node that
+/// has just died could look like a cut link, because other peers have not missed it yet.
+const ROUNDS_IN_A_ROW: u32 = 3;
+/// In its first rounds a node ignores that others have missed it: they did so before it started.
+const FIRST_ROUNDS: u32 = 5;
+/// A disk is slow if a sync takes this long, and [`SLOWER_BY`] times as long as on another node.
+const SLOW_SYNC_MILLIS: u64 = 100;
+const SLOWER_BY: u64 = 4;
+/// A round that starts this late indicates a process pause, during which peers may have elected new
+/// leaders.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// How long a node stays unfit after its trouble has ended. The time doubles if the trouble returns within [`PROBATION`].
+const REST_FIRST: Duration = Duration::from_secs(30);
+const REST_MAX: Duration = Duration::from_secs(480);
+const PROBATION: Duration = Duration::from_secs(600);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum UnfitReason {
+    Disk,
+    Network,
+    Pause,
+    Damage,
+    MasterKey,
+}
+
+impl UnfitReason {
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Disk, Self::Network, Self::Pause, Self::Damage, Self::MasterKey];
+
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            Self::Disk => "disk",
+            Self::Network => "network",
+            Self::Pause => "pause",
+            Self::Damage => "damage",
+            Self::MasterKey => "master_key",
+        }
+    }
+
+    pub fn text(self) -> &'static str {
+        match self {
+            Self::Disk => "its disk is much slower than those of other nodes",
+            Self::Network => "calls between it and other nodes fail",
+            Self::Pause => "its process was paused for more than a second",
+            Self::Damage => "it has failed to read some of its data",
+            Self::MasterKey => "it lacks the master key",
+        }
+    }
+}
+
+/// What a node has observed in one round.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Round {
+    /// When it began, counted from any fixed moment.
+    pub(crate) at: Duration,
+    pub(crate) asked: BTreeSet<NodeId>,
+    /// Older versions answer without vitals.
+    pub(crate) answers: BTreeMap<NodeId, Option<Vitals>>,
+    pub(crate) sync: Option<Duration>,
+    /// The engine's count of suspected corruptions since the node started.
+    pub(crate) suspicions: u64,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Judge {
+    me: NodeId,
+    own: Vitals,
+    /// The peers' vitals from the last round.
+    others: BTreeMap<NodeId, Vitals>,
+    last_round: Option<Duration>,
+    slow_rounds: u32,
+    /// The engine's count in the last round.
+    suspicions: u64,
+    /// A node that has never reached another is not cut off: it may be the first of its cluster.
+    was_answered: bool,
+    episode: Option<Episode>,
+}
+
+/// The most recent period of unfitness.
+#[derive(Debug, Clone, Copy)]
+struct Episode {
+    trouble: UnfitReason,
+    last_seen: Duration,
+    rest: Duration,
+}
+
+impl Episode {
+    fn ends(&self) -> Duration {
+        self.last_seen + self.rest
+    }
+}
+
+impl Judge {
+    pub(crate) fn new(me: NodeId) -> Self {
+        Self { me, ..Self::default() }
+    }
+
+    /// Resets the state when the node becomes the only one in its cluster.
+    pub(crate) fn forget(&mut self) {
+        *self = Self::new(self.me);
+    }
+
+    pub(crate) fn vitals(&self) -> Vitals {
+        self.own.clone()
+    }
+
+    pub(crate) fn trouble(&self) -> Option<UnfitReason> {
+        self.episode.filter(|_| self.own.is_unfit).map(|episode| episode.trouble)
+    }
+
+    pub(crate) fn is_fit(&self, node: NodeId) -> bool {
+        self.others.get(&node).is_some_and(|vitals| !vitals.is_unfit)
+    }
+
+    pub(crate) fn take(&mut self, round: Round) {
+        let Round { at, asked, answers, sync, suspicions } = round;
+        let was_cut_off = self.is_cut_off();
+        let missed = |node: NodeId| {
+            let before = self.own.missed.get(&node).copied().unwrap_or(0);
+            (node, if answers.contains_key(&node) { 0 } else { before.saturating_add(1) })
+        };
+        self.own.missed = asked.into_iter().map(missed).collect();
+        self.was_answered |= !answers.is_empty();
+        self.others = answers.into_iter().filter_map(|(node, said)| Some((node, said?))).collect();
+        self.own.rounds = self.own.rounds.saturating_add(1);
+        let are_new = self.others.values().all(|other| other.rounds <= FIRST_ROUNDS);
+        if was_cut_off && !self.others.is_empty() && are_new {
+            // The others did not run, so this node was not at fault.
+            self.episode = None;
+        }
+        if let Some(sync) = sync {
+            self.take_sync(u64::try_from(sync.as_millis()).unwrap_or(u64::MAX));
+        }
+        let before = self.last_round.replace(at);
+        let was_paused = before.is_some_and(|before| at >= before + ROUND + PAUSE_MIN);
+        if was_paused {
+            // As after a start, the others have missed this node for another reason than the network.
+            self.own.rounds = 0;
+        }
+        let found = [
+            (std::mem::replace(&mut self.suspicions, suspicions) < suspicions, UnfitReason::Damage),
+            (was_paused, UnfitReason::Pause),
+            (sync.is_some() && self.slow_rounds >= ROUNDS_IN_A_ROW, UnfitReason::Disk),
+            (self.is_cut_off() || self.has_worse_links(), UnfitReason::Network),
+        ];
+        if let Some((_, trouble)) = found.into_iter().find(|(is_found, _)| *is_found) {
+            self.episode = Some(Episode { trouble, last_seen: at, rest: self.rest_after(at) });
+        }
+        self.own.is_unfit = self.episode.is_some_and(|episode| at < episode.ends());
+    }
+
+    fn take_sync(&mut self, millis: u64) {
+        self.own.sync_millis = Some(millis);
+        let fastest = self.others.values().filter_map(|other| other.sync_millis).min();
+        let is_slower = fastest.is_some_and(|fastest| millis >= fastest.saturating_mul(SLOWER_BY));
+        let is_slow = is_slower && millis >= SLOW_SYNC_MILLIS;
+        self.slow_rounds = if is_slow { self.slow_rounds.saturating_add(1) } else { 0 };
+    }
+
+    /// Returns how long the node stays unfit after trouble seen at `at`.
+    fn rest_after(&self, at: Duration) -> Duration {
+        match self.episode {
+            Some(last) if at < last.ends() => last.rest,
+            Some(last) if at < last.ends() + PROBATION => (last.rest * 2).min(REST_MAX),
+            _ => REST_FIRST,
+        }
+    }
+
+    /// Requires at least two silent peers. With only one, it is more likely that the peer is dead.
+    fn is_cut_off(&self) -> bool {
+        let mut missed = self.own.missed.values();
+        self.was_answered && missed.len() > 1 && missed.all(|missed| *missed >= ROUNDS_IN_A_ROW)
+    }
+
+    fn has_worse_links(&self) -> bool {
+        let own = self.cut_links(self.me);
+        self.own.rounds > FIRST_ROUNDS
+            && self.others.keys().any(|other| self.cut_links(*other) < own)
+    }
+
+    /// The number of living nodes that `node` cannot call, or that cannot call it.
+    fn cut_links(&self, node: NodeId) -> usize {
+        let vitals =
+            |of: NodeId| if of == self.me { Some(&self.own) } else { self.others.get(&of) };
+        let misses = |from: NodeId, to: NodeId| {
+            let missed = vitals(from).and_then(|vitals| vitals.missed.get(&to));
+            missed.is_some_and(|missed| *missed >= ROUNDS_IN_A_ROW)
+        };
+        let heard = self.others.values().chain([&self.own]).flat_map(|vitals| &vitals.missed);
+        let living = heard.filter(|(_, missed)| **missed == 0).map(|(node, _)| *node);
+        let living: BTreeSet<NodeId> = living.chain([self.me]).collect();
+        living.into_iter().filter(|other| misses(node, *other) || misses(*other, node)).count()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,56 @@
+//! Metrics of the clock of this node, and of its fitness to lead.
+
+use std::sync::atomic::{AtomicI64, AtomicU64};
+
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+
+/// How far this node's clock is ahead of most others: `stator_clock_ahead_seconds`.
+const CLOCK_AHEAD: &str = "clock_ahead_seconds";
+/// Whether that is too much, or no majority agrees on the time: `stator_clock_suspect`.
+const CLOCK_SUSPECT: &str = "clock_suspect";
+/// `stator_unfit_to_lead{cause}`.
+const UNFIT_TO_LEAD: &str = "unfit_to_lead";
+
+#[derive(Clone, Default)]
+pub struct HealthMetrics {
+    clock_ahead: Gauge<f64, AtomicU64>,
+    clock_suspect: Gauge<i64, AtomicI64>,
+    unfit: Family<[(&'static str, &'static str); 1], Gauge>,
+}
+
+impl HealthMetrics {
+    pub fn register(registry: &mut Registry) -> Self {
+        let metrics = Self::default();
+        registry.register(
+            CLOCK_AHEAD,
+            "How far the clock of this node is ahead of most others, negative where it is behind",
+            metrics.clock_ahead.clone(),
+        );
+        registry.register(
+            CLOCK_SUSPECT,
+            "1 while the clock of this node is too far from the others, or no majority agrees on the time",
+            metrics.clock_suspect.clone(),
+        );
+        registry.register(
+            UNFIT_TO_LEAD,
+            "1 while this node avoids leadership because of its disk, the network or a pause",
+            metrics.unfit.clone(),
+        );
+        metrics
+    }
+
+    pub(super) fn clock_judged(&self, ahead_millis: i64, is_suspect: bool) {
+        // i64 has no lossless conversion to f64. Clamping to 32 bits (24 days) still shows the
+        // problem.
+        let bounded = ahead_millis.clamp(i64::from(i32::MIN), i64::from(i32::MAX));
+        let millis = i32::try_from(bounded).unwrap_or_default();
+        self.clock_ahead.set(f64::from(millis) / 1_000.0);
+        self.clock_suspect.set(i64::from(is_suspect));
+    }
+
+    pub(super) fn unfit_to_lead(&self, cause: &'static str, is_unfit: bool) {
+        self.unfit.get_or_create(&[("cause", cause)]).set(i64::from(is_unfit));
+    }
+}

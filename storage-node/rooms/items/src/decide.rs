@@ -1,0 +1,289 @@
+//! Whether a write of one item may happen, and what it changes. Pure: the leader of the item's partition answers questions
+//! ([`Knowledge`]) and carries out the [`Verdict`].
+//!
+//! Single writes, the actions of transactions and expiry are decided here, in one order of steps. A client learns the
+//! decision only after the leader is confirmed: the error of a refusal and the returned attributes are [`Unconfirmed`].
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use stator_catalog::message::Refusal;
+use stator_catalog::message::transactions::Attempt;
+use stator_group::leader::{Entry, Unconfirmed};
+use stator_group::locks::gives_way;
+use stator_group::partition::{DecidedChange, ItemWrites, LedPartition};
+use stator_model::capacity::write_units;
+use stator_model::error::{ApiError, ErrorCode};
+use stator_model::value::item_size_bytes;
+use stator_replication::Cause;
+use stator_table::codec::attributes_to_bytes;
+use stator_table::evaluate::{
+    EvaluateError, Evaluated, Mutation, evaluate, evaluate_in_transaction,
+};
+use stator_table::expiry::is_expired;
+use stator_table::version::Version;
+use stator_table::{IndexUnits, StoredItem, WriteAction, WriteOperation};
+use stator_throughput::hot_keys::Images;
+use stator_types::Hlc;
+
+/// Who asks for the write.
+#[derive(Debug, Clone, Copy)]
+pub enum Asker<'a> {
+    /// A client, for one item.
+    Client,
+    /// A transaction. The verdict is about locking the item: the change is logged later, or never.
+    Transaction {
+        attempt: Attempt,
+        /// The operation is a deletion that is not carried out. Only its condition counts.
+        check_only: bool,
+    },
+    /// Time to live, for an item whose `attribute` lies in the past. The table does not pay for it.
+    Expiry { attribute: &'a str, now_seconds: i64 },
+}
+
+/// What the leader of the item's partition knows. The decision asks in the order of these methods and stops at the first
+/// refusal: an item is not read for a write that has no capacity.
+pub trait Knowledge {
+    /// Whether the table is closed because of its encryption key.
+    fn key_access(&self) -> Result<(), ApiError>;
+
+    /// The transaction that has locked the item.
+    fn lock_holder(&self) -> Result<Option<Attempt>, Refusal>;
+    fn partition(&self) -> Result<LedPartition, Refusal>;
+    /// Whether the table has capacity for another write.
+    fn capacity(&self, led: &LedPartition) -> Result<(), ApiError>;
+    /// Whether the partition may owe its global indexes another change.
+    fn backlog(&self, led: &LedPartition) -> Result<(), ApiError>;
+    fn item(&self, led: &LedPartition) -> Result<Option<StoredItem>, Refusal>;
+    /// Whether the disks have room for more data.
+    fn check_space(&self, led: &LedPartition) -> Result<(), ApiError>;
+    fn tombstone(
+        &self,
+        led: &LedPartition,
+        item: Option<&StoredItem>,
+    ) -> Result<Option<Version>, Refusal>;
+    /// The timestamp of the change.
+    fn next_hlc(&self) -> Hlc;
+    /// Whether the global indexes have capacity for their part of the write.
+    fn index_capacity(
+        &self,
+        led: &LedPartition,
+        units: &[IndexUnits],
+        images: Images<'_>,
+    ) -> Result<(), ApiError>;
+}
+
+#[derive(Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "most writes are allowed, and a box would cost each an allocation"
+)]
+pub enum Verdict<'a> {
+    Allowed(Allowed<'a>),
+    Refused(Refused),
+}
+
+/// A write that may happen.
+#[derive(Debug)]
+pub struct Allowed<'a> {
+    pub led: LedPartition,
+    pub old: Option<StoredItem>,
+    pub mutation: Mutation<'a>,
+    /// What to log. `None` if nothing changes, and for a transaction.
+    pub entry: Option<Entry>,
+    /// Write units of the table.
+    pub units: f64,
+    /// Write units of each index that changes.
+    pub index_units: Vec<IndexUnits>,
+    /// `Attributes` of the answer.
+    pub(crate) attributes: Unconfirmed<Option<Bytes>>,
+}
+
+/// A write that does not happen.
+#[derive(Debug)]
+pub struct Refused {
+    pub why: Why,
+    pub error: Unconfirmed<ApiError>,
+    /// Write units that the table pays nevertheless.
+    pub(crate) units: f64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Why {
+    /// A transaction has locked the item.
+    Locked,
+    /// The table or one of its global indexes has no capacity, or an index is too far behind.
+    Throttled,
+    /// The condition is false, or the item does not allow the update.
+    Item,
+    /// The update sets a value that no item may have, or the table's key is inaccessible. It refuses a transaction as a whole.
+    Invalid,
+    /// A disk is short of room. It refuses a transaction as a whole.
+    NoRoom,
+}
+
+/// Decides a write of the item with the engine key `key`.
+///
+/// # Errors
+/// A refusal that says nothing about the item: this leader cannot decide now.
+pub fn decide<'a>(
+    asker: Asker<'_>,
+    operation: &'a WriteOperation,
+    key: &Bytes,
+    leader: &impl Knowledge,
+) -> Result<Verdict<'a>, Refusal> {
+    if let Err(error) = leader.key_access() {
+        return refuse(Why::Invalid, error);
+    }
+    if leader.lock_holder()?.is_some_and(|holder| !asker.may_take(holder)) {
+        return refuse(Why::Locked, ApiError::transaction_conflict());
+    }
+    let led = leader.partition()?;
+    if asker.pays()
+        && let Err(error) = leader.capacity(&led)
+    {
+        return refuse(Why::Throttled, error);
+    }
+    if !asker.only_checks()
+        && !led.readers.indexes.is_empty()
+        && let Err(error) = leader.backlog(&led)
+    {
+        return refuse(Why::Throttled, error);
+    }
+    let old = leader.item(&led)?;
+    if !asker.allows(old.as_ref())? {
+        return refuse(Why::Item, ApiError::conditional_check_failed(None));
+    }
+    let rules = led.table.item_rules();
+    let evaluated = match asker {
+        Asker::Transaction { .. } => evaluate_in_transaction(operation, rules, old.as_ref()),
+        Asker::Client | Asker::Expiry { .. } => evaluate(operation, rules, old.as_ref()),
+    };
+    let mut evaluated = match evaluated {
+        Ok(evaluated) => evaluated,
+        Err(EvaluateError::Api(error)) => return Ok(refuse_by_item(error, old.as_ref())),
+        Err(EvaluateError::Invalid(error)) => return refuse(Why::Invalid, error),
+        Err(EvaluateError::Stored(problem)) => return Err(problem.into()),
+    };
+    if evaluated.mutation == Mutation::Nothing && led.global().is_some() {
+        // The write changes nothing here, but it has to beat earlier writes of other Regions.
+        evaluated.mutation = match (&old, &operation.action) {
+            (Some(old), _) => Mutation::Put(Cow::Owned(old.item()?)),
+            (None, WriteAction::Delete) => Mutation::Remove,
+            (None, _) => Mutation::Nothing,
+        };
+    }
+    allow(asker, key, leader, led, old, evaluated)
+}
+
+/// The second half of [`decide`]: what follows from the new item.
+fn allow<'a>(
+    asker: Asker<'_>,
+    key: &Bytes,
+    leader: &impl Knowledge,
+    led: LedPartition,
+    old: Option<StoredItem>,
+    evaluated: Evaluated<'a>,
+) -> Result<Verdict<'a>, Refusal> {
+    let Evaluated { mutation, change, attributes, units } = evaluated;
+    let mutation = if asker.only_checks() { Mutation::Nothing } else { mutation };
+    if adds_data(old.as_ref(), &mutation)
+        && let Err(error) = leader.check_space(&led)
+    {
+        return refuse(Why::NoRoom, error);
+    }
+    let hlc = if mutation == Mutation::Nothing { Hlc::ZERO } else { leader.next_hlc() };
+    let ItemWrites { changes, index_units } = match &mutation {
+        Mutation::Nothing => ItemWrites::default(),
+        // A transaction only needs to know what its indexes cost.
+        _ if asker.is_transaction() && !led.item_readers().have_indexes() => {
+            led.check_timestamp(old.as_ref(), hlc)?;
+            ItemWrites::default()
+        }
+        Mutation::Put(_) | Mutation::Remove => led.item_writes(&DecidedChange {
+            key,
+            old: old.as_ref(),
+            new: mutation.item(),
+            hlc,
+            cause: asker.cause(),
+            in_transaction: asker.is_transaction(),
+            tombstone: leader.tombstone(&led, old.as_ref())?,
+            origin: None,
+        })?,
+    };
+    if asker.pays()
+        && let Err(error) =
+            leader.index_capacity(&led, &index_units, (old.as_ref(), mutation.item()))
+    {
+        return refuse(Why::Throttled, error);
+    }
+    let (units, index_units) = if asker.pays() { (units, index_units) } else { (0.0, Vec::new()) };
+    let is_logged = mutation != Mutation::Nothing && !asker.is_transaction();
+    let entry = is_logged.then(|| Entry {
+        hlc: Some(hlc),
+        previous_hlc: old.as_ref().map(|stored| stored.hlc),
+        change,
+        cause: asker.cause(),
+        ..Entry::new(led.place(), changes)
+    });
+    let attributes = Unconfirmed::new(attributes.as_ref().map(attributes_to_bytes));
+    Ok(Verdict::Allowed(Allowed { led, old, mutation, entry, units, index_units, attributes }))
+}
+
+impl Asker<'_> {
+    fn may_take(self, holder: Attempt) -> bool {
+        matches!(self, Asker::Transaction { attempt, .. } if gives_way(holder, attempt))
+    }
+
+    /// The write draws on the capacity of the table and its indexes.
+    fn pays(self) -> bool {
+        !matches!(self, Asker::Expiry { .. })
+    }
+
+    fn is_transaction(self) -> bool {
+        matches!(self, Asker::Transaction { .. })
+    }
+
+    fn only_checks(self) -> bool {
+        matches!(self, Asker::Transaction { check_only: true, .. })
+    }
+
+    fn cause(self) -> Cause {
+        match self {
+            Asker::Expiry { .. } => Cause::Ttl,
+            Asker::Client | Asker::Transaction { .. } => Cause::Client,
+        }
+    }
+
+    /// Whether the asker wants to write the item as it is. Expiry wants only an item that has expired: an update may have
+    /// moved its time.
+    fn allows(self, old: Option<&StoredItem>) -> Result<bool, Refusal> {
+        let Asker::Expiry { attribute, now_seconds } = self else {
+            return Ok(true);
+        };
+        let value = old.map(|stored| stored.attribute(attribute)).transpose()?.flatten();
+        Ok(value.is_some_and(|value| is_expired(&value, now_seconds)))
+    }
+}
+
+fn refuse<'a>(why: Why, error: ApiError) -> Result<Verdict<'a>, Refusal> {
+    Ok(Verdict::Refused(Refused { why, error: Unconfirmed::new(error), units: 0.0 }))
+}
+
+/// A failed condition costs as much as writing the item that it was evaluated on.
+fn refuse_by_item<'a>(error: ApiError, old: Option<&StoredItem>) -> Verdict<'a> {
+    let is_condition = error.code == ErrorCode::ConditionalCheckFailedException;
+    let size = old.map_or(0, |stored| stored.size_bytes);
+    let units = if is_condition { write_units(size, 0) } else { 0.0 };
+    Verdict::Refused(Refused { why: Why::Item, error: Unconfirmed::new(error), units })
+}
+
+/// Whether a write needs room on the disk. An item that stays as large needs some, too, until a compaction removes the old
+/// one.
+fn adds_data(old: Option<&StoredItem>, mutation: &Mutation<'_>) -> bool {
+    let old_size = old.map_or(0, |old| old.size_bytes);
+    mutation.item().is_some_and(|new| item_size_bytes(new) >= old_size)
+}
+
+#[cfg(test)]
+mod tests;

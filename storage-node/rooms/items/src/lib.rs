@@ -1,0 +1,42 @@
+//! Reading and writing items.
+//!
+//! - [`mod@write`] sends a write to the leader of the item's partition, which carries it out.
+//! - [`decide`] is the pure part of that: may the write happen, and what does it change? Transactions and expiry use it, too.
+//! - [`known`] is what the decision asks the leader.
+//! - [`read`] reads items by key, [`page`] the pages of Query and Scan.
+//! - [`collections`] limits and reports the sizes of item collections.
+
+pub mod collections;
+pub mod decide;
+mod known;
+pub mod page;
+mod read;
+pub mod write;
+pub mod write_message;
+
+use std::sync::Arc;
+
+use stator_core::Cluster;
+use stator_throughput::Throughput;
+
+use self::collections::CollectionLimit;
+
+pub struct Items {
+    cluster: Arc<Cluster>,
+    throughput: Arc<Throughput>,
+    collections: CollectionLimit,
+}
+
+impl Items {
+    pub fn new(
+        cluster: &Arc<Cluster>,
+        throughput: &Arc<Throughput>,
+        collections: CollectionLimit,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            cluster: Arc::clone(cluster),
+            throughput: Arc::clone(throughput),
+            collections,
+        })
+    }
+}

@@ -1,0 +1,135 @@
+//! Evaluating a page inside one partition: read the next item, add its size, filter, project, write JSON.
+
+use std::time::Duration;
+
+use stator_catalog::message::{PageOutcome, Refusal};
+use stator_engine::{Direction, EngineSnapshot, Keyspace};
+use stator_model::capacity::read_units;
+use stator_table::codec_json::item_to_json;
+use stator_table::keys::{KeyRange, borrowed};
+use stator_table::{StoredItem, TableKey};
+use tokio::task::yield_now;
+use tokio::time::Instant;
+
+use super::PageQuery;
+use super::source::Fetch;
+
+/// How long a partition works on a page before it answers, so that the router does not take it for dead. The router then asks
+/// for the rest.
+pub(super) const TIME_SLICE: Duration = Duration::from_millis(500);
+/// Items between two chances for other tasks. Decoding and filtering an item takes a few microseconds.
+const ITEMS_BETWEEN_YIELDS: u32 = 64;
+
+/// How much of a page one partition may still fill.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct PageBudget {
+    pub(super) limit: u32,
+    pub(super) size_bytes: u32,
+    /// The page is still empty, so it takes the first item whatever its size.
+    pub(super) first_always: bool,
+}
+
+pub(super) async fn evaluate_page(
+    state: &dyn EngineSnapshot,
+    table_key: &TableKey,
+    range: &KeyRange,
+    query: &PageQuery,
+    room: PageBudget,
+    fetch: Option<Fetch<'_>>,
+) -> Result<PageOutcome, Refusal> {
+    let direction = if query.backward { Direction::Backward } else { Direction::Forward };
+    let (lower, upper) = borrowed(range);
+    let mut entries = state.scan(Keyspace::Items, lower, upper, direction);
+    let started = Instant::now();
+    let mut out = PageOutcome::default();
+    let mut items = Vec::new();
+    if room.limit == 0 {
+        out.stopped = true;
+        return Ok(out);
+    }
+    loop {
+        let Some(entry) = entries.next() else { break };
+        let (key, value) = entry?;
+        let stored = table_key.open_item(&key, value)?;
+        let item = match fetch {
+            Some(fetch) => fetch.item(state, table_key, &key)?,
+            None => None,
+        };
+        let size = size_of(&stored);
+        let fetched = item.as_ref().map_or(0, size_of);
+        let size_after = out
+            .scanned_size_bytes
+            .saturating_add(out.fetched_size_bytes)
+            .saturating_add(size)
+            .saturating_add(fetched);
+        let is_first = out.scanned_count == 0 && room.first_always;
+        if size_after > room.size_bytes && !is_first {
+            out.stopped = true;
+            break;
+        }
+        out.scanned_size_bytes += size;
+        out.fetched_size_bytes += fetched;
+        out.scanned_count += 1;
+        if let Some(item) = &item {
+            out.fetched_units += read_units(item.size_bytes, query.consistent);
+        }
+        let whole = item.as_ref().unwrap_or(&stored);
+        let (filtered, returned) = match fetch {
+            Some(fetch) if fetch.to_filter => (whole, &stored),
+            _ => (&stored, whole),
+        };
+        if add_item(query, filtered, returned, &mut items)? {
+            out.count += 1;
+        }
+        out.last_key = Some(key);
+        if out.scanned_count >= room.limit || started.elapsed() > TIME_SLICE {
+            out.stopped = true;
+            break;
+        }
+        if out.scanned_count.is_multiple_of(ITEMS_BETWEEN_YIELDS) {
+            yield_now().await;
+        }
+    }
+    out.items_json = items.into();
+    Ok(out)
+}
+
+fn size_of(stored: &StoredItem) -> u32 {
+    u32::try_from(stored.size_bytes).unwrap_or(u32::MAX)
+}
+
+/// Appends `returned` if `filtered` passes the filter. Returns whether it did. The two differ only if the item of an index
+/// entry is fetched: the filter sees what the index holds.
+fn add_item(
+    query: &PageQuery,
+    filtered: &StoredItem,
+    returned: &StoredItem,
+    items: &mut Vec<u8>,
+) -> Result<bool, Refusal> {
+    let mut decoded = None;
+    if let Some(filter) = &query.filter {
+        let item = filtered.item()?;
+        if !filter.evaluate(Some(&item)) {
+            return Ok(false);
+        }
+        decoded = std::ptr::eq(filtered, returned).then_some(item);
+    }
+    if query.count_only {
+        return Ok(true);
+    }
+    if !items.is_empty() {
+        items.push(b',');
+    }
+    match &query.projection {
+        Some(projection) => {
+            let item = match decoded {
+                Some(item) => item,
+                None => returned.item()?,
+            };
+            item_to_json(&projection.project(&item), items);
+        }
+        // The stored bytes give JSON faster than the item that a filter has decoded.
+        None => returned.write_json(items)?,
+    }
+    Ok(true)
+}

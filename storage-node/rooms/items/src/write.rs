@@ -1,0 +1,289 @@
+//! Writing one item: PutItem, UpdateItem and DeleteItem, and each write of a batch.
+//!
+//! The router finds the item's partition and sends the write to the leader of its group. The leader does, in this order:
+//!
+//! 1. It takes the item's latch, so that nobody else writes the item meanwhile.
+//! 2. It looks whether the group has answered the same request before.
+//! 3. It decides ([`super::decide`]): may the write happen, and what does it change?
+//! 4. It logs the change and hands the latch to the log, which frees it when the outcome is settled. If nothing changes, it
+//!    confirms its leadership instead.
+//! 5. It answers.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use stator_catalog::Table;
+use stator_catalog::message::{DataAnswer, DataRequest, Refusal, WriteMessage, WriteOutcome};
+use stator_catalog::rows::PartitionRow;
+use stator_core::Cluster;
+use stator_core::routing::{RouteError, Routed, deadline_in};
+use stator_group::leader::{Entry, Leader, Unconfirmed};
+use stator_model::error::{ApiError, Usage};
+use stator_model::key::PrimaryKey;
+use stator_model::value::AttributeValue;
+use stator_replication::{GroupId, RequestId};
+use stator_table::WriteOperation;
+use stator_table::keys::StorageId;
+use stator_throughput::hot_keys::Access;
+use tokio::time::Instant;
+
+use super::Items;
+use super::decide::{Allowed, Asker, Refused, Verdict, Why, decide};
+use super::write_message::{from_message, to_message};
+
+/// A write of one item, parsed, validated, and checked against the table's schema.
+#[derive(Debug)]
+pub struct ItemWrite {
+    pub table: Arc<Table>,
+    pub key: PrimaryKey,
+    pub operation: WriteOperation,
+    /// For a leader on another node.
+    pub texts: WriteTexts,
+}
+
+/// The expressions of a write as the client sent them.
+#[derive(Debug, Default)]
+pub struct WriteTexts {
+    /// `ConditionExpression`.
+    pub condition: Option<String>,
+    /// `UpdateExpression`.
+    pub update: Option<String>,
+    /// `ExpressionAttributeNames`.
+    pub names: Option<BTreeMap<String, String>>,
+    /// `ExpressionAttributeValues`.
+    pub values: Option<BTreeMap<String, AttributeValue>>,
+}
+
+/// A write on its way to the leader of the item's group.
+struct RoutedWrite<'a> {
+    items: &'a Items,
+    write: &'a ItemWrite,
+    /// By the newest catalog that the router has seen.
+    table: Arc<Table>,
+    partition: PartitionRow,
+    /// The same for every attempt.
+    request_id: RequestId,
+}
+
+/// A write as the leader of the item's group gets it.
+struct LedWrite<'a> {
+    table: &'a Arc<Table>,
+    partition: &'a PartitionRow,
+    /// Engine key of the item.
+    key: Bytes,
+    request_id: RequestId,
+    operation: &'a WriteOperation,
+}
+
+impl Items {
+    /// Writes one item.
+    ///
+    /// # Errors
+    /// The caller's error, or a 500 at the deadline: the outcome is then unknown.
+    ///
+    /// # Cancel safety
+    /// A write that reached the log runs to its end even if the future is dropped.
+    pub async fn write(
+        &self,
+        write: &ItemWrite,
+        deadline: Instant,
+    ) -> Result<WriteOutcome, ApiError> {
+        let request_id = self.cluster.request_id();
+        let mut table = Arc::clone(&write.table);
+        loop {
+            let partition = table.partition_for(&write.key)?.clone();
+            let routed = RoutedWrite {
+                items: self,
+                write,
+                table: Arc::clone(&table),
+                partition,
+                request_id,
+            };
+            match self.cluster.route(&routed, deadline).await {
+                Ok(outcome) => return Ok(outcome),
+                Err(RouteError::Api(error)) => return Err(error),
+                Err(RouteError::Stale) => table = self.cluster.renewed(&table, deadline).await?,
+            }
+        }
+    }
+
+    /// A write that another node's router sent here.
+    pub async fn write_for_router(&self, message: WriteMessage) -> Result<WriteOutcome, Refusal> {
+        let deadline = deadline_in(message.deadline_millis);
+        let (table, partition) =
+            match self.cluster.resolve_route(&message.table, message.route, deadline).await {
+                Err(Refusal::StaleRoute) => {
+                    return self.deduplicated_outcome(&message, deadline).await;
+                }
+                resolved => resolved?,
+            };
+        let (key, operation) =
+            from_message(&table, &message).map_err(|error| Refusal::api(&error))?;
+        let write = LedWrite {
+            table: &table,
+            partition: &partition,
+            key: Bytes::from(table.stored_key(&partition, &key)),
+            request_id: message.request_id,
+            operation: &operation,
+        };
+        self.write_as_leader(write, deadline).await
+    }
+
+    /// For a write to a partition that is gone. It may be the repetition of one that took effect there. The router must not take it
+    /// to another group then, which would not know that.
+    async fn deduplicated_outcome(
+        &self,
+        message: &WriteMessage,
+        deadline: Instant,
+    ) -> Result<WriteOutcome, Refusal> {
+        let local = self.cluster.local_group(message.route.group_id)?;
+        local.replica.read_index(deadline).await?;
+        let first = local.lead()?.repeated(message.request_id)?.ok_or(Refusal::StaleRoute)?;
+        self.opened(message.route.storage_id, first)
+    }
+
+    /// Decrypts an outcome that the group remembers. The write has taken effect, so no failure may claim otherwise.
+    fn opened(&self, table: StorageId, outcome: WriteOutcome) -> Result<WriteOutcome, Refusal> {
+        let Some(attributes) = outcome.attributes else { return Ok(outcome) };
+        let key = self.cluster.catalog.table_key(table).unwrap_or_default();
+        let attributes = key.open(attributes).map_err(|_| Refusal::Unknown)?;
+        Ok(WriteOutcome { attributes: Some(attributes), ..outcome })
+    }
+
+    async fn write_as_leader(
+        &self,
+        write: LedWrite<'_>,
+        deadline: Instant,
+    ) -> Result<WriteOutcome, Refusal> {
+        let LedWrite { table, partition, key, request_id, operation } = write;
+        let local = self.cluster.local_group(partition.group_id)?;
+        self.await_collection(table, partition, &key, deadline).await?;
+        let latch = local.latch(&key, deadline).await?;
+        let leader = local.lead()?;
+        if let Some(first) = leader.repeated(request_id)? {
+            return self.opened(table.storage_id(), first);
+        }
+        let known = self.known(&leader, table, partition, &key)?;
+        let verdict = decide(Asker::Client, operation, &key, &known)?;
+        let Allowed { led, old, mutation, entry, units, index_units, attributes } = match self
+            .within_collection_limit(&leader, verdict)?
+        {
+            Verdict::Allowed(allowed) => allowed,
+            Verdict::Refused(refused) => {
+                if refused.units > 0.0 {
+                    self.throughput.hot_keys.count_item(
+                        table,
+                        &key,
+                        Access::Written(refused.units),
+                    );
+                }
+                return Err(self.refuse_write(&leader, table, partition, refused, deadline).await);
+            }
+        };
+        let partition_id = partition.partition_id;
+        let size_bytes = entry.as_ref().map_or(0, |entry| entry.changes.size_bytes());
+        self.throughput.traffic.wrote(partition_id, &key, size_bytes);
+        let images = (old.as_ref(), mutation.item());
+        self.throughput.hot_keys.count_write(&led.table, &key, images, (units, &index_units));
+        drop((old, mutation));
+        if entry.is_some() {
+            self.throughput.charge_write(&led.table, partition_id, units, &index_units);
+        }
+        let outcome = attributes.map(|attributes| WriteOutcome { attributes, units, index_units });
+        match entry {
+            None => {
+                let outcome = leader.confirm(outcome, deadline).await?;
+                self.throughput.charge(&led.table, Usage::Write, partition_id, units);
+                Ok(outcome)
+            }
+            Some(entry) => {
+                let entry = Entry { request_id: Some(request_id), ..entry };
+                let outcome = outcome.map(|outcome| WriteOutcome {
+                    attributes: outcome.attributes.map(|item| led.key.seal(item)),
+                    ..outcome
+                });
+                self.opened(table.storage_id(), leader.log(entry, outcome, latch, deadline).await?)
+            }
+        }
+    }
+
+    fn within_collection_limit<'a>(
+        &self,
+        leader: &Leader,
+        verdict: Verdict<'a>,
+    ) -> Result<Verdict<'a>, Refusal> {
+        if let Verdict::Allowed(Allowed { led, entry: Some(entry), .. }) = &verdict
+            && let Some(growth) = entry.changes.growths.first()
+            && let Some(error) =
+                self.check_collection(leader, &led.table, growth, [growth].into_iter())?
+        {
+            let error = Unconfirmed::new(error);
+            return Ok(Verdict::Refused(Refused { why: Why::Item, error, units: 0.0 }));
+        }
+        Ok(verdict)
+    }
+
+    /// Confirms a refusal. Returns it, or the reason why it cannot be confirmed.
+    async fn refuse_write(
+        &self,
+        leader: &Leader,
+        table: &Table,
+        partition: &PartitionRow,
+        refused: Refused,
+        deadline: Instant,
+    ) -> Refusal {
+        if refused.why == Why::Locked {
+            self.cluster.metrics.conflicted(&table.row.name);
+        }
+        match leader.confirm(refused.error, deadline).await {
+            Ok(error) => {
+                if refused.units > 0.0 {
+                    self.throughput.charge(
+                        table,
+                        Usage::Write,
+                        partition.partition_id,
+                        refused.units,
+                    );
+                }
+                Refusal::api(&error)
+            }
+            Err(refusal) => refusal,
+        }
+    }
+}
+
+impl Routed for RoutedWrite<'_> {
+    type Output = WriteOutcome;
+
+    fn group(&self) -> GroupId {
+        self.partition.group_id
+    }
+
+    fn tables(&self) -> Vec<StorageId> {
+        vec![self.table.storage_id()]
+    }
+
+    async fn local(&self, _: &Cluster, deadline: Instant) -> Result<WriteOutcome, Refusal> {
+        let write = LedWrite {
+            table: &self.table,
+            partition: &self.partition,
+            key: Bytes::from(self.table.stored_key(&self.partition, &self.write.key)),
+            request_id: self.request_id,
+            operation: &self.write.operation,
+        };
+        self.items.write_as_leader(write, deadline).await
+    }
+
+    fn request(&self, deadline_millis: u32) -> DataRequest {
+        let message = to_message(self.write, &self.table, &self.partition);
+        DataRequest::Write(WriteMessage { request_id: self.request_id, deadline_millis, ..message })
+    }
+
+    fn output(&self, answer: DataAnswer) -> Option<WriteOutcome> {
+        match answer {
+            DataAnswer::Written(outcome) => Some(outcome),
+            _ => None,
+        }
+    }
+}

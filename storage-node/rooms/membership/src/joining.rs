@@ -1,0 +1,137 @@
+//! Admits new nodes, and keeps this node's catalog row up to date.
+//!
+//! 1. A process with an empty volume asks a member ([`Membership::admit_node`]).
+//! 2. The catalog gives it an id (`membership/join_plan.rs`), and it writes that to its volume (`identity/bootstrap/joining.rs`).
+//! 3. The leader of the meta group lets it follow the catalog (`members.rs`). The new node answers requests from then on, by passing
+//!    them to others.
+//! 4. It gets replicas of its own when the catalog gives it some.
+//!
+//! A crash may come between any two steps. If the process ends before it has written its id, it joins again and gets another one.
+
+use stator_catalog::message::{ControlOperation, decode, encode};
+use stator_core::routing::REQUEST_TIMEOUT;
+use stator_formats::FormatLevel;
+use stator_kit::task::boxed;
+use stator_model::error::ApiError;
+use stator_volume::identity::bootstrap::{Admission, Applicant, Seat};
+use tokio::time::Instant;
+
+use super::Membership;
+use super::join_plan::seat_of;
+use super::node_plan::NodeOrder;
+
+/// What a node's flags say about where others reach it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct OwnAddress {
+    /// The explicitly advertised address.
+    pub advertised: Option<String>,
+    /// Its own entry in `--peers`. It may be one that only this machine can use, so it counts only for a node that has joined with it.
+    pub listed: Option<String>,
+}
+
+impl OwnAddress {
+    /// Returns the address to store in the catalog. `held` is the one stored now.
+    fn wanted(&self, held: Option<&String>) -> Option<String> {
+        let listed = self.listed.as_ref().filter(|_| held.is_some());
+        self.advertised.as_ref().or(listed).or(held).cloned()
+    }
+}
+
+impl Membership {
+    /// Answers a process with an empty volume that wants to be a node.
+    #[boxed]
+    pub async fn admit_node(&self, applicant: &Applicant) -> Admission {
+        let state = self.cluster.catalog.current();
+        let Some(cluster) = state.cluster.as_deref() else {
+            return Admission::Later(format!("{} has no catalog yet", self.cluster.identity.name));
+        };
+        // Check locally first: refused applicants retry often, and should not burden the leader.
+        match seat_of(&state, cluster, applicant) {
+            Ok(Some(seat)) => return self.grant(seat),
+            Ok(None) => {}
+            Err(refused) => return Admission::Refused(in_words(refused)),
+        }
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        let joined =
+            self.cluster.control(ControlOperation::JoinNode, encode(applicant), deadline).await;
+        match joined.map(|answer| decode::<Seat>(&answer)) {
+            Ok(Ok(seat)) => {
+                let Applicant { name, address, .. } = applicant;
+                tracing::info!(name, address, node_id = seat.node_id.0, "a new node joins the cluster");
+                self.grant(seat)
+            }
+            Ok(Err(problem)) => Admission::Later(format!("unreadable answer: {problem}")),
+            Err(refused) if refused.code.http_status() < 500 => {
+                Admission::Refused(in_words(refused))
+            }
+            Err(_) => Admission::Later(
+                "no node can join while the meta group has no leader; waiting for a majority of its nodes"
+                    .to_owned(),
+            ),
+        }
+    }
+
+    fn grant(&self, seat: Seat) -> Admission {
+        let founding = self.cluster.identity.founding.clone();
+        Admission::Granted { seat, level: self.cluster.demanded_level(), founding }
+    }
+
+    /// Updates this node's catalog row to match its configuration. Returns whether the row changed.
+    ///
+    /// # Errors
+    /// The reason for the refusal, or a 500 if no leader was reached.
+    pub async fn update_own_row(&self, address: &OwnAddress) -> Result<bool, ApiError> {
+        let state = self.cluster.catalog.current();
+        let Some(held) = state.nodes.get(&self.cluster.node_id()) else { return Ok(false) };
+        // The leader may run an older release that cannot decode the order.
+        if state.nodes.len() > 1 && state.formats.level < FormatLevel::MEMBERS {
+            return Ok(false);
+        }
+        let order = NodeOrder {
+            node_id: held.node_id,
+            name: self.cluster.identity.name.clone(),
+            rack: self.rack.clone(),
+            address: address.wanted(held.extras.address.as_ref()),
+        };
+        let is_same = (&order.name, &order.rack) == (&held.name, &held.rack)
+            && order.address == held.extras.address;
+        if is_same {
+            return Ok(false);
+        }
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        self.cluster.control(ControlOperation::UpdateNode, encode(&order), deadline).await?;
+        Ok(true)
+    }
+
+    /// The name of this node in the catalog, and whether the cluster has other nodes. `None` before it was founded.
+    pub fn own_place(&self) -> Option<(String, bool)> {
+        let state = self.cluster.catalog.current();
+        let held = state.nodes.get(&self.cluster.node_id())?;
+        Some((held.name.clone(), state.nodes.len() > 1))
+    }
+}
+
+fn in_words(refused: ApiError) -> String {
+    refused.message.unwrap_or_else(|| refused.code.as_str().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_in_the_peers_counts_only_for_a_node_that_has_joined() {
+        let address = |advertised: Option<&str>, listed: Option<&str>| OwnAddress {
+            advertised: advertised.map(str::to_owned),
+            listed: listed.map(str::to_owned),
+        };
+        let check = |own: OwnAddress, held: Option<&str>, expected: Option<&str>| {
+            let held = held.map(str::to_owned);
+            assert_eq!(own.wanted(held.as_ref()).as_deref(), expected, "{own:?} {held:?}");
+        };
+        check(address(None, Some("localhost:7000")), None, None);
+        check(address(None, Some("new:7000")), Some("old:7000"), Some("new:7000"));
+        check(address(Some("told:7000"), Some("listed:7000")), None, Some("told:7000"));
+        check(address(None, None), Some("old:7000"), Some("old:7000"));
+    }
+}

@@ -1,0 +1,127 @@
+//! Deciding which nodes vote in which group, as the leader of the meta group.
+//!
+//! `membership/placement/plan.rs` has the rules. The catalog changes the voters of one group at a
+//! time, and that group's leader applies the change ([`super::members`]). The next change waits
+//! until every group matches the catalog. A leaving node loses all its replicas this way, and then
+//! its row. A node that stays unreachable also loses its replicas, but remains a member.
+
+pub(super) mod plan;
+
+use std::sync::Arc;
+
+use futures::future::join_all;
+use stator_admin_api::NodeState;
+use stator_catalog::CatalogState;
+use stator_catalog::message::Refusal;
+use stator_core::change::Change;
+use stator_core::routing::REQUEST_TIMEOUT;
+use stator_formats::FormatLevel;
+use stator_replication::NodeId;
+use tokio::time::Instant;
+
+use self::plan::{Assignment, Observed, ObservedNode, has_left, next_assignment};
+use super::Membership;
+use super::leave_plan::gone;
+
+impl Membership {
+    /// Reassigns one group's voters or completes a node's removal, if either is due. The caller
+    /// leads the meta group.
+    pub(super) async fn tend_placement(&self) {
+        let state = self.cluster.catalog.current();
+        if state.formats.level < FormatLevel::MEMBERS {
+            return;
+        }
+        if let Some(forming) = &state.forming {
+            if let Err(refusal) = self.note_formed(&state, forming).await {
+                tracing::debug!(?refusal, "cannot record a new group; will retry");
+            }
+            return;
+        }
+        let mut leavers = state.nodes.values().filter(|node| node.extras.is_leaving);
+        let lost = self.cluster.reach.silent_for(self.upkeep.rebuild_after);
+        let is_even = next_assignment(&state, &Observed::at_best(&state, lost)).is_none();
+        if is_even && leavers.clone().next().is_none() {
+            if let Err(refusal) = self.add_group_if_wanted(&state).await {
+                tracing::debug!(?refusal, "cannot add a group; will retry");
+            }
+            return;
+        }
+        let seen = self.observe(&state).await;
+        let done = if let Some(next) = next_assignment(&state, &seen) {
+            self.assign(&state, next).await
+        } else if let Some(leaver) = leavers.find(|node| has_left(&state, &seen, node.node_id)) {
+            self.forget(&state, leaver.node_id, &leaver.name).await
+        } else {
+            Ok(())
+        };
+        if let Err(refusal) = done {
+            tracing::debug!(?refusal, "cannot change replica placement; will retry");
+        }
+    }
+
+    pub(super) async fn observe(&self, state: &CatalogState) -> Observed {
+        let reports =
+            state.nodes.keys().map(|id| async { (*id, self.cluster.report_of(*id).await) });
+        let mut seen = Observed::default();
+        for (id, report) in join_all(reports).await {
+            let Some(report) = report else { continue };
+            if report.node.state == NodeState::Ready {
+                let disk = report.node.disk.unwrap_or_default();
+                let used_bytes = disk.size_bytes.saturating_sub(disk.free_bytes);
+                let node = ObservedNode {
+                    has_room: !disk.is_short,
+                    spare_bytes: disk.free_bytes.saturating_sub(disk.reserved_bytes),
+                    replica_bytes: used_bytes / u64::from(report.node.replicas.max(1)),
+                    holds: report.holds,
+                };
+                seen.nodes.insert(id, node);
+            }
+            seen.voters.extend(report.voters);
+        }
+        // Read this after the reports, so that a node that has just answered does not count as
+        // lost.
+        seen.lost = self.cluster.reach.silent_for(self.upkeep.rebuild_after);
+        seen
+    }
+
+    async fn assign(&self, before: &CatalogState, next: Assignment) -> Result<(), Refusal> {
+        let names: Vec<String> = next.voters.iter().map(|id| self.cluster.name_of(*id)).collect();
+        let (group, reason) = (next.group_id, next.reason);
+        if self.change_placement(before, next.change()).await? {
+            tracing::info!(
+                group = group.0,
+                voters = names.join(", "),
+                reason,
+                "changing the voters of a group"
+            );
+        }
+        Ok(())
+    }
+
+    async fn forget(&self, before: &CatalogState, id: NodeId, name: &str) -> Result<(), Refusal> {
+        if self.change_placement(before, gone(before, id)).await? {
+            tracing::info!(name, node_id = id.0, "a node has left the cluster");
+        }
+        Ok(())
+    }
+
+    /// Applies `change` only if the groups and nodes are unchanged since `before`. Returns whether
+    /// it was applied.
+    pub(super) async fn change_placement(
+        &self,
+        before: &CatalogState,
+        change: Change,
+    ) -> Result<bool, Refusal> {
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        let mut is_made = false;
+        let made = self.cluster.change_catalog(self.cluster.request_id(), deadline, |state, _| {
+            // Compare by pointer to rule out ABA: the reports may predate a change that was
+            // reverted.
+            is_made = Arc::ptr_eq(&state.groups, &before.groups)
+                && Arc::ptr_eq(&state.nodes, &before.nodes);
+            Ok(if is_made { change } else { Change::default() })
+        });
+        made.await?;
+        Ok(is_made)
+    }
+}

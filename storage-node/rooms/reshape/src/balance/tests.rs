@@ -1,0 +1,154 @@
+use std::time::Duration;
+
+use stator_catalog::rows::{
+    ClusterRow, CountersRow, GroupRow, NodeExtras, NodeRow, StreamRow, StreamViewRow,
+};
+use stator_catalog::table::example::orders;
+use stator_replication::NodeId;
+
+use super::*;
+use crate::plan::{begun, finished, handing_over};
+
+const LIMITS: PartitionLimits =
+    PartitionLimits { size_bytes: 1_000, writes: 100, window: Duration::from_secs(1) };
+
+/// One table whose items and requests are spread evenly over the hashes.
+struct World {
+    state: CatalogState,
+    counters: CountersRow,
+    size_bytes: u64,
+    heat: u64,
+    now_millis: u64,
+    /// Bytes of all moves.
+    moved: u64,
+}
+
+impl World {
+    fn new(nodes: u64, groups: u32) -> Self {
+        let node = |node_id| {
+            let (name, rack, extras) = (String::new(), String::new(), NodeExtras::default());
+            (node_id, NodeRow { node_id, name, incarnation: 1, rack, extras })
+        };
+        let state = CatalogState {
+            nodes: Arc::new((1..=nodes).map(NodeId).map(node).collect()),
+            ..CatalogState::default()
+        };
+        let counters = CountersRow { next_partition_id: PartitionId(2), ..CountersRow::default() };
+        let mut world = Self { state, counters, size_bytes: 0, heat: 0, now_millis: 0, moved: 0 };
+        (0..=groups).for_each(|_| world.add_group());
+        world.set(TableRow { global_indexes: Vec::new(), ..orders(1).row });
+        world
+    }
+
+    fn add_group(&mut self) {
+        let group_id = u32::try_from(self.state.groups.len()).unwrap();
+        Arc::make_mut(&mut self.state.groups).insert(
+            GroupId(group_id),
+            GroupRow { group_id: GroupId(group_id), voters: Vec::new() },
+        );
+    }
+
+    fn row(&self) -> &TableRow {
+        &self.state.tables["orders"].row
+    }
+
+    fn set(&mut self, row: TableRow) {
+        let (region, account_id) = (String::new(), String::new());
+        let cluster = ClusterRow { cluster_id: 1, region, account_id, created_millis: 0 };
+        self.state.tables =
+            Arc::new([(Arc::from("orders"), Arc::new(Table::new(row, &cluster)))].into());
+    }
+
+    fn measure(&self, row: &PartitionRow) -> Measure {
+        let width = u128::from(row.last_hash - row.first_hash) + 1;
+        let share = |all: u64| u64::try_from((u128::from(all) * width) >> 64).ok();
+        let (cut_by_size, cut_by_heat) = (row.middle(), row.middle());
+        Measure {
+            items: None,
+            size_bytes: share(self.size_bytes),
+            heat: share(self.heat),
+            cut_by_size,
+            cut_by_heat,
+        }
+    }
+
+    /// Does what the rules want until they want nothing. Returns the number of partitions in each group.
+    fn settle(&mut self) -> Vec<usize> {
+        for _ in 0..5_000 {
+            let measures =
+                self.row().partitions.iter().map(|row| (row.partition_id, self.measure(row)));
+            let measures: BTreeMap<PartitionId, Measure> = measures.collect();
+            let seen = Seen {
+                limits: LIMITS,
+                measures: &measures,
+                open_groups: &self.state.groups.keys().copied().collect(),
+                shunned: &BTreeSet::new(),
+                now_millis: self.now_millis,
+                stream_horizon_millis: 0,
+            };
+            if needs_group(&self.state, seen) {
+                self.add_group();
+                continue;
+            }
+            let Some((table, wish)) = wishes(&self.state, seen, |_| true).pop() else {
+                let count = |group: &GroupId| {
+                    self.row().partitions.iter().filter(|row| row.group_id == *group).count()
+                };
+                return self.state.groups.keys().skip(1).map(count).collect();
+            };
+            if matches!(wish.shape, Shape::Move(_)) {
+                self.moved += measures[&wish.partition_id].size_bytes.unwrap();
+            }
+            let id = self.counters.next_partition_id;
+            let row =
+                handing_over(&begun(&table.row, &wish, &mut self.counters).unwrap(), id).unwrap();
+            let mut row = finished(&row, id, self.now_millis << 16).unwrap();
+            row.extras.layout.former.clear();
+            self.set(row);
+        }
+        panic!("the rules do not settle");
+    }
+}
+
+#[test]
+fn one_large_table_spreads_over_the_groups_of_a_hundred_nodes_and_settles() {
+    let mut world = World { size_bytes: 400_000, ..World::new(100, 4) };
+    let counts = world.settle();
+    println!("{} groups; {} of {} bytes were moved", counts.len(), world.moved, world.size_bytes);
+    assert_eq!((counts.len(), counts.iter().sum()), (200, 512));
+    assert!(counts.iter().all(|count| (2..=3).contains(count)), "{counts:?}");
+}
+
+#[test]
+fn heat_splits_and_moves_only_where_other_nodes_can_help() {
+    assert_eq!(World { heat: 1_000, ..World::new(3, 6) }.settle(), [1, 1, 1, 1, 0, 0]);
+    assert_eq!(World { heat: 1_000, ..World::new(1, 4) }.settle(), [1, 0, 0, 0]);
+    assert_eq!(World { size_bytes: 3_000, ..World::new(1, 4) }.settle(), [4, 0, 0, 0]);
+}
+
+#[test]
+fn partitions_merge_long_after_their_split_unless_a_stream_could_be_read() {
+    let mut world = World { size_bytes: 16_000, ..World::new(3, 6) };
+    let mut count_at = |now_millis, streams: &[StreamRow]| {
+        world.now_millis = now_millis;
+        world.set(TableRow { streams: streams.to_vec(), ..world.row().clone() });
+        let count: usize = world.settle().iter().sum();
+        world.size_bytes = 100;
+        count
+    };
+    let stream =
+        StreamRow { enabled_millis: 0, view: StreamViewRow::KeysOnly, disabled_millis: None };
+    assert_eq!(count_at(1, &[]), 16);
+    assert_eq!(count_at(288_000, &[]), 16);
+    assert_eq!(count_at(288_001, &[stream]), 16);
+    assert_eq!(count_at(288_001, &[]), 4);
+}
+
+#[test]
+fn warm_throughput_asks_for_partitions_by_the_greater_of_its_parts() {
+    let wanted = |read_units, write_units| warm(Some(WarmRow { read_units, write_units }));
+    assert_eq!(wanted(12_000, 4_000), 0);
+    assert_eq!(wanted(12_001, 4_000), 5);
+    assert_eq!(wanted(12_000, 64_000), 64);
+    assert_eq!(wanted(u64::MAX, 0), 256);
+}

@@ -1,0 +1,179 @@
+//! Taking a reshape from step to step, as the leader of the meta group. Each step follows from the catalog, so the next leader
+//! simply goes on.
+
+use std::time::Duration;
+
+use stator_catalog::message::Refusal;
+use stator_catalog::message::reshape::{ReshapeAnswer, ReshapeAsk, ReshapeName};
+use stator_catalog::rows::{StepRow, TableRow};
+use stator_catalog::{CatalogState, Table};
+use stator_core::routing::REQUEST_TIMEOUT;
+use tokio::time::{Instant, sleep};
+
+use super::plan::{finished, given_up, handing_over, withdrawing, withdrawn};
+use super::{Reshape, Reshaper};
+use crate::plan::may_merge;
+
+/// A reshape is given up that gets no further for so long, unless it waits for a backup.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// Pause after a step that could do nothing.
+const PAUSE: Duration = Duration::from_millis(200);
+/// Pause after a hand-over that has stopped the writes in vain.
+const PAUSE_AFTER_FENCE: Duration = Duration::from_secs(2);
+
+/// How a reshape has ended, for this leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum End {
+    Finished,
+    /// It may work at the next attempt. Or another leader has ended it, or goes on with it.
+    Lost,
+    /// It got no further.
+    Stuck,
+}
+
+enum Stepped {
+    Further,
+    /// Ask again after this time.
+    Waits(Duration),
+    Ended(End),
+}
+
+impl Reshaper {
+    /// Returns when the reshape is over, or this node no longer leads.
+    pub(super) async fn drive_reshape(&self, name: &ReshapeName) -> End {
+        let mut patient_until = Instant::now() + PATIENCE;
+        while let Some(reshape) = self.reshape_named(name).filter(|_| self.cluster.leads_meta()) {
+            let is_stuck = Instant::now() >= patient_until;
+            let stepped = match reshape.row.step {
+                StepRow::Preparing if is_stuck => self.give_up(&reshape, End::Stuck).await,
+                StepRow::Preparing => self.prepare(&reshape, &mut patient_until).await,
+                StepRow::HandingOver => self.hand_to_successors(&reshape).await,
+                StepRow::Withdrawing => self.withdraw(&reshape).await,
+            };
+            match stepped {
+                Ok(Stepped::Further) => {}
+                Ok(Stepped::Waits(pause)) => sleep(pause).await,
+                Ok(Stepped::Ended(end)) => return end,
+                Err(refusal) => {
+                    tracing::debug!(
+                        table = name.table,
+                        ?refusal,
+                        "a reshape step failed; will retry"
+                    );
+                    sleep(PAUSE).await;
+                }
+            }
+        }
+        End::Lost
+    }
+
+    async fn prepare(
+        &self,
+        reshape: &Reshape,
+        patient_until: &mut Instant,
+    ) -> Result<Stepped, Refusal> {
+        let (table, id) = (&reshape.table, reshape.row.id());
+        // Whoever deletes the table or an index waits for this.
+        if table.row.is_losing_partitions() || !self.may_go_on(reshape, &table.row) {
+            return self.give_up(reshape, End::Lost).await;
+        }
+        match self.ask_sources(reshape, ReshapeAsk::Prepare).await? {
+            ReshapeAnswer::Ready => {}
+            ReshapeAnswer::Copying => {
+                *patient_until = Instant::now() + PATIENCE;
+                return Ok(Stepped::Further);
+            }
+            ReshapeAnswer::Lost => return self.give_up(reshape, End::Lost).await,
+            _ => return Ok(Stepped::Waits(PAUSE)),
+        }
+        let is_free = |state: &CatalogState, table: &Table| {
+            table.row.is_at_rest() && !state.is_being_copied(table)
+        };
+        if !is_free(&self.cluster.catalog.current(), table) {
+            *patient_until = Instant::now() + PATIENCE;
+            return Ok(Stepped::Waits(PAUSE));
+        }
+        self.lineage.note_successors(table, &reshape.row).await?;
+        let has_begun = self.cluster.change_table(&table.row, |state, newest, _| {
+            let may_begin = is_free(state, newest)
+                && self.may_go_on(reshape, &newest.row)
+                && newest.row.extras.archive == table.row.extras.archive
+                && self.lineage.store_knows_groups(state, newest);
+            handing_over(&newest.row, id).filter(|_| may_begin)
+        });
+        Ok(if has_begun.await? { Stepped::Further } else { Stepped::Waits(PAUSE) })
+    }
+
+    /// A stream or an archive may have begun since the merge did.
+    fn may_go_on(&self, reshape: &Reshape, table: &TableRow) -> bool {
+        reshape.row.sources.len() == 1 || may_merge(table, self.streams.stream_horizon_millis())
+    }
+
+    async fn hand_to_successors(&self, reshape: &Reshape) -> Result<Stepped, Refusal> {
+        if let Ok(ReshapeAnswer::Ended(ended)) =
+            self.ask_sources(reshape, ReshapeAsk::HandOver).await
+        {
+            return self.finish_reshape(reshape, ended).await;
+        }
+        let id = reshape.row.id();
+        self.cluster
+            .change_table(&reshape.table.row, |_, newest, _| withdrawing(&newest.row, id))
+            .await?;
+        Ok(Stepped::Further)
+    }
+
+    async fn withdraw(&self, reshape: &Reshape) -> Result<Stepped, Refusal> {
+        // Another leader of the meta group may withdraw a later hand-over, of which the answer knows nothing. It would have written
+        // the row, and then every node reads it anew.
+        let is_same = |newest: &Table| std::ptr::eq(newest, &*reshape.table);
+        match self.ask_sources(reshape, ReshapeAsk::Withdraw).await? {
+            ReshapeAnswer::Ended(ended) => self.finish_reshape(reshape, ended).await,
+            _ => {
+                let is_withdrawn = self.cluster.change_table(&reshape.table.row, |_, newest, _| {
+                    withdrawn(&newest.row, reshape.row.id()).filter(|_| is_same(newest))
+                });
+                let is_withdrawn = is_withdrawn.await?;
+                Ok(if is_withdrawn { Stepped::Waits(PAUSE_AFTER_FENCE) } else { Stepped::Further })
+            }
+        }
+    }
+
+    async fn finish_reshape(&self, reshape: &Reshape, ended: u64) -> Result<Stepped, Refusal> {
+        if let Some(target) = reshape.row.target() {
+            let open = ReshapeAsk::Open(reshape.name(), ended);
+            self.ask_group(target.group_id, open, Instant::now() + REQUEST_TIMEOUT).await?;
+        }
+        let (table, id) = (&reshape.table.row, reshape.row.id());
+        if !self
+            .cluster
+            .change_table(table, |_, newest, _| finished(&newest.row, id, ended))
+            .await?
+        {
+            return Ok(Stepped::Waits(PAUSE));
+        }
+        let (table, kind) = (&table.name, reshape.row.kind());
+        self.metrics.reshaped(kind, "ok");
+        tracing::info!(table, kind, successor = id.0, "completed a reshape");
+        Ok(Stepped::Ended(End::Finished))
+    }
+
+    async fn give_up(&self, reshape: &Reshape, end: End) -> Result<Stepped, Refusal> {
+        let (table, id) = (&reshape.table.row, reshape.row.id());
+        if !self.cluster.change_table(table, |_, newest, _| given_up(&newest.row, id)).await? {
+            return Ok(Stepped::Waits(PAUSE));
+        }
+        let (table, kind) = (&table.name, reshape.row.kind());
+        self.metrics.reshaped(kind, "given_up");
+        tracing::info!(table, kind, successor = id.0, why = ?end, "aborting a reshape");
+        Ok(Stepped::Ended(end))
+    }
+
+    async fn ask_sources(
+        &self,
+        reshape: &Reshape,
+        ask: fn(ReshapeName) -> ReshapeAsk,
+    ) -> Result<ReshapeAnswer, Refusal> {
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        self.ask_group(reshape.row.source_group(), ask(reshape.name()), deadline).await
+    }
+}

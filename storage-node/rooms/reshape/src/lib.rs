@@ -1,0 +1,220 @@
+//! Partitions split, move and merge while clients read and write (ADR 0032).
+//!
+//! All three are one operation, a *reshape*: one or two *sources* end, and *successors* with new ids take their keys. Successors in
+//! the same group and epoch find the items where they lie. Otherwise there is one, and the items migrate to its own prefix.
+//!
+//! The leader of the meta group decides ([`survey`]) and goes through the steps in the table's row ([`drive`]):
+//!
+//! 1. *Preparing.* The leader of the sources migrates the items, and sends again what clients write meanwhile ([`source`]).
+//! 2. *Handing over.* That leader stops new writes, and waits until no transaction has a lock and no change waits for an index.
+//!    It sends the rest, and logs that the sources have ended. **That entry decides.** Writes wait meanwhile.
+//! 3. The leader of a migration target logs that it serves ([`target`]). Successors in place do so from the deciding entry on.
+//! 4. The catalog names the successors. Routers that the sources have refused find them there.
+//!
+//! If step 2 takes too long, the catalog *withdraws* the permission, and the leader of the sources says whether they have ended.
+//! `reshape/ended_partitions.rs` tends what is left of the sources, and `tables/leftovers.rs` removes items that were migrated.
+//!
+//! Invariant: at most one partition takes writes of a key, and it has every earlier one.
+
+mod balance;
+mod drive;
+mod ended_partitions;
+pub mod measure;
+pub mod metrics;
+pub mod plan;
+mod report;
+mod source;
+mod survey;
+mod target;
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use stator_catalog::Table;
+use stator_catalog::message::Refusal;
+use stator_catalog::message::reshape::{ReshapeAnswer, ReshapeAsk, ReshapeMessage, ReshapeName};
+use stator_catalog::rows::{PartitionRow, ReshapeRow};
+use stator_core::Cluster;
+use stator_core::options::PartitionLimits;
+use stator_core::room::{ArchiveLineage, Room};
+use stator_group::changes::Changes;
+use stator_group::leader::Unconfirmed;
+use stator_group::stage::{Stage, stage_write};
+use stator_group::state::partition_opened;
+use stator_kit::task::boxed;
+use stator_replication::GroupId;
+use stator_streams::Streams;
+use stator_streams::mark::mark_append;
+use stator_table::change_log::{MarkKind, ShardMark};
+use stator_table::keys::StorageId;
+use stator_tables::Tables;
+use stator_throughput::Throughput;
+use stator_transactions::Transactions;
+use stator_types::Hlc;
+use tokio::time::Instant;
+
+use self::metrics::ReshapeMetrics;
+
+/// A reshape as one version of the catalog has it.
+struct Reshape {
+    table: Arc<Table>,
+    row: ReshapeRow,
+}
+
+pub struct Reshaper {
+    cluster: Arc<Cluster>,
+    throughput: Arc<Throughput>,
+    transactions: Arc<Transactions>,
+    streams: Arc<Streams>,
+    tables: Arc<Tables>,
+    lineage: Arc<dyn ArchiveLineage>,
+    limits: PartitionLimits,
+    /// Set while the cluster needs another group: the number of groups that it has.
+    pub wants_group_beside: Mutex<Option<usize>>,
+    pub metrics: ReshapeMetrics,
+}
+
+impl Room for Reshaper {
+    fn start(self: Arc<Self>) {
+        self.cluster.run_as_meta_leader("tend former", &self, async |room| {
+            room.tend_former_partitions().await
+        });
+        self.cluster.run("tend partitions", &self, async |room| room.tend_partitions().await);
+        self.cluster.run("watch partitions", &self, async |room| room.watch_partitions().await);
+    }
+}
+
+impl Reshaper {
+    pub fn new(
+        cluster: &Arc<Cluster>,
+        throughput: &Arc<Throughput>,
+        transactions: &Arc<Transactions>,
+        tables: &Arc<Tables>,
+        lineage: Arc<dyn ArchiveLineage>,
+        limits: PartitionLimits,
+        metrics: ReshapeMetrics,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            cluster: Arc::clone(cluster),
+            throughput: Arc::clone(throughput),
+            transactions: Arc::clone(transactions),
+            streams: Arc::clone(&tables.streams),
+            tables: Arc::clone(tables),
+            lineage,
+            limits,
+            wants_group_beside: Mutex::default(),
+            metrics,
+        })
+    }
+
+    /// Answers as the leader of the message's group. In a box, because the leader of the sources may lead the successor, too.
+    pub fn reshape_as_leader<'a>(
+        &'a self,
+        message: &'a ReshapeMessage,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<ReshapeAnswer, Refusal>> {
+        Box::pin(async move {
+            let leader = self.cluster.local_group(message.group)?.lead()?;
+            match &message.ask {
+                ReshapeAsk::Measure => Ok(ReshapeAnswer::Measured(self.measures(&leader))),
+                ReshapeAsk::Prepare(name) => self.prepare_sources(&leader, name, deadline).await,
+                ReshapeAsk::HandOver(name) => self.end_sources(&leader, name, deadline).await,
+                ReshapeAsk::Withdraw(name) => self.report_sources(&leader, name, deadline).await,
+                ReshapeAsk::Fill(name, parcel) => {
+                    self.fill_target(&leader, name, parcel, deadline).await
+                }
+                ReshapeAsk::Open(name, ended) => {
+                    self.open_target(&leader, name, Hlc(*ended), deadline).await
+                }
+                ReshapeAsk::AwaitsCoordinator(group) => {
+                    // That fails if a lock cannot be read.
+                    leader.oldest_lock()?;
+                    let awaits = self.transactions.running.has_of_group(*group)
+                        || !leader.locks(|holder| holder.coordinator == *group)?.is_empty();
+                    let answer = if awaits { ReshapeAnswer::NotYet } else { ReshapeAnswer::Done };
+                    leader.confirm(Unconfirmed::new(answer), deadline).await
+                }
+            }
+        })
+    }
+
+    #[boxed]
+    pub async fn ask_group(
+        &self,
+        group: GroupId,
+        ask: ReshapeAsk,
+        deadline: Instant,
+    ) -> Result<ReshapeAnswer, Refusal> {
+        let message = ReshapeMessage { group, ask, deadline_millis: 0 };
+        Ok(self.cluster.route(&message, deadline).await?)
+    }
+
+    /// By this node's catalog as it is.
+    fn reshape_named(&self, name: &ReshapeName) -> Option<Reshape> {
+        Reshape::of(self.cluster.catalog.table(&name.table)?)
+            .filter(|found| found.row.id() == name.id)
+    }
+
+    /// # Errors
+    /// [`Refusal::StaleRoute`] if it is over.
+    async fn find_reshape(
+        &self,
+        name: &ReshapeName,
+        deadline: Instant,
+    ) -> Result<Reshape, Refusal> {
+        if let Some(found) = self.reshape_named(name) {
+            return Ok(found);
+        }
+        self.newest_reshape(name, deadline).await
+    }
+
+    /// As [`Self::find_reshape`], with the step that it has now.
+    async fn newest_reshape(
+        &self,
+        name: &ReshapeName,
+        deadline: Instant,
+    ) -> Result<Reshape, Refusal> {
+        self.cluster.catch_up(deadline).await?;
+        self.reshape_named(name).ok_or(Refusal::StaleRoute)
+    }
+}
+
+impl Reshape {
+    fn of(table: Arc<Table>) -> Option<Self> {
+        let row = table.row.extras.layout.reshape.clone()?;
+        Some(Self { table, row })
+    }
+
+    fn name(&self) -> ReshapeName {
+        ReshapeName { table: self.table.row.name.clone(), id: self.row.id() }
+    }
+
+    /// The local indexes whose entries lie in the partitions.
+    fn local_indexes(&self) -> Vec<StorageId> {
+        let is_table = self.row.storage_id == self.table.row.storage_id;
+        let indexes = self.table.row.local_indexes.iter().filter(|_| is_table);
+        indexes.map(|index| index.storage_id).collect()
+    }
+
+    /// The rows that bring one of the partitions to `stage`. Its shard of the stream begins or ends at the timestamp `at`.
+    fn staged(&self, partition: &PartitionRow, stage: Stage, at: Hlc) -> Changes {
+        let mut readers = self.row.heritage.readers();
+        let (stream, kind) = match stage {
+            Stage::Filling { .. } => {
+                readers = Default::default();
+                (None, MarkKind::Inherited)
+            }
+            Stage::Serving => (readers.stream, MarkKind::Inherited),
+            // Its archive goes on until the store has all its changes.
+            Stage::Ended { .. } => (readers.stream.take(), MarkKind::Closed),
+        };
+        let mark = stream.map(|stream| {
+            let (stream_enabled_millis, millis) = (stream.enabled_millis, at.millis());
+            let mark = ShardMark { stream_enabled_millis, millis, kind };
+            mark_append(partition.partition_id, partition.epoch, mark)
+        });
+        let row = partition_opened(partition, self.row.storage_id, self.local_indexes(), &readers);
+        Changes::of_rows(vec![row, stage_write(partition, stage)], mark.into_iter().collect())
+    }
+}

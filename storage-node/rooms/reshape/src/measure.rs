@@ -1,0 +1,182 @@
+//! What the leader of a group reports about its partitions, and the counts behind it.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+use std::time::Duration;
+
+use stator_catalog::Table;
+use stator_catalog::message::Refusal;
+use stator_catalog::message::reshape::Measure;
+use stator_catalog::rows::{LayoutRow, PartitionRow};
+use stator_catalog::sizes::Size;
+use stator_engine::{Direction, Keyspace};
+use stator_group::leader::Leader;
+use stator_kit::task::boxed;
+use stator_replication::PartitionId;
+use stator_table::ItemHeader;
+use stator_table::keys::{KeyRange, StorageId, borrowed};
+use stator_throughput::traffic::samples::Samples;
+use stator_throughput::traffic::{Counted, look_period};
+use tokio::time::{Instant, sleep};
+
+use super::Reshaper;
+
+/// Items and bytes that one step reads.
+const STEP_ITEMS: usize = 512;
+const STEP_BYTES: usize = 1024 * 1024;
+/// A pause lasts this many times as long as the work before it, so that counting takes a tenth of a core.
+const PAUSE_PER_STEP: u32 = 9;
+
+/// The work of counting since the last pause. Small partitions share one pause.
+#[derive(Debug, Default)]
+pub struct Pace {
+    worked: Duration,
+    items: usize,
+}
+
+impl Pace {
+    async fn after(&mut self, took: Duration, items: usize) {
+        self.worked += took;
+        self.items += items;
+        if self.items >= STEP_ITEMS {
+            sleep(std::mem::take(self).worked.max(Duration::from_millis(1)) * PAUSE_PER_STEP).await;
+        }
+    }
+}
+
+/// The entries of a local index lie in the partitions of their items. So these are cut between partition keys only.
+fn may_cut_within_key(table: &Table, owner: StorageId) -> bool {
+    owner != table.storage_id() || table.local_indexes.is_empty()
+}
+
+impl Reshaper {
+    pub(super) fn measures(&self, leader: &Leader) -> Vec<(PartitionId, Measure)> {
+        let group = leader.local.replica.id();
+        let knows_heat = self.throughput.traffic.knows_heat(group, leader.term());
+        let mut measures = Vec::new();
+        for table in self.cluster.catalog.current().tables.values() {
+            for (owner, row) in table.all_partitions().filter(|(_, row)| row.group_id == group) {
+                let measure = self
+                    .throughput
+                    .traffic
+                    .measure(row.partition_id, may_cut_within_key(table, owner));
+                measures.extend(measure.map(|measure| {
+                    let heat = measure.heat.filter(|_| knows_heat);
+                    (row.partition_id, Measure { heat, ..measure })
+                }));
+            }
+        }
+        measures
+    }
+
+    /// Counts the led partitions that are new or have changed much, until the node stops.
+    pub(crate) async fn watch_partitions(&self) {
+        let watching = async {
+            loop {
+                sleep(look_period(&self.limits)).await;
+                self.forget_what_is_over();
+                if let Err(refusal) = self.count_changed_partitions().await {
+                    tracing::warn!(?refusal, "cannot measure partition sizes; will retry");
+                }
+            }
+        };
+        self.cluster.tasks.token().run_until_cancelled(watching).await;
+    }
+
+    fn forget_what_is_over(&self) {
+        let state = self.cluster.catalog.current();
+        let all = state.tables.values().flat_map(|table| table.all_partitions());
+        let living: BTreeSet<PartitionId> = all.map(|(_, row)| row.partition_id).collect();
+        self.throughput.traffic.retain(|partition| living.contains(&partition));
+        for local in self.cluster.groups.all().values() {
+            let Ok(mut turn) = local.reshaping.try_lock() else { continue };
+            // Read within the turn, so that it is not older than the catalog of the migration.
+            turn.take_if(|migration| {
+                let state = self.cluster.catalog.current();
+                let rows = state.tables.values().map(|table| &table.row.extras.layout.reshape);
+                rows.flatten().all(|row| row.id() != migration.reshape)
+            });
+        }
+    }
+
+    async fn count_changed_partitions(&self) -> Result<(), Refusal> {
+        let mut pace = Pace::default();
+        for table in self.cluster.catalog.current().tables.values() {
+            let is_reshaped = table.row.extras.layout != LayoutRow::default();
+            for (owner, row) in table.all_partitions() {
+                let local = self.cluster.groups.get(row.group_id);
+                if local.is_some_and(|local| local.replica.leads())
+                    && self.throughput.traffic.needs_count(row.partition_id, is_reshaped)
+                {
+                    self.count_and_measure(table, owner, row, &mut pace).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Slowly counts a partition of the table or global index `owner`, and keeps the result for reports.
+    #[boxed]
+    pub async fn count_and_measure(
+        &self,
+        table: &Table,
+        owner: StorageId,
+        partition: &PartitionRow,
+        pace: &mut Pace,
+    ) -> Result<Size, Refusal> {
+        self.throughput.traffic.begins_counting(partition.partition_id);
+        let limit = self.limits.size_bytes;
+        let (size, samples) = self.count_range(partition.stored_range(owner), pace).await?;
+        let cut = samples.cut(may_cut_within_key(table, owner)).filter(|_| size.bytes > limit);
+        self.throughput.traffic.counted(
+            partition.partition_id,
+            Counted { size_bytes: size.bytes, items: size.items, cut },
+        );
+        Ok(size)
+    }
+
+    /// Slowly counts the items in a range of this node's engine.
+    #[boxed]
+    pub async fn count_range(
+        &self,
+        mut range: KeyRange,
+        pace: &mut Pace,
+    ) -> Result<(Size, Samples), Refusal> {
+        let mut size = Size::default();
+        let mut samples = Samples::expecting(self.limits.size_bytes);
+        loop {
+            let (started, before) = (Instant::now(), size.items);
+            let Some(last) = self.count_step(&range, &mut size, &mut samples)? else {
+                // Finding the range costs as much as reading some items.
+                let items = usize::try_from(size.items - before).unwrap_or(STEP_ITEMS) + 8;
+                pace.after(started.elapsed(), items).await;
+                return Ok((size, samples));
+            };
+            range.0 = Bound::Excluded(last);
+            pace.after(started.elapsed(), STEP_ITEMS).await;
+        }
+    }
+
+    /// Counts the first items of `range`. Returns the last key if there may be more.
+    fn count_step(
+        &self,
+        range: &KeyRange,
+        size: &mut Size,
+        samples: &mut Samples,
+    ) -> Result<Option<Vec<u8>>, Refusal> {
+        let (lower, upper) = borrowed(range);
+        let items = self.cluster.engine.scan(Keyspace::Items, lower, upper, Direction::Forward);
+        let mut bytes = 0;
+        for (read, entry) in (1..).zip(items) {
+            let (key, value) = entry?;
+            bytes += value.len();
+            let size_bytes = ItemHeader::read(&value)?.size_bytes as u64;
+            (size.items, size.bytes) = (size.items + 1, size.bytes + size_bytes);
+            samples.add(&key, size_bytes);
+            if read >= STEP_ITEMS || bytes >= STEP_BYTES {
+                return Ok(Some(key.to_vec()));
+            }
+        }
+        Ok(None)
+    }
+}

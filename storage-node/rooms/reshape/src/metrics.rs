@@ -1,0 +1,34 @@
+//! Metrics of splits, moves and merges.
+
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::registry::Registry;
+
+/// Splits, moves and merges that have ended: `stator_partition_changes_total{kind,result}`.
+const PARTITION_CHANGES: &str = "partition_changes";
+
+#[derive(Clone, Default)]
+pub struct ReshapeMetrics {
+    partition_changes: Family<[(&'static str, &'static str); 2], Counter>,
+}
+
+impl ReshapeMetrics {
+    pub fn register(registry: &mut Registry) -> Self {
+        let metrics = Self::default();
+        registry.register(
+            PARTITION_CHANGES,
+            "Splits, moves and merges of partitions that have ended",
+            metrics.partition_changes.clone(),
+        );
+        metrics
+    }
+
+    pub(super) fn reshaped(&self, kind: &'static str, result: &'static str) {
+        self.partition_changes.get_or_create(&[("kind", kind), ("result", result)]).inc();
+    }
+
+    #[cfg(any(test, feature = "testing"))]
+    pub fn reshapes(&self, kind: &'static str) -> u64 {
+        self.partition_changes.get_or_create(&[("kind", kind), ("result", "ok")]).get()
+    }
+}

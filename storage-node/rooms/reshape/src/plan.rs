@@ -1,0 +1,214 @@
+//! The changes of a table's row by which a reshape goes from step to step. Pure.
+//!
+//! Each returns `None` if the row is not at the step before, so a leader with an old catalog changes nothing.
+
+use bytes::Bytes;
+use stator_catalog::rows::{
+    CountersRow, Cuts, FormerRow, FormerStateRow, HeritageRow, PartitionRow, ReshapeRow, StepRow,
+    TableRow,
+};
+use stator_replication::{Epoch, GroupId, PartitionId};
+use stator_table::keys::{EPOCH_MAX, FIRST_EPOCH, StorageId};
+
+/// What is to become of partitions of the table or global index `storage_id`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Wish {
+    pub storage_id: StorageId,
+    pub partition_id: PartitionId,
+    pub shape: Shape,
+    /// For the log.
+    pub reason: &'static str,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Shape {
+    /// In two at this position, in the same group.
+    Split(Bytes),
+    /// To this group.
+    Move(GroupId),
+    /// With the next partition, which is in the same group.
+    Merge,
+}
+
+/// A shard has one parent, and a partition's files in the archive have only its own keys. So partitions do not merge while a
+/// stream can be read or changes are archived.
+pub fn may_merge(row: &TableRow, stream_horizon_millis: u64) -> bool {
+    let has_stream = row.streams.iter().any(|stream| stream.is_readable(stream_horizon_millis));
+    !has_stream && row.extras.archive.is_none()
+}
+
+pub(crate) fn begun(row: &TableRow, wish: &Wish, counters: &mut CountersRow) -> Option<TableRow> {
+    if row.extras.layout.reshape.is_some() || !row.is_at_rest() {
+        return None;
+    }
+    let mut row = row.clone();
+    let new_epoch = Epoch(row.extras.layout.epoch.0.max(FIRST_EPOCH) + 1);
+    let partitions = row.partitions_of_mut(wish.storage_id)?;
+    let at = partitions.iter().position(|held| held.partition_id == wish.partition_id)?;
+    let source = partitions.get(at)?.clone();
+    let (mut successors, next) = match &wish.shape {
+        Shape::Split(position) => (source.split_at(position)?.to_vec(), None),
+        Shape::Move(group_id) => {
+            (vec![PartitionRow { group_id: *group_id, epoch: new_epoch, ..source.clone() }], None)
+        }
+        Shape::Merge => {
+            let next = partitions.get(at + 1).filter(|next| next.group_id == source.group_id)?;
+            let epoch = if next.epoch == source.epoch { source.epoch } else { new_epoch };
+            (vec![PartitionRow { epoch, ..source.joined(next) }], Some(next.clone()))
+        }
+    };
+    if successors.iter().any(|successor| successor.epoch == new_epoch) {
+        // Also if the migration is aborted: nodes remove what it leaves behind, whenever they get to it.
+        row.extras.layout.epoch = Some(new_epoch).filter(|epoch| *epoch <= Epoch(EPOCH_MAX))?;
+    }
+    for successor in &mut successors {
+        successor.partition_id = counters.next_partition_id;
+        counters.next_partition_id.0 += 1;
+    }
+    let reshape = ReshapeRow {
+        storage_id: wish.storage_id,
+        sources: std::iter::once(source).chain(next).collect(),
+        successors,
+        step: StepRow::Preparing,
+        heritage: HeritageRow::default(),
+    };
+    row.extras.layout.reshape = Some(reshape.checked_plan()?);
+    Some(row)
+}
+
+pub(crate) fn handing_over(row: &TableRow, id: PartitionId) -> Option<TableRow> {
+    let (mut row, mut reshape) = taken(row, id, &[StepRow::Preparing])?;
+    if reshape.storage_id == row.storage_id {
+        reshape.heritage = HeritageRow::of(&row);
+    }
+    row.extras.layout.reshape = Some(ReshapeRow { step: StepRow::HandingOver, ..reshape });
+    Some(row).filter(TableRow::is_at_rest)
+}
+
+pub(crate) fn withdrawing(row: &TableRow, id: PartitionId) -> Option<TableRow> {
+    let (mut row, reshape) = taken(row, id, &[StepRow::HandingOver])?;
+    row.extras.layout.reshape = Some(ReshapeRow { step: StepRow::Withdrawing, ..reshape });
+    Some(row)
+}
+
+/// For a row whose sources were found to serve, after it began to withdraw.
+pub(crate) fn withdrawn(row: &TableRow, id: PartitionId) -> Option<TableRow> {
+    let (mut row, reshape) = taken(row, id, &[StepRow::Withdrawing])?;
+    row.extras.layout.reshape = Some(ReshapeRow { step: StepRow::Preparing, ..reshape });
+    Some(row)
+}
+
+pub(crate) fn given_up(row: &TableRow, id: PartitionId) -> Option<TableRow> {
+    let (mut row, reshape) = taken(row, id, &[StepRow::Preparing])?;
+    row.extras.layout.former.extend(reshape.target().map(|target| FormerRow {
+        partition: without_cuts(target),
+        successors: Vec::new(),
+        ended: 0,
+        span_millis: None,
+        last_stream_millis: None,
+        state: FormerStateRow::Archived,
+    }));
+    Some(row)
+}
+
+/// For a row whose sources have ended at the timestamp `ended`, and whose successors serve.
+pub(crate) fn finished(row: &TableRow, id: PartitionId, ended: u64) -> Option<TableRow> {
+    let (mut row, reshape) = taken(row, id, &[StepRow::HandingOver, StepRow::Withdrawing])?;
+    let partitions = row.partitions_of_mut(reshape.storage_id)?;
+    let at = partitions.iter().position(|held| reshape.sources.first() == Some(held))?;
+    partitions.splice(at..at + reshape.sources.len(), reshape.successors.iter().cloned());
+    let layout = &mut row.extras.layout;
+    if reshape.successors.len() > 1 {
+        layout.split_millis = stator_types::Hlc(ended).millis();
+    }
+    let span_millis = reshape.heritage.readers().archive.map(|archive| archive.span_millis);
+    layout.former.extend(reshape.sources.iter().map(|source| FormerRow {
+        partition: without_cuts(source),
+        successors: reshape.successors.iter().map(|successor| successor.partition_id).collect(),
+        ended,
+        span_millis,
+        last_stream_millis: reshape.heritage.last_stream_millis,
+        state: span_millis.map_or(FormerStateRow::Archived, |_| FormerStateRow::Recording),
+    }));
+    Some(row)
+}
+
+/// The row without its reshape, and that reshape, if it is at one of `steps`.
+fn taken(row: &TableRow, id: PartitionId, steps: &[StepRow]) -> Option<(TableRow, ReshapeRow)> {
+    let mut row = row.clone();
+    let reshape = row.extras.layout.reshape.take()?;
+    (reshape.id() == id && steps.contains(&reshape.step)).then_some((row, reshape))
+}
+
+/// Nobody looks for the keys of a former partition, so its cuts are not stored.
+fn without_cuts(partition: &PartitionRow) -> PartitionRow {
+    PartitionRow { cuts: Cuts::default(), ..*partition }
+}
+
+#[cfg(test)]
+mod tests {
+    use stator_catalog::rows::Row as _;
+    use stator_catalog::table::example::orders;
+
+    use super::*;
+
+    fn begin(row: &TableRow, at: usize, shape: Shape) -> Option<(TableRow, PartitionId)> {
+        let (storage_id, partition_id) = (row.storage_id, row.partitions[at].partition_id);
+        let next_partition_id = 100 + 10 * row.extras.layout.former.len() as u64;
+        let mut counters = CountersRow {
+            next_partition_id: PartitionId(next_partition_id),
+            ..CountersRow::default()
+        };
+        let row = begun(row, &Wish { storage_id, partition_id, shape, reason: "" }, &mut counters)?;
+        Some((row, PartitionId(next_partition_id)))
+    }
+
+    fn reshaped(row: &TableRow, at: usize, shape: Shape) -> TableRow {
+        let (row, id) = begin(row, at, shape).unwrap();
+        let row = handing_over(&row, id).unwrap();
+        assert_eq!(TableRow::decode(&row.encode()).unwrap(), row);
+        let row = finished(&row, id, 5 << 16).unwrap();
+        assert_eq!(TableRow::decode(&row.encode()).unwrap(), row);
+        row
+    }
+
+    fn places(row: &TableRow) -> Vec<(u32, u64)> {
+        row.partitions.iter().map(|partition| (partition.group_id.0, partition.epoch.0)).collect()
+    }
+
+    #[test]
+    fn only_what_is_copied_gets_a_new_epoch() {
+        let within_key = Bytes::from_static(b"hash....sort");
+        let split = reshaped(&orders(1).row, 0, Shape::Split(within_key));
+        assert_eq!(places(&split), [(1, 1), (1, 1)]);
+        assert_eq!(places(&reshaped(&split, 0, Shape::Merge)), [(1, 1)]);
+        let moved = reshaped(&split, 1, Shape::Move(GroupId(2)));
+        assert_eq!(places(&moved), [(1, 1), (2, 2)]);
+        assert_eq!(begin(&moved, 0, Shape::Merge), None);
+        let merged = reshaped(&reshaped(&moved, 0, Shape::Move(GroupId(2))), 0, Shape::Merge);
+        assert_eq!(places(&merged), [(2, 4)]);
+        assert_eq!(merged.partitions[0].cuts, Cuts::default());
+    }
+
+    #[test]
+    fn a_reshape_is_given_up_only_when_its_sources_are_known_to_serve() {
+        let (row, id) = begin(&orders(1).row, 0, Shape::Move(GroupId(2))).unwrap();
+        assert_eq!(finished(&row, id, 1), None);
+        let row = handing_over(&row, id).unwrap();
+        assert_eq!((given_up(&row, id), withdrawn(&row, id)), (None, None));
+        let row = withdrawing(&row, id).unwrap();
+        assert_eq!(given_up(&row, id), None);
+        assert!(row.is_handing_over() && finished(&row, id, 1).is_some());
+        let row = given_up(&withdrawn(&row, id).unwrap(), id).unwrap();
+        assert_eq!(row.partitions, orders(1).row.partitions);
+        // The next migration must not meet the items of this one.
+        assert_eq!(places(&reshaped(&row, 0, Shape::Move(GroupId(2)))), [(2, 3)]);
+    }
+
+    #[test]
+    fn nothing_is_handed_over_while_partitions_learn_of_a_reader() {
+        let (mut row, id) = begin(&orders(1).row, 0, Shape::Move(GroupId(2))).unwrap();
+        row.readers_settled = false;
+        assert_eq!(handing_over(&row, id), None);
+    }
+}

@@ -1,0 +1,225 @@
+//! Looking at all partitions and beginning reshapes, as the leader of the meta group. `reshape/balance.rs` has the rules.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::future::{join, join_all};
+use parking_lot::Mutex;
+use stator_catalog::message::Refusal;
+use stator_catalog::message::reshape::{Measure, ReshapeAnswer, ReshapeAsk};
+use stator_catalog::rows::ReshapeRow;
+use stator_catalog::{CatalogState, Table};
+use stator_formats::FormatLevel;
+use stator_replication::{GroupId, PartitionId};
+use stator_throughput::traffic::look_period;
+use tokio::time::{Instant, timeout};
+
+use super::balance::{Seen, needs_group, wishes};
+use super::drive::End;
+use super::plan::{Shape, Wish, begun};
+use super::{Reshape, Reshaper};
+
+/// Reshapes that run side by side, in as many tables.
+const RESHAPES_AT_ONCE: usize = 8;
+/// How long a group may take to report.
+const ASK_WITHIN: Duration = Duration::from_secs(2);
+/// How long a partition is left alone whose reshape got no further.
+const SHUNNED_FOR: Duration = Duration::from_secs(600);
+/// How often the leader looks for reshapes to drive if nothing in the catalog changes. Writes may be waiting for one.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// What the leader remembers between two looks.
+#[derive(Debug, Default)]
+struct Memory {
+    measures: BTreeMap<PartitionId, Measure>,
+    /// The groups that answered at the last look.
+    answering: BTreeSet<GroupId>,
+    /// Until when, by partition.
+    shunned: BTreeMap<PartitionId, Instant>,
+    /// Partitions whose move was interrupted. Once may be a change of leader. Twice means too much traffic.
+    lost: BTreeSet<PartitionId>,
+}
+
+impl Reshaper {
+    /// Splits, moves and merges partitions whenever this node leads the meta group, until it stops.
+    pub(crate) async fn tend_partitions(&self) {
+        let (memory, ended) = (Mutex::default(), tokio::sync::Notify::new());
+        let deciding = async {
+            let every = look_period(&self.limits);
+            let mut next_look = Instant::now() + every;
+            loop {
+                // The end of one reshape may allow the next, by what is known already.
+                let is_due = tokio::time::timeout_at(next_look, ended.notified()).await.is_err();
+                if !self.cluster.leads_meta() || self.cluster.format_level() < FormatLevel::RESHAPES
+                {
+                    *memory.lock() = Memory::default();
+                } else {
+                    if is_due {
+                        self.look_at_partitions(&memory).await;
+                    }
+                    self.begin_reshapes(&memory).await;
+                }
+                if is_due {
+                    next_look = Instant::now() + every;
+                }
+            }
+        };
+        let both = join(deciding, self.drive_reshapes(&memory, &ended));
+        self.cluster.tasks.token().run_until_cancelled(Box::pin(both)).await;
+    }
+
+    async fn drive_reshapes(&self, memory: &Mutex<Memory>, ended: &tokio::sync::Notify) {
+        let mut versions = self.cluster.catalog.paced_versions();
+        let mut running = futures::stream::FuturesUnordered::new();
+        let (mut driven, mut looked_at) = (BTreeSet::new(), None);
+        loop {
+            let state = self.cluster.catalog.current();
+            let now = self.cluster.leads_meta().then_some(state.version);
+            if now.is_some() && now != looked_at {
+                for reshape in state.tables.values().cloned().filter_map(Reshape::of) {
+                    if driven.insert(reshape.row.id()) {
+                        running.push(async move {
+                            (self.drive_reshape(&reshape.name()).await, reshape.row)
+                        });
+                    }
+                }
+            }
+            looked_at = now;
+            tokio::select! {
+                biased;
+                Some((end, row)) = running.next() => {
+                    driven.remove(&row.id());
+                    looked_at = None;
+                    memory.lock().note(&row, end);
+                    if end == End::Finished {
+                        ended.notify_one();
+                    }
+                }
+                _ = timeout(LOOK_EVERY, versions.changed()) => {}
+            }
+        }
+    }
+
+    /// The reports of the groups that answer in time.
+    pub async fn measure_groups(
+        &self,
+        groups: impl Iterator<Item = GroupId>,
+    ) -> BTreeMap<GroupId, Vec<(PartitionId, Measure)>> {
+        let asked = groups.map(|group| async move {
+            match self.ask_group(group, ReshapeAsk::Measure, Instant::now() + ASK_WITHIN).await {
+                Ok(ReshapeAnswer::Measured(measures)) => Some((group, measures)),
+                _ => None,
+            }
+        });
+        join_all(asked).await.into_iter().flatten().collect()
+    }
+
+    async fn look_at_partitions(&self, memory: &Mutex<Memory>) {
+        let groups = Vec::from_iter(self.cluster.catalog.current().groups.keys().copied());
+        let answers =
+            self.measure_groups(groups.into_iter().filter(|group| *group != GroupId::META)).await;
+        let mut memory = memory.lock();
+        memory.answering = answers.keys().copied().collect();
+        answers.into_values().flatten().for_each(|(id, measure)| memory.take(id, measure));
+        memory.forget(&self.cluster.catalog.current());
+    }
+
+    async fn begin_reshapes(&self, memory: &Mutex<Memory>) {
+        let state = self.cluster.catalog.current();
+        let wishes = {
+            let memory = memory.lock();
+            let is_open = |group: &GroupId| {
+                memory.answering.contains(group)
+                    && self.cluster.check_disk_space_in(&state, [*group]).is_ok()
+            };
+            let seen = Seen {
+                limits: self.limits,
+                measures: &memory.measures,
+                open_groups: &state.receiving_groups().filter(is_open).collect(),
+                shunned: &memory.shunned.keys().copied().collect(),
+                now_millis: self.cluster.now_millis(),
+                stream_horizon_millis: self.streams.stream_horizon_millis(),
+            };
+            *self.wants_group_beside.lock() =
+                needs_group(&state, seen).then_some(state.groups.len());
+            wishes(&state, seen, |table| !state.is_being_copied(table))
+        };
+        let running =
+            state.tables.values().filter(|table| table.row.extras.layout.reshape.is_some());
+        let room = RESHAPES_AT_ONCE.saturating_sub(running.count());
+        for (table, wish) in wishes.into_iter().take(room) {
+            if let Err(refusal) = self.begin_reshape(table, &wish).await {
+                tracing::debug!(
+                    table = table.row.name,
+                    ?refusal,
+                    "cannot start a reshape; will retry"
+                );
+            }
+        }
+    }
+
+    /// Returns whether it has begun.
+    pub async fn begin_reshape(&self, table: &Table, wish: &Wish) -> Result<bool, Refusal> {
+        let plan = |state: &CatalogState, newest: &Table, counters: &mut _| match wish.shape {
+            // The group may be forming still, or may have begun to end since the wish.
+            Shape::Move(group) if !state.receiving_groups().any(|id| id == group) => None,
+            _ => begun(&newest.row, wish, counters),
+        };
+        let has_begun = self.cluster.change_table(&table.row, plan).await?;
+        if has_begun {
+            let (table, partition, reason) = (&table.row.name, wish.partition_id, wish.reason);
+            tracing::info!(table, partition = partition.0, reason, "starting a reshape");
+        }
+        Ok(has_begun)
+    }
+}
+
+impl Memory {
+    /// What the leader of a partition does not know yet stays as it was.
+    fn take(&mut self, partition: PartitionId, new: Measure) {
+        let held = self.measures.entry(partition).or_default();
+        *held = Measure {
+            size_bytes: new.size_bytes.or(held.size_bytes),
+            cut_by_heat: new.cut_by_heat.filter(|_| new.heat.is_some()),
+            heat: new.heat.or(held.heat),
+            ..new
+        };
+    }
+
+    /// Successors inherit the measures of their sources. Otherwise their groups would seem light for a window.
+    fn note(&mut self, reshape: &ReshapeRow, end: End) {
+        let sources = reshape.sources.iter().map(|source| source.partition_id);
+        match end {
+            End::Lost if sources.clone().all(|id| self.lost.insert(id)) => {}
+            End::Lost | End::Stuck => {
+                self.shunned.extend(sources.map(|id| (id, Instant::now() + SHUNNED_FOR)))
+            }
+            End::Finished => {
+                let old: Vec<_> =
+                    sources.map(|id| self.measures.remove(&id).unwrap_or_default()).collect();
+                let share = |of: fn(&Measure) -> Option<u64>| {
+                    old.iter()
+                        .map(of)
+                        .sum::<Option<u64>>()
+                        .map(|sum| sum / reshape.successors.len() as u64)
+                };
+                let (size_bytes, heat) = (share(|old| old.size_bytes), share(|old| old.heat));
+                for successor in &reshape.successors {
+                    let inherited = Measure { size_bytes, heat, ..Measure::default() };
+                    self.measures.insert(successor.partition_id, inherited);
+                }
+            }
+        }
+    }
+
+    fn forget(&mut self, state: &CatalogState) {
+        let all = state.tables.values().flat_map(|table| table.all_partitions());
+        let living: BTreeSet<PartitionId> = all.map(|(_, row)| row.partition_id).collect();
+        self.measures.retain(|partition, _| living.contains(partition));
+        self.lost.retain(|partition| {
+            living.contains(partition) && !self.shunned.contains_key(partition)
+        });
+        self.shunned.retain(|_, until| *until > Instant::now());
+    }
+}

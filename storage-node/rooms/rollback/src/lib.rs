@@ -1,0 +1,398 @@
+//! Notices volumes that were rolled back: the second half of invariant 9 (ADR 0035).
+//!
+//! While its log changes, a node advances the version of its volume, syncs it, and tells its peers. Nodes store and pass on all
+//! versions that they hear of. A node that starts exchanges no Raft message with a peer before the two have compared their knowledge.
+//!
+//! An outdated node is refilled like a damaged one ([`stator_scrub`]). If that is not safe, a person makes a [`choice`].
+
+mod choice;
+pub mod file;
+pub mod guard;
+mod lineage;
+mod plan;
+pub mod record;
+mod report;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use stator_core::Cluster;
+use stator_core::routing::REQUEST_TIMEOUT;
+use stator_health::Health;
+use stator_kit::task::boxed;
+use stator_replication::{GroupId, LogFinding, NodeId, TermAndIndex};
+use stator_scrub::Scrubber;
+use stator_scrub::repair::RUNS_FOR_MIN;
+use stator_volume::identity::bootstrap::{LineageAnswer, ask_lineage};
+use tokio::time::{Instant, sleep, timeout};
+
+use self::guard::RollbackGuard;
+use self::plan::Survey;
+use self::record::{Cause, Knowledge, Verdict};
+
+/// How often a node checks whether it has new versions to save.
+const SAVE_EVERY: Duration = Duration::from_millis(250);
+/// The shortest time between two versions. Each costs two fsyncs here, and two on each peer.
+const ADVANCE_EVERY: Duration = Duration::from_secs(1);
+/// The pause between two exchanges of an idle node, and between two attempts to reach a blocked peer.
+const EXCHANGE_EVERY: Duration = Duration::from_secs(5);
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// A peer that does not answer delays the start of a node by this much.
+const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+/// Peers in one exchange. In a larger cluster they take turns.
+const ASKED_AT_ONCE: usize = 4;
+
+/// Questions and replies are JSON, so that later releases can add fields.
+#[derive(Debug, Serialize, Deserialize)]
+struct Envelope {
+    cluster_id: u128,
+    question: Question,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+enum Question {
+    Exchange(Knowledge),
+    /// Whether the others have all data of `name`, verified since `since_millis`.
+    MayRefill {
+        name: String,
+        since_millis: u64,
+    },
+    /// With an id, the node first pauses for that choice.
+    Survey {
+        pause_for: Option<u64>,
+    },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Reply {
+    /// `is_serving`: all groups of the peer have leaders.
+    Exchange {
+        knowledge: Knowledge,
+        is_serving: bool,
+    },
+    MayRefill(Result<(), String>),
+    Survey(Survey),
+}
+
+pub struct Rollbacks {
+    cluster: Arc<Cluster>,
+    health: Arc<Health>,
+    scrubber: Arc<Scrubber>,
+    /// Empty until [`Self::start_rollback_guard`].
+    pub guard: OnceLock<Arc<RollbackGuard>>,
+    opened_at: Instant,
+}
+
+impl Rollbacks {
+    pub fn new(
+        cluster: &Arc<Cluster>,
+        health: &Arc<Health>,
+        scrubber: &Arc<Scrubber>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            cluster: Arc::clone(cluster),
+            health: Arc::clone(health),
+            scrubber: Arc::clone(scrubber),
+            guard: OnceLock::new(),
+            opened_at: Instant::now(),
+        })
+    }
+
+    /// Lets this node take part in Raft once its volume has passed the check, and keeps checking until the node stops.
+    /// `has_peers` says whether the node knows other nodes without its catalog.
+    pub fn start_rollback_guard(self: &Arc<Self>, guard: Arc<RollbackGuard>, has_peers: bool) {
+        // Without a catalog, a node may not know how to reach its peers before Raft has told it.
+        if self.cluster.catalog.current().cluster.is_some() {
+            guard.gate().block(self.cluster.other_nodes());
+        }
+        let guard = Arc::clone(self.guard.get_or_init(|| guard));
+        let logs = self.log_ends();
+        let is_alone = self.cluster.is_alone();
+        if is_alone {
+            guard.admit();
+        }
+        self.cluster.run("guard against rollbacks", self, |room| async move {
+            let exchanges = async {
+                if !is_alone {
+                    room.check_at_start(&guard).await;
+                }
+                room.keep_exchanging(&guard).await;
+            };
+            let all = async {
+                tokio::join!(
+                    exchanges,
+                    room.keep_saving(&guard, logs),
+                    room.await_refill(&guard, has_peers)
+                )
+            };
+            room.cluster.tasks.token().run_until_cancelled(Box::pin(all)).await;
+        });
+    }
+
+    /// Answers a peer's question about volumes, as a message of the bootstrap service.
+    #[boxed]
+    pub async fn answer_about_volumes(&self, question: &str) -> Bytes {
+        let answer = match serde_json::from_str(question) {
+            Ok(Envelope { cluster_id, .. })
+                if cluster_id != self.cluster.identity.founding.cluster_id =>
+            {
+                LineageAnswer::NoVolume
+            }
+            Ok(Envelope { question, .. }) => {
+                let reply = self.reply_about_volumes(question).await;
+                let reply = reply.and_then(|reply| serde_json::to_string(&reply).ok());
+                reply.map_or(LineageAnswer::Silent, LineageAnswer::Said)
+            }
+            Err(_) => LineageAnswer::OlderRelease,
+        };
+        answer.into_bytes()
+    }
+
+    async fn reply_about_volumes(&self, question: Question) -> Option<Reply> {
+        let guard = self.guard.get()?;
+        Some(match question {
+            Question::Exchange(theirs) => {
+                self.meet(guard, &theirs);
+                Reply::Exchange {
+                    knowledge: guard.knowledge(),
+                    is_serving: self.health.obstacle_with(self.as_obstacle()).is_none(),
+                }
+            }
+            Question::MayRefill { name, since_millis } => {
+                // A node that is excluded from Raft has a stale catalog.
+                if guard.gate().is_closed() {
+                    return None;
+                }
+                Reply::MayRefill(self.scrubber.may_refill(&name, since_millis).await)
+            }
+            Question::Survey { pause_for } => {
+                Reply::Survey(self.survey_volume(guard, pause_for).await?)
+            }
+        })
+    }
+
+    /// The error is never [`LineageAnswer::Said`].
+    async fn ask_about_volumes(
+        &self,
+        peer: NodeId,
+        question: Question,
+        limit: Duration,
+    ) -> Result<Reply, LineageAnswer> {
+        if peer == self.cluster.node_id() {
+            return self.reply_about_volumes(question).await.ok_or(LineageAnswer::Silent);
+        }
+        let envelope = Envelope { cluster_id: self.cluster.identity.founding.cluster_id, question };
+        let question = serde_json::to_string(&envelope).unwrap_or_default();
+        match ask_lineage(&*self.cluster.transport, peer, question, Instant::now() + limit).await {
+            LineageAnswer::Said(json) => {
+                serde_json::from_str(&json).map_err(|_| LineageAnswer::Silent)
+            }
+            other => Err(other),
+        }
+    }
+
+    /// Merges a peer's knowledge. A peer that seems outdated merely stays blocked, because its
+    /// message may be delayed. The peer judges itself when it receives this node's knowledge.
+    fn meet(&self, guard: &RollbackGuard, theirs: &Knowledge) {
+        if guard.with_record(|record| record.meet(theirs, self.cluster.now_millis())) {
+            guard.gate().unblock(theirs.node_id);
+        }
+    }
+
+    /// Compares knowledge with `peers`. Returns those that have answered, and whether each is serving.
+    async fn exchange(&self, guard: &RollbackGuard, peers: Vec<NodeId>) -> BTreeMap<NodeId, bool> {
+        let ours = &guard.knowledge();
+        let exchanges = peers.into_iter().map(|peer| async move {
+            let question = Question::Exchange(ours.clone());
+            match self.ask_about_volumes(peer, question, ANSWER_WITHIN).await {
+                Ok(Reply::Exchange { knowledge, is_serving }) => {
+                    self.meet(guard, &knowledge);
+                    if knowledge.node_id != peer {
+                        // Its successor has answered.
+                        guard.gate().unblock(peer);
+                    }
+                    Some((peer, is_serving))
+                }
+                Err(LineageAnswer::NoVolume | LineageAnswer::OlderRelease) => {
+                    guard.gate().unblock(peer);
+                    Some((peer, false))
+                }
+                Ok(_) | Err(_) => None,
+            }
+        });
+        join_all(exchanges).await.into_iter().flatten().collect()
+    }
+
+    fn blocked_peers(&self, guard: &RollbackGuard) -> Vec<NodeId> {
+        self.cluster.other_nodes().filter(|peer| guard.gate().is_blocked(*peer)).collect()
+    }
+
+    /// Asks all peers once. A volume that is known to be a clone waits for all of them, unless the cluster serves without it.
+    async fn check_at_start(&self, guard: &RollbackGuard) {
+        loop {
+            let answers = self.exchange(guard, self.cluster.other_nodes().collect()).await;
+            let is_served = answers.values().any(|is_serving| *is_serving);
+            let mut silent = self.blocked_peers(guard);
+            // A peer whose own volume is outdated stays blocked, although it has answered.
+            silent.retain(|peer| !answers.contains_key(peer));
+            let is_in_doubt =
+                guard.with_record(|record| record.is_unconfirmed && !record.stays_out());
+            if !is_in_doubt || is_served || silent.is_empty() {
+                return guard.admit();
+            }
+            let names: Vec<String> =
+                silent.into_iter().map(|peer| self.cluster.name_of(peer)).collect();
+            *guard.waits_for.lock() = Some(names.join(", "));
+            sleep(SAVE_EVERY).await;
+        }
+    }
+
+    async fn keep_exchanging(&self, guard: &RollbackGuard) {
+        let mut turn = 0;
+        loop {
+            let is_settled = self.blocked_peers(guard).is_empty() && !guard.gate().is_closed();
+            let pause = if is_settled { EXCHANGE_EVERY } else { RETRY_AFTER };
+            let _elapsed = timeout(pause, guard.advanced.notified()).await;
+            let others: Vec<NodeId> = self.cluster.other_nodes().collect();
+            let mut peers = self.blocked_peers(guard);
+            peers.extend(others.iter().cycle().skip(turn).take(ASKED_AT_ONCE));
+            peers.sort_unstable();
+            peers.dedup();
+            turn = (turn + ASKED_AT_ONCE) % others.len().max(1);
+            self.exchange(guard, peers).await;
+        }
+    }
+
+    /// The vote's term and the last entry of each log.
+    fn log_ends(&self) -> BTreeMap<GroupId, (u64, TermAndIndex)> {
+        let groups = self.cluster.replication.groups().into_iter();
+        groups
+            .filter_map(|group| group.log_end().map(|end| (group.id(), (end.term, end.last))))
+            .collect()
+    }
+
+    /// `covered` is the state of the logs at the last version. A node whose logs stand still does not advance, so a rollback that has
+    /// had no effect yet is no fork.
+    async fn keep_saving(
+        &self,
+        guard: &Arc<RollbackGuard>,
+        mut covered: BTreeMap<GroupId, (u64, TermAndIndex)>,
+    ) {
+        let mut next_version = Instant::now();
+        loop {
+            self.cluster.tick(SAVE_EVERY).await;
+            let cause = guard.gate().finding().map(|finding| match finding {
+                LogFinding::Reverted { leader, .. } => Cause::RolledBack { witness: leader },
+                LogFinding::Diverged { group, leader } => {
+                    Cause::Diverged { group: group.0, leader }
+                }
+            });
+            let must_restart = guard.with_record(|record| {
+                cause
+                    .into_iter()
+                    .for_each(|cause| record.convict(cause, self.cluster.now_millis()));
+                record.must_restart
+            });
+            let may_advance = Instant::now() >= next_version
+                && !guard.gate().is_closed()
+                && !self.cluster.is_alone();
+            let changed = may_advance.then(|| self.log_ends()).filter(|logs| *logs != covered);
+            if !self.save_rollback_record(guard, changed.is_some()).await {
+                continue;
+            }
+            if let Some(logs) = changed {
+                (covered, next_version) = (logs, Instant::now() + ADVANCE_EVERY);
+            }
+            if must_restart {
+                return guard.restart.cancel();
+            }
+        }
+    }
+
+    async fn save_rollback_record(&self, guard: &Arc<RollbackGuard>, advances: bool) -> bool {
+        if !advances && guard.is_saved() {
+            return true;
+        }
+        let guard = Arc::clone(guard);
+        match self.cluster.tasks.spawn_blocking("save lineage", move || guard.save(advances)).await
+        {
+            Ok(Ok(())) => return true,
+            Ok(Err(problem)) => {
+                tracing::debug!(%problem, "cannot save the file `lineage`; will retry")
+            }
+            Err(_) => {}
+        }
+        false
+    }
+
+    /// While this volume is outdated, notes what its refill waits for. Restarts the process when the refill can begin.
+    async fn await_refill(&self, guard: &RollbackGuard, has_peers: bool) {
+        let mut logged = None;
+        loop {
+            sleep(RETRY_AFTER).await;
+            let Some(verdict) = guard.with_record(|record| record.verdict.clone()) else {
+                continue;
+            };
+            if logged.replace(verdict.cause) != Some(verdict.cause) {
+                let reason = self.describe_rollback(verdict.cause);
+                tracing::error!(
+                    reason,
+                    "this node neither votes nor serves; see docs/how-to/restore-volume-snapshots.md"
+                );
+            }
+            if verdict.cause.allows_refill() {
+                match self.prepare_refill(guard, &verdict, has_peers).await {
+                    Ok(()) => return guard.restart.cancel(),
+                    Err(reason) => *guard.waits_for.lock() = Some(reason),
+                }
+            }
+        }
+    }
+
+    /// Marks the data as damaged once the peers agree. The next start then asks them again, and removes it (ADR 0031).
+    async fn prepare_refill(
+        &self,
+        guard: &RollbackGuard,
+        verdict: &Verdict,
+        has_peers: bool,
+    ) -> Result<(), String> {
+        let scrub = self.scrubber.state().filter(|scrub| scrub.options.repairs);
+        let scrub = scrub.ok_or("the node runs with --scrub-repair=false")?;
+        if !has_peers {
+            return Err("--peers has to name another node".to_owned());
+        }
+        if scrub.damage().is_some() && !scrub.is_news() && self.opened_at.elapsed() < RUNS_FOR_MIN {
+            return Err("the node has just started".to_owned());
+        }
+        let (name, since_millis) = (self.cluster.identity.name.clone(), verdict.found_at_millis);
+        let question = Question::MayRefill { name, since_millis };
+        let mut answer = Err("no other node is in service".to_owned());
+        for peer in self.cluster.other_nodes().collect::<Vec<_>>() {
+            let reply = self.ask_about_volumes(peer, question.clone(), REQUEST_TIMEOUT * 2).await;
+            if let Ok(Reply::MayRefill(said)) = reply {
+                answer = said;
+                break;
+            }
+        }
+        answer?;
+        if guard.with_record(|record| {
+            record.verdict.as_ref() != Some(verdict) || record.paused_for.is_some()
+        }) {
+            return Err("the state of the node has changed".to_owned());
+        }
+        scrub.note_damage(
+            self.cluster.node_id().0,
+            self.describe_rollback(verdict.cause),
+            None,
+            since_millis,
+        );
+        match self.scrubber.save_scrub(scrub).await {
+            true => Ok(()),
+            false => Err("the file `scrub` of the volume cannot be written".to_owned()),
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! What this node reports about itself: to its peers, to the readiness probe and in gauges.
+
+mod exposition;
+pub mod metrics;
+mod survey;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prometheus_client::registry::Registry;
+use stator_admin_api::{GroupStatus, NodeState, NodeStatus, VoterStatus};
+use stator_archive::Archive;
+use stator_backups::Backups;
+use stator_catalog::message::report::NodeReport;
+use stator_core::Cluster;
+use stator_core::obstacle::{Extent, Obstacle};
+use stator_core::reports::replicas_of;
+use stator_core::room::Room;
+use stator_health::Health;
+use stator_indexes::Indexes;
+use stator_membership::Membership;
+use stator_replication::{GroupId, NodeId};
+use stator_rollback::Rollbacks;
+use stator_scrub::Scrubber;
+
+use self::metrics::Surveyed;
+
+/// A follower that lacks no more entries than this has caught up: they are in flight.
+const CAUGHT_UP_ENTRIES_MAX: u64 = 64;
+
+pub struct Status {
+    pub cluster: Arc<Cluster>,
+    pub archive: Arc<Archive>,
+    pub indexes: Arc<Indexes>,
+    pub backups: Arc<Backups>,
+    pub membership: Arc<Membership>,
+    pub health: Arc<Health>,
+    pub scrubber: Arc<Scrubber>,
+    pub rollbacks: Arc<Rollbacks>,
+    pub surveyed: Surveyed,
+    /// All metrics of the node.
+    pub registry: Arc<Registry>,
+}
+
+impl Room for Status {
+    fn start(self: Arc<Self>) {
+        self.cluster.run("survey", &self, async |room| room.survey_for_metrics().await);
+    }
+}
+
+impl Status {
+    /// What keeps this node from serving, if anything.
+    pub fn obstacle(&self) -> Option<Obstacle> {
+        self.health.obstacle_with(self.rollbacks.as_obstacle())
+    }
+
+    /// A warning about a node that serves: its disk is short of space, or its data is damaged.
+    pub fn remark(&self) -> Option<String> {
+        // Without numbers: every change of the text is logged, and numbers change all the time.
+        let name = &self.cluster.identity.name;
+        let text = || format!("the disk of storage node {name} is low on space for new data");
+        self.cluster
+            .disks
+            .own
+            .status()
+            .is_short
+            .then(text)
+            .or_else(|| self.scrubber.state()?.remark(name))
+            .or_else(|| self.cluster.master_key_warning())
+    }
+
+    pub fn node_status(&self) -> NodeStatus {
+        let obstacle = self.obstacle();
+        let disk = self.cluster.disks.own.status();
+        let state = match &obstacle {
+            Some(obstacle) if obstacle.extent != Extent::Part => NodeState::Bootstrapping,
+            _ => NodeState::Ready,
+        };
+        NodeStatus {
+            name: self.cluster.identity.name.clone(),
+            node_id: self.cluster.identity.node_id.0,
+            incarnation: self.cluster.identity.incarnation,
+            rack: self.membership.rack.clone(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            state,
+            cause: obstacle.as_ref().map(|obstacle| obstacle.cause),
+            reason: obstacle.map(|obstacle| obstacle.reason),
+            unfit_to_lead: self.health.trouble().map(|trouble| trouble.text().to_owned()),
+            disk: (disk.size_bytes > 0).then_some(disk),
+            format_level: self.cluster.volume_level().number(),
+            newest_format_level: self.cluster.levels.newest.number(),
+            is_leaving: self
+                .cluster
+                .catalog
+                .current()
+                .nodes
+                .get(&self.cluster.node_id())
+                .is_some_and(|row| row.extras.is_leaving),
+            scrub: self.scrubber.state().map(|scrub| scrub.status()),
+            rollback: self.rollbacks.rollback().map(|(rollback, _)| rollback),
+            lacks_chosen_state: self.rollbacks.lacks_chosen_state(),
+            replicas: replicas_of(
+                self.cluster.node_id(),
+                &self.cluster.voters_of_groups(),
+                &BTreeMap::new(),
+            ),
+        }
+    }
+
+    pub fn node_report_json(&self) -> Bytes {
+        Bytes::from(serde_json::to_vec(&self.node_report()).unwrap_or_default())
+    }
+
+    pub fn node_report(&self) -> NodeReport {
+        let groups = self.cluster.groups.all();
+        let led = groups.values().map(|local| &local.replica);
+        let led = led.filter(|replica| replica.leads() && replica.is_led());
+        let led: Vec<_> = led.map(|replica| replica.status()).collect();
+        let ids = |status: &stator_replication::GroupStatus| {
+            status.voters.iter().map(|voter| voter.node).collect()
+        };
+        let stalled = self.surveyed.stalled();
+        let own = stalled.iter().filter(|(_, node)| *node == self.cluster.node_id());
+        NodeReport {
+            stalled: own.map(|(group, _)| *group).collect(),
+            node: self.node_status(),
+            voters: led.iter().map(|status| (status.id, ids(status))).collect(),
+            led: led.iter().map(|status| self.group_status(status, &stalled)).collect(),
+            holds: self.cluster.replication.held_groups(),
+            clock_millis: Some(self.cluster.clock.wall_millis()),
+            vitals: Some(self.health.vitals()),
+            master_keys: self.cluster.catalog.key_source().master_key_ids(),
+            backup_store: self.archive.store_state.report(),
+            backups: self.backups.backups_as_leader(),
+        }
+    }
+
+    fn group_status(
+        &self,
+        status: &stator_replication::GroupStatus,
+        stalled: &BTreeSet<(GroupId, NodeId)>,
+    ) -> GroupStatus {
+        let voters: Vec<VoterStatus> = status
+            .voters
+            .iter()
+            .map(|voter| {
+                let lag = voter.lag_entries;
+                let advances = voter.is_heard && !stalled.contains(&(status.id, voter.node));
+                VoterStatus {
+                    name: self.cluster.name_of(voter.node),
+                    caught_up: advances && lag.is_some_and(|lag| lag <= CAUGHT_UP_ENTRIES_MAX),
+                    lag_entries: lag.unwrap_or(u64::MAX),
+                }
+            })
+            .collect();
+        GroupStatus {
+            group_id: status.id.0,
+            leader: status.leader.map(|node| self.cluster.name_of(node)),
+            under_replicated: status.is_joint || voters.iter().any(|voter| !voter.caught_up),
+            voters,
+        }
+    }
+}

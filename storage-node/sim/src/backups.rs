@@ -1,0 +1,13 @@
+//! Backups and recovery as a whole, over three nodes.
+
+mod deletions;
+mod held;
+mod last_backup;
+pub(crate) mod moments;
+mod next_leader;
+mod restore_cluster;
+mod restored_as_of;
+mod second_store;
+mod settings;
+mod store_faults;
+mod versions;

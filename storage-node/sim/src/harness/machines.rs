@@ -1,0 +1,400 @@
+//! The machines of [`TestNodes`]: processes start on them and crash, new ones join, and volumes get lost.
+//!
+//! The questions by which a real process finds its identity (`identity/bootstrap`) are left out.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use futures::FutureExt as _;
+use parking_lot::Mutex;
+use stator_admin_api::ReplaceNodeResponse;
+use stator_backups::second_store::state::SecondStoreOptions;
+use stator_catalog::message::{ControlOperation, encode};
+use stator_core::options::Upkeep;
+use stator_core::routing::REQUEST_TIMEOUT;
+use stator_database::{Database, DatabaseMetrics, DatabaseOptions};
+use stator_engine::testing::{RecordingEngine, Written};
+use stator_formats::FormatLevel;
+use stator_group::state::GroupRanges;
+use stator_keys::KeySource;
+use stator_kit::clock::WallClock;
+use stator_kit::rng::{RandomSource as _, SeededRandom};
+use stator_kit::task::TaskOwner;
+use stator_membership::replace_plan::ReplaceOrder;
+use stator_replication::rpc::Transport;
+use stator_replication::testing::LossyDirectory;
+use stator_replication::{
+    Execution, GroupId, NodeId, Replication, ReplicationMetrics, ReplicationOptions, Timing,
+};
+use stator_rollback::guard::RollbackGuard;
+use stator_scrub::state::Scrub;
+use stator_tables::unsupported::UnsupportedSettings;
+use stator_throttle::Throttling;
+use stator_volume::checked_clock::CheckedClock;
+use stator_volume::disk::{Disk, DiskMetrics};
+use stator_volume::identity::bootstrap::{Admission, Applicant};
+use stator_volume::identity::{Founding, VolumeIdentity, group_configs};
+use tempfile::TempDir;
+use tokio::time::{Instant, sleep};
+
+use super::rollbacks::{Guarding, StoredRecord};
+use super::wires::Wire;
+use super::{GROUPS, SOON, Surroundings, TestNodes};
+
+/// All machines, and what they have in common.
+pub(super) struct Site {
+    surroundings: Surroundings,
+    level: FormatLevel,
+    upkeep: Upkeep,
+    founding: Founding,
+    began: Instant,
+    /// By the id of the node whose volume each has.
+    pub(super) machines: Mutex<BTreeMap<NodeId, Machine>>,
+    /// Of all processes that have ever run.
+    metrics: Mutex<Vec<ReplicationMetrics>>,
+    /// For the file `scrub` of each process.
+    directories: Mutex<Vec<TempDir>>,
+    keys: Mutex<BTreeMap<NodeId, Arc<KeySource>>>,
+}
+
+#[derive(Clone)]
+pub(super) struct Machine {
+    pub(super) identity: VolumeIdentity,
+    rack: String,
+    engine: Arc<RecordingEngine>,
+    log: LossyDirectory,
+    pub(super) record: Arc<StoredRecord>,
+}
+
+impl Machine {
+    /// A copy with what was synced, and a random part of the engine's other writes.
+    pub(super) fn after_crash(&self, random: &SeededRandom) -> Self {
+        Self {
+            log: self.log.durable_copy(),
+            engine: Arc::new(self.engine.after_crash(|all| random.below(all + 1))),
+            record: self.record.copy(),
+            ..self.clone()
+        }
+    }
+}
+
+/// The wall clock follows the simulated time.
+struct SimulatedClock {
+    started: Instant,
+    ahead: Duration,
+}
+
+impl WallClock for SimulatedClock {
+    fn now(&self) -> SystemTime {
+        let epoch = SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000);
+        epoch + self.ahead + self.started.elapsed()
+    }
+}
+
+impl Site {
+    pub(super) fn new(
+        surroundings: Surroundings,
+        level: FormatLevel,
+        upkeep: Upkeep,
+        founding: Founding,
+    ) -> Self {
+        let (machines, metrics, directories) = Default::default();
+        Self {
+            surroundings,
+            level,
+            upkeep,
+            founding,
+            began: Instant::now(),
+            machines,
+            metrics,
+            directories,
+            keys: Mutex::default(),
+        }
+    }
+
+    /// The same machines, with copies of what their volumes have synced.
+    pub(super) fn copy(&self, written: &Written) -> Self {
+        let copy = Self::new(self.surroundings, self.level, self.upkeep, self.founding.clone());
+        for (node, machine) in self.machines.lock().iter() {
+            let (engine, log) =
+                (Arc::new(machine.engine.copy(written)), machine.log.durable_copy());
+            copy.machines.lock().insert(
+                *node,
+                Machine { engine, log, record: machine.record.copy(), ..machine.clone() },
+            );
+        }
+        Self { began: self.began, ..copy }
+    }
+
+    pub(super) fn node_ids(&self) -> Vec<NodeId> {
+        self.machines.lock().keys().copied().collect()
+    }
+
+    fn clock(&self, node: NodeId) -> Arc<CheckedClock> {
+        let seconds =
+            if self.surroundings.clocks_differ { 3_u64.saturating_sub(node.0) } else { 0 };
+        let clock = SimulatedClock {
+            started: self.began,
+            ahead: Duration::from_secs(seconds) + self.surroundings.clock_ahead,
+        };
+        Arc::new(CheckedClock::new(Arc::new(clock)))
+    }
+
+    fn timing(&self) -> Timing {
+        let Surroundings { heartbeat, has_real_timing, .. } = self.surroundings;
+        let real = Timing { segment_size_bytes: 1 << 20, ..Timing::default() };
+        if has_real_timing {
+            return real;
+        }
+        Timing {
+            heartbeat_interval: heartbeat,
+            election_timeout_min: heartbeat * 4,
+            election_timeout_max: heartbeat * 8,
+            election_timeout_if_refused: heartbeat * 8,
+            promise_after_start: real.promise_after_start.max(heartbeat * 8),
+            ..real
+        }
+    }
+}
+
+impl TestNodes {
+    /// It outlives the node's processes. A process manages keys only if it starts with a master key.
+    pub(crate) fn key_source(&self, node: NodeId) -> Arc<KeySource> {
+        Arc::clone(self.site.keys.lock().entry(node).or_default())
+    }
+
+    /// The processes that run now, by the ids of their nodes.
+    pub(crate) fn running(&self) -> Vec<Arc<Database>> {
+        self.wires.serving.lock().values().cloned().collect()
+    }
+
+    /// A process that runs and has a catalog.
+    pub(crate) async fn any_node(&self) -> Arc<Database> {
+        loop {
+            let mut all = self.running();
+            all.retain(|node| node.cluster.catalog.current().cluster.is_some());
+            if !all.is_empty() {
+                return all
+                    .swap_remove(usize::try_from(self.random.below(all.len() as u64)).unwrap());
+            }
+            sleep(Duration::from_millis(50)).await;
+        }
+    }
+
+    pub(crate) fn reads_by_lease(&self) -> u64 {
+        self.site.metrics.lock().iter().map(ReplicationMetrics::reads_by_lease).sum()
+    }
+
+    /// Cuts the power of a node: its disk keeps what was synced, and a random part of the engine's other writes.
+    pub(crate) async fn crash(&self, nodes: &[NodeId]) {
+        let mut dead = Vec::new();
+        for node in nodes {
+            let Some(process) = self.wires.serving.lock().remove(node) else { continue };
+            process.cluster.tasks.token().cancel();
+            // The next process gets copies, so this one cannot touch them while it ends.
+            let mut machines = self.site.machines.lock();
+            let machine = machines.get_mut(node).unwrap();
+            *machine = machine.after_crash(&self.random);
+            dead.push(process);
+        }
+        for process in dead {
+            process.cluster.tasks.clone().shutdown(Duration::ZERO).await;
+            end(process).await;
+        }
+    }
+
+    /// From now on the node cannot read items by their keys.
+    pub(crate) fn damage(&self, node: NodeId) {
+        let engine = &self.site.machines.lock()[&node].engine;
+        engine.is_damaged.store(true, std::sync::atomic::Ordering::Relaxed);
+    }
+
+    pub(crate) async fn restart(&self, node: NodeId) -> Arc<Database> {
+        let process = self.open(node).await;
+        process.start();
+        process
+    }
+
+    /// Lets a new node join, and starts it. It has no catalog yet.
+    pub(crate) async fn join(&self, name: &str, rack: &str) -> Arc<Database> {
+        let applicant = Applicant {
+            name: name.to_owned(),
+            rack: rack.to_owned(),
+            address: format!("{name}:7000"),
+            token: self.random.next_u128(),
+            region: self.site.founding.region.clone(),
+            account_id: self.site.founding.account_id.clone(),
+            newest_level: FormatLevel::NEWEST,
+        };
+        let deadline = Instant::now() + SOON;
+        loop {
+            match self.any_node().await.membership.admit_node(&applicant).await {
+                Admission::Granted { seat, .. } => {
+                    let node = self.give_volume(name, rack, seat.node_id, seat.incarnation);
+                    return self.restart(node).await;
+                }
+                other => assert!(Instant::now() < deadline, "{name} cannot join: {other:?}"),
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+    }
+
+    /// Takes the volume of a node away, has the node replaced, and starts its successor.
+    pub(crate) async fn lose_volume(&self, node: NodeId) -> Arc<Database> {
+        self.crash(&[node]).await;
+        let Machine { identity, rack, .. } = self.site.machines.lock().remove(&node).unwrap();
+        let order = ReplaceOrder { name: identity.name, token: self.random.next_u128() };
+        let deadline = Instant::now() + SOON;
+        loop {
+            let (asked, until) = (self.any_node().await, Instant::now() + REQUEST_TIMEOUT);
+            match asked.cluster.control(ControlOperation::ReplaceNode, encode(&order), until).await
+            {
+                Ok(answer) => {
+                    let new: ReplaceNodeResponse = serde_json::from_slice(&answer).unwrap();
+                    let node =
+                        self.give_volume(&order.name, &rack, NodeId(new.node_id), new.incarnation);
+                    return self.restart(node).await;
+                }
+                Err(refused) => assert!(Instant::now() < deadline, "not replaced: {refused}"),
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+    }
+
+    pub(super) async fn start_founders(&self) -> Vec<Arc<Database>> {
+        let mut founders = Vec::new();
+        for founder in &self.site.founding.nodes {
+            let node = self.give_volume(&founder.name, &founder.rack, founder.node_id, 1);
+            founders.push(self.open(node).await);
+        }
+        for group in [GroupId::META].into_iter().chain(GROUPS) {
+            founders[0].cluster.replication.initialize_group(group).await.unwrap();
+        }
+        founders.iter().for_each(|founder| founder.start());
+        founders
+    }
+
+    pub(super) fn give_volume(
+        &self,
+        name: &str,
+        rack: &str,
+        node_id: NodeId,
+        incarnation: u64,
+    ) -> NodeId {
+        let Site { founding, level, .. } = &self.site;
+        let identity = VolumeIdentity {
+            name: name.to_owned(),
+            node_id,
+            incarnation,
+            founding: founding.clone(),
+            complete: true,
+            level: *level,
+        };
+        let (engine, log) = (Arc::new(RecordingEngine::new(&self.written)), LossyDirectory::new());
+        let machine =
+            Machine { identity, rack: rack.to_owned(), engine, log, record: Arc::default() };
+        self.site.machines.lock().insert(node_id, machine);
+        node_id
+    }
+
+    /// What a process reads before it opens its engine, if the nodes guard against rollbacks.
+    fn open_guard(&self, node: NodeId) -> Option<(Arc<RollbackGuard>, Arc<Scrub>)> {
+        let mut machines = self.site.machines.lock();
+        let machine = machines.get_mut(&node).unwrap();
+        match self.site.surroundings.guarding {
+            Guarding::Off => return None,
+            Guarding::On => {}
+            Guarding::Forgetful => machine.record.forget_peers(),
+        }
+        let directory = tempfile::tempdir().unwrap();
+        let scrub = Scrub::open(directory.path(), self.site.upkeep.scrub, &mut Default::default());
+        self.site.directories.lock().push(directory);
+        let (run, restart) = (self.random.next_u64(), scrub.repair_is_due.clone());
+        let guard = RollbackGuard::of(machine.record.clone(), node, run, restart).unwrap();
+        if guard.must_discard() {
+            machine.engine = Arc::new(RecordingEngine::new(&self.written));
+            machine.log = LossyDirectory::new();
+            guard.note_discarded().unwrap();
+        }
+        Some((guard, scrub))
+    }
+
+    /// Starts a process that answers other nodes, and does no work of its own yet.
+    async fn open(&self, node_id: NodeId) -> Arc<Database> {
+        let (site, owner) = (&self.site, TaskOwner::new("node"));
+        let guard = self.open_guard(node_id);
+        let Machine { identity, rack, engine, log, .. } = site.machines.lock()[&node_id].clone();
+        let (clock, metrics) = (site.clock(node_id), ReplicationMetrics::default());
+        site.metrics.lock().push(metrics.clone());
+        let transport: Arc<dyn Transport> = Arc::new(Wire {
+            from: node_id,
+            travel: site.surroundings.travel,
+            wires: Arc::clone(&self.wires),
+            random: Arc::clone(&self.random),
+            ended: owner.token(),
+        });
+        let options = ReplicationOptions {
+            node_id,
+            groups: group_configs(&identity),
+            engine: engine.clone(),
+            data: Arc::new(GroupRanges),
+            log: Arc::new(log),
+            transport: Arc::clone(&transport),
+            clock: clock.clone(),
+            seed: self.random.next_u64(),
+            owner: owner.clone(),
+            metrics,
+            timing: site.timing(),
+            execution: Execution::Simulated {
+                sync_time: Duration::from_millis(1),
+                persist_time: Duration::from_millis(5),
+            },
+        };
+        let gate = guard.as_ref().map(|(guard, _)| Arc::clone(guard.gate()));
+        let started = Replication::start_behind(options, gate.unwrap_or_default());
+        let opened = Database::open(DatabaseOptions {
+            identity,
+            rack,
+            engine,
+            disk: Disk::new(None, DiskMetrics::default()),
+            replication: started.await.unwrap(),
+            transport,
+            clock,
+            random: self.random.clone(),
+            tasks: owner,
+            throttling: Throttling::Off,
+            unsupported_settings: UnsupportedSettings::Store,
+            index_wait: Duration::ZERO,
+            keys: self.key_source(node_id),
+            upkeep: site.upkeep,
+            newest_level: FormatLevel::NEWEST,
+            backup_store: Some(self.store.clone()),
+            backup_store_problem: None,
+            second_store: SecondStoreOptions {
+                store: Some(Ok(self.second_store.clone())),
+                keep_deleted: Duration::ZERO,
+            },
+            recovery_days: None,
+            backup_schedule: None,
+            scratch: std::env::temp_dir(),
+            metrics: DatabaseMetrics::default(),
+            registry: Arc::default(),
+        });
+        let process = opened.unwrap();
+        if let Some((guard, scrub)) = guard {
+            process.scrubber.start_scrub(scrub, true);
+            process.rollbacks.start_rollback_guard(guard, true);
+        }
+        self.wires.serving.lock().insert(node_id, Arc::clone(&process));
+        process
+    }
+}
+
+/// Ends a process. The test fails if one of its tasks has.
+pub(super) async fn end(process: Arc<Database>) {
+    let failure = process.cluster.tasks.failed().now_or_never();
+    assert!(failure.is_none(), "{}: {failure:?}", process.cluster.identity.name);
+    process.cluster.tasks.clone().shutdown(Duration::from_secs(5)).await;
+    process.cluster.replication.clone().shutdown().await;
+}

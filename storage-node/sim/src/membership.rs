@@ -1,0 +1,4 @@
+//! Nodes and replicas come and go.
+
+mod hosting;
+mod placement;

@@ -1,0 +1,8 @@
+mod by_themselves;
+mod churn;
+mod clients;
+mod encryption;
+mod endings;
+mod history;
+mod steps;
+mod testing;

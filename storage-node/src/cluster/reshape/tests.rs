@@ -1,7 +1,0 @@
-mod by_themselves;
-mod churn;
-mod clients;
-mod encryption;
-mod endings;
-mod history;
-mod steps;

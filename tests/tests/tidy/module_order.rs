@@ -1,0 +1,134 @@
+//! The order of the modules within a crate. Between crates, the manifests keep the order.
+
+use std::fs;
+
+/// The modules of the replication crate, from the bottom up. Each may use those before it.
+const REPLICATION: &str = "ticker rpc ids entry directory command metrics blocking runtime gate state snapshot raft log \
+    peers::wire peers::prober resources state_machine read_lease peers group node testing";
+
+/// Returns each use of a module that `rank` puts above its user, and the number of paths that were read.
+fn upward_uses(folder: &str, rank: impl Fn(&str) -> usize) -> (Vec<String>, usize) {
+    let source = super::root().join(folder);
+    let (mut problems, mut paths) = (Vec::new(), 0);
+    for file in super::files(".rs") {
+        let Ok(path) = file.strip_prefix(&source) else { continue };
+        let module = path.with_extension("").display().to_string().replace('/', "::");
+        if module == "lib" || module.contains("::tests") {
+            continue;
+        }
+        let named = names(&fs::read_to_string(&file).unwrap(), &module);
+        paths += named.len();
+        let above = named.iter().filter(|name| rank(name) > rank(&module));
+        problems.extend(above.map(|name| format!("{module} uses {name}")));
+    }
+    (problems, paths)
+}
+
+#[test]
+fn replication_has_no_circle() {
+    let rank = |path: &str| {
+        let position = REPLICATION.split_whitespace().position(|module| is_in(path, module));
+        // An item of the crate's root is a re-export.
+        let is_reexport = path.starts_with(char::is_uppercase);
+        position
+            .or_else(|| is_reexport.then_some(0))
+            .unwrap_or_else(|| panic!("{path} is not listed"))
+    };
+    let (problems, paths) = upward_uses("storage-node/replication/src", rank);
+    assert!(paths > 300, "only {paths} paths: the sources are not read");
+    assert!(problems.is_empty(), "{}", problems.join("\n"));
+}
+
+/// Rows and messages are data whose bytes are frozen. The catalog that is built from rows lies above both.
+#[test]
+fn rows_know_no_message_and_neither_knows_the_catalog() {
+    let rank =
+        |path: &str| ["rows", "message"].iter().position(|module| is_in(path, module)).unwrap_or(2);
+    let (problems, paths) = upward_uses("storage-node/catalog/src", rank);
+    assert!(paths > 100, "only {paths} paths: the sources are not read");
+    assert!(problems.is_empty(), "{}", problems.join("\n"));
+}
+
+#[test]
+fn every_form_of_a_path_is_read() {
+    let check =
+        |source: &str, expected: &[&str]| assert_eq!(names(source, "group::guard"), expected);
+    check(
+        "use crate::{log::Entry, peers::{self, Peer as P}};",
+        &["log::Entry", "peers", "peers::Peer"],
+    );
+    check("use super::super::node::start;", &["node::start"]);
+    check("let x = super::state::y();", &["group::state::y"]);
+    check("// crate::node::Node\nmod tests { use crate::node::Node; }", &[]);
+}
+
+fn is_in(path: &str, module: &str) -> bool {
+    path.strip_prefix(module).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
+}
+
+/// All paths of the crate that the code of a module names, without those in its tests.
+fn names(source: &str, module: &str) -> Vec<String> {
+    let code = source.split("mod tests {").next().unwrap_or_default();
+    let code: Vec<&str> = code.lines().filter_map(|line| line.split("//").next()).collect();
+    let code = code.join("\n");
+    let mut paths = Vec::new();
+    let mut rest = code.as_str();
+    let starts = ["crate::", "super::", "self::"];
+    while let Some(at) = starts.iter().filter_map(|start| rest.find(start)).min() {
+        let (before, found) = rest.split_at(at);
+        let is_start = !before.ends_with(|c: char| c.is_alphanumeric() || "_:$".contains(c));
+        rest = if is_start { read(found, "", &mut paths) } else { found.split_at(1).1 };
+    }
+    paths.iter().map(|path| resolve(path, module)).collect()
+}
+
+/// Reads the path at the beginning of `text`, with every branch of a `use` tree. Returns the text behind it.
+fn read<'a>(text: &'a str, before: &str, paths: &mut Vec<String>) -> &'a str {
+    let end = text.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(text.len());
+    let (name, rest) = text.split_at(end);
+    let path = match (before, name) {
+        ("", name) => name.to_owned(),
+        (before, "self" | "") => before.to_owned(),
+        (before, name) => format!("{before}::{name}"),
+    };
+    let Some(next) = rest.strip_prefix("::") else {
+        paths.push(path);
+        return rest;
+    };
+    let Some(mut branches) = next.strip_prefix('{') else {
+        return read(next, &path, paths);
+    };
+    loop {
+        branches = branches.trim_start_matches([',', ' ', '\n']);
+        if let Some(behind) = branches.strip_prefix('}') {
+            return behind;
+        }
+        let behind = read(branches, &path, paths);
+        // An alias may follow.
+        let end = behind.find([',', '}']).unwrap_or(behind.len());
+        branches = behind.split_at(end).1;
+        if branches.is_empty() {
+            return branches;
+        }
+    }
+}
+
+/// A path as seen from the crate.
+fn resolve(path: &str, module: &str) -> String {
+    let mut base: Vec<&str> = module.split("::").collect();
+    let mut rest = path;
+    if let Some(path) = path.strip_prefix("crate::") {
+        return path.to_owned();
+    }
+    loop {
+        if let Some(path) = rest.strip_prefix("super::") {
+            base.pop();
+            rest = path;
+        } else if let Some(path) = rest.strip_prefix("self::") {
+            rest = path;
+        } else {
+            base.push(rest);
+            return base.join("::");
+        }
+    }
+}
