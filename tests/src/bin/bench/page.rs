@@ -37,9 +37,10 @@ pub(crate) fn page(
     tables: &machine::Tables,
 ) -> Result<String> {
     let (rounds, seconds) = (options.rounds, options.seconds.as_secs_f64());
+    let build = if options.bin_dir.ends_with("release") { " --release" } else { "" };
     Ok(format!(
         "# Benchmarks\n\n\
-         `cargo xtask bench --rounds {rounds} --seconds {seconds}` measured everything down to \"One node, idle\" in one run, \
+         `cargo xtask bench{build} --rounds {rounds} --seconds {seconds}` measured everything down to \"One node, idle\" in one run, \
          and wrote this page.\n\
          The load generator and all servers shared one machine: {hardware}.\n\
          A write of 4 KB with fdatasync took {} us (median).\n\n\
