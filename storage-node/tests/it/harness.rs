@@ -103,18 +103,19 @@ impl Process {
             }
             None => Command::new(&self.program),
         };
-        let child = command
-            .args(&self.args)
-            .env_clear()
-            .stdout(Stdio::null())
-            .stderr(if std::env::var_os("STATOR_TEST_LOGS").is_some() {
+        command.args(&self.args).env_clear().stdout(Stdio::null()).stderr(
+            if std::env::var_os("STATOR_TEST_LOGS").is_some() {
                 Stdio::inherit()
             } else {
                 Stdio::null()
-            })
-            .spawn()
-            .unwrap();
-        self.child = Some(child);
+            },
+        );
+        self.spawn(&mut command);
+    }
+
+    /// Runs `command` as the process of this node.
+    pub(crate) fn spawn(&mut self, command: &mut Command) {
+        self.child = Some(command.spawn().unwrap());
     }
 
     /// SIGKILL, as a crash.

@@ -24,6 +24,7 @@ mod incomplete_volume;
 mod index_backlog;
 mod index_metrics;
 mod indexes;
+mod log_filter;
 mod lost_volume;
 mod many_tables;
 mod noise;
