@@ -24,9 +24,12 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 /// `SizeEstimateRangeGB` counts in tenths of the limit. With DynamoDB's limit those are gigabytes.
 const STEPS: u64 = 10;
 
+/// The size limit of an item collection: the items that share a partition key, with their entries in local indexes.
 #[derive(Debug, Clone, Copy)]
 pub struct CollectionLimit {
+    /// The size that a collection may reach. `SizeEstimateRangeGB` counts in tenths of it.
     pub bytes: u64,
+    /// Whether the leader refuses writes that take a collection beyond `bytes`.
     pub is_enforced: bool,
 }
 
@@ -42,6 +45,7 @@ impl Items {
         }
     }
 
+    /// Asks the partition's leader for the collection's size, and whether that is complete. `None` if it cannot be found out.
     async fn collection_bytes(&self, write: &ItemWrite, deadline: Instant) -> Option<(u64, bool)> {
         let newest = self.cluster.catalog.table(&write.table.row.name);
         let table = newest.filter(|newest| newest.storage_id() == write.table.storage_id())?;
@@ -73,7 +77,8 @@ impl Items {
         self.measured(&leader, &table, &partition, &message.key, deadline).await
     }
 
-    /// Call it before a write takes its latch, so that [`Self::check_collection`] finds the size.
+    /// Waits briefly for the size of the item's collection, so that [`Self::check_collection`] finds it.
+    /// Call it before a write takes its latch.
     pub async fn await_collection(
         &self,
         table: &Table,
@@ -88,6 +93,7 @@ impl Items {
         Ok(())
     }
 
+    /// Whether the limit applies to `table`: it is enforced, and the table has a local index.
     pub fn limits_collections_of(&self, table: &Table) -> bool {
         self.collections.is_enforced && !table.local_indexes.is_empty()
     }
@@ -112,6 +118,7 @@ impl Items {
         Ok(is_beyond.then(|| ApiError::new(code, "Collection size exceeded.")))
     }
 
+    /// Returns the collection's size, and whether its measurement has finished within [`WAIT_MAX`].
     async fn measured(
         &self,
         leader: &Leader,

@@ -33,12 +33,18 @@ pub enum Asker<'a> {
     Client,
     /// A transaction. The verdict is about locking the item: the change is logged later, or never.
     Transaction {
+        /// The attempt that wants the lock.
         attempt: Attempt,
         /// The operation is a deletion that is not carried out. Only its condition counts.
         check_only: bool,
     },
     /// Time to live, for an item whose `attribute` lies in the past. The table does not pay for it.
-    Expiry { attribute: &'a str, now_seconds: i64 },
+    Expiry {
+        /// The name of the table's TTL attribute.
+        attribute: &'a str,
+        /// The time against which the attribute is compared, in seconds since 1970.
+        now_seconds: i64,
+    },
 }
 
 /// What the leader of the item's partition knows. The decision asks in the order of these methods and stops at the first
@@ -49,14 +55,17 @@ pub trait Knowledge {
 
     /// The transaction that has locked the item.
     fn lock_holder(&self) -> Result<Option<Attempt>, Refusal>;
+    /// Returns the item's partition, with the readers of its changes.
     fn partition(&self) -> Result<LedPartition, Refusal>;
     /// Whether the table has capacity for another write.
     fn capacity(&self, led: &LedPartition) -> Result<(), ApiError>;
     /// Whether the partition may owe its global indexes another change.
     fn backlog(&self, led: &LedPartition) -> Result<(), ApiError>;
+    /// Reads the item as it is stored. `None` if there is none.
     fn item(&self, led: &LedPartition) -> Result<Option<StoredItem>, Refusal>;
     /// Whether the disks have room for more data.
     fn check_space(&self, led: &LedPartition) -> Result<(), ApiError>;
+    /// Returns the version of the item's deletion in a global table. `None` if `item` exists, or if there is no tombstone.
     fn tombstone(
         &self,
         led: &LedPartition,
@@ -73,21 +82,27 @@ pub trait Knowledge {
     ) -> Result<(), ApiError>;
 }
 
+/// The decision about a write.
 #[derive(Debug)]
 #[expect(
     clippy::large_enum_variant,
     reason = "most writes are allowed, and a box would cost each an allocation"
 )]
 pub enum Verdict<'a> {
+    /// The write may happen.
     Allowed(Allowed<'a>),
+    /// The write does not happen, and the asker gets an error.
     Refused(Refused),
 }
 
 /// A write that may happen.
 #[derive(Debug)]
 pub struct Allowed<'a> {
+    /// The item's partition, with its table and the readers of its changes.
     pub led: LedPartition,
+    /// The item before the write. `None` if there is none.
     pub old: Option<StoredItem>,
+    /// What the write does to the item.
     pub mutation: Mutation<'a>,
     /// What to log. `None` if nothing changes, and for a transaction.
     pub entry: Option<Entry>,
@@ -102,12 +117,15 @@ pub struct Allowed<'a> {
 /// A write that does not happen.
 #[derive(Debug)]
 pub struct Refused {
+    /// The kind of refusal, from which a transaction derives its answer.
     pub why: Why,
+    /// The client's error, to be returned once the leader is confirmed.
     pub error: Unconfirmed<ApiError>,
     /// Write units that the table pays nevertheless.
     pub(crate) units: f64,
 }
 
+/// The reason why a write is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Why {
     /// A transaction has locked the item.
@@ -231,6 +249,7 @@ fn allow<'a>(
 }
 
 impl Asker<'_> {
+    /// Whether the asker may write an item that `holder` has locked.
     fn may_take(self, holder: Attempt) -> bool {
         matches!(self, Asker::Transaction { attempt, .. } if gives_way(holder, attempt))
     }

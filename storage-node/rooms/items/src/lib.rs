@@ -21,6 +21,7 @@ use stator_throughput::Throughput;
 
 use self::collections::CollectionLimit;
 
+/// The room that reads and writes single items, and reads the pages of Query and Scan.
 pub struct Items {
     cluster: Arc<Cluster>,
     throughput: Arc<Throughput>,
@@ -28,6 +29,7 @@ pub struct Items {
 }
 
 impl Items {
+    /// Creates the room. `collections` limits the item collections of tables with local indexes.
     pub fn new(
         cluster: &Arc<Cluster>,
         throughput: &Arc<Throughput>,

@@ -77,6 +77,7 @@ pub struct PageTexts {
     pub values: Option<BTreeMap<String, AttributeValue>>,
 }
 
+/// The result of one Query or Scan request.
 #[derive(Debug, Default)]
 pub struct Page {
     /// Matching items as JSON objects separated by commas, without the brackets.

@@ -159,6 +159,7 @@ impl Items {
         }
     }
 
+    /// Checks that the table has capacity for reading `keys` in `partition`. A refusal counts each key as throttled.
     pub fn admit_reads(
         &self,
         table: &Table,
@@ -198,6 +199,7 @@ impl Items {
         Ok(items)
     }
 
+    /// Makes one attempt of [`Self::get_many`], with one read for each group that `table` names.
     async fn get_many_of(
         &self,
         table: &Table,
@@ -253,7 +255,7 @@ impl Items {
         self.cluster.route(read, deadline).await
     }
 
-    /// Refuses a partition that has ended, although its old items may still be here.
+    /// Reads from this node's replica as a follower. Refuses a partition that has ended, although its old items may still be here.
     fn read_as_follower(
         &self,
         local: &LocalGroup,

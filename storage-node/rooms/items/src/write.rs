@@ -35,8 +35,11 @@ use super::write_message::{from_message, to_message};
 /// A write of one item, parsed, validated, and checked against the table's schema.
 #[derive(Debug)]
 pub struct ItemWrite {
+    /// The table against whose schema the write was checked.
     pub table: Arc<Table>,
+    /// The primary key of the item.
     pub key: PrimaryKey,
+    /// The put, update or deletion, with its condition.
     pub operation: WriteOperation,
     /// For a leader on another node.
     pub texts: WriteTexts,
@@ -62,7 +65,7 @@ struct RoutedWrite<'a> {
     /// By the newest catalog that the router has seen.
     table: Arc<Table>,
     partition: PartitionRow,
-    /// The same for every attempt.
+    /// Identifies the write in all its attempts, so that it takes effect at most once.
     request_id: RequestId,
 }
 
@@ -130,8 +133,8 @@ impl Items {
         self.write_as_leader(write, deadline).await
     }
 
-    /// For a write to a partition that is gone. It may be the repetition of one that took effect there. The router must not take it
-    /// to another group then, which would not know that.
+    /// Returns the remembered outcome of a write to a partition that is gone, or [`Refusal::StaleRoute`] if there is none.
+    /// The write may be a retry of one that took effect there. Another group would not know that.
     async fn deduplicated_outcome(
         &self,
         message: &WriteMessage,
@@ -151,6 +154,7 @@ impl Items {
         Ok(WriteOutcome { attributes: Some(attributes), ..outcome })
     }
 
+    /// Carries out a write as the leader of the item's group, in the steps that the module's comment lists.
     async fn write_as_leader(
         &self,
         write: LedWrite<'_>,
@@ -208,6 +212,7 @@ impl Items {
         }
     }
 
+    /// Turns an allowed write into a refusal if it takes its item collection beyond the limit.
     fn within_collection_limit<'a>(
         &self,
         leader: &Leader,

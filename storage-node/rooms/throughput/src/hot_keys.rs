@@ -28,6 +28,7 @@ const MINUTE_MILLIS: u64 = 60_000;
 /// DynamoDB counts a write unit as three read units, which is their ratio in the limits of a partition.
 const WRITE_WEIGHT: f64 = 3.0;
 
+/// This node's counts of the most used and most throttled keys.
 pub struct HotKeys {
     cluster: Arc<Cluster>,
     minutes: Mutex<Minutes>,
@@ -36,9 +37,11 @@ pub struct HotKeys {
 /// What happened to a request for a key.
 #[derive(Debug, Clone, Copy)]
 pub enum Access {
-    /// With its units.
+    /// The key was read, for so many read units.
     Read(f64),
+    /// The key was written, for so many write units.
     Written(f64),
+    /// The request was throttled.
     Throttled,
 }
 
@@ -60,6 +63,7 @@ impl HotKeys {
         Self { cluster: Arc::clone(cluster), minutes: Mutex::default() }
     }
 
+    /// Counts an access to the item with the primary key `key`, if the table's insights are enabled.
     pub fn count_key(&self, table: &Table, key: &PrimaryKey, access: Access) {
         let Some(watched) = Watched::of(table, None).filter(|one| one.counts(access)) else {
             return;
@@ -72,6 +76,7 @@ impl HotKeys {
         self.add(watched, encoded.get(..partition_key).unwrap_or_default(), whole, access);
     }
 
+    /// Counts an access to the item under `engine_key`, if the table's insights are enabled.
     pub fn count_item(&self, table: &Table, engine_key: &[u8], access: Access) {
         if let Some(watched) = Watched::of(table, None) {
             self.count(watched, engine_key, true, access);
@@ -115,6 +120,7 @@ impl HotKeys {
         }
     }
 
+    /// Counts an access to an item's entry in the index `index_name`.
     /// If an item's entry moves, its old key gets the units of the removal.
     pub fn count_entries(
         &self,
@@ -211,6 +217,7 @@ pub fn rule_names(table: &Table, index: Option<&IndexDefinition>) -> Vec<(RuleKi
 }
 
 impl Watched {
+    /// Returns `None` if the insights of the table or index are disabled.
     fn of(table: &Table, index: Option<&IndexDefinition>) -> Option<Self> {
         let name = index.map_or("", |index| &index.name);
         let setting =

@@ -25,12 +25,15 @@ use tokio::time::Instant;
 use self::hot_keys::HotKeys;
 use self::traffic::Traffic;
 
+/// The room that admits and charges requests, and counts the traffic of partitions and keys.
 pub struct Throughput {
     cluster: Arc<Cluster>,
     throttle: Throttle,
     /// Zero of the throttle's clock.
     opened_at: Instant,
+    /// The size and traffic of this node's partitions, from which splits and moves follow.
     pub traffic: Traffic,
+    /// The counts for contributor insights.
     pub hot_keys: HotKeys,
 }
 
@@ -48,6 +51,7 @@ impl Room for Throughput {
 }
 
 impl Throughput {
+    /// Creates the room, with nothing consumed yet.
     pub fn new(
         cluster: &Arc<Cluster>,
         throttling: Throttling,

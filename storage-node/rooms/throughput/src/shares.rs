@@ -16,7 +16,7 @@ use super::Throughput;
 
 /// Pause between two reports.
 const REPORT_EVERY: Duration = Duration::from_millis(200);
-/// The same after a period without consumption. It falls on the node's common ticks.
+/// Pause between two reports after a period without consumption. It falls on the node's common ticks.
 const REPORT_EVERY_IF_IDLE: Duration = Duration::from_millis(250);
 /// The shortest pause. A node without a share reports at once. Without this pause, a keeper that refuses would get a report
 /// for every request.

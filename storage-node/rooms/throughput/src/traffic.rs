@@ -28,6 +28,7 @@ pub fn look_period(limits: &PartitionLimits) -> Duration {
     (limits.window / 4).min(Duration::from_secs(10))
 }
 
+/// The size and traffic of each partition, as far as this node has seen them.
 #[derive(Debug)]
 pub struct Traffic {
     limits: PartitionLimits,
@@ -37,6 +38,7 @@ pub struct Traffic {
     led: Mutex<BTreeMap<GroupId, (u64, Instant)>>,
 }
 
+/// The last count of one partition, and its requests in the last two windows.
 #[derive(Debug)]
 struct PartitionTraffic {
     counted: Option<Counted>,
@@ -47,6 +49,7 @@ struct PartitionTraffic {
     last: Option<(Window, Duration)>,
 }
 
+/// The requests to a partition in one period. A read weighs 1, and a write [`WRITE_WEIGHT`].
 #[derive(Debug)]
 struct Window {
     began: Instant,
@@ -57,8 +60,11 @@ struct Window {
 /// The result of counting a partition.
 #[derive(Debug, Clone)]
 pub struct Counted {
+    /// The size of all items, or of all entries of an index.
     pub size_bytes: u64,
+    /// The number of items, or of entries of an index.
     pub items: u64,
+    /// A position that divides the partition by size. `None` if no position divides it well.
     pub cut: Option<Bytes>,
 }
 
@@ -72,6 +78,7 @@ impl Traffic {
         self.with(partition, |load| load.window.add(key, 1));
     }
 
+    /// Notes a write of `size_bytes` to the item under `key`.
     pub fn wrote(&self, partition: PartitionId, key: &[u8], size_bytes: usize) {
         self.with(partition, |load| {
             load.window.add(key, WRITE_WEIGHT);
@@ -79,10 +86,12 @@ impl Traffic {
         });
     }
 
+    /// Notes that a count of the partition begins. Only later writes make the next count due.
     pub fn begins_counting(&self, partition: PartitionId) {
         self.with(partition, |load| load.written_bytes = 0);
     }
 
+    /// Stores the result of a count, in place of the previous one.
     pub fn counted(&self, partition: PartitionId, counted: Counted) {
         self.with(partition, |load| load.counted = Some(counted));
     }
@@ -111,7 +120,7 @@ impl Traffic {
         since.1.elapsed() >= self.limits.window
     }
 
-    /// `None` if nothing is known. See [`Samples::cut`] for `within_key`.
+    /// Returns the partition's size, heat and possible cuts. `None` if nothing is known. See [`Samples::cut`] for `within_key`.
     pub fn measure(&self, partition: PartitionId, within_key: bool) -> Option<Measure> {
         let mut held = self.shard(partition).lock();
         let load = held.get_mut(&partition)?;
@@ -130,6 +139,7 @@ impl Traffic {
         })
     }
 
+    /// Forgets the partitions for which `is_kept` returns false.
     pub fn retain(&self, is_kept: impl Fn(PartitionId) -> bool) {
         for shard in &self.partitions {
             shard.lock().retain(|partition, _| is_kept(*partition));
@@ -156,6 +166,7 @@ impl Traffic {
 }
 
 impl PartitionTraffic {
+    /// Begins a new window if the current one has reached its length.
     fn turn(&mut self, limits: &PartitionLimits, now: Instant) {
         let length = now.saturating_duration_since(self.window.began);
         if length >= limits.window {

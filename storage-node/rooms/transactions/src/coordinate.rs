@@ -100,6 +100,7 @@ impl Transactions {
         Ok(())
     }
 
+    /// Runs one attempt: locks the items, logs the decision, and has the participants carry it out.
     async fn drive(&self, message: &RunMessage, registration: &Arc<Registration>) -> Ran {
         let attempt = registration.attempt;
         let local = self.cluster.local_group(message.coordinator)?;
@@ -147,8 +148,9 @@ impl Transactions {
         Ok(TransactWritten { replayed: false, charges: record.charges })
     }
 
-    /// A group ends only when it is vacated and runs no transaction, so it must not begin one then (`membership/ending.rs`). One with
-    /// an item in the group itself needs no check: it cannot lock that item.
+    /// Refuses to begin a transaction in a vacated group, which ends once it runs none
+    /// (`storage-node/rooms/membership/src/ending.rs`).
+    /// A transaction with an item in the group itself needs no check: it cannot lock that item.
     async fn check_not_vacated(&self, group: GroupId) -> Result<(), Refusal> {
         if (group.0 as usize) < self.cluster.identity.founding.groups.len() {
             return Ok(());
@@ -241,6 +243,7 @@ impl Transactions {
         leader.log(entry, Unconfirmed::new(()), held, Instant::now() + DECIDE_WITHIN).await
     }
 
+    /// Asks all participants to lock their items.
     async fn prepare_everywhere(
         &self,
         message: &RunMessage,
@@ -266,6 +269,7 @@ impl Transactions {
         join_all(asked).await
     }
 
+    /// Returns the error of an inaccessible key in place of `refusal`, if a table of the transaction has one.
     /// A participant without a table's key gives no reason, so it looks like one that does not answer.
     fn name_missing_key(&self, message: &RunMessage, refusal: Refusal) -> Refusal {
         let mut tables = message.actions.iter().map(|action| action.write.route.storage_id);

@@ -112,7 +112,7 @@ impl Transactions {
         Ok(self.check_collections(leader, &decided)?.map_or(Ok(decided), Err))
     }
 
-    /// The actions count together, so a transaction may replace items of a full collection with others.
+    /// Checks the limits of item collections. The actions count together, so a transaction may replace items of a full collection.
     fn check_collections(
         &self,
         leader: &Leader,

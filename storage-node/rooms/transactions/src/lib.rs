@@ -4,7 +4,7 @@
 //! *participate*:
 //!
 //! 1. The router sends the whole transaction to the coordinator (`route.rs`). The coordinator registers the *attempt* in
-//!    memory (`transactions/running.rs`) and runs it (`coordinate.rs`).
+//!    memory (`running.rs`) and runs it (`coordinate.rs`).
 //! 2. Each participant decides its actions under the latches of their items (`decide.rs`), and logs a *lock* for each item
 //!    with the change to make (`participate.rs`). It never waits for another lock but reports a conflict at once, so there is
 //!    no deadlock.
@@ -54,6 +54,7 @@ pub const TOKEN_KEPT_FOR: Duration = Duration::from_secs(600);
 pub struct TransactWrite {
     /// No two of them are about the same item.
     pub actions: Vec<TransactAction>,
+    /// Makes retries of the request idempotent. `None` if the client sent no token.
     pub token: Option<TransactionToken>,
 }
 
@@ -69,18 +70,21 @@ pub struct TransactAction {
 /// `ClientRequestToken`.
 #[derive(Debug, Clone)]
 pub struct TransactionToken {
+    /// The token as the client sent it.
     pub token: String,
     /// Hash of the request's parameters, to recognise a token that is used with others.
     pub fingerprint: u128,
 }
 
 impl TransactionToken {
+    /// Creates a token with the fingerprint of `parameters`.
     /// `parameters` may be in any encoding that is the same for the same parameters.
     pub fn new(token: impl Into<String>, parameters: &[u8]) -> Self {
         Self { token: token.into(), fingerprint: xxhash_rust::xxh3::xxh3_128(parameters) }
     }
 }
 
+/// The room that runs transactions: as router, coordinator and participant.
 pub struct Transactions {
     cluster: Arc<Cluster>,
     throughput: Arc<Throughput>,
@@ -105,6 +109,7 @@ impl Room for Transactions {
 }
 
 impl Transactions {
+    /// Creates the room, with no transaction running.
     pub fn new(
         cluster: &Arc<Cluster>,
         throughput: &Arc<Throughput>,

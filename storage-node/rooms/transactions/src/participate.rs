@@ -107,6 +107,7 @@ impl Transactions {
         if is_all { Ok(()) } else { Err(Refusal::NotExecuted) }
     }
 
+    /// Whether the lock's change cannot be written because its table's key is inaccessible.
     /// Such a lock stays. It must not keep the items of other tables locked.
     fn waits_for_key(&self, row: &LockRow) -> bool {
         let (catalog, id) = (&self.cluster.catalog, row.route.storage_id);
@@ -151,7 +152,8 @@ impl Transactions {
         chunks.push(chunk);
         for chunk in chunks.into_iter().filter(|chunk| !chunk.is_empty()) {
             // The items have the commit's timestamp. The entry has a new one, because a participant may carry out a decision
-            // long after it was taken, and the log's times must not run back by more than a minute (`remembered.rs`).
+            // long after it was taken, and the log's times must not run back by more than a minute
+            // (`storage-node/replication/src/state/remembered.rs`).
             let entry = Entry::new(place, chunk);
             leader.log(entry, Unconfirmed::new(()), Arc::clone(&guard), deadline).await?;
         }

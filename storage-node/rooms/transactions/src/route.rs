@@ -114,6 +114,7 @@ fn messages(
         .collect()
 }
 
+/// A transaction on its way to its coordinator.
 struct RoutedRun<'a> {
     transactions: &'a Transactions,
     message: Arc<RunMessage>,

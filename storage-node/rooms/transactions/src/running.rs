@@ -19,11 +19,13 @@ const RUNNING_MAX: usize = 4096;
 /// The result of an attempt.
 pub(crate) type Ran = Result<TransactWritten, Refusal>;
 
+/// The attempts that this node coordinates, by the id of their record.
 #[derive(Debug, Default)]
 pub struct Running {
     by_record: Mutex<BTreeMap<u128, Entry>>,
 }
 
+/// A registered attempt, with the channel that carries its result.
 #[derive(Debug)]
 struct Entry {
     /// The group that coordinates it.
@@ -50,7 +52,10 @@ pub enum Entered {
     /// An attempt that runs for the same request of the same router.
     Same(watch::Receiver<Option<Ran>>),
     /// An attempt that runs for another request with the same token.
-    Other { same_parameters: bool },
+    Other {
+        /// Whether both requests have the same fingerprint.
+        same_parameters: bool,
+    },
     /// Too many attempts run.
     Full,
 }

@@ -20,12 +20,16 @@ pub const DAYS_MAX: u64 = 100;
 /// Old rows that one entry removes at most. That is more than an entry adds.
 const REMOVED_MAX: usize = 4_096;
 
+/// The usage of one table on one UTC day.
 #[derive(Debug, Clone, PartialEq)]
 pub struct DayOfTable {
+    /// The table's name.
     pub table: String,
     /// UTC days since 1970.
     pub day: u64,
+    /// Read units that the table and its indexes have consumed on the day.
     pub read_units: f64,
+    /// Write units that the table and its indexes have consumed on the day.
     pub write_units: f64,
     /// The last count up to the end of the day.
     pub bytes: u64,
@@ -38,7 +42,7 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// Nothing if the booking is in the rows already, or if its day is no longer kept.
+    /// Returns the writes that add `booking` to the rows. There are none if it is in them already, or if its day is no longer kept.
     pub(super) fn book(&self, booking: &Booking) -> Result<Vec<EngineWrite>, CatalogError> {
         let Booking { run, sequence, day, ref tables } = *booking;
         let booked: BookedRow = read(&*self.state, &booked_key(day, run))?.unwrap_or_default();
@@ -56,7 +60,8 @@ impl Ledger {
         self.with_removals(writes)
     }
 
-    /// `counted` has every table, with its bytes if they are known. Nothing is written unless a size has changed.
+    /// Returns the writes that record the sizes of tables. There are none unless a size has changed.
+    /// `counted` has every table, with its bytes if they are known.
     pub(super) fn note_sizes(
         &self,
         counted: &BTreeMap<String, Option<u64>>,
@@ -113,7 +118,7 @@ impl Ledger {
         Ok(rows.into_iter().map(|(table, row)| (table, row.bytes)).collect())
     }
 
-    /// By the table name that follows `prefix` in their keys.
+    /// Reads the rows under `prefix`, by the table name that follows it in their keys.
     fn rows<R: Row>(&self, prefix: &[u8]) -> Result<BTreeMap<String, R>, CatalogError> {
         let end = after_prefix(prefix.to_vec());
         let (lower, upper) = (Bound::Included(prefix), Bound::Excluded(end.as_slice()));
@@ -126,7 +131,7 @@ impl Ledger {
         Ok(rows)
     }
 
-    /// Old rows go only with a write that is due anyway.
+    /// Adds the removal of old rows to `writes`. Old rows go only with a write that is due anyway.
     fn with_removals(
         &self,
         mut writes: Vec<EngineWrite>,

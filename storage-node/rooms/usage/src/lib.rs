@@ -29,14 +29,16 @@ use self::ledger::Ledger;
 pub use self::ledger::{DAYS_MAX, DayOfTable};
 
 const DAY_MILLIS: u64 = 86_400_000;
-/// A node that is killed loses the units of at most this time.
+/// Pause between two bookings. A node that is killed loses the units of at most this time.
 pub const SAVE_EVERY: Duration = Duration::from_secs(60);
+/// How long a node may take to book its units.
 pub const SAVE_WITHIN: Duration = Duration::from_secs(3);
 /// How long another node's answer may take after it has saved.
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
 /// With the longest names, such a booking has 270 KB.
 const BOOKED_TABLES_MAX: usize = 1_000;
 
+/// The room that counts the units of this node's answers, and books them in the catalog.
 pub struct UsageMeter {
     cluster: Arc<Cluster>,
     /// By day.
@@ -45,8 +47,10 @@ pub struct UsageMeter {
     outbox: tokio::sync::Mutex<Outbox>,
 }
 
+/// The usage of all tables over a range of days.
 #[derive(Debug)]
 pub struct UsageReport {
+    /// One entry for each table and day that has units or bytes.
     pub days: Vec<DayOfTable>,
     /// The nodes whose latest units may be missing.
     pub missing_nodes: Vec<String>,
@@ -55,6 +59,7 @@ pub struct UsageReport {
 /// Read and write units.
 type UnitsByTable = BTreeMap<String, (f64, f64)>;
 
+/// The sequence of this process's bookings, and the booking that awaits an answer.
 #[derive(Default)]
 struct Outbox {
     /// Drawn for the first booking.
@@ -71,6 +76,7 @@ impl Room for UsageMeter {
 }
 
 impl UsageMeter {
+    /// Creates the room, with nothing counted yet.
     pub fn new(cluster: &Arc<Cluster>) -> Arc<Self> {
         Arc::new(Self {
             cluster: Arc::clone(cluster),
@@ -164,6 +170,7 @@ impl UsageMeter {
         Ok(())
     }
 
+    /// Adds a node's booking to the catalog, as the leader of the meta group. A repeated booking changes nothing.
     #[boxed]
     pub async fn book_as_leader(
         &self,
@@ -242,6 +249,7 @@ impl UsageMeter {
         counted.collect()
     }
 
+    /// Returns the rows of usage as this node's replica has them.
     pub fn ledger(&self) -> Ledger {
         Ledger { state: self.cluster.engine.snapshot(), today: self.today() }
     }

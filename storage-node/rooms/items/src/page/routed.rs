@@ -23,6 +23,7 @@ use super::source::Fetch;
 use super::{PageQuery, PageSource, PageTexts};
 use crate::Items;
 
+/// The part of a page that one partition has to fill, on its way to a replica of that partition.
 pub(super) struct RoutedPage<'a> {
     pub(super) items: &'a Items,
     pub(super) query: &'a PageQuery,

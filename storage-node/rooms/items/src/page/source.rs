@@ -15,6 +15,7 @@ use stator_table::{IndexDefinition, StoredItem, TableKey};
 /// A table or one of its indexes.
 #[derive(Debug, Clone, Copy)]
 pub struct PageSource<'a> {
+    /// The table that is read, or whose index is read.
     pub table: &'a Table,
     /// `None` for the table itself.
     pub index: Option<&'a IndexDefinition>,
@@ -24,6 +25,7 @@ pub struct PageSource<'a> {
 }
 
 impl<'a> PageSource<'a> {
+    /// Returns the source that reads the table itself.
     #[must_use]
     pub fn of_table(table: &'a Table) -> Self {
         Self { table, index: None, fetches_items: false }
@@ -35,7 +37,7 @@ impl<'a> PageSource<'a> {
         self.index.map_or_else(|| self.table.storage_id(), |index| index.storage_id)
     }
 
-    /// The same by another row of the table. `None` for another table, or if the index is gone.
+    /// Returns this source as another version of the table's row has it. `None` for another table, or if the index is gone.
     pub(super) fn in_table<'b>(&self, table: &'b Table) -> Option<PageSource<'b>> {
         let index = match self.index {
             Some(index) => Some(table.index(&index.name)?),
@@ -79,6 +81,7 @@ impl<'a> PageSource<'a> {
         }
     }
 
+    /// Returns how to read the items of entries. `None` unless the page fetches items for a local index.
     pub(super) fn fetch(&self) -> Option<Fetch<'a>> {
         let index = self.index.filter(|index| index.is_local && self.fetches_items)?;
         Some(Fetch { index, table: self.table.storage_id(), to_filter: false })

@@ -23,12 +23,17 @@ pub(super) struct Rule {
 /// By partition key (PK) or by the whole key (SK); consumed units (C) or throttled requests (T).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RuleKind {
+    /// Consumed units by partition key.
     Pkc,
+    /// Throttled requests by partition key.
     Pkt,
+    /// Consumed units by partition key and sort key.
     Skc,
+    /// Throttled requests by partition key and sort key.
     Skt,
 }
 
+/// The summaries of a node, by minute and rule.
 #[derive(Debug, Default)]
 pub(super) struct Minutes {
     /// By minute since 1970. The oldest go first when memory is short.
@@ -89,6 +94,7 @@ impl Minutes {
 impl RuleKind {
     pub(super) const ALL: [Self; 4] = [Self::Pkc, Self::Pkt, Self::Skc, Self::Skt];
 
+    /// Returns the abbreviation that stands in the rule's name, such as `PKC`.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {

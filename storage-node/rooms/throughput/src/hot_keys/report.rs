@@ -26,10 +26,14 @@ const REPORTED_KEYS_MAX: usize = 512;
 /// A silent node must not hold up the report for longer.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The hot keys of one table or global index, added up over all nodes.
 #[derive(Debug)]
 pub struct HotKeysReport {
+    /// Whether the insights count throttled requests only, and no consumed units.
     pub throttled_keys_only: bool,
+    /// The start of the reported period, in milliseconds since 1970. It is never before the insights were enabled.
     pub from_millis: u64,
+    /// The end of the reported period, in milliseconds since 1970.
     pub to_millis: u64,
     /// Kind, name and keys of each rule. The greatest sum comes first.
     pub rules: Vec<(RuleKind, String, Vec<HotKey>)>,
@@ -37,9 +41,12 @@ pub struct HotKeysReport {
     pub missing_nodes: Vec<String>,
 }
 
+/// One key in the report of a rule.
 #[derive(Debug)]
 pub struct HotKey {
+    /// The attributes of the partition key, and those of the sort key if the rule counts whole keys.
     pub key: Item,
+    /// Throttled requests, or consumed units of which a write unit counts as three.
     pub sum: f64,
     /// The true sum is greater by at most this.
     pub error: f64,

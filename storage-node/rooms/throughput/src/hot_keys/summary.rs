@@ -17,6 +17,7 @@ const KEYS_MAX: usize = 256;
 const SUMMARY_BYTES: usize = 400;
 const SLOT_BYTES: usize = 96;
 
+/// The keys with the greatest sums under one rule, in one minute on one node.
 #[derive(Debug, Default)]
 pub(super) struct Summary {
     /// Keys that a client has chosen to collide cost little in so small a map.
@@ -35,6 +36,7 @@ pub(super) struct Merged {
     floor: f64,
 }
 
+/// The counted sum of a key, and by how much the true sum may exceed it.
 #[derive(Debug, Clone, Copy, Default)]
 struct Count {
     sum: f64,
@@ -42,7 +44,7 @@ struct Count {
 }
 
 impl Summary {
-    /// For keys that may have had sums up to `floor` before.
+    /// Returns an empty summary for keys that may have had sums up to `floor` before.
     pub(super) fn above(floor: f64) -> Self {
         Self { floor, ..Self::default() }
     }
@@ -64,7 +66,7 @@ impl Summary {
         SUMMARY_BYTES + self.slots * SLOT_BYTES + self.key_bytes
     }
 
-    /// No key has a greater sum.
+    /// Returns a sum that no key exceeds.
     pub(super) fn ceiling(&self) -> f64 {
         self.counts.values().map(Count::most).fold(self.floor, f64::max)
     }
@@ -78,6 +80,7 @@ impl Summary {
         CountedKeys { keys: counted.collect(), floor: self.floor }
     }
 
+    /// Drops at least half of the keys, those with the smallest possible sums, and raises the floor.
     fn evict(&mut self) {
         let mut all: Vec<f64> = self.counts.values().map(Count::most).collect();
         let floor = *all.select_nth_unstable_by(KEYS_MAX / 2, f64::total_cmp).1;

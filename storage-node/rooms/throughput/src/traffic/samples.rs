@@ -19,11 +19,13 @@ pub struct Samples {
 }
 
 impl Samples {
+    /// Returns an empty sample for a total weight of about `expected`.
     /// A total weight well below `expected` leaves few samples or none, so it costs no memory.
     pub fn expecting(expected: u64) -> Self {
         Self { positions: Vec::new(), step: (expected / SAMPLES_MAX as u64).max(1), weight: 0 }
     }
 
+    /// Adds `weight` at `key`, and samples its position at each full step. A full sample is halved, and its step doubles.
     pub fn add(&mut self, key: &[u8], weight: u64) {
         self.weight += weight;
         while self.weight >= self.step {
