@@ -35,6 +35,7 @@ const DELETIONS_AT_ONCE: usize = 32;
 /// A pause lasts this many times as long as the step before it.
 const PAUSE_PER_STEP: u32 = 3;
 
+/// The room that scans the partitions that this node leads, and deletes their expired items.
 pub struct Expiry {
     cluster: Arc<Cluster>,
     items: Arc<Items>,
@@ -48,6 +49,7 @@ impl Room for Expiry {
 }
 
 impl Expiry {
+    /// Creates the room. `upkeep` says how often it scans.
     pub fn new(cluster: &Arc<Cluster>, items: &Arc<Items>, upkeep: Upkeep) -> Arc<Self> {
         Arc::new(Self { cluster: Arc::clone(cluster), items: Arc::clone(items), upkeep })
     }

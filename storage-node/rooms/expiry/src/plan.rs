@@ -9,6 +9,8 @@ use stator_model::operations::{
 };
 use stator_tables::plan::{being_deleted, find};
 
+/// Plans UpdateTimeToLive from the request's JSON `body`.
+///
 /// # Errors
 /// The caller's error.
 pub fn plan(body: &[u8], state: &CatalogState, now_millis: u64) -> Result<Change, ApiError> {

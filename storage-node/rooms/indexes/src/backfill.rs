@@ -53,6 +53,7 @@ enum BackfillRow {
 }
 
 impl BackfillRow {
+    /// Returns the part of the table's hashes that lies in `partition` and that the backfill has passed.
     fn part_passed(&self, partition: &PartitionRow) -> f64 {
         let reached = match self {
             // A key has the storage id, then the hash.

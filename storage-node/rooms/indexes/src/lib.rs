@@ -4,7 +4,7 @@
 //! 2. [`outbox`]: the leader of the partition's group sends the records to the partitions of the index, and removes them.
 //! 3. [`delivery`]: the leader of an index partition writes the entries, each change once.
 //!
-//! [`backfill`] puts the items that are older than a new index into the same outboxes. `indexes/lifecycle.rs` drives it.
+//! [`backfill`] puts the items that are older than a new index into the same outboxes. `lifecycle.rs` drives it.
 //! [`lag`] makes a read wait for changes that are still on their way.
 
 mod backfill;
@@ -26,6 +26,7 @@ use stator_throughput::Throughput;
 
 use self::metrics::IndexMetrics;
 
+/// The room that delivers changes to global indexes, backfills new indexes and removes deleted ones.
 pub struct Indexes {
     cluster: Arc<Cluster>,
     throughput: Arc<Throughput>,
@@ -53,6 +54,7 @@ impl Room for Indexes {
 }
 
 impl Indexes {
+    /// Creates the room. A read of a global index waits at most `index_wait` for earlier changes.
     pub fn new(
         cluster: &Arc<Cluster>,
         throughput: &Arc<Throughput>,

@@ -1,8 +1,8 @@
 //! Filling new global indexes and removing deleted ones, as the leader of the meta group.
 //!
-//! Once every partition of the table forwards its changes to a new index (`tables/readers.rs`), the
+//! Once every partition of the table forwards its changes to a new index (`storage-node/rooms/tables/src/readers.rs`), the
 //! index still lacks the existing items. The leader drives each partition's backfill step by step
-//! (`indexes/backfill.rs`). When all are done, the index becomes active.
+//! (`backfill.rs`). When all are done, the index becomes active.
 
 use std::time::Duration;
 

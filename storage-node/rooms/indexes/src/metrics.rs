@@ -8,11 +8,13 @@ use prometheus_client::registry::{Registry, Unit};
 /// Time from a write until a global index has its entry: `stator_index_delivery_seconds`.
 const INDEX_DELIVERY: &str = "index_delivery";
 
+/// The metrics of global indexes. Clones share their values.
 #[derive(Clone, Default)]
 pub struct IndexMetrics {
     index_delivery: DeliveryTimes,
 }
 
+/// The histogram of the times from a write until a global index has its entry.
 #[derive(Clone)]
 struct DeliveryTimes(Histogram);
 
@@ -24,6 +26,7 @@ impl Default for DeliveryTimes {
 }
 
 impl IndexMetrics {
+    /// Creates the metrics, and adds them to `registry`.
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
         registry.register_with_unit(

@@ -27,6 +27,7 @@ const ASKS_PER_COUNT: u32 = 6;
 /// How long another node may take to report its figures.
 const ASK_WITHIN: Duration = Duration::from_secs(2);
 
+/// The room that counts the items and bytes of tables and indexes.
 pub struct SizeCounter {
     cluster: Arc<Cluster>,
     reshape: Arc<Reshaper>,
@@ -40,6 +41,7 @@ impl Room for SizeCounter {
 }
 
 impl SizeCounter {
+    /// Creates the room. `upkeep` says how often it counts.
     pub fn new(cluster: &Arc<Cluster>, reshape: &Arc<Reshaper>, upkeep: Upkeep) -> Arc<Self> {
         Arc::new(Self { cluster: Arc::clone(cluster), reshape: Arc::clone(reshape), upkeep })
     }

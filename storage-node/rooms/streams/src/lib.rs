@@ -28,6 +28,7 @@ use stator_types::Hlc;
 /// A stream of a table, which may have been deleted not long ago.
 #[derive(Debug, Clone)]
 pub struct StreamSource {
+    /// The name of the stream's table.
     pub table_name: String,
     /// Of the table.
     pub key_schema: KeySchema,
@@ -37,11 +38,14 @@ pub struct StreamSource {
     pub partitions: Vec<PartitionRow>,
     /// Partitions that have ended and may have records of this stream.
     pub former: Vec<FormerRow>,
+    /// The stream as the catalog stores it.
     pub row: StreamRow,
+    /// The status that DescribeStream reports.
     pub status: StreamStatus,
 }
 
 impl StreamSource {
+    /// Returns `StreamLabel`, which is the time at which the stream was enabled.
     #[must_use]
     pub fn label(&self) -> String {
         stream_label(self.row.enabled_millis)
@@ -103,6 +107,7 @@ fn with_records(former: &[FormerRow], stream: &StreamRow) -> Vec<FormerRow> {
     former.iter().filter(|former| former.had_stream(stream)).cloned().collect()
 }
 
+/// The room that reads streams, and trims the change logs behind them.
 pub struct Streams {
     cluster: Arc<Cluster>,
     upkeep: Upkeep,
@@ -115,10 +120,12 @@ impl Room for Streams {
 }
 
 impl Streams {
+    /// Creates the room. `upkeep` says how long records are kept.
     pub fn new(cluster: &Arc<Cluster>, upkeep: Upkeep) -> Arc<Self> {
         Arc::new(Self { cluster: Arc::clone(cluster), upkeep })
     }
 
+    /// Returns how long a record stays readable.
     #[must_use]
     pub fn retention(&self) -> Duration {
         self.upkeep.stream_retention

@@ -1,7 +1,8 @@
 //! Marking in a partition's change log where streams begin and end.
 //!
 //! Shards follow from the order of marks and records. A mark is logged in one command with the partition's new readers
-//! (`tables/readers.rs`), so a change of leader cannot separate the two. Only records of changes that were under way can lie on
+//! (`storage-node/rooms/tables/src/readers.rs`), so a change of leader cannot separate the two. Only records of
+//! changes that were under way can lie on
 //! the wrong side of a mark, and the shard does not show them.
 
 use stator_catalog::message::Refusal;

@@ -145,13 +145,13 @@ impl Streams {
         Duration::from_millis(open) >= self.upkeep.stream_shard
     }
 
-    /// Stream records that are older cannot be read any more.
+    /// Returns the time before which stream records cannot be read any more.
     pub fn stream_horizon_millis(&self) -> u64 {
         let kept = u64::try_from(self.upkeep.stream_retention.as_millis()).unwrap_or(u64::MAX);
         self.cluster.now_millis().saturating_sub(kept)
     }
 
-    /// Stream records that are older are removed. 0, which removes nothing, while the time is in doubt.
+    /// Returns the time before which stream records are removed. 0, which removes nothing, while the time is in doubt.
     pub fn removal_horizon_millis(&self) -> u64 {
         if self.cluster.may_delete_by_time() { self.stream_horizon_millis() } else { 0 }
     }

@@ -31,6 +31,7 @@ pub struct PartitionLog<'a> {
 type Entry = Result<(ChangePosition, Bytes), Refusal>;
 
 impl<'a> PartitionLog<'a> {
+    /// Returns the partition's change log as the snapshot `state` has it.
     pub fn new(state: &'a dyn EngineSnapshot, partition_id: PartitionId) -> Self {
         Self { state, partition_id }
     }

@@ -22,7 +22,7 @@ pub struct PartitionChanges {
 }
 
 impl Streams {
-    /// Call this before the first read. The waits end `limit` from now.
+    /// Begins to watch a partition for new records. Call this before the first read. The waits end `limit` from now.
     #[must_use]
     pub fn changes(
         &self,
@@ -44,7 +44,7 @@ impl Streams {
 }
 
 impl PartitionChanges {
-    /// Returns whether to read again.
+    /// Waits until the partition may have a new record. Returns whether to read again.
     #[boxed]
     pub async fn wait(&mut self) -> bool {
         let began = Instant::now();

@@ -113,6 +113,7 @@ pub(super) fn takes_the_table(request: &UpdateTableRequest) -> bool {
         || request.global_secondary_index_updates.iter().any(takes_by_index)
 }
 
+/// Describes the limits of on-demand throughput.
 /// A removed limit is reported as the request has it: -1.
 fn describe_throughput_limits(
     described: &mut Option<OnDemandThroughputDescription>,

@@ -1,7 +1,8 @@
 //! Removing the items of deleted tables and indexes, and of partitions that have moved, by each node for itself.
 //!
 //! Once a partition is closed for ever, nobody reads or writes its items, and no snapshot of its group carries them
-//! (`group/state.rs`). So a node removes them without the log. The engine drops the files that hold only such rows, and the
+//! (`storage-node/group/src/state.rs`). So a node removes them without the log. The engine drops the files that
+//! hold only such rows, and the
 //! rows in other files are deleted one by one. The time and the I/O do not grow with the table, and it works on a full disk.
 //!
 //! A row is a leftover if no open partition on this node has its storage id. One engine snapshot

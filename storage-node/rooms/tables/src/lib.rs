@@ -2,7 +2,7 @@
 //!
 //! A change of an item appends a record for each *reader* to the change log of its partition: for indexes, streams and the archive.
 //! [`readers`] tells each partition which readers it has. A new kind of reader needs a field in `ReadersRow`, a record from `owed` in
-//! `storage-node/table/src/changes.rs`, a limit for its lag, and its part in `group/purge.rs`.
+//! `storage-node/table/src/changes.rs`, a limit for its lag, and its part in `storage-node/group/src/purge.rs`.
 
 pub mod answer;
 mod capacity_plan;
@@ -25,8 +25,10 @@ use stator_core::Cluster;
 use stator_core::room::Room;
 use stator_streams::Streams;
 
+/// The room that describes tables, continues their creation, change and deletion, and removes their data.
 pub struct Tables {
     cluster: Arc<Cluster>,
+    /// The room of streams, whose marks and retention a table's changes depend on.
     pub streams: Arc<Streams>,
 }
 
@@ -42,6 +44,7 @@ impl Room for Tables {
 }
 
 impl Tables {
+    /// Creates the room. Its tasks begin when it is started.
     pub fn new(cluster: &Arc<Cluster>, streams: &Arc<Streams>) -> Arc<Self> {
         Arc::new(Self { cluster: Arc::clone(cluster), streams: Arc::clone(streams) })
     }

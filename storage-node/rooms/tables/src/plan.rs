@@ -42,6 +42,7 @@ pub struct Planner<'a> {
     pub table_id: u128,
     /// The groups that may get partitions.
     pub groups: &'a [GroupId],
+    /// Whether the plan refuses or stores settings that this node cannot act on.
     pub unsupported_settings: UnsupportedSettings,
     /// Whether the cluster has only one node.
     pub is_alone: bool,
@@ -52,6 +53,7 @@ pub struct Planner<'a> {
 }
 
 impl Planner<'_> {
+    /// Plans CreateTable from the request's JSON `body`. The ids of the table's parts come from `counters`.
     pub fn create(
         self,
         body: &[u8],
@@ -184,6 +186,7 @@ impl Planner<'_> {
             .collect()
     }
 
+    /// Plans UpdateTable from the request's JSON `body`. The ids of new indexes come from `counters`.
     pub fn update(
         self,
         body: &[u8],
@@ -235,6 +238,7 @@ impl Planner<'_> {
         }
     }
 
+    /// Plans DeleteTable from the request's JSON `body`. `last_backup` returns the backup to take before the data goes, if any.
     pub fn delete(
         self,
         body: &[u8],
@@ -271,6 +275,8 @@ impl Planner<'_> {
     }
 }
 
+/// Checks that the table is not being created, updated or deleted.
+///
 /// # Errors
 /// ResourceInUseException if the table is being created, updated or deleted.
 pub fn check_not_changing(row: &TableRow) -> Result<(), ApiError> {
@@ -286,6 +292,8 @@ pub fn check_not_changing(row: &TableRow) -> Result<(), ApiError> {
     )))
 }
 
+/// Checks that no index of the table is being created.
+///
 /// # Errors
 /// ResourceInUseException if an index of the table is being created. Such a table cannot be deleted.
 fn check_no_index_in_the_making(row: &TableRow) -> Result<(), ApiError> {
@@ -302,6 +310,7 @@ fn check_no_index_in_the_making(row: &TableRow) -> Result<(), ApiError> {
     Ok(())
 }
 
+/// Returns the table that `reference` names, by its name or ARN, or a ResourceNotFoundException.
 pub fn find<'a>(state: &'a CatalogState, reference: &str) -> Result<&'a Table, ApiError> {
     let name = table_name_of(reference);
     state.tables.get(name).map(|table| &**table).ok_or_else(|| ApiError::table_not_found(name))
@@ -311,6 +320,7 @@ fn in_use(message: String) -> ApiError {
     ApiError::new(ErrorCode::ResourceInUseException, message)
 }
 
+/// Returns the ResourceInUseException for a change of a table that is being deleted.
 pub fn being_deleted(name: &str) -> ApiError {
     in_use(format!(
         "Attempt to change a resource which is still in use: Table is being deleted: {name}"

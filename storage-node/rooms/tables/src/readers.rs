@@ -9,7 +9,8 @@
 //! 1. It waits until its catalog holds the version of the readers. From now on no write opens a partition until all of this
 //!    is over.
 //! 2. It waits until every latch was free once. Every write that opened a partition for older readers is then settled.
-//! 3. It logs the new row of each partition, with the marks of a stream that begins or ends (`streams/mark.rs`). A later
+//! 3. It logs the new row of each partition, with the marks of a stream that begins or ends
+//!    (`storage-node/rooms/streams/src/mark.rs`). A later
 //!    leader goes on with the new readers and no others.
 //! 4. It gives the readers to the guard. Every write that is evaluated from now on owes them its change.
 //! 5. It waits until every latch was free once more. Every write that was evaluated before is then settled and applied.

@@ -1,6 +1,7 @@
 //! Removing the data of deleted tables and indexes.
 //!
-//! Their partitions are closed for ever, each in its own group, and then emptied batch by batch (`group/purge.rs`). Each node
+//! Their partitions are closed for ever, each in its own group, and then emptied batch by batch
+//! (`storage-node/group/src/purge.rs`). Each node
 //! removes the items by itself ([`super::leftovers`]). The leader of the meta group drives this from the rows of the catalog,
 //! and may repeat every step.
 

@@ -12,7 +12,7 @@ use super::describe::upper_limits;
 
 const DAY_MILLIS: u64 = 24 * 60 * 60 * 1_000;
 
-/// The table serves requests whatever status this gives it.
+/// Adds the replicas of a global table to its description. The table serves requests whatever status this gives it.
 pub(super) fn describe(description: &mut TableDescription, global: &GlobalRow) {
     let mut replicas = Vec::new();
     for (region, member) in global.replicas() {
@@ -50,6 +50,7 @@ pub(super) fn describe(description: &mut TableDescription, global: &GlobalRow) {
     description.replicas = Some(replicas);
 }
 
+/// Refuses to disable the stream of a table that has replicas.
 pub(super) fn check_stream_stays(row: &TableRow, wanted: &TableSettings) -> Result<(), ApiError> {
     if row.has_replicas() && wanted.stream_view_type.is_none() {
         return Err(ApiError::invalid_parameter(
@@ -59,6 +60,7 @@ pub(super) fn check_stream_stays(row: &TableRow, wanted: &TableSettings) -> Resu
     Ok(())
 }
 
+/// Refuses to delete a replica that has seeded another one within the last 24 hours.
 pub(super) fn check_not_seeding(row: &TableRow, now_millis: u64) -> Result<(), ApiError> {
     let mut seeded = row
         .global()

@@ -20,6 +20,7 @@ use super::plan::{Planner, find};
 use super::unsupported::UnsupportedSettings;
 
 impl Planner<'_> {
+    /// Plans TagResource for a table or stream, from the request's JSON `body`.
     pub fn tag(self, body: &[u8], state: &CatalogState) -> Result<Change, ApiError> {
         let request = TagResourceRequest::parse(body)?;
         let (table, label) = tagged(state, &request.resource_arn)?;
@@ -28,6 +29,7 @@ impl Planner<'_> {
         Ok(with_tags(&table.row, label, tags))
     }
 
+    /// Plans UntagResource for a table or stream, from the request's JSON `body`.
     pub fn untag(self, body: &[u8], state: &CatalogState) -> Result<Change, ApiError> {
         let request = UntagResourceRequest::parse(body)?;
         let (table, label) = tagged(state, &request.resource_arn)?;
@@ -36,6 +38,7 @@ impl Planner<'_> {
         Ok(with_tags(&table.row, label, tags))
     }
 
+    /// Plans UpdateContributorInsights for a table or global index, from the request's JSON `body`.
     pub fn contributor_insights(
         self,
         body: &[u8],
@@ -78,6 +81,7 @@ impl Planner<'_> {
         Ok(change_of(&row, answer.to_json()))
     }
 
+    /// Whether resource policies take effect.
     /// Below the format level for policies, `dev` stores them without effect, and `serve` refuses them.
     pub(super) fn enforces_policies(self, state: &CatalogState) -> Result<bool, ApiError> {
         let level = state.formats.level;
@@ -87,6 +91,7 @@ impl Planner<'_> {
         Ok(level >= FormatLevel::ACCESS)
     }
 
+    /// Plans PutResourcePolicy for a table or stream, from the request's JSON `body`.
     pub fn put_policy(
         self,
         body: &[u8],
@@ -118,6 +123,7 @@ impl Planner<'_> {
         Ok(change_of(&row, revision_body(Some(next))))
     }
 
+    /// Plans DeleteResourcePolicy from the request's JSON `body`. Nothing changes if the resource has no policy.
     pub fn delete_policy(
         self,
         body: &[u8],

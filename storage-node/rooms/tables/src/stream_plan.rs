@@ -7,7 +7,7 @@ use stator_model::table::StreamViewType;
 /// Disabled streams that a table's row keeps besides the last one. Their records may still be read.
 const DISABLED_KEPT_MAX: usize = 50;
 
-/// `None` without an enabled stream.
+/// Returns the view type of the enabled stream, or `None` without one.
 pub(super) fn view_type(row: &TableRow) -> Option<StreamViewType> {
     let enabled = row.streams.last().filter(|stream| stream.is_enabled())?;
     Some(enabled.view.into())
