@@ -26,6 +26,7 @@ use stator_membership::replacement::unfinished;
 use stator_model::error::ApiError;
 use tokio::time::{Instant, timeout_at};
 
+/// The room that raises the cluster's format level.
 pub struct Formats {
     cluster: Arc<Cluster>,
 }
@@ -45,6 +46,7 @@ impl Room for Formats {
 }
 
 impl Formats {
+    /// Creates the room. Its tasks begin when it is started.
     pub fn new(cluster: &Arc<Cluster>) -> Arc<Self> {
         Arc::new(Self { cluster: Arc::clone(cluster) })
     }

@@ -1,9 +1,11 @@
 //! Ending a replica group, when a cluster has shrunk and has more groups than its nodes need (ADR 0033).
 //!
 //! 1. The leader of the meta group writes an `EndingRow`. From then on the group gets no partition.
-//! 2. Its partitions move to other groups (`reshape/balance.rs`). What they leave behind stays as long as streams and the
-//!    archive need it (`reshape/ended_partitions.rs`).
-//! 3. Once it is vacated, the group begins no transaction (`transactions/coordinate.rs`). The leader of the meta group waits until
+//! 2. Its partitions move to other groups (`storage-node/rooms/reshape/src/balance.rs`). What they leave behind
+//!    stays as long as streams and the
+//!    archive need it (`storage-node/rooms/reshape/src/ended_partitions.rs`).
+//! 3. Once it is vacated, the group begins no transaction (`storage-node/rooms/transactions/src/coordinate.rs`).
+//!    The leader of the meta group waits until
 //!    the group runs none, and then until no other group has a lock that waits for its decision.
 //! 4. The group's row is deleted. The `EndingRow` stays, and tells every node to remove its replica
 //!    ([`super::hosting`]), however long the node was down.

@@ -1,4 +1,5 @@
-//! Adding a replica group to a running cluster, when all groups are busy and there are nodes for more (`reshape/balance.rs`).
+//! Adding a replica group to a running cluster, when all groups are busy and there are nodes for more
+//! (`storage-node/rooms/reshape/src/balance.rs`).
 //!
 //! 1. The leader of the meta group writes the group's row, and a `FormingRow` with the same three voters.
 //! 2. These nodes open their replicas as for any group ([`super::hosting`]). While the `FormingRow` is there, each may begin the

@@ -47,7 +47,9 @@ const FIRST_ENTRY_WITHIN: Duration = Duration::from_secs(3);
 /// What this node does with its replica of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Move {
+    /// Starts a replica that the catalog wants on this node.
     Open,
+    /// Stops and removes a replica that the catalog no longer wants on this node.
     Close,
     /// Makes sure that a replica of the founding plan gets its first entry.
     Begin,

@@ -1,7 +1,8 @@
 //! Admits new nodes, and keeps this node's catalog row up to date.
 //!
 //! 1. A process with an empty volume asks a member ([`Membership::admit_node`]).
-//! 2. The catalog gives it an id (`membership/join_plan.rs`), and it writes that to its volume (`identity/bootstrap/joining.rs`).
+//! 2. The catalog gives it an id (`join_plan.rs`), and it writes that to its volume
+//!    (`storage-node/volume/src/identity/bootstrap/joining.rs`).
 //! 3. The leader of the meta group lets it follow the catalog (`members.rs`). The new node answers requests from then on, by passing
 //!    them to others.
 //! 4. It gets replicas of its own when the catalog gives it some.

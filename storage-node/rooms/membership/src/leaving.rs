@@ -1,9 +1,9 @@
 //! Removing nodes.
 //!
-//! 1. The catalog marks the node (`membership/leave_plan.rs`).
+//! 1. The catalog marks the node (`leave_plan.rs`).
 //! 2. Its replicas go to other nodes, one after the other (`placement.rs`, `members.rs`).
 //! 3. When it has none left, its row is deleted. The process notices and stops participating
-//!    (`node/seats.rs`).
+//!    (`storage-node/src/node/seats.rs`).
 //!
 //! A node that is down can leave too. Its replicas are then rebuilt from the remaining ones.
 

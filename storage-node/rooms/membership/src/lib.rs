@@ -25,6 +25,7 @@ use stator_core::room::Room;
 use stator_group::LocalGroup;
 use stator_reshape::Reshaper;
 
+/// The room that adds, removes and replaces nodes and groups, and places replicas.
 pub struct Membership {
     cluster: Arc<Cluster>,
     reshape: Arc<Reshaper>,
@@ -53,6 +54,7 @@ impl Room for Membership {
 }
 
 impl Membership {
+    /// Creates the room for a node in the failure domain `rack`.
     pub fn new(
         cluster: &Arc<Cluster>,
         reshape: &Arc<Reshaper>,

@@ -22,6 +22,7 @@ pub(crate) struct NodeOrder {
     pub(crate) address: Option<String>,
 }
 
+/// Plans the change of a node's name, rack or address that the `NodeOrder` in `body` asks for. It is empty if none differs.
 pub fn plan(body: &[u8], state: &CatalogState) -> Result<Change, ApiError> {
     let NodeOrder { node_id, name, rack, address } = decode(body).map_err(|problem| {
         ApiError::internal(format!("the request to change a node cannot be read: {problem}"))

@@ -1,6 +1,6 @@
 //! Deciding which nodes vote in which group, as the leader of the meta group.
 //!
-//! `membership/placement/plan.rs` has the rules. The catalog changes the voters of one group at a
+//! `placement/plan.rs` has the rules. The catalog changes the voters of one group at a
 //! time, and that group's leader applies the change ([`super::members`]). The next change waits
 //! until every group matches the catalog. A leaving node loses all its replicas this way, and then
 //! its row. A node that stays unreachable also loses its replicas, but remains a member.
@@ -59,6 +59,7 @@ impl Membership {
         }
     }
 
+    /// Asks all nodes for their reports, and returns what the rules of placement need of them.
     pub(super) async fn observe(&self, state: &CatalogState) -> Observed {
         let reports =
             state.nodes.keys().map(|id| async { (*id, self.cluster.report_of(*id).await) });

@@ -1,7 +1,7 @@
 //! Planning the replacement of a node that has lost its volume. Pure.
 //!
 //! The new node takes over the name, and so the address, the rack and the place in every group. Only its id is new: an id never
-//! votes with two different logs. `membership/members.rs` then brings the groups to what the rows say.
+//! votes with two different logs. `members.rs` then brings the groups to what the rows say.
 
 use serde::{Deserialize, Serialize};
 use stator_admin_api::ReplaceNodeResponse;

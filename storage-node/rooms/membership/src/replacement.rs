@@ -1,7 +1,8 @@
 //! Replacing a node that has lost its volume.
 //!
-//! 1. The node runs with its empty volume, and tells the token of its process (`identity/bootstrap/seats.rs`).
-//! 2. The catalog gives its name to a new node with that token (`membership/replace_plan.rs`).
+//! 1. The node runs with its empty volume, and tells the token of its process
+//!    (`storage-node/volume/src/identity/bootstrap/seats.rs`).
+//! 2. The catalog gives its name to a new node with that token (`replace_plan.rs`).
 //! 3. The process finds itself in the catalog, and starts as the new node.
 //! 4. Each group adds it as a learner, and gives it its predecessor's vote once it has caught up
 //!    (`members.rs`).

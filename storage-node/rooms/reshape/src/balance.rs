@@ -130,6 +130,7 @@ impl Seen<'_> {
         Some(part.wish(widest, Shape::Split(cut), "WarmThroughput asks for more partitions"))
     }
 
+    /// Returns the merge of two small and quiet neighbours, or the move that brings them into one group.
     /// Partitions of a global index do not merge: each has taken the changes of the table up to another place.
     fn merge(&self, part: Part<'_>) -> Option<Wish> {
         let table = &part.table.row;
@@ -203,7 +204,7 @@ impl Seen<'_> {
         Some((part.table, part.wish(row, Shape::Move(*lightest), "another group is less utilized")))
     }
 
-    /// Of the groups that are not ending.
+    /// Returns the weight of each group that is not ending.
     fn group_weights(&self, state: &CatalogState) -> BTreeMap<GroupId, u64> {
         let mut weights: BTreeMap<GroupId, u64> =
             state.staying_groups().map(|group| (group, 0)).collect();
@@ -251,7 +252,7 @@ fn parts(table: &Arc<Table>) -> impl Iterator<Item = Part<'_>> {
     std::iter::once(own).chain(indexes)
 }
 
-/// By DynamoDB's limits of a partition. Its default of 12,000 reads and 4,000 writes asks for nothing.
+/// Returns how many partitions `warm` needs by DynamoDB's limits. The default of 12,000 reads and 4,000 writes asks for none.
 fn warm(warm: Option<WarmRow>) -> usize {
     let wanted = warm.map_or(0, |warm| {
         let reads = warm.read_units.div_ceil(u64::from(PARTITION_READ_UNITS_MAX));

@@ -31,6 +31,7 @@ pub(super) enum End {
     Stuck,
 }
 
+/// The result of one step of a reshape.
 enum Stepped {
     Further,
     /// Ask again after this time.
@@ -39,7 +40,7 @@ enum Stepped {
 }
 
 impl Reshaper {
-    /// Returns when the reshape is over, or this node no longer leads.
+    /// Drives a reshape through its steps. Returns when it is over, or this node no longer leads.
     pub(super) async fn drive_reshape(&self, name: &ReshapeName) -> End {
         let mut patient_until = Instant::now() + PATIENCE;
         while let Some(reshape) = self.reshape_named(name).filter(|_| self.cluster.leads_meta()) {
@@ -67,6 +68,7 @@ impl Reshaper {
         End::Lost
     }
 
+    /// Lets the sources migrate their items, and permits the hand-over once they and the table are ready.
     async fn prepare(
         &self,
         reshape: &Reshape,
@@ -104,11 +106,12 @@ impl Reshaper {
         Ok(if has_begun.await? { Stepped::Further } else { Stepped::Waits(PAUSE) })
     }
 
-    /// A stream or an archive may have begun since the merge did.
+    /// Whether the reshape is still allowed. A stream or an archive may have begun since a merge did.
     fn may_go_on(&self, reshape: &Reshape, table: &TableRow) -> bool {
         reshape.row.sources.len() == 1 || may_merge(table, self.streams.stream_horizon_millis())
     }
 
+    /// Asks the sources to end. Finishes the reshape if they have, and withdraws the permission otherwise.
     async fn hand_to_successors(&self, reshape: &Reshape) -> Result<Stepped, Refusal> {
         if let Ok(ReshapeAnswer::Ended(ended)) =
             self.ask_sources(reshape, ReshapeAsk::HandOver).await
@@ -122,6 +125,7 @@ impl Reshaper {
         Ok(Stepped::Further)
     }
 
+    /// Asks whether the sources ended before the withdrawal. Finishes the reshape if so, and prepares again otherwise.
     async fn withdraw(&self, reshape: &Reshape) -> Result<Stepped, Refusal> {
         // Another leader of the meta group may withdraw a later hand-over, of which the answer knows nothing. It would have written
         // the row, and then every node reads it anew.
@@ -138,6 +142,7 @@ impl Reshaper {
         }
     }
 
+    /// Opens the migration target, if any, and names the successors in the catalog. The sources ended at the timestamp `ended`.
     async fn finish_reshape(&self, reshape: &Reshape, ended: u64) -> Result<Stepped, Refusal> {
         if let Some(target) = reshape.row.target() {
             let open = ReshapeAsk::Open(reshape.name(), ended);

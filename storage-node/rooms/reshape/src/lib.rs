@@ -12,7 +12,8 @@
 //! 4. The catalog names the successors. Routers that the sources have refused find them there.
 //!
 //! If step 2 takes too long, the catalog *withdraws* the permission, and the leader of the sources says whether they have ended.
-//! `reshape/ended_partitions.rs` tends what is left of the sources, and `tables/leftovers.rs` removes items that were migrated.
+//! `ended_partitions.rs` tends what is left of the sources, and `storage-node/rooms/tables/src/leftovers.rs`
+//! removes items that were migrated.
 //!
 //! Invariant: at most one partition takes writes of a key, and it has every earlier one.
 
@@ -62,6 +63,7 @@ struct Reshape {
     row: ReshapeRow,
 }
 
+/// The room that splits, moves and merges partitions.
 pub struct Reshaper {
     cluster: Arc<Cluster>,
     throughput: Arc<Throughput>,
@@ -72,6 +74,7 @@ pub struct Reshaper {
     limits: PartitionLimits,
     /// Set while the cluster needs another group: the number of groups that it has.
     pub wants_group_beside: Mutex<Option<usize>>,
+    /// Counts the reshapes that have ended.
     pub metrics: ReshapeMetrics,
 }
 
@@ -86,6 +89,7 @@ impl Room for Reshaper {
 }
 
 impl Reshaper {
+    /// Creates the room. A partition that exceeds `limits` is split, and `lineage` tells the archive of its successors.
     pub fn new(
         cluster: &Arc<Cluster>,
         throughput: &Arc<Throughput>,
@@ -139,6 +143,7 @@ impl Reshaper {
         })
     }
 
+    /// Sends `ask` to the leader of `group`, and returns its answer.
     #[boxed]
     pub async fn ask_group(
         &self,
@@ -150,12 +155,14 @@ impl Reshaper {
         Ok(self.cluster.route(&message, deadline).await?)
     }
 
-    /// By this node's catalog as it is.
+    /// Returns the reshape as this node's catalog has it, which may be old.
     fn reshape_named(&self, name: &ReshapeName) -> Option<Reshape> {
         Reshape::of(self.cluster.catalog.table(&name.table)?)
             .filter(|found| found.row.id() == name.id)
     }
 
+    /// Returns the reshape that `name` identifies.
+    ///
     /// # Errors
     /// [`Refusal::StaleRoute`] if it is over.
     async fn find_reshape(

@@ -44,6 +44,7 @@ impl Pace {
     }
 }
 
+/// Whether a partition of `owner` may be cut between the items of one partition key.
 /// The entries of a local index lie in the partitions of their items. So these are cut between partition keys only.
 fn may_cut_within_key(table: &Table, owner: StorageId) -> bool {
     owner != table.storage_id() || table.local_indexes.is_empty()

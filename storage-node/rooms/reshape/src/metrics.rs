@@ -7,12 +7,14 @@ use prometheus_client::registry::Registry;
 /// Splits, moves and merges that have ended: `stator_partition_changes_total{kind,result}`.
 const PARTITION_CHANGES: &str = "partition_changes";
 
+/// The metrics of reshapes. Clones share their values.
 #[derive(Clone, Default)]
 pub struct ReshapeMetrics {
     partition_changes: Family<[(&'static str, &'static str); 2], Counter>,
 }
 
 impl ReshapeMetrics {
+    /// Creates the metrics, and adds them to `registry`.
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
         registry.register(
@@ -27,6 +29,7 @@ impl ReshapeMetrics {
         self.partition_changes.get_or_create(&[("kind", kind), ("result", result)]).inc();
     }
 
+    /// Returns how many reshapes of `kind` this node has completed.
     #[cfg(any(test, feature = "testing"))]
     pub fn reshapes(&self, kind: &'static str) -> u64 {
         self.partition_changes.get_or_create(&[("kind", kind), ("result", "ok")]).get()

@@ -13,13 +13,17 @@ use stator_table::keys::{EPOCH_MAX, FIRST_EPOCH, StorageId};
 /// What is to become of partitions of the table or global index `storage_id`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Wish {
+    /// The table or global index that has the partition.
     pub storage_id: StorageId,
+    /// The partition to reshape. In a merge, the first of the two.
     pub partition_id: PartitionId,
+    /// Whether the partition splits, moves or merges.
     pub shape: Shape,
     /// For the log.
     pub reason: &'static str,
 }
 
+/// The kind of a reshape, with its position or destination.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Shape {
     /// In two at this position, in the same group.
@@ -30,13 +34,14 @@ pub enum Shape {
     Merge,
 }
 
-/// A shard has one parent, and a partition's files in the archive have only its own keys. So partitions do not merge while a
-/// stream can be read or changes are archived.
+/// Whether the table's partitions may merge. They may not while a stream can be read or changes are archived.
+/// A shard has one parent, and a partition's files in the archive have only its own keys.
 pub fn may_merge(row: &TableRow, stream_horizon_millis: u64) -> bool {
     let has_stream = row.streams.iter().any(|stream| stream.is_readable(stream_horizon_millis));
     !has_stream && row.extras.archive.is_none()
 }
 
+/// Returns the row with the reshape that `wish` asks for, at the step `Preparing`. The successors get ids from `counters`.
 pub(crate) fn begun(row: &TableRow, wish: &Wish, counters: &mut CountersRow) -> Option<TableRow> {
     if row.extras.layout.reshape.is_some() || !row.is_at_rest() {
         return None;
@@ -76,6 +81,7 @@ pub(crate) fn begun(row: &TableRow, wish: &Wish, counters: &mut CountersRow) -> 
     Some(row)
 }
 
+/// Returns the row that permits the hand-over.
 pub(crate) fn handing_over(row: &TableRow, id: PartitionId) -> Option<TableRow> {
     let (mut row, mut reshape) = taken(row, id, &[StepRow::Preparing])?;
     if reshape.storage_id == row.storage_id {
@@ -85,19 +91,21 @@ pub(crate) fn handing_over(row: &TableRow, id: PartitionId) -> Option<TableRow> 
     Some(row).filter(TableRow::is_at_rest)
 }
 
+/// Returns the row that withdraws the permission to hand over.
 pub(crate) fn withdrawing(row: &TableRow, id: PartitionId) -> Option<TableRow> {
     let (mut row, reshape) = taken(row, id, &[StepRow::HandingOver])?;
     row.extras.layout.reshape = Some(ReshapeRow { step: StepRow::Withdrawing, ..reshape });
     Some(row)
 }
 
-/// For a row whose sources were found to serve, after it began to withdraw.
+/// Returns the row back at `Preparing`, after a withdrawal has found that the sources still serve.
 pub(crate) fn withdrawn(row: &TableRow, id: PartitionId) -> Option<TableRow> {
     let (mut row, reshape) = taken(row, id, &[StepRow::Withdrawing])?;
     row.extras.layout.reshape = Some(ReshapeRow { step: StepRow::Preparing, ..reshape });
     Some(row)
 }
 
+/// Returns the row without its reshape. A migration target becomes a former partition, so that its data is removed.
 pub(crate) fn given_up(row: &TableRow, id: PartitionId) -> Option<TableRow> {
     let (mut row, reshape) = taken(row, id, &[StepRow::Preparing])?;
     row.extras.layout.former.extend(reshape.target().map(|target| FormerRow {
@@ -111,7 +119,7 @@ pub(crate) fn given_up(row: &TableRow, id: PartitionId) -> Option<TableRow> {
     Some(row)
 }
 
-/// For a row whose sources have ended at the timestamp `ended`, and whose successors serve.
+/// Returns the row with the successors, which serve, in place of the sources, which have ended at the timestamp `ended`.
 pub(crate) fn finished(row: &TableRow, id: PartitionId, ended: u64) -> Option<TableRow> {
     let (mut row, reshape) = taken(row, id, &[StepRow::HandingOver, StepRow::Withdrawing])?;
     let partitions = row.partitions_of_mut(reshape.storage_id)?;
@@ -140,7 +148,7 @@ fn taken(row: &TableRow, id: PartitionId, steps: &[StepRow]) -> Option<(TableRow
     (reshape.id() == id && steps.contains(&reshape.step)).then_some((row, reshape))
 }
 
-/// Nobody looks for the keys of a former partition, so its cuts are not stored.
+/// Returns the partition as a former one is stored: without its cuts, because nobody looks for its keys.
 fn without_cuts(partition: &PartitionRow) -> PartitionRow {
     PartitionRow { cuts: Cuts::default(), ..*partition }
 }

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::Reshaper;
 
+/// The partitions of a table and its global indexes, with the reshape that is under way.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PartitionsReport {
@@ -21,6 +22,7 @@ pub struct PartitionsReport {
     change: Option<ChangeReport>,
 }
 
+/// The place, size and traffic of one partition.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct PartitionReport {
@@ -40,6 +42,7 @@ struct PartitionReport {
     heat: Option<u64>,
 }
 
+/// A reshape that is under way, with its sources and successors.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ChangeReport {
@@ -50,7 +53,7 @@ struct ChangeReport {
 }
 
 impl Reshaper {
-    /// `None` if there is no such table. Size and traffic are missing where no leader knows them.
+    /// Reports a table's partitions. `None` if there is no such table. Size and traffic are missing where no leader knows them.
     ///
     /// # Errors
     /// The leader of the meta group does not answer.

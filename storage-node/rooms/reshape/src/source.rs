@@ -37,6 +37,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(2);
 type Turn = OwnedMutexGuard<Option<Migration>>;
 
 impl Reshaper {
+    /// Migrates items for a while, if the reshape has a target. Answers whether the sources are ready for the hand-over.
     pub(super) async fn prepare_sources(
         &self,
         leader: &Leader,
@@ -139,6 +140,7 @@ impl Reshaper {
         Ok(())
     }
 
+    /// Hands over: stops the writes of the sources, sends the rest of their items, and logs that they have ended.
     pub(super) async fn end_sources(
         &self,
         leader: &Leader,
@@ -228,6 +230,7 @@ impl Reshaper {
         }
     }
 
+    /// Answers whether the sources have ended, as their confirmed leader.
     pub(super) async fn report_sources(
         &self,
         leader: &Leader,
@@ -246,6 +249,7 @@ async fn turn(leader: &Leader, deadline: Instant) -> Result<Turn, Refusal> {
     timeout_at(deadline, turn).await.map_err(|_| Refusal::NotExecuted)
 }
 
+/// Returns the timestamp at which the sources have ended. `None` while they serve.
 fn ended(leader: &Leader, reshape: &Reshape) -> Result<Option<Hlc>, Refusal> {
     let source = reshape.row.sources.first().ok_or(Refusal::StaleRoute)?;
     match leader.known(source.partition_id)? {

@@ -1,4 +1,4 @@
-//! Looking at all partitions and beginning reshapes, as the leader of the meta group. `reshape/balance.rs` has the rules.
+//! Looking at all partitions and beginning reshapes, as the leader of the meta group. `balance.rs` has the rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -159,7 +159,7 @@ impl Reshaper {
         }
     }
 
-    /// Returns whether it has begun.
+    /// Notes the reshape that `wish` asks for in the table's row. Returns whether it has begun.
     pub async fn begin_reshape(&self, table: &Table, wish: &Wish) -> Result<bool, Refusal> {
         let plan = |state: &CatalogState, newest: &Table, counters: &mut _| match wish.shape {
             // The group may be forming still, or may have begun to end since the wish.
@@ -176,7 +176,7 @@ impl Reshaper {
 }
 
 impl Memory {
-    /// What the leader of a partition does not know yet stays as it was.
+    /// Stores a partition's new measure. What its leader does not know yet stays as it was.
     fn take(&mut self, partition: PartitionId, new: Measure) {
         let held = self.measures.entry(partition).or_default();
         *held = Measure {
@@ -187,6 +187,7 @@ impl Memory {
         };
     }
 
+    /// Notes how a reshape has ended.
     /// Successors inherit the measures of their sources. Otherwise their groups would seem light for a window.
     fn note(&mut self, reshape: &ReshapeRow, end: End) {
         let sources = reshape.sources.iter().map(|source| source.partition_id);
@@ -213,6 +214,7 @@ impl Memory {
         }
     }
 
+    /// Drops what is known of partitions that are gone, and stops shunning those whose time is over.
     fn forget(&mut self, state: &CatalogState) {
         let all = state.tables.values().flat_map(|table| table.all_partitions());
         let living: BTreeSet<PartitionId> = all.map(|(_, row)| row.partition_id).collect();

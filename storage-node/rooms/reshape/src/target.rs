@@ -13,6 +13,8 @@ use tokio::time::Instant;
 use super::{Reshape, Reshaper};
 
 impl Reshaper {
+    /// Logs a parcel of migrated items, as the leader of the target's group.
+    ///
     /// # Errors
     /// [`Refusal::StaleRoute`] if the successor has begun with another migration, or is gone.
     pub(super) async fn fill_target(
@@ -43,6 +45,7 @@ impl Reshaper {
         Ok(ReshapeAnswer::Done)
     }
 
+    /// Logs that the target serves, as the leader of its group.
     pub(super) async fn open_target(
         &self,
         leader: &Leader,

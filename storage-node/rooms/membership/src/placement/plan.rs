@@ -44,6 +44,7 @@ pub(crate) struct Observed {
     pub(crate) lost: BTreeSet<NodeId>,
 }
 
+/// The disk space and the replicas of a node that is ready.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ObservedNode {
     /// Whether its disk has space for more.
