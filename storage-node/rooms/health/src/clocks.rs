@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Health;
 
-/// Pause between two comparisons. A wrong clock does no harm in between, see `checked_clock`.
+/// Pause between two comparisons. A wrong clock does no harm in between, see `storage-node/volume/src/checked_clock.rs`.
 const COMPARE_EVERY: Duration = Duration::from_secs(2);
 /// The pause between comparisons until the first peer answers.
 const FIRST_EVERY: Duration = Duration::from_millis(100);

@@ -1,7 +1,7 @@
 //! Gray failures: a node that still runs, but badly, gives its leaderships to others.
 //!
 //! Raft replaces a leader that is silent. It keeps one whose disk is slow, or whose heartbeats go out while no request of another
-//! node comes in. So the voters of each group ask each other how they are, and each judges itself (`health/fitness/judge.rs`).
+//! node comes in. So the voters of each group ask each other how they are, and each judges itself (`fitness/judge.rs`).
 
 pub mod judge;
 
@@ -21,6 +21,7 @@ use super::Health;
 const OFFER_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 impl Health {
+    /// Observes this node and its peers round by round, and offers its leaderships while it is unfit.
     pub(super) async fn watch_fitness(&self) {
         let judged = Notify::new();
         let watch = async {
@@ -107,6 +108,7 @@ impl Health {
         self.fitness.lock().is_fit(node)
     }
 
+    /// Returns what this node tells its peers about its disk, its links and its fitness to lead.
     pub fn vitals(&self) -> Vitals {
         let is_unfit = self.trouble().is_some();
         Vitals { is_unfit, ..self.fitness.lock().vitals() }

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use self::fitness::judge::Judge;
 use self::metrics::HealthMetrics;
 
+/// The room that watches this node's clock, disks and fitness, and moves its leaderships.
 pub struct Health {
     cluster: Arc<Cluster>,
     fitness: Mutex<Judge>,
@@ -38,6 +39,7 @@ impl Room for Health {
 }
 
 impl Health {
+    /// Creates the room for a node that is fit and does not drain.
     pub fn new(cluster: &Arc<Cluster>, metrics: HealthMetrics) -> Arc<Self> {
         Arc::new(Self {
             cluster: Arc::clone(cluster),

@@ -13,6 +13,7 @@ const CLOCK_SUSPECT: &str = "clock_suspect";
 /// `stator_unfit_to_lead{cause}`.
 const UNFIT_TO_LEAD: &str = "unfit_to_lead";
 
+/// The gauges of this node's clock and fitness. Clones share their values.
 #[derive(Clone, Default)]
 pub struct HealthMetrics {
     clock_ahead: Gauge<f64, AtomicU64>,
@@ -21,6 +22,7 @@ pub struct HealthMetrics {
 }
 
 impl HealthMetrics {
+    /// Creates the metrics, and adds them to `registry`.
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
         registry.register(

@@ -90,6 +90,7 @@ impl Health {
         obstacles.max_by_key(|obstacle| obstacle.extent)
     }
 
+    /// Returns an obstacle if a sync has been waiting for longer than [`HANGS_AFTER`].
     fn hanging_disk(&self) -> Option<Obstacle> {
         let waiting = self.cluster.replication.sync_times().waiting()?;
         (waiting > HANGS_AFTER).then(|| Obstacle {

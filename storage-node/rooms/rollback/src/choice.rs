@@ -52,6 +52,7 @@ impl Rollbacks {
         Ok(response)
     }
 
+    /// Asks all nodes about their volumes. With `pause_for`, each first pauses for that choice.
     async fn survey_volumes(&self, pause_for: Option<u64>) -> Result<Vec<Survey>, ApiError> {
         let nodes: Vec<NodeId> =
             self.cluster.other_nodes().chain([self.cluster.node_id()]).collect();
@@ -74,7 +75,7 @@ impl Rollbacks {
         Ok(surveys)
     }
 
-    /// `None` if the node is about to restart, or cannot make its state durable.
+    /// Reports on this node's volume. `None` if the node is about to restart, or cannot make its state durable.
     pub(super) async fn survey_volume(
         &self,
         guard: &Arc<RollbackGuard>,

@@ -26,10 +26,12 @@ pub trait RecordStore: Send + Sync {
     fn write(&self, record: &Record) -> io::Result<()>;
 }
 
+/// Keeps the record in the file `lineage` of a volume's directory.
 pub(super) struct RecordFile {
     pub(super) directory: PathBuf,
 }
 
+/// What the file holds: the record, and what shows a clone or an older log.
 #[derive(Serialize, Deserialize)]
 struct Contents {
     /// Since 1970. `None` if the file system keeps no creation times.
@@ -40,7 +42,7 @@ struct Contents {
 }
 
 impl RecordFile {
-    /// `None` if the file is missing or damaged.
+    /// Returns the log's synced position as the file records it. `None` if the file is missing or damaged.
     pub(super) fn synced_batch(&self) -> Option<SyncedBatch> {
         serde_json::from_slice::<Contents>(&fs::read(self.directory.join(FILE)).ok()?).ok()?.log
     }

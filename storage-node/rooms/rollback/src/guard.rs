@@ -47,6 +47,7 @@ impl RollbackGuard {
         Self::of(Arc::new(RecordFile { directory: directory.to_owned() }), node_id, run, restart)
     }
 
+    /// Creates a guard with a closed gate from the record in `store`. It ignores the record of another node id. `run` is random.
     pub fn of(
         store: Arc<dyn RecordStore>,
         node_id: NodeId,
@@ -73,6 +74,7 @@ impl RollbackGuard {
         RecordFile { directory: directory.to_owned() }.synced_batch()
     }
 
+    /// Returns the gate that keeps this node out of Raft until its volume has passed the check.
     pub fn gate(&self) -> &Arc<Gate> {
         &self.gate
     }

@@ -53,6 +53,7 @@ struct Envelope {
     question: Question,
 }
 
+/// What a node asks a peer about volumes.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 enum Question {
     Exchange(Knowledge),
@@ -67,6 +68,7 @@ enum Question {
     },
 }
 
+/// A peer's answer to a [`Question`].
 #[derive(Debug, Serialize, Deserialize)]
 enum Reply {
     /// `is_serving`: all groups of the peer have leaders.
@@ -78,6 +80,7 @@ enum Reply {
     Survey(Survey),
 }
 
+/// The room that compares the versions of volumes with peers, and recovers from a rollback.
 pub struct Rollbacks {
     cluster: Arc<Cluster>,
     health: Arc<Health>,
@@ -88,6 +91,7 @@ pub struct Rollbacks {
 }
 
 impl Rollbacks {
+    /// Creates the room. It checks nothing before [`Self::start_rollback_guard`].
     pub fn new(
         cluster: &Arc<Cluster>,
         health: &Arc<Health>,
@@ -175,7 +179,7 @@ impl Rollbacks {
         })
     }
 
-    /// The error is never [`LineageAnswer::Said`].
+    /// Asks `peer`, which may be this node, and waits at most `limit`. The error is never [`LineageAnswer::Said`].
     async fn ask_about_volumes(
         &self,
         peer: NodeId,
@@ -275,6 +279,7 @@ impl Rollbacks {
             .collect()
     }
 
+    /// Saves the record when it changes, and advances the volume's version while its logs change.
     /// `covered` is the state of the logs at the last version. A node whose logs stand still does not advance, so a rollback that has
     /// had no effect yet is no fork.
     async fn keep_saving(

@@ -24,7 +24,7 @@ impl Lineage {
         }
     }
 
-    /// `None` if neither descends from the other.
+    /// Orders two versions by descent. `None` if neither descends from the other.
     pub(crate) fn compare(&self, other: &Self) -> Option<Ordering> {
         let shared = self.generation.min(other.generation);
         match (self.run_at(shared), other.run_at(shared)) {

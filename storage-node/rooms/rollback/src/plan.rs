@@ -24,6 +24,7 @@ pub(super) struct Survey {
     pub(super) replicas: BTreeMap<u32, Replica>,
 }
 
+/// The end of one replica's log, and the voters of its group.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Replica {
     pub(super) last: TermAndIndex,

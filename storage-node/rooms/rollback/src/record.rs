@@ -15,6 +15,7 @@ const LINEAGES_MAX: usize = 512;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Record {
+    /// The versions of volumes that this node knows, and the last choice.
     pub knowledge: Knowledge,
     /// Why the node stays out. Only a refill or a choice ends that.
     pub verdict: Option<Verdict>,
@@ -33,6 +34,7 @@ pub struct Record {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Knowledge {
+    /// The node that has this knowledge.
     pub node_id: NodeId,
     /// The latest known version of each volume since `choice`, by node id. Each was synced on its volume before anybody heard of it.
     pub lineages: BTreeMap<NodeId, Lineage>,
@@ -55,6 +57,7 @@ pub(crate) struct Choice {
     pub(crate) floors: BTreeMap<u32, TermAndIndex>,
 }
 
+/// Why a node stays out of Raft, and when it found that out.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Verdict {
@@ -63,7 +66,7 @@ pub struct Verdict {
     pub(crate) found_at_millis: u64,
 }
 
-/// Numbers are node ids, except for `group`.
+/// What shows that a volume is not current. Numbers are node ids, except for `group`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Cause {
@@ -85,6 +88,7 @@ impl Cause {
 }
 
 impl Choice {
+    /// Returns the key that orders choices. The later choice has the greater one.
     pub(crate) fn rank(&self) -> (u64, u64) {
         (self.number, self.id)
     }

@@ -71,6 +71,7 @@ impl Rollbacks {
         }
     }
 
+    /// Returns the final obstacle to serving that a rollback causes. `None` unless the node stays out.
     pub fn as_obstacle(&self) -> Option<Obstacle> {
         self.rollback().map(|(_, reason)| Obstacle {
             reason,

@@ -27,6 +27,7 @@ const AGAIN_AFTER: Duration = Duration::from_millis(300);
 /// The most entries by which the index lies ahead: what a group writes within a second or less.
 const LEAD_MAX: u64 = 4_096;
 
+/// The result of comparing one piece of a replica.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// Another replica has the same digest.
@@ -46,6 +47,7 @@ pub(super) struct Comparer {
 }
 
 impl Comparer {
+    /// Compares the piece of `group` that begins at `start` with the replicas of `voters`.
     pub(super) async fn compare(
         &mut self,
         scrubber: &Scrubber,

@@ -3,7 +3,8 @@
 //! A pass verifies the engine's files, and then [`compare`]s each replica with the others of its group. A node only ever judges
 //! itself. Damage leads to a [`repair`].
 //!
-//! The messages between nodes are in `message/scrub.rs`. `commands/scrub.rs` is a client of the admin API.
+//! The messages between nodes are in `storage-node/catalog/src/message/scrub.rs`.
+//! `storage-node/src/commands/scrub.rs` is a client of the admin API.
 
 mod compare;
 mod metrics;
@@ -40,6 +41,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(200);
 /// The pause after an error that says nothing about the data.
 const AGAIN_AFTER: Duration = Duration::from_secs(10);
 
+/// The room that runs the passes of the scrub, and arranges the repair of damage.
 pub struct Scrubber {
     cluster: Arc<Cluster>,
     health: Arc<Health>,
@@ -49,6 +51,7 @@ pub struct Scrubber {
 }
 
 impl Scrubber {
+    /// Creates the room. It scrubs nothing before [`Self::start_scrub`].
     pub fn new(cluster: &Arc<Cluster>, health: &Arc<Health>) -> Arc<Self> {
         Arc::new(Self {
             cluster: Arc::clone(cluster),
@@ -85,6 +88,7 @@ impl Scrubber {
         ScrubResponse { nodes: join_all(begun).await }
     }
 
+    /// Answers a peer that asks for a hurried pass, or for the digest of a piece.
     #[boxed]
     pub async fn scrub_for_peer(&self, request: ScrubRequest) -> Result<ScrubAnswer, Refusal> {
         let scrub = self.state.get().ok_or(Refusal::NotExecuted)?;
@@ -270,6 +274,7 @@ impl Scrubber {
         }
     }
 
+    /// Persists the scrub's record on a blocking thread, if it has changed. Returns whether it is persisted.
     #[boxed]
     pub async fn save_scrub(&self, scrub: &Arc<Scrub>) -> bool {
         if scrub.is_saved() {
@@ -279,6 +284,7 @@ impl Scrubber {
         self.cluster.tasks.spawn_blocking("save scrub", move || scrub.save()).await.unwrap_or(false)
     }
 
+    /// Returns the scrub of this node's volume. `None` before [`Self::start_scrub`].
     pub fn state(&self) -> Option<&Arc<Scrub>> {
         self.state.get()
     }

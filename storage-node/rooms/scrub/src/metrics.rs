@@ -9,6 +9,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 use super::record::{Findings, Record};
 
+/// The findings of the scrub, the age of its last pass, and whether the node is damaged.
 #[derive(Default)]
 pub(super) struct ScrubMetrics {
     findings: Family<[(&'static str, &'static str); 1], Counter>,

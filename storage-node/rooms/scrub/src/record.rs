@@ -32,6 +32,7 @@ pub(crate) struct Record {
     pub(super) findings: Findings,
 }
 
+/// How many damaged files, diverged replicas and disputes the scrub has found on this volume.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Findings {
@@ -172,6 +173,7 @@ impl Record {
         Some(self.last.insert(pass))
     }
 
+    /// Records damage that the node `node_id` has found.
     /// Returns whether the damage is new. A later finding never replaces a diverged replica, whose
     /// reads must stay blocked.
     pub(super) fn note_damage(&mut self, node_id: u64, damage: Damage) -> bool {
@@ -199,6 +201,7 @@ impl Record {
         *self = Self { since_millis: now, repaired, findings: self.findings, ..Self::default() };
     }
 
+    /// Returns the time since the last pass ended, or since the record began if none has.
     pub(super) fn age(&self, now: u64) -> Duration {
         let ended = self.last.as_ref().and_then(|last| last.ended_at_millis);
         Duration::from_millis(now.saturating_sub(ended.unwrap_or(self.since_millis)))

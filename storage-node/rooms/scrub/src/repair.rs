@@ -2,7 +2,8 @@
 //! lost its volume.
 //!
 //! 1. The damaged node keeps running, and asks the peers in its groups to scrub their own data.
-//! 2. Once their replicas prove healthy, it restarts. It asks a peer before it opens its engine (`identity/bootstrap/renewal.rs`).
+//! 2. Once their replicas prove healthy, it restarts. It asks a peer before it opens its engine
+//!    (`storage-node/volume/src/identity/bootstrap/renewal.rs`).
 //! 3. That peer checks the conditions again, and has the catalog replace the node. The catalog replaces one node at a time.
 //! 4. Only then does the damaged node remove anything.
 

@@ -17,8 +17,11 @@ use super::state::Scrub;
 /// What a node needs to record and repair damage.
 #[derive(Clone)]
 pub struct Repair {
+    /// The scrub of the volume, which records the damage.
     pub scrub: Arc<Scrub>,
+    /// Knows the volume's identity, and asks the peers for a repair.
     pub bootstrap: Arc<Bootstrap>,
+    /// Dates findings and repairs.
     pub clock: Arc<dyn WallClock>,
 }
 

@@ -22,6 +22,7 @@ const FRESH_FILE: &str = "scrub.new";
 
 /// The scrub of one volume. It exists before the engine is open, and after it has failed.
 pub struct Scrub {
+    /// The scrub's configuration, such as the period of its passes.
     pub options: ScrubOptions,
     directory: PathBuf,
     record: Mutex<Record>,
@@ -63,6 +64,7 @@ impl Scrub {
         })
     }
 
+    /// Returns the passes, the damage and the last repair, for the admin API.
     pub fn status(&self) -> ScrubStatus {
         let record = self.record.lock();
         ScrubStatus {

@@ -15,6 +15,7 @@ use super::Status;
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Status {
+    /// Returns the metrics of every node, or the reason why a node's are missing.
     #[boxed]
     pub async fn metrics_of_nodes(&self) -> Vec<ProcessMetrics> {
         let asked = self.cluster.nodes().into_iter().map(|node| async move {
@@ -33,6 +34,7 @@ impl Status {
         }
     }
 
+    /// Returns this node's metrics in the OpenMetrics text format.
     pub fn own_metrics(&self) -> String {
         let mut text = String::new();
         if let Err(error) = encode(&mut text, &self.registry) {

@@ -29,15 +29,25 @@ use self::metrics::Surveyed;
 /// A follower that lacks no more entries than this has caught up: they are in flight.
 const CAUGHT_UP_ENTRIES_MAX: u64 = 64;
 
+/// The room that gathers this node's report, readiness and gauges from the other rooms.
 pub struct Status {
+    /// Has this node's identity, catalog, groups and disks.
     pub cluster: Arc<Cluster>,
+    /// Reports the state of the backup store.
     pub archive: Arc<Archive>,
+    /// Reports the progress of backfills.
     pub indexes: Arc<Indexes>,
+    /// Reports on backups while this node leads the meta group.
     pub backups: Arc<Backups>,
+    /// Knows this node's rack.
     pub membership: Arc<Membership>,
+    /// Reports this node's obstacles and its fitness to lead.
     pub health: Arc<Health>,
+    /// Reports the passes of the scrub, and damage.
     pub scrubber: Arc<Scrubber>,
+    /// Reports whether this node's volume was rolled back.
     pub rollbacks: Arc<Rollbacks>,
+    /// The newest survey, from which the gauges are read.
     pub surveyed: Surveyed,
     /// All metrics of the node.
     pub registry: Arc<Registry>,
@@ -70,6 +80,7 @@ impl Status {
             .or_else(|| self.cluster.master_key_warning())
     }
 
+    /// Returns this node's entry in the status of the cluster.
     pub fn node_status(&self) -> NodeStatus {
         let obstacle = self.obstacle();
         let disk = self.cluster.disks.own.status();
@@ -108,10 +119,12 @@ impl Status {
         }
     }
 
+    /// Returns [`Self::node_report`] as JSON, which is how peers receive it.
     pub fn node_report_json(&self) -> Bytes {
         Bytes::from(serde_json::to_vec(&self.node_report()).unwrap_or_default())
     }
 
+    /// Returns what this node tells its peers about itself and the groups that it leads.
     pub fn node_report(&self) -> NodeReport {
         let groups = self.cluster.groups.all();
         let led = groups.values().map(|local| &local.replica);

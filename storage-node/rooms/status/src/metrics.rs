@@ -1,6 +1,6 @@
 //! Gauges that follow from the state of the node: tables, groups, other nodes, indexes.
 //!
-//! `status/survey.rs` replaces the whole [`Survey`] every second. So no request pays for these gauges, and a series ends with
+//! `survey.rs` replaces the whole [`Survey`] every second. So no request pays for these gauges, and a series ends with
 //! the table or the node that it describes.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,6 +32,7 @@ pub(crate) struct Survey {
     pub(crate) backfills: BTreeMap<(Arc<str>, String), f64>,
 }
 
+/// How many groups the cluster has, and how many this node leads or sees in trouble.
 #[derive(Debug, Default)]
 pub(crate) struct GroupCounts {
     /// All groups of the cluster.
@@ -45,6 +46,7 @@ pub(crate) struct GroupCounts {
     pub(crate) leaderless_for: Duration,
 }
 
+/// Whether another node is silent, and how far its replicas lag.
 #[derive(Debug, Default)]
 pub(crate) struct PeerLag {
     pub(crate) is_silent: bool,

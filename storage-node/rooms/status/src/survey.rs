@@ -1,4 +1,4 @@
-//! Looking at the node's groups and outboxes, for the gauges of `status/metrics.rs`. It asks no other node.
+//! Looking at the node's groups and outboxes, for the gauges of `metrics.rs`. It asks no other node.
 //!
 //! Only the leader of a group reports on its followers and its outboxes. So each is counted once in the cluster.
 

@@ -26,12 +26,18 @@ const REST_FIRST: Duration = Duration::from_secs(30);
 const REST_MAX: Duration = Duration::from_secs(480);
 const PROBATION: Duration = Duration::from_secs(600);
 
+/// The reason why a node should not lead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UnfitReason {
+    /// The node's disk syncs much more slowly than those of other nodes.
     Disk,
+    /// Calls between the node and its peers fail.
     Network,
+    /// The node's process was paused, so its peers may have elected other leaders.
     Pause,
+    /// The node's engine has failed to read some of its data.
     Damage,
+    /// The node lacks the master key.
     MasterKey,
 }
 
@@ -49,6 +55,7 @@ impl UnfitReason {
         }
     }
 
+    /// Returns the reason as a clause about the node, for status reports.
     pub fn text(self) -> &'static str {
         match self {
             Self::Disk => "its disk is much slower than those of other nodes",
@@ -73,6 +80,7 @@ pub(crate) struct Round {
     pub(crate) suspicions: u64,
 }
 
+/// Judges one node's fitness to lead, from the rounds that it has observed.
 #[derive(Debug, Default)]
 pub(crate) struct Judge {
     me: NodeId,
@@ -124,6 +132,7 @@ impl Judge {
         self.others.get(&node).is_some_and(|vitals| !vitals.is_unfit)
     }
 
+    /// Adds the observations of a round, and judges the node again.
     pub(crate) fn take(&mut self, round: Round) {
         let Round { at, asked, answers, sync, suspicions } = round;
         let was_cut_off = self.is_cut_off();
@@ -178,7 +187,7 @@ impl Judge {
         }
     }
 
-    /// Requires at least two silent peers. With only one, it is more likely that the peer is dead.
+    /// Whether no peer answers this node. It takes two silent peers: with only one, it is more likely that the peer is dead.
     fn is_cut_off(&self) -> bool {
         let mut missed = self.own.missed.values();
         self.was_answered && missed.len() > 1 && missed.all(|missed| *missed >= ROUNDS_IN_A_ROW)
