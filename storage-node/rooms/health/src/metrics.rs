@@ -37,7 +37,7 @@ impl HealthMetrics {
         );
         registry.register(
             UNFIT_TO_LEAD,
-            "1 while this node avoids leadership because of its disk, the network or a pause",
+            "1 while this node avoids leadership because of its disk, the network, a pause, damaged data or a missing master key",
             metrics.unfit.clone(),
         );
         metrics
