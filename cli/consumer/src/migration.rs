@@ -50,15 +50,23 @@ use crate::state::{Entry, StateTable};
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 const TABLE_CHECK_PERIOD: Duration = Duration::from_secs(5);
 
+/// The settings and clients with which one process runs a migration.
 pub struct Migration {
+    /// Calls the source's DynamoDB API.
     pub source: Arc<Client>,
+    /// Calls the source's DynamoDB Streams.
     pub source_streams: Arc<Client>,
+    /// The name of the table at the source's endpoint.
     pub source_table: String,
+    /// Calls the target's DynamoDB API.
     pub target: Arc<Client>,
+    /// The name of the table at the target's endpoint.
     pub table: String,
     /// At the target's endpoint.
     pub state: StateTable,
+    /// Whether the migration may enable the source's stream if it is off.
     pub enable_stream: bool,
+    /// Limits the reads of the source table.
     pub read_rate: ReadRate,
     /// A resumed migration keeps the number that it began with.
     pub segments: u16,
@@ -66,13 +74,18 @@ pub struct Migration {
     pub stream_retention: Duration,
     /// The source's writers have stopped.
     pub finish: bool,
+    /// Owns the tasks that the migration starts.
     pub tasks: TaskOwner,
+    /// The migration publishes its progress here.
     pub progress: watch::Sender<Progress>,
 }
 
+/// Why a migration has returned without an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
+    /// The migration is done, so the application can use the target.
     Done,
+    /// The process was asked to stop. Another one can resume the migration.
     Stopped,
 }
 
@@ -215,7 +228,7 @@ impl Migration {
         Err(error)
     }
 
-    /// Done invites the application to the target, so that must not have been deleted since.
+    /// Fails if the target table has been deleted. Users take the phase Done as the signal to use that table.
     async fn check_target_exists(&self) -> Result<()> {
         let request = json!({"TableName": self.table});
         match self.target.read::<IgnoredAny>("DescribeTable", &request).await {

@@ -40,7 +40,9 @@ use crate::state::StateTable;
 /// Where a consumer without checkpoints begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Start {
+    /// Begins at the oldest record that the stream still has.
     TrimHorizon,
+    /// Skips the records that the stream already has.
     Latest,
     /// Skips the records that were created before this second.
     At(Timestamp),
@@ -55,9 +57,11 @@ pub enum OnExpiry {
     Fail,
 }
 
+/// The error for records that left the stream before the consumer read them.
 #[derive(Debug, thiserror::Error)]
 #[error("records of shard {shard_id} expired before they were read")]
 pub struct RecordsExpired {
+    /// The shard that lost the records.
     pub shard_id: String,
 }
 
@@ -65,12 +69,17 @@ pub struct RecordsExpired {
 pub struct Reader {
     /// The endpoint of DynamoDB Streams.
     pub streams: Arc<Client>,
+    /// The name of the table whose stream is read.
     pub table: String,
+    /// The stream to read. Existing checkpoints must belong to it.
     pub stream_arn: String,
     /// The reader owns the entries `control`, `status`, `shard/…` and `worker/…`.
     pub state: StateTable,
+    /// Where the consumer begins if it has no checkpoints.
     pub start: Start,
+    /// What the reader does when records have expired unread.
     pub on_expiry: OnExpiry,
+    /// Owns the tasks that the reader starts.
     pub tasks: TaskOwner,
     /// The reader publishes the status of the whole consumer here, about every two seconds. The first value follows once all
     /// shards have their starting positions.
@@ -102,14 +111,19 @@ impl Reader {
     }
 }
 
+/// Why [`Reader::run`] has returned without an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
+    /// The caller cancelled the token `stop`.
     Stopped,
+    /// The stream is disabled, and all its shards have been read to their end.
     StreamEnded,
 }
 
+/// One record of a stream.
 #[derive(Clone, Debug)]
 pub struct Record {
+    /// The record's position in its shard: a decimal number that grows.
     pub sequence_number: String,
     /// `ApproximateCreationDateTime`.
     pub created: Timestamp,
@@ -128,6 +142,7 @@ pub struct Shard {
 }
 
 impl Shard {
+    /// Returns the `ShardId` that DynamoDB Streams has given the shard.
     #[must_use]
     pub fn id(&self) -> &str {
         &self.id
@@ -139,6 +154,7 @@ impl Shard {
         self.progress.lease().state
     }
 
+    /// Returns the handle through which a processor sets checkpoints and reports failures.
     #[must_use]
     pub fn progress(&self) -> Progress {
         self.progress.clone()

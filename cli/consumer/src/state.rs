@@ -13,6 +13,7 @@ use stator_client::{CallError, Client};
 use stator_model::error::ErrorCode;
 use tokio::time::{Instant, sleep};
 
+/// The name of the state table, unless a flag names another.
 pub const DEFAULT_TABLE: &str = "stator-consumers";
 const CREATION_TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -32,10 +33,14 @@ pub(crate) struct TableMissing(String);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Version(String);
 
+/// One entry of a consumer, as read from the state table.
 #[derive(Clone, Debug)]
 pub struct Entry<T> {
+    /// The name within the consumer, such as `status`.
     pub name: String,
+    /// The version that was read. A conditional write names it.
     pub version: Version,
+    /// The decoded JSON document.
     pub value: T,
 }
 

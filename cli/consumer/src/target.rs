@@ -28,14 +28,19 @@ use crate::reader::Record;
 /// Where the records come from.
 #[derive(Clone, Debug)]
 pub struct Source {
+    /// The name of the trigger.
     pub trigger: String,
+    /// The name of the table that changed.
     pub table: String,
+    /// The ARN of the table's stream.
     pub stream_arn: String,
+    /// The Region of the table.
     pub region: String,
 }
 
 /// Records of one shard, in their order.
 pub struct Batch<'a> {
+    /// The shard that the records come from.
     pub shard_id: &'a str,
     /// Empty in the final call of a tumbling window.
     pub records: &'a [Record],

@@ -38,7 +38,9 @@ use crate::target::{Batch, Failure, Source, Target};
 
 /// The keys of a trigger's [`crate::reader::Status::counts`].
 pub const DELIVERED: &str = "delivered";
+/// The key that counts the records which match no filter.
 pub const FILTERED: &str = "filtered";
+/// The key that counts the records which the trigger has stopped trying to deliver.
 pub const GIVEN_UP: &str = "givenUp";
 
 /// Delivers the records of the shards that a [`crate::reader::Reader`] hands to it.

@@ -20,33 +20,49 @@ pub(super) const FINISH: &str = "finish";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Progress {
+    /// How far the migration has got.
     pub phase: Phase,
+    /// The name of the table at the source's endpoint.
     pub source_table: String,
+    /// The name of the table at the target's endpoint.
     pub table: String,
+    /// The items that the scan has written to the target so far.
     pub copied_items: u64,
     /// The source's own count, which may be hours old.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub estimated_items: Option<u64>,
+    /// The age of the oldest change that is not in the target. `None` while it is not measured.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lag_millis: Option<u64>,
     /// The source's items in the latest comparison.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub compared_items: Option<u64>,
+    /// The items that all comparisons have corrected in the target. `None` before the first comparison.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub repaired_items: Option<u64>,
+    /// Notes for the user, or the error that ended the last process.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
+    /// When a process last wrote this entry.
     pub updated_at: Timestamp,
 }
 
+/// How far a migration has got, as users see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
+    /// The migration checks the source and creates the target.
     Preparing,
+    /// The migration scans the source and writes its items to the target.
     Copying,
+    /// The migration applies the source's stream to the target. The lag is large or unknown.
     Replaying,
+    /// The migration applies the stream with a small lag, so the user can stop the source's writers.
     ReadyToSwitch,
+    /// The migration compares all items of both tables.
     Comparing,
+    /// Both tables had equal items, and the application can use the target.
     Done,
+    /// The migration has met an error that a retry would meet again.
     Failed,
 }
 
@@ -54,9 +70,15 @@ pub enum Phase {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Finish {
     /// The user says that the source's writers have stopped.
-    Requested { at: Timestamp },
+    Requested {
+        /// When the user said so.
+        at: Timestamp,
+    },
     /// A table has changed since then. A pause of a writer proves nothing, so the user has to say it again.
-    Withdrawn { reason: String },
+    Withdrawn {
+        /// What has changed, in words for the user.
+        reason: String,
+    },
 }
 
 /// The entry `plan`.
@@ -86,6 +108,7 @@ pub(super) enum Stage {
 }
 
 impl Progress {
+    /// Returns the progress of a migration that has not begun.
     #[must_use]
     pub fn new(source_table: &str, table: &str) -> Self {
         Self {
@@ -113,7 +136,7 @@ impl Progress {
         Self { phase, lag_millis: None, message, ..self }
     }
 
-    /// What remains true when no process runs.
+    /// Records how the process has ended. Clears the lag, and after an error ReadyToSwitch: both need a running process.
     pub(super) fn end(&mut self, outcome: &Result<()>) {
         self.lag_millis = None;
         let Err(error) = outcome else { return };

@@ -10,13 +10,17 @@ use tokio::sync::watch;
 
 use super::{Phase, Progress};
 
+/// Collects the gauges of one migration.
 #[derive(Debug)]
 pub struct Metrics {
+    /// The value of the label `migration`.
     pub name: String,
+    /// Receives the progress that the migration publishes.
     pub progress: watch::Receiver<Progress>,
 }
 
 impl Metrics {
+    /// Returns a registry with this collector alone.
     #[must_use]
     pub fn registry(self) -> Registry {
         let mut registry = Registry::default();

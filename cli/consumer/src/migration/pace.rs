@@ -12,7 +12,9 @@ const BURST: Duration = Duration::from_secs(1);
 /// How fast the source may be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadRate {
+    /// A share of the table's read capacity, from 1 to 100 percent.
     PercentOfCapacity(u8),
+    /// A fixed number of read units per second.
     UnitsPerSecond(u64),
 }
 

@@ -14,11 +14,15 @@ const BLOCKED_MAX: usize = 50;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Status {
+    /// The name of the table whose stream is read.
     pub table: String,
+    /// The stream that the checkpoints belong to.
     pub stream_arn: String,
     /// A worker writes the entry at least every 10 seconds.
     pub updated_at: Timestamp,
+    /// Whether a user has paused all workers.
     pub paused: bool,
+    /// The number of workers that are alive.
     pub workers: u32,
     /// The shards that have not been read to their end.
     pub shards: u32,
@@ -26,34 +30,49 @@ pub struct Status {
     pub lag_millis: Option<u64>,
     /// All records that were in the stream at this time, by the workers' clocks, are done.
     pub caught_up_at: Option<Timestamp>,
+    /// The processor's counters by name, summed over all shards.
     pub counts: BTreeMap<String, u64>,
+    /// `None` if no record has expired unread.
     pub expired: Option<Expired>,
+    /// The latest error of any worker. It stays after the worker has recovered.
     pub last_error: Option<LastError>,
+    /// The batches that are being retried: one for each shard, and 50 at most.
     pub blocked: Vec<Blocked>,
 }
 
+/// The losses of records that expired before the consumer read them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Expired {
     /// How often a shard has lost unread records.
     pub times: u64,
+    /// When a worker noticed the latest loss.
     pub last_at: Timestamp,
 }
 
+/// The latest error of a worker or of the whole consumer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LastError {
+    /// When the error occurred, by the worker's clock.
     pub at: Timestamp,
+    /// The text of the error.
     pub message: String,
 }
 
+/// A batch that keeps failing, and so holds back the checkpoint of its shard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Blocked {
+    /// The shard that the batch comes from.
     pub shard_id: String,
+    /// The sequence number of the batch's first record.
     pub sequence_number: String,
+    /// The failed attempts so far.
     pub attempts: u64,
+    /// When the first attempt failed.
     pub since: Timestamp,
+    /// The error of the latest attempt.
     pub message: String,
 }
 

@@ -13,7 +13,7 @@ use stator_client::{CallError, Client};
 
 use super::Record;
 
-/// Amazon's, which no call tells.
+/// How long Amazon DynamoDB keeps records. It applies unless the endpoint reports its own retention, as Stator does.
 const RETENTION_SECONDS: u64 = 24 * 60 * 60;
 /// Stator holds a GetRecords this long if there is no record. Other endpoints ignore the member.
 const WAIT_MILLIS: u64 = 2_000;

@@ -6,14 +6,20 @@ use std::path::PathBuf;
 use anyhow::{Result, bail};
 use serde::Deserialize;
 
+/// The kind of a target, with its settings.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub enum TargetConfig {
+    /// An HTTP service that gets each batch as Lambda's event.
     Http(HttpConfig),
+    /// An HTTP service that gets the records as CloudEvents.
     CloudEvents(HttpConfig),
+    /// A Kafka topic.
     Kafka(KafkaConfig),
+    /// Files in an object store or a local folder.
     Files(FilesConfig),
 }
 
+/// The URL, timeout, headers and certificates of an HTTP target.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "PascalCase")]
 pub struct HttpConfig {
@@ -23,6 +29,7 @@ pub struct HttpConfig {
     pub(super) tls_dir: Option<PathBuf>,
 }
 
+/// The brokers, topic and credentials of a Kafka target.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "PascalCase")]
 pub struct KafkaConfig {
@@ -34,6 +41,7 @@ pub struct KafkaConfig {
     pub(super) credentials_dir: Option<PathBuf>,
 }
 
+/// The location and credentials of a target that writes files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "PascalCase")]
 pub struct FilesConfig {

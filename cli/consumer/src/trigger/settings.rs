@@ -21,12 +21,16 @@ const ENVELOPE_BYTES: usize = 2048;
 const FILTERS_MAX: usize = 5;
 const PATTERN_CHARS_MAX: usize = 4096;
 
+/// The checked settings of a trigger, with defaults filled in.
 #[derive(Debug)]
 pub struct Settings {
+    /// The name of the table whose changes are delivered.
     pub table: String,
     /// `None` means the table's latest stream.
     pub stream_arn: Option<String>,
+    /// Where the trigger begins if it has no checkpoints.
     pub start: Start,
+    /// Whether a worker resumes or pauses the trigger at its start. `None` leaves the trigger as it is.
     pub enabled: Option<bool>,
     pub(super) function_name: Option<String>,
     pub(super) target: TargetConfig,
