@@ -53,12 +53,15 @@ const EXIT_CODES: &str = "Exit codes: 0 success, 1 failure, 2 usage error, 3 neg
 #[command(name = "stator", version, about = "A client for DynamoDB-compatible tables")]
 #[command(after_help = EXIT_CODES)]
 pub struct Cli {
+    /// Where the database is, and who calls it.
     #[command(flatten)]
     pub connection: Connection,
+    /// The command to run.
     #[command(subcommand)]
     pub command: Command,
 }
 
+/// The commands of `stator`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Show nodes, replica groups and caches, and any problems with their remedies.
@@ -139,7 +142,9 @@ pub enum Command {
 /// For whom a result is printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Output {
+    /// Text for people.
     Table,
+    /// JSON for programs.
     Json,
 }
 
@@ -156,6 +161,7 @@ impl Cli {
     }
 }
 
+/// The flags of `stator import`.
 #[derive(Debug, Args)]
 pub struct ImportOptions {
     /// The table. It must exist.
@@ -218,6 +224,7 @@ impl ImportOptions {
     }
 }
 
+/// The flags of `stator export`.
 #[derive(Debug, Args)]
 pub struct ExportOptions {
     /// The table.
@@ -243,6 +250,7 @@ pub struct ExportOptions {
     pub consistent: bool,
 }
 
+/// The flags of `stator recover`.
 #[derive(Debug, Args)]
 pub struct RecoverOptions {
     /// The location of the lost cluster: the folder in the backup store that is named after the cluster's id.
@@ -262,6 +270,7 @@ pub enum FileFormat {
     DynamodbJson,
     /// `{"id":"a"}`: for other programs. Sets and binary values lose their type.
     Json,
+    /// Comma-separated values, one item a row.
     Csv,
     /// CSV for spreadsheets: with a byte-order mark, and with formulas escaped.
     Spreadsheet,

@@ -54,6 +54,7 @@ pub struct Counted<R> {
 }
 
 impl<R> Counted<R> {
+    /// Wraps `source`, so that each byte read advances `bar` by one.
     pub fn new(source: R, bar: ProgressBar) -> Self {
         Self { source, bar }
     }

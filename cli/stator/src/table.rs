@@ -15,7 +15,9 @@ const NAMES_SHOWN_MAX: usize = 10;
 /// A table that can be read and written.
 #[derive(Debug)]
 pub struct Table {
+    /// The name that requests use for the table.
     pub name: String,
+    /// The attributes of the primary key.
     pub keys: TableKeys,
     /// As the service last counted them, hours ago perhaps.
     pub item_count: u64,

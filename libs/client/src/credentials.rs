@@ -20,9 +20,12 @@ const DEFAULT_REGION: &str = "us-east-1";
 /// Far beyond any real one.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
+/// The source of the key that signs a client's requests.
 #[derive(Clone)]
 pub enum Credentials {
+    /// A fixed access key.
     Key(AccessKey),
+    /// Temporary keys of a role, renewed before they expire.
     Role(Arc<Role>),
 }
 

@@ -39,15 +39,21 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// An endpoint, and who calls it.
 #[derive(Clone)]
 pub struct Client {
+    /// Sends the requests, and keeps the connections.
     pub http: HttpClient,
     /// A URL without a slash at its end.
     pub endpoint: String,
     /// As messages call the endpoint.
     pub name: String,
+    /// The Region that requests are signed for.
     pub region: String,
+    /// The service that requests are signed for, such as `dynamodb`.
     pub service: &'static str,
+    /// Where the key for signing comes from.
     pub credentials: Credentials,
+    /// Gives the time for signatures.
     pub clock: SharedClock,
+    /// How long a failed call is retried.
     pub patience: Patience,
 }
 
@@ -69,14 +75,28 @@ pub enum CallError {
     /// A failure without one of DynamoDB's codes: of the admin API, IAM or STS.
     #[error("{0}")]
     Declined(String),
+    /// No answer has arrived.
     #[error("{endpoint} does not answer: {reason}")]
-    Unreachable { endpoint: String, reason: String, outage: Outage },
+    Unreachable {
+        /// The endpoint, as messages call it.
+        endpoint: String,
+        /// The error with its causes.
+        reason: String,
+        /// How far the call got, which tells whether it may have been executed.
+        outage: Outage,
+    },
     /// Something answers, and does not know the path or sends something else.
     #[error("{endpoint} does not serve {path}")]
-    NotServed { endpoint: String, path: String },
+    NotServed {
+        /// The endpoint, as messages call it.
+        endpoint: String,
+        /// What the client asked for.
+        path: String,
+    },
 }
 
 impl CallError {
+    /// Returns the error for a request to `endpoint` that got no answer.
     pub fn unreachable(endpoint: &str, error: &ClientError) -> Self {
         Self::Unreachable {
             endpoint: endpoint.to_owned(),
@@ -85,6 +105,7 @@ impl CallError {
         }
     }
 
+    /// Whether the service has refused the request with `code`.
     #[must_use]
     pub fn has_code(&self, code: ErrorCode) -> bool {
         matches!(self, Self::Refused(error) if error.code == code)

@@ -5,8 +5,10 @@ use std::io::{self, ErrorKind};
 use rustls::CertificateError::{BadSignature, UnknownIssuer};
 use stator_kit::http::ClientError;
 
+/// The step at which a call without an answer failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outage {
+    /// No connection could be opened.
     NoConnection,
     /// The port does not speak TLS, or the handshake failed for a reason other than the certificate.
     Tls,
@@ -21,6 +23,7 @@ pub enum Outage {
 }
 
 impl Outage {
+    /// Returns the step at which the HTTP client failed.
     pub fn of(error: &ClientError) -> Self {
         let ClientError::NotSent(cause) = error else { return Self::NoAnswer };
         let cause = cause.downcast_ref::<io::Error>();

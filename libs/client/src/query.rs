@@ -7,6 +7,7 @@ use stator_model::{ApiError, ErrorCode};
 
 use super::{ATTEMPT_MAX, CallError, Client, xml};
 
+/// The content type of a request in the query protocol.
 pub const FORM: &str = "application/x-www-form-urlencoded";
 
 /// A successful answer. It has no `Debug`, because it may contain a secret.
@@ -27,6 +28,7 @@ pub fn iam_form(action: &str, members: &[(&str, &str)]) -> Bytes {
     form(action, "2010-05-08", members)
 }
 
+/// Returns the body of a request for `action`, in this `version` of the API.
 pub fn form(action: &str, version: &str, members: &[(&str, &str)]) -> Bytes {
     let mut form = form_urlencoded::Serializer::new(String::new());
     form.append_pair("Action", action).append_pair("Version", version);
@@ -34,6 +36,7 @@ pub fn form(action: &str, version: &str, members: &[(&str, &str)]) -> Bytes {
 }
 
 impl Xml {
+    /// Returns the XML of a successful answer to `action`, or the error that the answer holds. Messages name `endpoint`.
     pub fn of(answer: &Response<Bytes>, action: &str, endpoint: &str) -> Result<Self, CallError> {
         let (status, xml) = (answer.status(), Self(String::from_utf8_lossy(answer.body()).into()));
         if status.is_success() && xml.0.contains(&format!("<{action}Response")) {

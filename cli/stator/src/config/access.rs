@@ -7,6 +7,7 @@ use stator_policy::{Key, Principal};
 
 use super::Output;
 
+/// The commands of `stator access`.
 #[derive(Debug, Subcommand)]
 pub enum AccessCommand {
     /// Show whether a request is allowed, and why. It asks the cluster, or works offline if you name policy files.
@@ -15,6 +16,7 @@ pub enum AccessCommand {
     SetKeys(SetKeysOptions),
 }
 
+/// The flags of `stator access set-keys`.
 #[derive(Debug, Args)]
 pub struct SetKeysOptions {
     /// The ARN of the provider.
@@ -23,6 +25,7 @@ pub struct SetKeysOptions {
     pub file: PathBuf,
 }
 
+/// The flags of `stator access explain`.
 #[derive(Debug, Args)]
 pub struct ExplainOptions {
     /// The caller: a user, role or role session; offline also an account root or identity provider. Default for a cluster: you.
@@ -37,6 +40,7 @@ pub struct ExplainOptions {
     /// A condition key of the request, such as dynamodb:LeadingKeys=alice. Repeat it for more keys or values.
     #[arg(long, value_name = "KEY=VALUE", value_parser = context_key)]
     pub context_key: Vec<(Key, String)>,
+    /// The policies for a decision without a cluster.
     #[command(flatten)]
     pub files: PolicyFiles,
     /// The output format.
@@ -44,6 +48,7 @@ pub struct ExplainOptions {
     pub output: Output,
 }
 
+/// The flags that name policy files. With any of them, `explain` works offline.
 #[derive(Debug, Default, Args, PartialEq, Eq)]
 #[group(multiple = true, requires = "principal")]
 pub struct PolicyFiles {

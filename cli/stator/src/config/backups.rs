@@ -8,6 +8,7 @@ const RESTORE_EXAMPLES: &str = "Examples:
   stator restore orders-copy --backup before-migration
   stator restore orders-then --from orders --at 2026-05-01T11:59:59Z";
 
+/// The flags of `stator backup`.
 #[derive(Debug, Args)]
 pub struct BackupOptions {
     /// The table.
@@ -19,6 +20,7 @@ pub struct BackupOptions {
     pub no_wait: bool,
 }
 
+/// The flags of `stator backups`.
 #[derive(Debug, Args)]
 pub struct BackupsOptions {
     /// Only the backups of this table.
@@ -28,6 +30,7 @@ pub struct BackupsOptions {
     pub output: Output,
 }
 
+/// The flags of `stator delete-backup`.
 #[derive(Debug, Args)]
 pub struct DeleteBackupOptions {
     /// The backup's ARN, or its name if that is unique.
@@ -37,6 +40,7 @@ pub struct DeleteBackupOptions {
     pub yes: bool,
 }
 
+/// The flags of `stator restore`.
 #[derive(Debug, Args)]
 #[command(after_help = RESTORE_EXAMPLES, group = ArgGroup::new("source").required(true))]
 pub struct RestoreOptions {

@@ -6,6 +6,7 @@ use clap::Args;
 
 use super::Output;
 
+/// The flags of `stator status`.
 #[derive(Debug, Args)]
 pub struct StatusOptions {
     /// Also list every replica group.
@@ -16,6 +17,7 @@ pub struct StatusOptions {
     pub output: Output,
 }
 
+/// The flags of `stator tables`.
 #[derive(Debug, Args)]
 pub struct TablesOptions {
     /// The table to describe.
@@ -25,6 +27,7 @@ pub struct TablesOptions {
     pub output: Output,
 }
 
+/// The flags of `stator console`.
 #[derive(Debug, Args)]
 pub struct ConsoleOptions {
     /// The port on 127.0.0.1. Default: a free port.
@@ -35,6 +38,7 @@ pub struct ConsoleOptions {
     pub no_browser: bool,
 }
 
+/// The flags of `stator logs`.
 #[derive(Debug, Args)]
 pub struct LogsOptions {
     /// `storage`, `cache`, `operator`, or the name of a pod.
@@ -59,6 +63,7 @@ pub struct LogsOptions {
     pub previous: bool,
 }
 
+/// The flags of `stator drain`.
 #[derive(Debug, Args)]
 pub struct DrainOptions {
     /// The storage node, as `status` lists it. On Kubernetes: its pod.
@@ -74,6 +79,7 @@ pub struct DrainOptions {
     pub cancel: bool,
 }
 
+/// The flags of `stator choose-state`.
 #[derive(Debug, Args)]
 pub struct ChooseStateOptions {
     /// The node whose history continues. Required only if the cluster has two histories.
@@ -83,6 +89,7 @@ pub struct ChooseStateOptions {
     pub discard: bool,
 }
 
+/// The flags of `stator report`.
 #[derive(Debug, Args)]
 pub struct ReportOptions {
     /// The file; `-` is standard output. Default: stator-report-TIME.tar.gz.

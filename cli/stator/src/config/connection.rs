@@ -38,8 +38,10 @@ pub struct Connection {
         default_value = "/etc/ssl/certs/ca-certificates.crt"
     )]
     pub ca_file: PathBuf,
+    /// The access key that signs the requests.
     #[command(flatten)]
     pub key: AccessKeyArgs,
+    /// Where to find the database on Kubernetes.
     #[command(flatten)]
     pub kubernetes: KubernetesOptions,
 }
@@ -64,10 +66,15 @@ pub struct KubernetesOptions {
 /// How the program was called. On Kubernetes a typed flag counts and a variable does not: that is usually meant for Amazon.
 #[derive(Clone, Copy, Debug)]
 pub struct Invocation {
+    /// Whether the program runs as `kubectl stator`.
     pub is_plugin: bool,
+    /// Whether `--endpoint` is on the command line.
     pub has_typed_endpoint: bool,
+    /// Whether `--admin` is on the command line.
     pub has_typed_admin: bool,
+    /// Whether the id of an access key is on the command line.
     pub has_typed_key: bool,
+    /// Whether `--profile` is on the command line.
     pub has_typed_profile: bool,
 }
 

@@ -4,6 +4,7 @@ use clap::{Args, value_parser};
 
 use super::Output;
 
+/// The flags of `stator top`.
 #[derive(Debug, Args)]
 pub struct TopOptions {
     /// The table. `update-table TABLE --insights on` begins to count its keys.
@@ -22,6 +23,7 @@ pub struct TopOptions {
     pub output: Output,
 }
 
+/// The flags of `stator usage`.
 #[derive(Debug, Args)]
 pub struct UsageOptions {
     /// The table. Default: all that you may describe.

@@ -36,6 +36,7 @@ const SQL_EXAMPLES: &str = r#"Examples:
 /// How items are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ItemOutput {
+    /// Text for people.
     Table,
     /// `{"id":"a"}`, one item a line. Sets and binary values lose their type.
     Json,
@@ -43,6 +44,7 @@ pub enum ItemOutput {
     DynamodbJson,
 }
 
+/// The flags of `stator get`.
 #[derive(Debug, Args)]
 #[command(after_help = GET_EXAMPLES, allow_negative_numbers = true)]
 pub struct GetOptions {
@@ -61,6 +63,7 @@ pub struct GetOptions {
     pub output: ItemOutput,
 }
 
+/// The flags of `stator put`.
 #[derive(Debug, Args)]
 #[command(after_help = PUT_EXAMPLES)]
 pub struct PutOptions {
@@ -79,6 +82,7 @@ pub struct PutOptions {
     pub if_absent: bool,
 }
 
+/// The flags of `stator update`.
 #[derive(Debug, Args)]
 #[command(after_help = UPDATE_EXAMPLES, allow_negative_numbers = true)]
 #[command(group = ArgGroup::new("change").required(true).multiple(true))]
@@ -107,6 +111,7 @@ pub struct UpdateOptions {
     pub output: ItemOutput,
 }
 
+/// The flags of `stator delete`.
 #[derive(Debug, Args)]
 #[command(allow_negative_numbers = true)]
 pub struct DeleteOptions {
@@ -119,6 +124,7 @@ pub struct DeleteOptions {
     pub condition: Option<String>,
 }
 
+/// The flags of `stator sql`.
 #[derive(Debug, Args)]
 #[command(after_help = SQL_EXAMPLES, allow_negative_numbers = true)]
 pub struct SqlOptions {
@@ -139,6 +145,7 @@ pub struct SqlOptions {
     pub output: ItemOutput,
 }
 
+/// The flags of `stator query`.
 #[derive(Debug, Args)]
 #[command(after_help = QUERY_EXAMPLES, allow_negative_numbers = true)]
 pub struct QueryOptions {
@@ -146,15 +153,18 @@ pub struct QueryOptions {
     pub table: String,
     /// The value of the partition key, and optionally of the sort key: in schema order, or NAME=VALUE, or JSON.
     pub key: Vec<String>,
+    /// The range of sort keys to read.
     #[command(flatten)]
     pub sort_key: SortKeyOptions,
     /// Begin with the highest sort key.
     #[arg(long)]
     pub descending: bool,
+    /// Which items and attributes to print, and how.
     #[command(flatten)]
     pub list: ListOptions,
 }
 
+/// The flags that limit a query to a range of sort keys.
 #[derive(Debug, Default, Args)]
 pub struct SortKeyOptions {
     /// Only sort keys that begin with this.
@@ -168,11 +178,13 @@ pub struct SortKeyOptions {
     pub to: Option<String>,
 }
 
+/// The flags of `stator scan`.
 #[derive(Debug, Args)]
 #[command(after_help = SCAN_EXAMPLES)]
 pub struct ScanOptions {
     /// The table.
     pub table: String,
+    /// Which items and attributes to print, and how.
     #[command(flatten)]
     pub list: ListOptions,
 }

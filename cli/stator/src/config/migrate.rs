@@ -16,12 +16,14 @@ Example:
   stator migrate run orders --source-table orders --source-profile amazon \\
     --source-endpoint https://dynamodb.eu-west-1.amazonaws.com --source-region eu-west-1";
 
+/// The commands of `stator migrate`.
 #[derive(Debug, Subcommand)]
 pub enum MigrateCommand {
     /// Begin or resume a migration: copy the table, and replay its changes until `finish`.
     Run(Box<MigrateOptions>),
     /// Say that the source's writers have stopped, and wait until all items are compared.
     Finish {
+        /// The migration to finish.
         #[command(flatten)]
         migration: MigrationName,
         /// Do not wait until the migration is done.
@@ -30,6 +32,7 @@ pub enum MigrateCommand {
     },
     /// Show the phase, the progress and the lag.
     Status {
+        /// The migration to show.
         #[command(flatten)]
         migration: MigrationName,
         /// The output format.
@@ -38,6 +41,7 @@ pub enum MigrateCommand {
     },
     /// Delete the state of a migration. Both tables stay.
     Delete {
+        /// The migration whose state is deleted.
         #[command(flatten)]
         migration: MigrationName,
         /// Do not ask for confirmation.
@@ -46,6 +50,7 @@ pub enum MigrateCommand {
     },
 }
 
+/// The arguments that identify a migration: its name and its state table.
 #[derive(Debug, Args)]
 pub struct MigrationName {
     /// The name of the migration.
@@ -56,9 +61,11 @@ pub struct MigrationName {
     pub state_table: String,
 }
 
+/// The flags of `stator migrate run`.
 #[derive(Debug, Args)]
 #[command(after_help = RUN_HELP)]
 pub struct MigrateOptions {
+    /// The migration to begin or resume.
     #[command(flatten)]
     pub migration: MigrationName,
     /// The target table. It must be empty, or missing. Default: the name of the source table.
@@ -88,10 +95,12 @@ pub struct MigrateOptions {
     /// Keep running, idle, after the migration is done or has failed. For a Deployment.
     #[arg(long)]
     pub stay: bool,
+    /// The source table, and how to reach it.
     #[command(flatten)]
     pub source: SourceOptions,
 }
 
+/// The flags that name the source table, its endpoint and its credentials.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Source")]
 pub struct SourceOptions {

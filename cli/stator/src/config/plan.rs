@@ -12,6 +12,7 @@ const EXAMPLES: &str = "Examples:
 const COUNT_MAX: f64 = 1e12;
 const BYTES_MAX: f64 = 1e15;
 
+/// The flags of `stator plan`.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct PlanOptions {

@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 
 use super::Output;
 
+/// The commands of `stator peer`.
 #[derive(Debug, Subcommand)]
 pub enum PeerCommand {
     /// Pair with other clusters through a directory. Run it once for each cluster, at the same time.
@@ -13,6 +14,7 @@ pub enum PeerCommand {
         /// The Regions to trust.
         #[arg(required = true, value_name = "REGION")]
         others: Vec<String>,
+        /// Where other Regions reach this cluster.
         #[command(flatten)]
         own: OwnAddress,
         /// Where this command writes its peer file, and waits for those of the other Regions.
@@ -36,6 +38,7 @@ pub enum PeerCommand {
     },
 }
 
+/// The flag with the address that this cluster's peer file names.
 #[derive(Debug, Args)]
 pub struct OwnAddress {
     /// Where other Regions reach this cluster's replication port. Separate several addresses with commas.
@@ -43,6 +46,7 @@ pub struct OwnAddress {
     pub address: String,
 }
 
+/// The commands of `stator replica`.
 #[derive(Debug, Subcommand)]
 pub enum ReplicaCommand {
     /// Show state, lag and last contact of the other Regions.
@@ -89,6 +93,7 @@ pub enum ReplicaCommand {
     },
 }
 
+/// The arguments that name one replica of a global table.
 #[derive(Debug, Args)]
 pub struct TableAndRegion {
     /// The table.

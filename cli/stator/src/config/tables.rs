@@ -21,6 +21,7 @@ const CHANGES: [&str; 8] = [
     "insights",
 ];
 
+/// The flags of `stator create-table`.
 #[derive(Debug, Args)]
 #[command(after_help = CREATE_EXAMPLES)]
 pub struct CreateTableOptions {
@@ -33,10 +34,12 @@ pub struct CreateTableOptions {
     /// Add a local index that projects all attributes.
     #[arg(long, value_name = "NAME=SORT_KEY")]
     pub local_index: Vec<IndexArgument>,
+    /// The settings of the new table.
     #[command(flatten)]
     pub settings: TableSettingsOptions,
 }
 
+/// The flags of `stator update-table`.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("change").args(CHANGES).required(true).multiple(true))]
 pub struct UpdateTableOptions {
@@ -51,10 +54,12 @@ pub struct UpdateTableOptions {
     /// Apply --insights to this global index instead of the table.
     #[arg(long, value_name = "NAME", requires = "insights")]
     pub insights_index: Option<String>,
+    /// The settings to change.
     #[command(flatten)]
     pub settings: TableSettingsOptions,
 }
 
+/// The flags that `create-table` and `update-table` share.
 #[derive(Debug, Args)]
 pub struct TableSettingsOptions {
     /// Add a global index that projects all attributes.
@@ -77,6 +82,7 @@ pub struct TableSettingsOptions {
     pub deletion_protection: Option<Switch>,
 }
 
+/// The flags of `stator delete-table`.
 #[derive(Debug, Args)]
 pub struct DeleteTableOptions {
     /// The table.
@@ -86,28 +92,44 @@ pub struct DeleteTableOptions {
     pub yes: bool,
 }
 
+/// The value of a flag that enables or disables a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Switch {
+    /// Enabled.
     On,
+    /// Disabled.
     Off,
 }
 
+/// The value of `--capacity`: a billing mode with its units.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Capacity {
+    /// The billing mode `PAY_PER_REQUEST`.
     OnDemand,
-    Provisioned { read: u64, write: u64 },
+    /// The billing mode `PROVISIONED`.
+    Provisioned {
+        /// Read capacity units, at least 1.
+        read: u64,
+        /// Write capacity units, at least 1.
+        write: u64,
+    },
 }
 
+/// A key attribute as typed: `NAME` or `NAME:TYPE`.
 #[derive(Clone, Debug)]
 pub struct KeyArgument {
+    /// The name of the attribute.
     pub name: String,
     /// Without one, the attribute has the type that another key gives it, or is a string.
     pub scalar_type: Option<ScalarType>,
 }
 
+/// A secondary index as typed: its name, `=`, and its keys.
 #[derive(Clone, Debug)]
 pub struct IndexArgument {
+    /// The name of the index.
     pub name: String,
+    /// The partition key and the optional sort key of a global index, or the sort key of a local one.
     pub keys: Vec<KeyArgument>,
 }
 

@@ -15,12 +15,14 @@ const RUN_EXAMPLES: &str = r#"Examples:
   stator trigger run mail --table orders --url http://localhost:8080/ --filter '{"eventName": ["INSERT"]}'
   stator trigger run mail --config mail.json"#;
 
+/// The commands of `stator trigger`.
 #[derive(Debug, Subcommand)]
 pub enum TriggerCommand {
     /// Run a worker until SIGTERM or Ctrl-C. Workers with the same name share the shards.
     Run(Box<TriggerRunOptions>),
     /// Show lag, counts, blocked records and the last error.
     Status {
+        /// The trigger to show.
         #[command(flatten)]
         trigger: TriggerName,
         /// The output format.
@@ -42,6 +44,7 @@ pub enum TriggerCommand {
     Resume(TriggerName),
     /// Deliver the stream's records again, from a time on.
     Replay {
+        /// The trigger that delivers the records again.
         #[command(flatten)]
         trigger: TriggerName,
         /// The time, such as 2026-05-01T12:00:00Z.
@@ -50,6 +53,7 @@ pub enum TriggerCommand {
     },
     /// Delete the checkpoints and counts of a trigger whose workers have stopped.
     Delete {
+        /// The trigger whose state is deleted.
         #[command(flatten)]
         trigger: TriggerName,
         /// Do not ask for confirmation.
@@ -58,6 +62,7 @@ pub enum TriggerCommand {
     },
 }
 
+/// The arguments that identify a trigger: its name and its state table.
 #[derive(Debug, Args)]
 pub struct TriggerName {
     /// The trigger.
@@ -68,11 +73,14 @@ pub struct TriggerName {
     pub state_table: String,
 }
 
+/// The flags of `stator trigger run`.
 #[derive(Debug, Args)]
 #[command(after_help = RUN_EXAMPLES)]
 pub struct TriggerRunOptions {
+    /// The trigger that the worker belongs to.
     #[command(flatten)]
     pub trigger: TriggerName,
+    /// What the trigger delivers, and where to.
     #[command(flatten)]
     pub settings: TriggerSettingsOptions,
     /// Pause or resume all workers of the trigger at the start.
@@ -87,10 +95,12 @@ pub struct TriggerRunOptions {
     /// Serve liveness, readiness and metrics at this address.
     #[arg(long, value_name = "ADDRESS")]
     pub ops_listen: Option<SocketAddr>,
+    /// The flags for logging.
     #[command(flatten)]
     pub telemetry: TelemetryArgs,
 }
 
+/// The flags that give a trigger's settings, as JSON or one by one.
 #[derive(Debug, Args)]
 pub struct TriggerSettingsOptions {
     /// The settings, as the JSON of Lambda's CreateEventSourceMapping. Flags override its members.

@@ -20,7 +20,9 @@ const ACTION: &str = "AssumeRoleWithWebIdentity";
 /// More than the 15 minutes by which the clocks of client and server may differ. A session lasts an hour.
 const RENEWAL_MARGIN: Duration = Duration::from_secs(20 * 60);
 
+/// A role that the client assumes with a web identity token, and its current session.
 pub struct Role {
+    /// The URL of STS, which gets the token.
     pub endpoint: String,
     arn: String,
     session_name: String,
