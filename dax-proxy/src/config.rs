@@ -28,6 +28,7 @@ use crate::run::{Options, TlsOptions};
 #[derive(Debug, Parser)]
 #[command(name = "dax-proxy", version)]
 pub struct Cli {
+    /// The mode to run in.
     #[command(subcommand)]
     pub command: Command,
     /// Wording of error messages for which DynamoDB has two: `classic` or `current`. Set the same value on
@@ -36,6 +37,7 @@ pub struct Cli {
     pub wording: Wording,
 }
 
+/// The modes in which the proxy runs.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Runs on a developer's machine: serves any caller, and listens on loopback only.
@@ -63,6 +65,7 @@ pub struct UpstreamTlsArgs {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
+    /// The endpoint of the store is not an http or https URL, or has a path.
     #[error("{0}: must be an http or https URL without a path")]
     Upstream(Uri),
     /// `dev` takes any caller, and a sidecar is for its own pod.
@@ -71,6 +74,7 @@ pub enum ConfigError {
     /// The proxy signs the requests that it sends.
     #[error("a key is needed in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")]
     NoKey,
+    /// A sidecar has neither an access key nor a role to sign with.
     #[error(
         "a key is needed in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a role in AWS_ROLE_ARN and AWS_WEB_IDENTITY_TOKEN_FILE"
     )]
@@ -78,15 +82,19 @@ pub enum ConfigError {
     /// After a stream has invalidated an item, a fill from a replica that lags would bring the old one back.
     #[error("--coherent needs --fill-consistency strong")]
     CoherentFills,
+    /// An endpoint for streams is named, but the coherent mode is off.
     #[error("--streams-upstream needs --coherent")]
     UnusedStreams,
+    /// The node has peers, but no name of its own.
     #[error("--peers needs --node-name, this node's name among them")]
     NoNodeName,
+    /// The node's name is not among the peers.
     #[error("--node-name {0} is not in --peers")]
     NodeName(String),
     /// A name or an address that two peers have.
     #[error("--peers has {0} twice")]
     SamePeer(String),
+    /// A lease is named, but there are no peers to elect from.
     #[error("--lease needs --peers")]
     UnusedLease,
     /// Clients would be sent to an unspecified address.
@@ -99,11 +107,13 @@ pub enum ConfigError {
         "--peers needs --peer-tls-dir, or --insecure-peers if nobody else can reach the peer ports"
     )]
     PeersInTheClear,
+    /// The account id is not 12 digits.
     #[error("--account-id {0}: not 12 digits")]
     AccountId(String),
 }
 
 impl Command {
+    /// Returns the flags for logging, which every mode has.
     pub fn telemetry(&self) -> &TelemetryArgs {
         match self {
             Self::Dev(args) => &args.telemetry,

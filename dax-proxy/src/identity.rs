@@ -17,16 +17,29 @@ use uuid::Uuid;
 const FORMAT_VERSION: u32 = 1;
 const FILE_NAME: &str = "identity.json";
 
+/// Why a node cannot use its data directory.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum IdentityError {
+    /// The directory or its identity file cannot be read or written.
     #[error("data directory {path}: {source}")]
-    Io { path: PathBuf, source: std::io::Error },
+    Io {
+        /// The path that failed.
+        path: PathBuf,
+        /// The error of the operating system.
+        source: std::io::Error,
+    },
+    /// Another process holds the lock on the identity file.
     #[error("{0} is locked by another process")]
     Locked(PathBuf),
     /// The file was written by a newer version, or is damaged.
     #[error("{path} cannot be read by this version: {reason}")]
-    Format { path: PathBuf, reason: String },
+    Format {
+        /// The identity file.
+        path: PathBuf,
+        /// What is wrong with its content.
+        reason: String,
+    },
 }
 
 /// The data directory stays locked while this value lives.

@@ -55,20 +55,34 @@ const FILES_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
+    /// The data directory cannot be used.
     #[error(transparent)]
     Identity(#[from] IdentityError),
+    /// The credentials file cannot be read.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
+    /// A certificate or its private key cannot be used.
     #[error(transparent)]
     Tls(#[from] TlsError),
+    /// The client of the store cannot be set up.
     #[error(transparent)]
     Upstream(#[from] UpstreamStartError),
+    /// The lease that elects the primary cannot be used.
     #[error(transparent)]
     Lease(#[from] LeaseError),
+    /// The audit log cannot be started.
     #[error(transparent)]
     Audit(#[from] stator_audit::StartError),
+    /// A port cannot be opened.
     #[error("cannot listen on {address}: {source}; choose another address with {flag}")]
-    Listen { flag: &'static str, address: SocketAddr, source: std::io::Error },
+    Listen {
+        /// The flag that sets the address.
+        flag: &'static str,
+        /// The address that could not be bound.
+        address: SocketAddr,
+        /// The error of the operating system.
+        source: std::io::Error,
+    },
 }
 
 /// A running proxy.
@@ -79,6 +93,7 @@ pub struct Running {
     pub tls_address: Option<SocketAddr>,
     /// Where peers connect.
     pub peer_address: Option<SocketAddr>,
+    /// Where the proxy serves liveness, readiness and metrics.
     pub ops_address: SocketAddr,
     /// Ready once the store has answered.
     pub readiness: Readiness,

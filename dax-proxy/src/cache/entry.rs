@@ -16,6 +16,7 @@ const NOTHING_CRC32: u32 = 0xa3a6_bf43;
 /// native protocol, from the first hit in that protocol on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CachedItem {
+    /// There was an item.
     Present {
         /// `{"Item":{...}}`
         body: Bytes,
@@ -86,6 +87,7 @@ impl CachedItem {
         }
     }
 
+    /// Returns the bytes of the stored answers in both protocols; 0 for an absent item.
     pub fn heap_bytes(&self) -> usize {
         match self {
             Self::Present { body, native, .. } => {

@@ -43,6 +43,7 @@ struct JoinableFill<F> {
     wait: F,
 }
 
+/// Who fetches the item after a miss. `F` lets a reader wait for another request's fill.
 #[derive(Debug)]
 pub enum FillBegin<F> {
     /// The caller fetches the item, and then calls [`Fences::end_fill`].
@@ -61,8 +62,10 @@ pub struct FillFence {
     clean: bool,
 }
 
+/// How a write has ended, as far as the cache knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteEnd {
+    /// The store has confirmed the write.
     Acknowledged,
     /// The store has refused it and surely written nothing.
     NotExecuted,
@@ -130,6 +133,7 @@ impl<F: Clone> Fences<F> {
         keep
     }
 
+    /// Notes that a write of `key` begins. Fills in flight then store nothing, and no reader joins them.
     pub fn begin_write(&mut self, key: &CacheKey) {
         let epoch = self.number();
         #[cfg(test)]
@@ -145,6 +149,7 @@ impl<F: Clone> Fences<F> {
         }
     }
 
+    /// Notes that a write of `key` has ended, and returns what the cache does with the entry.
     pub fn end_write(&mut self, key: &CacheKey, end: WriteEnd) -> WriteVerdict {
         let epoch = self.number();
         #[cfg(test)]
@@ -183,6 +188,7 @@ impl<F: Clone> Fences<F> {
         }
     }
 
+    /// Whether a write of `key` is in flight.
     pub fn has_write(&self, key: &CacheKey) -> bool {
         self.keys.get(key).is_some_and(|state| state.writes > 0)
     }
@@ -192,6 +198,7 @@ impl<F: Clone> Fences<F> {
         self.keys.len()
     }
 
+    /// Whether no key has a fill or a write in flight.
     pub fn is_empty(&self) -> bool {
         self.keys.is_empty()
     }

@@ -18,6 +18,7 @@ use super::key::TableId;
 /// costs only hits.
 const REMEMBERED_MAX: usize = 16_384;
 
+/// Reads the current generations of one table without a lock.
 #[derive(Clone, Debug)]
 pub struct TableHandle {
     id: TableId,
@@ -31,6 +32,7 @@ struct Numbers {
 }
 
 impl TableHandle {
+    /// Returns the id that the cache keys of this table begin with.
     pub fn id(&self) -> TableId {
         self.id
     }
@@ -46,6 +48,7 @@ impl TableHandle {
     }
 }
 
+/// The generations of all tables that have a handle.
 #[derive(Debug, Default)]
 pub struct Generations {
     next: AtomicU64,

@@ -67,6 +67,7 @@ pub enum FillStart<E: Clone> {
     Join(Flight<E>),
 }
 
+/// How a write has ended, with the new item if it is known.
 #[derive(Clone, Debug)]
 pub enum WriteOutcome {
     /// The store has acknowledged the write, and the item is now this.
@@ -80,6 +81,7 @@ pub enum WriteOutcome {
 }
 
 impl<E: Clone> ItemCache<E> {
+    /// Returns a cache without an observer. With a `ttl` of `None`, entries do not expire.
     pub fn new(store: Box<dyn Store<StoredItem>>, ttl: Option<Duration>) -> Arc<Self> {
         Self::observed(store, ttl, None)
     }
@@ -167,6 +169,7 @@ impl<E: Clone> ItemCache<E> {
         self.shard(key).lock().has_write(key)
     }
 
+    /// Returns the keys of all stored entries, including those that are no longer valid.
     pub fn keys(&self) -> Vec<CacheKey> {
         self.store.keys()
     }
@@ -188,6 +191,7 @@ impl<E: Clone> ItemCache<E> {
         }
     }
 
+    /// Returns how full the item cache is.
     pub fn usage(&self) -> Usage {
         self.store.usage()
     }
@@ -319,6 +323,7 @@ impl<E: Clone> WriteTicket<E> {
         self.cache.end_write(&self, outcome, now);
     }
 
+    /// Returns the key of the item that is being written.
     pub fn key(&self) -> &CacheKey {
         &self.key
     }

@@ -27,6 +27,7 @@ impl TableId {
         Self(bytes)
     }
 
+    /// Returns the bytes that the table's cache keys begin with.
     pub fn as_bytes(&self) -> &[u8; 16] {
         &self.0
     }
@@ -51,6 +52,7 @@ impl CacheKey {
         Self(Bytes::from(bytes))
     }
 
+    /// Returns the whole key, beginning with the table id.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }

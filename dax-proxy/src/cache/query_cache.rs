@@ -21,10 +21,12 @@ use super::store::{Store, Usage, Weigh};
 pub struct QueryPage {
     /// The answer's JSON object.
     pub body: Bytes,
+    /// CRC-32 (IEEE) of `body`.
     pub crc32: u32,
 }
 
 impl QueryPage {
+    /// Makes a page of an answer's JSON, and computes its checksum.
     pub fn new(body: Bytes) -> Self {
         Self { crc32: crc32fast::hash(&body), body }
     }
@@ -47,6 +49,7 @@ impl Weigh for StoredPage {
 /// The result of a fill: a page, or the store's failure `E`.
 pub type PageFlight<E> = watch::Receiver<Option<Result<QueryPage, E>>>;
 
+/// The cached pages, and the fills in flight. `E` is the store's failure, which waiting readers share.
 pub struct QueryCache<E> {
     store: Box<dyn Store<StoredPage>>,
     ttl: Duration,
@@ -101,6 +104,7 @@ impl<E: Clone> QueryCache<E> {
         })
     }
 
+    /// Returns how full the query cache is.
     pub fn usage(&self) -> Usage {
         self.store.usage()
     }

@@ -22,8 +22,11 @@ pub trait Store<V>: Send + Sync {
     fn get(&self, key: &[u8]) -> Option<V>;
     /// Stores or replaces a value. After this, `get` returns this value or none, never an older one.
     fn insert(&self, key: CacheKey, value: V);
+    /// Removes the value of `key`, if there is one.
     fn remove(&self, key: &[u8]);
+    /// Returns the keys of all entries, in no particular order.
     fn keys(&self) -> Vec<CacheKey>;
+    /// Returns how full the store is.
     fn usage(&self) -> Usage;
 }
 
@@ -38,6 +41,7 @@ pub struct Usage {
     pub evicted_bytes: u64,
 }
 
+/// A value whose size counts against the capacity of a store.
 pub trait Weigh {
     /// Bytes that the value has on the heap.
     fn heap_bytes(&self) -> usize;
@@ -54,6 +58,7 @@ pub struct MokaStore<V: Clone + Send + Sync + 'static> {
 }
 
 impl<V: Weigh + Clone + Send + Sync + 'static> MokaStore<V> {
+    /// Returns an empty store. Keys, values and [`ENTRY_OVERHEAD_BYTES`] count against `capacity_bytes`.
     pub fn new(capacity_bytes: u64) -> Self {
         let evicted_bytes = Arc::new(AtomicU64::new(0));
         let listener = Arc::clone(&evicted_bytes);

@@ -39,6 +39,7 @@ pub(crate) fn next_round(began: Instant, is_holder: bool) -> Instant {
 pub struct LeaseRecord {
     /// Name of the primary among the peers; empty if the last one has given the lease back.
     pub holder: String,
+    /// How often a node has taken the lease. It is the epoch of the primary.
     pub transitions: u64,
     /// Names of the replicas that have carried out every acknowledged write, and may take over with their entries.
     /// Before the holder acknowledges a write without one of them, it takes that one off the list.
@@ -47,6 +48,7 @@ pub struct LeaseRecord {
     pub is_brief: bool,
 }
 
+/// Why the lease could not be read or written.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("the lease: {0}")]
 pub struct LeaseError(pub String);
@@ -67,6 +69,7 @@ pub trait LeaseStore: Send + Sync {
 
 /// How the nodes find their primary.
 pub enum Electorate {
+    /// It is the holder of the lease in this store.
     Lease(Box<dyn LeaseStore>),
     /// It is always the node of this name.
     Fixed(String),

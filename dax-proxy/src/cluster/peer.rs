@@ -2,6 +2,7 @@
 
 use std::str::FromStr;
 
+/// One node of a cache cluster, as `--peers` names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
     /// In Kubernetes, the name of the pod.
@@ -10,6 +11,7 @@ pub struct Peer {
     pub address: String,
 }
 
+/// The error for a text that is not `NAME=HOST:PORT`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not NAME=HOST:PORT")]
 pub struct PeerFormatError(String);

@@ -10,6 +10,7 @@ use stator_kit::memory::MemoryArgs;
 use super::{ConfigError, checked_upstream};
 use crate::run::{CacheOptions, CoherenceOptions};
 
+/// The flags that set the size and the consistency of the caches.
 #[derive(Args, Clone, Debug)]
 pub struct CacheArgs {
     #[command(flatten)]

@@ -11,6 +11,7 @@ use super::ConfigError;
 use crate::cluster::peer::Peer;
 use crate::run::{ClusterOptions, PrimaryOptions};
 
+/// The flags that make a node part of a cache cluster.
 #[derive(Args, Clone, Debug)]
 pub struct ClusterArgs {
     /// All nodes of the cache cluster, including this one: NAME=HOST:PORT of their peer ports, separated by commas.

@@ -13,6 +13,7 @@ use stator_kit::telemetry::TelemetryArgs;
 use super::{CacheArgs, ClusterArgs, ConfigError, UpstreamTlsArgs, checked_upstream, tls_options};
 use crate::run::{AccessOptions, Options};
 
+/// The flags of `dax-proxy dev`.
 #[derive(Args, Debug)]
 pub struct DevArgs {
     /// Endpoint of the store, http or https.

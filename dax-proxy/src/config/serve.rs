@@ -14,6 +14,7 @@ use stator_kit::telemetry::TelemetryArgs;
 use super::{CacheArgs, ClusterArgs, ConfigError, UpstreamTlsArgs, checked_upstream, tls_options};
 use crate::run::{AccessOptions, Options};
 
+/// The flags of `dax-proxy serve`.
 #[derive(Args, Debug)]
 pub struct ServeArgs {
     /// Endpoint of the store, http or https.

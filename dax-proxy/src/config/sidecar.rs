@@ -13,6 +13,7 @@ use stator_kit::telemetry::TelemetryArgs;
 use super::{ConfigError, SizeArgs, checked_upstream};
 use crate::run::{AccessOptions, Options, Role, UpstreamKey};
 
+/// The flags of `dax-proxy sidecar`.
 #[derive(Args, Debug)]
 pub struct SidecarArgs {
     /// Endpoint of the cache cluster, http or https.

@@ -12,6 +12,7 @@ use crate::cluster::election::LeaseStore;
 use crate::cluster::peer::Peer;
 use crate::sidecar::Role;
 
+/// All settings of a proxy, in any of its modes.
 #[derive(Debug)]
 pub struct Options {
     /// The store: an endpoint of DynamoDB, or the cache cluster behind a sidecar.
@@ -24,6 +25,7 @@ pub struct Options {
     pub region: Option<String>,
     /// Account of the store.
     pub account_id: String,
+    /// Whose requests the proxy serves.
     pub access: AccessOptions,
     /// Where clients connect. Port 0 takes any free port, here and below.
     pub listen: SocketAddr,
@@ -33,17 +35,22 @@ pub struct Options {
     pub cluster: Option<ClusterOptions>,
     /// Whether this is a sidecar: the store is a cache cluster, which says what changes.
     pub sidecar: bool,
+    /// Where the proxy serves liveness, readiness and metrics.
     pub ops_listen: SocketAddr,
     /// Where the identity and the attribute lists are kept. `None`: they are as old as the process.
     pub data_dir: Option<PathBuf>,
     /// Whether the streams of tables invalidate the caches.
     pub coherence: Option<CoherenceOptions>,
+    /// The size, the TTLs and the read consistency of the caches.
     pub cache: CacheOptions,
+    /// What the audit log records, and where.
     pub audit: AuditOptions,
 }
 
+/// The source of the key that signs requests to the store.
 #[derive(Debug)]
 pub enum UpstreamKey {
+    /// One access key for the life of the process.
     Static(AccessKey),
     /// Only for a sidecar.
     Role(Role),
@@ -65,6 +72,7 @@ pub struct CoherenceOptions {
 /// The port for clients under TLS. It takes both protocols, like the other port.
 #[derive(Clone, Debug)]
 pub struct TlsOptions {
+    /// Where clients connect under TLS.
     pub listen: SocketAddr,
     /// Directory with `tls.crt` and `tls.key`, as Kubernetes mounts a `kubernetes.io/tls` Secret. The proxy reads them again
     /// when they change.
@@ -79,7 +87,10 @@ pub enum AccessOptions {
     /// Any caller's, unsigned ones included. Only for loopback.
     Anyone,
     /// Those signed with a key of the credentials file, or one that the store has issued.
-    Signed { credentials_file: PathBuf },
+    Signed {
+        /// The JSON file with the callers' keys. The proxy reads it again when it changes.
+        credentials_file: PathBuf,
+    },
     /// Those signed with the key of this process, or a session of its role. A sidecar passes all others on.
     OwnKey,
 }
@@ -112,6 +123,7 @@ pub struct ClusterOptions {
     pub peers: Vec<Peer>,
     /// The address that clients reach this node at.
     pub advertise: IpAddr,
+    /// How the nodes find their primary.
     pub primary: PrimaryOptions,
     /// Directory with `ca.crt`, `tls.crt` and `tls.key` of the nodes, for mutual TLS between them. `None`: no TLS.
     pub tls_dir: Option<PathBuf>,

@@ -35,6 +35,7 @@ const TOKEN_BYTES_MAX: u64 = 64 * 1024;
 /// A role that a sidecar assumes with a web identity token.
 #[derive(Clone, Debug)]
 pub struct Role {
+    /// The ARN of the role, from `AWS_ROLE_ARN`.
     pub arn: String,
     /// Read again for each session.
     pub token_file: PathBuf,
