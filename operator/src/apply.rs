@@ -54,13 +54,19 @@ pub enum Written {
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum ConvergeError {
+    /// A call to the API server has failed.
     #[error(transparent)]
     Kubernetes(#[from] kube::Error),
     /// Somebody else has created an object of that name.
     #[error(
         "{kind} {name} is not managed by the operator, which leaves it unchanged; rename it or this cluster"
     )]
-    NotOurs { kind: &'static str, name: String },
+    NotOurs {
+        /// The kind of the object, such as `Service`.
+        kind: &'static str,
+        /// The name that the operator needs.
+        name: String,
+    },
 }
 
 /// Objects as the API server has them, each with its kind.
@@ -93,10 +99,12 @@ impl Kubernetes {
         Self { recorder: Recorder::new(client.clone(), reporter), client }
     }
 
+    /// Returns a clone of the client of the API server.
     pub fn client(&self) -> Client {
         self.client.clone()
     }
 
+    /// Returns the API for the objects of kind `K` in `namespace`.
     pub fn namespaced<K>(&self, namespace: &str) -> Api<K>
     where
         K: Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>,

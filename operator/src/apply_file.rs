@@ -46,6 +46,7 @@ pub enum ApplyError {
     Manifest {
         /// Counted from 1.
         document: usize,
+        /// What is wrong with the document.
         message: String,
     },
     /// The file has no object to apply.
@@ -53,10 +54,20 @@ pub enum ApplyError {
     Nothing(&'static str),
     /// The planner or the endpoint refuses the manifest.
     #[error("table {table}: {message}")]
-    Refused { table: String, message: String },
+    Refused {
+        /// The table that the manifest declares.
+        table: String,
+        /// The reason for the refusal.
+        message: String,
+    },
     /// The table did not match its manifest in time.
     #[error("table {table} does not match its manifest after {} s: {message}", PATIENCE.as_secs())]
-    TooLate { table: String, message: String },
+    TooLate {
+        /// The table that the manifest declares.
+        table: String,
+        /// What the command was still waiting for.
+        message: String,
+    },
 }
 
 /// Applies every Table in `text`. All documents are read first, so that a mistake in the last one does not leave the first half

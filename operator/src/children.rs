@@ -26,10 +26,13 @@ pub(crate) const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 pub struct Child {
     /// Such as `apps/v1`.
     pub api_version: &'static str,
+    /// Such as `StatefulSet`.
     pub kind: &'static str,
     /// Such as `statefulsets`.
     pub plural: &'static str,
+    /// The object's `metadata.namespace`.
     pub namespace: String,
+    /// The object's `metadata.name`.
     pub name: String,
     /// The whole object, with its own hash in an annotation.
     pub body: Value,

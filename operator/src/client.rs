@@ -26,6 +26,7 @@ pub const CALL_DEADLINE: Duration = Duration::from_secs(10);
 /// this late after a connection was silently dropped. Objects that are known are checked at their own intervals meanwhile.
 const WATCH_SECONDS: u32 = 25;
 
+/// Returns the settings for a watch. Its short timeout reveals a connection that was silently dropped.
 pub fn watch_config() -> watcher::Config {
     watcher::Config::default().timeout(WATCH_SECONDS)
 }

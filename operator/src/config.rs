@@ -12,10 +12,12 @@ use crate::run::RunArgs;
 #[derive(Parser)]
 #[command(version)]
 pub struct Cli {
+    /// The command to run.
     #[command(subcommand)]
     pub command: Command,
 }
 
+/// The commands of the operator's program.
 #[derive(Subcommand)]
 pub enum Command {
     /// Run as the operator in a Kubernetes cluster.
@@ -32,6 +34,7 @@ pub enum Command {
         /// Region that requests are signed for.
         #[arg(long, env = "AWS_REGION", default_value = "us-east-1")]
         region: String,
+        /// The access key that signs the requests.
         #[command(flatten)]
         key: AccessKeyArgs,
     },

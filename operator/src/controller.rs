@@ -63,6 +63,7 @@ pub use context::Context;
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum ReconcileError {
+    /// A call to the API server has failed.
     #[error("Kubernetes API: {0}")]
     Kubernetes(#[from] kube::Error),
     /// Somebody else's object has a name that the operator needs.
@@ -78,7 +79,12 @@ pub enum ReconcileError {
     #[error(
         "Secret {name} lacks {member}; the operator never overwrites it: restore it, or delete it and the operator generates a new one"
     )]
-    BrokenSecret { name: String, member: &'static str },
+    BrokenSecret {
+        /// The name of the Secret.
+        name: String,
+        /// The key that is missing from its data.
+        member: &'static str,
+    },
 }
 
 impl ReconcileError {

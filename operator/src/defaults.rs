@@ -34,6 +34,7 @@ pub struct Defaults {
     pub operator_pod_labels: BTreeMap<String, String>,
     /// The DNS domain of the Kubernetes cluster.
     pub cluster_domain: String,
+    /// Settings for the pods of all clusters.
     pub pods: PodDefaults,
     /// The spec of the StorageCluster `default`.
     pub storage_cluster: StorageClusterSpec,
@@ -45,10 +46,13 @@ pub struct Defaults {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct PodDefaults {
+    /// Further labels of each pod.
     pub labels: BTreeMap<String, String>,
+    /// Further annotations of each pod.
     pub annotations: BTreeMap<String, String>,
     /// Empty for none.
     pub priority_class_name: String,
+    /// Further environment variables, as in a container. The operator's own variables take precedence.
     pub env: Vec<Map<String, Value>>,
     /// Whether admission assigns user and group ids, as on OpenShift.
     pub platform_user_ids: bool,
@@ -80,6 +84,7 @@ impl PodDefaults {
 pub struct DefaultDaxCluster {
     /// Whether the operator creates one.
     pub enabled: bool,
+    /// The spec that the operator creates it with.
     pub spec: DaxClusterSpec,
 }
 

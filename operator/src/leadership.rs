@@ -18,10 +18,12 @@ impl Leadership {
         until.checked_duration_since(Instant::now()).filter(|remaining| !remaining.is_zero())
     }
 
+    /// Notes that this operator leads up to `until`.
     pub fn extend(&self, until: Instant) {
         *self.until.lock() = Some(until);
     }
 
+    /// Notes that this operator no longer leads, so its clients refuse to write.
     pub fn end(&self) {
         *self.until.lock() = None;
     }

@@ -25,6 +25,7 @@ pub const LAST_GOOD_BACKUP: &str = "last_good_backup_timestamp";
 /// 1 while this operator leads, else 0.
 pub const LEADING: &str = "leading";
 
+/// The labels of a write to the API server.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct WriteLabels {
     /// `POST`, `PUT`, `PATCH` or `DELETE`.
@@ -33,31 +34,41 @@ pub struct WriteLabels {
     pub resource: String,
 }
 
+/// The labels of a finished reconcile.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct ReconcileLabels {
+    /// The kind of the reconciled object.
     pub kind: &'static str,
     /// `ok` or the name of the error.
     pub result: &'static str,
 }
 
+/// The label of a gauge that counts objects by kind.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct KindLabels {
+    /// The kind of the counted objects.
     pub kind: &'static str,
 }
 
+/// The labels that identify a storage cluster.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct ClusterLabels {
+    /// The namespace of the `StorageCluster`.
     pub namespace: String,
+    /// The name of the `StorageCluster`.
     pub stator_cluster: String,
 }
 
+/// The labels that identify a backup schedule.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct ScheduleLabels {
+    /// The namespace of the `ScheduledBackup`.
     pub namespace: String,
     /// Name of the `ScheduledBackup`.
     pub schedule: String,
 }
 
+/// The label of an answer of the admission webhook.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct AdmissionLabels {
     /// `untouched`, `injected`, `refused` or `unreadable`.
@@ -67,14 +78,21 @@ pub struct AdmissionLabels {
 /// Clones share the counters.
 #[derive(Clone)]
 pub struct Metrics {
+    /// Requests to the API server that change something.
     pub writes: Family<WriteLabels, Counter>,
+    /// Finished reconciles, by kind and result.
     pub reconciles: Family<ReconcileLabels, Counter>,
+    /// The duration of each reconcile, in seconds.
     pub durations: Histogram,
+    /// Answers of the admission webhook, by outcome.
     pub admissions: Family<AdmissionLabels, Counter>,
+    /// The number of objects whose condition `Degraded` is true.
     pub degraded: Family<KindLabels, Gauge>,
+    /// 1 while a storage cluster that is expected to serve is available, else 0.
     pub available: Family<ClusterLabels, Gauge>,
     /// In seconds since 1970.
     pub last_good_backups: Family<ScheduleLabels, Gauge>,
+    /// 1 while this operator leads, else 0.
     pub leading: Gauge,
 }
 
@@ -97,6 +115,7 @@ impl Default for Metrics {
 }
 
 impl Metrics {
+    /// Adds all metrics to `registry`, with their names and help texts.
     pub fn register(&self, registry: &mut Registry) {
         registry.register(
             KUBERNETES_WRITES,

@@ -37,8 +37,11 @@ pub const DISPOSABLE_VOLUMES_ANNOTATION: &str =
 /// The topology key with one value for each kube node.
 pub const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 
+/// The container of the storage node in its pod.
 pub const STORAGE_CONTAINER: &str = "storage-node";
+/// The container of the cache node in its pod.
 pub const CACHE_CONTAINER: &str = "dax-proxy";
+/// The container of the worker in a pod of a `Trigger` or `Migration`.
 pub const WORKER_CONTAINER: &str = "worker";
 
 /// The table with the checkpoints and the status of all workers.
@@ -68,15 +71,19 @@ pub const WORKER_OPS_PORT: u16 = 9093;
 /// The names that belong to a `StorageCluster`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StorageNames {
+    /// The name of the `StorageCluster`.
     pub cluster: String,
+    /// The namespace of the cluster and all its objects.
     pub namespace: String,
 }
 
 impl StorageNames {
+    /// Returns the names for the storage cluster called `cluster`, which need not exist.
     pub fn new(cluster: &str, namespace: &str) -> Self {
         Self { cluster: cluster.to_owned(), namespace: namespace.to_owned() }
     }
 
+    /// Returns the names that follow from the object's name and namespace.
     pub fn of(cluster: &StorageCluster) -> Self {
         Self::new(
             cluster.metadata.name.as_deref().unwrap_or_default(),
@@ -89,6 +96,7 @@ impl StorageNames {
         format!("{}-storage", self.cluster)
     }
 
+    /// The StatefulSet of a rack.
     pub fn rack(&self, rack: &str) -> String {
         format!("{}-storage-{rack}", self.cluster)
     }
@@ -129,6 +137,7 @@ impl StorageNames {
         format!("{}://{}:{API_PORT}", scheme(is_tls), self.host())
     }
 
+    /// URL of the admin API of one pod.
     pub fn admin_endpoint(&self, pod: &str, is_tls: bool) -> String {
         format!("{}://{}:{ADMIN_PORT}", scheme(is_tls), self.pod_host(pod))
     }
@@ -143,6 +152,7 @@ impl StorageNames {
         format!("stator.dev/{}/{}", self.namespace, self.cluster)
     }
 
+    /// Host names for the certificate of the API: the Service, every pod and `localhost`. `domain` is Kubernetes' DNS domain.
     pub fn api_certificate_names(&self, domain: &str) -> Vec<String> {
         let mut all = vec![
             self.service(),
@@ -220,11 +230,14 @@ impl StorageNames {
 /// The names that belong to a `DaxCluster`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DaxNames {
+    /// The name of the `DaxCluster`.
     pub cluster: String,
+    /// The namespace of the cluster and all its objects.
     pub namespace: String,
 }
 
 impl DaxNames {
+    /// Returns the names that follow from the object's name and namespace.
     pub fn of(cluster: &DaxCluster) -> Self {
         Self {
             cluster: cluster.metadata.name.clone().unwrap_or_default(),
@@ -232,6 +245,7 @@ impl DaxNames {
         }
     }
 
+    /// The StatefulSet of the cache nodes.
     pub fn stateful_set(&self) -> String {
         format!("{}-dax", self.cluster)
     }
@@ -288,6 +302,7 @@ impl DaxNames {
         self.stateful_set()
     }
 
+    /// A pod, which is also the name of its cache node among the peers.
     pub fn pod(&self, ordinal: u32) -> String {
         format!("{}-{ordinal}", self.stateful_set())
     }
@@ -338,15 +353,19 @@ impl DaxNames {
 pub struct WorkerNames {
     /// `trigger` or `migration`.
     pub kind: &'static str,
+    /// The name of the `Trigger` or `Migration`.
     pub name: String,
+    /// The namespace of the object and its workers.
     pub namespace: String,
 }
 
 impl WorkerNames {
+    /// Returns the names for the workers of a `Trigger`.
     pub fn of_trigger(trigger: &Trigger) -> Self {
         Self::new("trigger", &trigger.metadata)
     }
 
+    /// Returns the names for the worker of a `Migration`.
     pub fn of_migration(migration: &Migration) -> Self {
         Self::new("migration", &migration.metadata)
     }

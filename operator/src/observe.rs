@@ -65,6 +65,7 @@ fn storage_class_view(class: StorageClass) -> StorageClassView {
     }
 }
 
+/// Returns the rack of a StatefulSet, and the revision that its new pods get.
 pub fn stateful_set_view(set: &StatefulSet) -> StatefulSetView {
     let label = set.metadata.labels.as_ref().and_then(|labels| labels.get(RACK_LABEL));
     let template_label = || {

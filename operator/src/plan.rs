@@ -72,28 +72,38 @@ pub enum Health {
     Progressing {
         /// Whether it serves requests meanwhile.
         available: bool,
+        /// The reason of the conditions, one word in CamelCase.
         reason: &'static str,
+        /// What is under way, in words for the user.
         message: String,
     },
     /// It cannot match its spec until somebody changes the spec.
     Terminal {
         /// Whether it serves requests nonetheless.
         available: bool,
+        /// The reason of the conditions, one word in CamelCase.
         reason: &'static str,
+        /// What has to change, in words for the user.
         message: String,
     },
     /// Something is wrong that may pass. The operator tries again.
     Recoverable {
         /// Whether it serves requests nonetheless.
         available: bool,
+        /// The reason of the conditions, one word in CamelCase.
         reason: &'static str,
+        /// What is wrong, in words for the user.
         message: String,
     },
     /// Its storage cluster has no pods, on purpose. Nothing is served, and nobody has to look.
-    Hibernated { message: String },
+    Hibernated {
+        /// The message of the conditions.
+        message: String,
+    },
 }
 
 impl Health {
+    /// Whether the object serves requests in this state.
     pub fn is_available(&self) -> bool {
         match self {
             Self::Synced => true,

@@ -82,6 +82,7 @@ pub struct RunArgs {
     /// Name of the MutatingWebhookConfiguration that registers the webhook. The operator writes its CA bundle there.
     #[arg(long, env = "STATOR_WEBHOOK_CONFIGURATION", default_value = "stator-operator")]
     pub webhook_configuration: String,
+    /// The flags for logging.
     #[command(flatten)]
     pub telemetry: TelemetryArgs,
 }

@@ -38,6 +38,7 @@ pub enum ServiceError {
     Refused {
         /// The error code, without its namespace.
         code: String,
+        /// The service's explanation.
         message: String,
     },
     /// There was no answer, or one that asks to try again. The change may have been made or not.
@@ -65,6 +66,7 @@ pub trait TableService: Send + Sync {
         &'a self,
         spec: &'a TableSpec,
     ) -> BoxFuture<'a, Result<Option<ServiceTable>, ServiceError>>;
+    /// Calls CreateTable, and returns the new table's description without waiting until it is active.
     fn create<'a>(
         &'a self,
         spec: &'a TableSpec,
@@ -75,11 +77,13 @@ pub trait TableService: Send + Sync {
         table: &'a str,
         change: &'a TableChange,
     ) -> BoxFuture<'a, Result<(), ServiceError>>;
+    /// Calls DeleteTable, without waiting until the table is gone.
     fn delete<'a>(&'a self, table: &'a str) -> BoxFuture<'a, Result<(), ServiceError>>;
 }
 
 /// The backups at one endpoint.
 pub trait BackupService: Send + Sync {
+    /// Calls CreateBackup. Each call makes another backup, even under a `name` that is in use.
     fn create_backup<'a>(
         &'a self,
         table: &'a str,
@@ -158,7 +162,9 @@ pub trait AdminService: Send + Sync {
     fn replication(&self) -> BoxFuture<'_, Result<Option<ReplicationStatus>, ServiceError>>;
     /// The cluster as a peer, without an address.
     fn replication_identity(&self) -> BoxFuture<'_, Result<Peer, ServiceError>>;
+    /// Makes the cluster trust the cluster of another Region.
     fn add_peer<'a>(&'a self, peer: &'a Peer) -> BoxFuture<'a, Result<(), ServiceError>>;
+    /// Makes one change to the replication of `table`.
     fn change_replication<'a>(
         &'a self,
         table: &'a str,
@@ -186,18 +192,22 @@ pub trait StateService: Send + Sync {
     fn delete_some<'a>(&'a self, consumer: &'a str) -> BoxFuture<'a, Result<bool, ServiceError>>;
 }
 
+/// Where a client reaches an API of the storage nodes.
 #[derive(Clone, Debug)]
 pub struct Endpoint {
+    /// The URL, `http` or `https`, without a path.
     pub url: String,
     /// For `https`: the only CAs to trust, in PEM.
     pub authority: Option<String>,
 }
 
 impl Endpoint {
+    /// Returns the DynamoDB API behind the cluster's Service. With an `authority` it uses TLS.
     pub fn api(names: &StorageNames, authority: Option<String>) -> Self {
         Self { url: names.endpoint(authority.is_some()), authority }
     }
 
+    /// Returns the admin API of one pod. With an `authority` it uses TLS.
     pub fn admin(names: &StorageNames, pod: &str, authority: Option<&str>) -> Self {
         Self {
             url: names.admin_endpoint(pod, authority.is_some()),

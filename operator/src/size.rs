@@ -35,6 +35,7 @@ impl Size {
         Self::with_pods(names, pods.map(|(pod, _)| pod))
     }
 
+    /// Whether no rack has a node.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -44,6 +45,7 @@ impl Size {
         self.0.keys().map(String::as_str)
     }
 
+    /// Returns the number of nodes in `rack`; 0 for a rack that the cluster lacks.
     pub fn nodes_in(&self, rack: &str) -> i32 {
         self.0.get(rack).copied().unwrap_or_default()
     }

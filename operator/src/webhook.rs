@@ -54,6 +54,7 @@ const LOOK: Duration = Duration::from_secs(30);
 /// The pause after a failure to get the first certificate.
 const RETRY: Duration = Duration::from_secs(2);
 
+/// The server that answers the API server's admission reviews of new pods.
 pub struct Webhook {
     kubernetes: Kubernetes,
     defaults: Defaults,
@@ -61,6 +62,7 @@ pub struct Webhook {
 }
 
 impl Webhook {
+    /// Returns a webhook that serves nothing until [`Self::run`] is called.
     pub fn new(kubernetes: Kubernetes, defaults: Defaults, metrics: Metrics) -> Self {
         Self { kubernetes, defaults, metrics }
     }
@@ -116,6 +118,7 @@ impl Webhook {
         serve(listener, options, handler, tasks);
     }
 
+    /// Answers one HTTP request with an `AdmissionReview`. Another path or method gets 404.
     pub async fn handle<B>(&self, request: Request<B>) -> Response<Full<Bytes>>
     where
         B: Body<Data = Bytes> + Send + Unpin,

@@ -27,9 +27,12 @@ pub const CREDENTIALS_FILE: &str = "credentials.json";
 pub const REVISION_LABEL: &str = "stator.dev/revision";
 const ACCESS_KEY_LABEL: &str = "stator.dev/access-key";
 
+/// An access key as a Secret holds it. `Debug` hides the secret.
 #[derive(Clone, PartialEq, Eq)]
 pub struct KeyPair {
+    /// The value of `AWS_ACCESS_KEY_ID`.
     pub id: String,
+    /// The value of `AWS_SECRET_ACCESS_KEY`.
     pub secret: String,
 }
 
@@ -52,6 +55,7 @@ impl KeyPair {
         }
     }
 
+    /// Returns the key in the form that signs requests.
     pub fn access_key(&self) -> AccessKey {
         AccessKey::new(self.id.clone(), self.secret.clone())
     }
@@ -65,6 +69,7 @@ impl KeyPair {
         Some(Self { id: part(ACCESS_KEY_ID)?, secret: part(SECRET_ACCESS_KEY)? })
     }
 
+    /// Returns a Secret called `name` that holds this key and belongs to the storage cluster of `names`.
     pub fn to_secret(&self, names: &StorageNames, name: String) -> Secret {
         secret(
             names,
@@ -101,6 +106,7 @@ pub fn is_ours(secret: &Secret) -> bool {
     labels.and_then(|labels| labels.get(MANAGED_BY)).is_some_and(|by| by == FIELD_MANAGER)
 }
 
+/// Returns a Secret called `name` that holds `members` and belongs to the storage cluster of `names`.
 pub fn secret<const N: usize>(
     names: &StorageNames,
     name: String,

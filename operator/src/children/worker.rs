@@ -30,10 +30,15 @@ const DEPLOYMENT: (&str, &str, &str) = ("apps/v1", "Deployment", "deployments");
 /// What distinguishes the workers of one object.
 #[derive(Debug, Default)]
 pub struct Workload {
+    /// The number of worker pods.
     pub replicas: i32,
+    /// The arguments of the program `stator`.
     pub args: Vec<String>,
+    /// Environment variables, as names and values.
     pub variables: Vec<(&'static str, String)>,
+    /// The Secrets that the pods get as volumes or variables.
     pub secrets: Vec<SecretUse>,
+    /// The container's `resources`: its requests and limits.
     pub resources: Map<String, Value>,
 }
 
@@ -42,12 +47,15 @@ pub struct Workload {
 pub struct SecretUse {
     /// The path of the field that names it.
     pub field: String,
+    /// The name of the Secret, in the workers' namespace.
     pub name: String,
     /// The members that it must have.
     pub members: &'static [&'static str],
+    /// How the pods get its content.
     pub delivery: Delivery,
 }
 
+/// How a pod gets the content of a Secret.
 #[derive(Clone, Debug)]
 pub enum Delivery {
     /// A volume of this name, at [`secret_folder`].

@@ -26,6 +26,7 @@ use crate::{
 
 /// Shared by all controllers.
 pub struct Context {
+    /// Reads and writes Kubernetes objects, and records Events.
     pub kubernetes: Kubernetes,
     /// Clients of the storage nodes.
     pub clients: Arc<dyn Clients>,
@@ -35,6 +36,7 @@ pub struct Context {
     pub clock: SharedClock,
     /// For access keys, and jitter.
     pub random: SharedRandom,
+    /// The metrics that reconciles update.
     pub metrics: Metrics,
     /// After this time an object that needs no change is checked again.
     pub resync: Duration,
@@ -50,6 +52,7 @@ pub struct Context {
 }
 
 impl Context {
+    /// Returns a context that remembers nothing about any object yet.
     pub fn new(
         kubernetes: Kubernetes,
         clients: Arc<dyn Clients>,

@@ -31,6 +31,7 @@ pub struct Absence {
 pub struct Remains {
     /// Its Secret with the root access key.
     pub secret: Option<String>,
+    /// The volume claims of its storage nodes.
     pub volumes: Vec<VolumeView>,
     /// The spec that it served with, if that was recorded.
     pub spec: Option<StorageClusterSpec>,
@@ -43,17 +44,21 @@ pub struct Remains {
 pub struct VolumeView {
     /// Its name, which ends with the node's number in the rack.
     pub name: String,
+    /// The rack of its storage node.
     pub rack: String,
     /// The requested size.
     pub size: Option<String>,
     /// The size of its volume; nothing before it has one.
     pub capacity: Option<String>,
+    /// The StorageClass that the claim names, if any.
     pub storage_class_name: Option<String>,
     /// What its conditions say, for example why it does not grow.
     pub trouble: Option<String>,
+    /// When the claim was created.
     pub created: Option<Timestamp>,
 }
 
+/// What the operator does about a cluster that does not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Wait so long: the user may still create the cluster.

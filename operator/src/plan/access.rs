@@ -15,17 +15,23 @@ use serde_json::json;
 
 use crate::{diff, names::WorkerNames};
 
+/// The IAM path of all roles, users and policies that the operator owns.
 pub const PATH: &str = "/stator-operator/";
 /// On a user, the uid of its `AccessKey`. It also marks the operator's OIDC provider, which has no path.
 pub const OWNER_TAG: &str = "stator.dev/owner";
 const SERVICE_ACCOUNT_PREFIX: &str = "serviceaccount_";
 const NAME_BYTES_MAX: usize = 64;
 
+/// The kinds of IAM entities that the operator manages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
+    /// An OpenID Connect provider, which vouches for the tokens of service accounts.
     Provider,
+    /// A managed policy.
     Policy,
+    /// A role, which pods assume.
     Role,
+    /// A user, which holds the keys of an `AccessKey`.
     User,
 }
 
@@ -41,14 +47,17 @@ impl Kind {
     }
 }
 
+/// Identifies one IAM entity in a storage cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Entity {
+    /// Whether it is a provider, policy, role or user.
     pub kind: Kind,
     /// For a provider, the issuer without `https://`.
     pub name: String,
 }
 
 impl Entity {
+    /// Returns the entity of this kind and name, which need not exist.
     pub fn new(kind: Kind, name: &str) -> Self {
         Self { kind, name: name.to_owned() }
     }
@@ -73,10 +82,12 @@ impl Entity {
         Self { kind: Kind::Role, name }
     }
 
+    /// Whether this is a role that [`Self::of_service_account`] names.
     pub fn is_of_service_account(&self) -> bool {
         self.kind == Kind::Role && self.name.starts_with(SERVICE_ACCOUNT_PREFIX)
     }
 
+    /// Returns the entity's ARN in the account with the id `account`.
     pub fn arn(&self, account: &str) -> String {
         let prefix = match self.kind {
             Kind::Provider => "oidc-provider/".to_owned(),
@@ -101,15 +112,19 @@ impl Entity {
 /// A request of IAM's query protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call {
+    /// The action, such as `CreateRole`.
     pub action: String,
+    /// The parameters by name, without `Action` and `Version`.
     pub parameters: BTreeMap<String, String>,
 }
 
 impl Call {
+    /// Returns a call of `action` without parameters.
     pub fn new(action: &str) -> Self {
         Self { action: action.to_owned(), parameters: BTreeMap::new() }
     }
 
+    /// Returns the call with the parameter `name` set to `value`.
     #[must_use]
     pub fn with(mut self, name: &str, value: &str) -> Self {
         self.parameters.insert(name.to_owned(), value.to_owned());
@@ -124,6 +139,7 @@ impl Call {
     }
 }
 
+/// The IAM entities of a storage cluster with their settings, either live or wanted.
 pub type Entities = BTreeMap<Entity, Settings>;
 
 /// An entity as it is, or as it should be. The fields that its kind lacks are empty.
@@ -131,23 +147,32 @@ pub type Entities = BTreeMap<Entity, Settings>;
 pub struct Settings {
     /// A policy's document, or a role's trust policy.
     pub document: Option<String>,
+    /// The documents of the inline policies, by name.
     pub inline: BTreeMap<String, String>,
     /// ARNs.
     pub attached: BTreeSet<String>,
+    /// The ARN of the permissions boundary.
     pub boundary: Option<String>,
+    /// A role's `MaxSessionDuration`.
     pub session_seconds: Option<String>,
     /// The value of [`OWNER_TAG`].
     pub owner: Option<String>,
+    /// A provider's client ids: the audiences whose tokens it accepts.
     pub audiences: BTreeSet<String>,
     /// All versions of a policy but the default.
     pub old_versions: Vec<String>,
+    /// A user's access keys.
     pub keys: Vec<LiveKey>,
 }
 
+/// An access key as IAM lists it, without its secret.
 #[derive(Clone, Debug)]
 pub struct LiveKey {
+    /// The `AccessKeyId`.
     pub id: String,
+    /// When IAM issued the key.
     pub created: Timestamp,
+    /// Whether IAM accepts requests that the key signs.
     pub is_active: bool,
 }
 

@@ -38,20 +38,33 @@ pub struct Filling<'a> {
 pub struct RoomObservation<'a> {
     /// The result of [`grown`].
     pub spec: &'a StorageClusterSpec,
+    /// The state that the storage nodes report, with their disks.
     pub cluster: &'a ClusterView,
     /// Whether the cluster is as that spec says, with nothing under way.
     pub is_settled: bool,
+    /// The volume claims of the storage nodes.
     pub volumes: &'a [VolumeView],
+    /// The StorageClasses, which say whether a volume can grow.
     pub classes: &'a [StorageClassView],
+    /// The time of the observation.
     pub now: Timestamp,
 }
 
+/// The next step towards more disk space.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RoomStep {
     /// Have this claim ask for this size. The others follow.
-    Grow { claim: String, size: String },
+    Grow {
+        /// The name of the volume claim.
+        claim: String,
+        /// The new size, as a Kubernetes quantity.
+        size: String,
+    },
     /// Give each rack so many nodes.
-    AddNodes { per_rack: i32 },
+    AddNodes {
+        /// The number of nodes in each rack afterwards.
+        per_rack: i32,
+    },
     /// The step before is not finished.
     Wait,
     /// There is no step, for this reason.

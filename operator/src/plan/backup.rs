@@ -51,10 +51,13 @@ const FAILED: &str = "BackupFailed";
 /// A backup, as the database describes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceBackup {
+    /// The `BackupArn`, by which later calls name the backup.
     pub arn: String,
     /// `CREATING`, `AVAILABLE`, `DELETED` or `FAILED`.
     pub status: String,
+    /// The `BackupType`, such as `USER`.
     pub backup_type: Option<String>,
+    /// The `BackupSizeBytes`, if the database reports it.
     pub size_bytes: Option<i64>,
     /// RFC 3339.
     pub creation_date_time: Option<String>,
@@ -67,9 +70,11 @@ pub struct ServiceBackup {
 /// The storage cluster of a backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Home {
+    /// The `StorageCluster` does not exist.
     Missing,
     /// It can make no backups now.
     NotReady(Health),
+    /// The cluster can make backups.
     Ready {
         /// URL of the folder with all its backups.
         folder: String,
@@ -85,16 +90,20 @@ pub enum BackupState {
     Unreachable(String),
     /// There is no table that could be backed up.
     NoTable,
+    /// The database has no such backup.
     Missing,
+    /// The database has this backup.
     Found(ServiceBackup),
 }
 
 /// Everything that the decision depends on.
 #[derive(Clone, Debug)]
 pub struct BackupObservation {
+    /// The object that is reconciled.
     pub backup: Backup,
     /// Name of its `StorageCluster`.
     pub storage_cluster: String,
+    /// Whether its storage cluster can make backups.
     pub home: Home,
     /// The backup with the known ARN. Without one, a backup that may be the answer to the noted request.
     pub service: BackupState,
@@ -104,14 +113,18 @@ pub struct BackupObservation {
     pub scratch: Option<ServiceTable>,
     /// What the storage nodes say about that restore.
     pub report: Option<RestoreReport>,
+    /// What is known of the backup's duplicate in the second store.
     pub copy: CopyState,
+    /// The time of the observation.
     pub now: Timestamp,
 }
 
+/// What the controller does next for a `Backup`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BackupStep {
     /// Only report.
     Report,
+    /// Add our finalizer to the object.
     AddFinalizer,
     /// Remove our finalizer from an object that stays.
     DropFinalizer,
@@ -119,19 +132,26 @@ pub enum BackupStep {
     RemoveFinalizer,
     /// Write the status, then call CreateBackup.
     Create,
+    /// Call DeleteBackup.
     Delete {
+        /// The backup to delete.
         arn: String,
     },
     /// Write the status, then restore the backup into a new table.
     Restore {
+        /// The backup to restore.
         arn: String,
+        /// The name of the scratch table that the check creates.
         table: String,
     },
     /// Switch point-in-time recovery off, which may be the default of all tables.
     EndRecovery {
+        /// The name of the scratch table.
         table: String,
     },
+    /// Delete the table that the backup was restored into for a check.
     DeleteTable {
+        /// The name of the scratch table.
         table: String,
     },
 }
@@ -139,6 +159,7 @@ pub enum BackupStep {
 /// The next step, and the report about the object once it is done.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupPlan {
+    /// What the controller does next.
     pub step: BackupStep,
     /// The health if the step succeeds.
     pub health: Health,
@@ -166,6 +187,7 @@ impl BackupPlan {
     }
 }
 
+/// Returns the next step for a `Backup`, including one that is being deleted.
 pub fn plan(observed: &BackupObservation) -> BackupPlan {
     let backup = &observed.backup;
     if backup.metadata.deletion_timestamp.is_some() {

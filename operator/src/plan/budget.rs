@@ -29,6 +29,7 @@ pub struct Budget {
 pub struct Excused<'a> {
     /// The node that leaves the cluster.
     pub leaving: Option<&'a str>,
+    /// The nodes that a fence keeps from running.
     pub fenced: &'a [String],
 }
 

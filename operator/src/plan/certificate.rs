@@ -65,6 +65,7 @@ pub enum Step {
     Forget,
 }
 
+/// Returns the next step of a renewal, or [`Step::Keep`] if none is due at `now`.
 pub fn next_step(held: &Held<'_>, now: SystemTime) -> Step {
     let Held { authority, certificate, host_names, trust, changed } = held;
     let lacks_host = host_names.iter().any(|host| !certificate.host_names.contains(host));

@@ -26,6 +26,7 @@ pub const LATER: Duration = Duration::from_secs(5);
 /// The report about the object.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DaxPlan {
+    /// The state from which the conditions follow.
     pub health: Health,
     /// The status without conditions.
     pub status: DaxClusterStatus,

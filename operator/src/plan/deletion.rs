@@ -19,7 +19,9 @@ pub const NAMESPACE_POLICY_ANNOTATION: &str = "dynamodb.services.k8s.aws/deletio
 /// What happens to the data. The default is to retain it, unlike in ACK.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Policy {
+    /// The table stays in the database after its object is gone.
     Retain,
+    /// The operator deletes the table with its object.
     Delete,
 }
 
@@ -34,6 +36,7 @@ impl Policy {
     }
 }
 
+/// Returns the next step for a `Table` that is being deleted.
 pub fn plan(observed: &TableObservation) -> TablePlan {
     let object = &observed.table;
     let name = &object.spec.table_name;

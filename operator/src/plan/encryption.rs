@@ -14,7 +14,9 @@ use crate::crd::{
 pub struct EncryptionView {
     /// `Off`, `Waiting`, `Encrypting` or `On`.
     pub state: String,
+    /// The state in words, for the condition's message.
     pub message: String,
+    /// What is wrong at present, if anything.
     pub problem: Option<String>,
 }
 
@@ -34,6 +36,7 @@ pub fn condition(observed: &StorageObservation) -> Option<Condition> {
     Some(Condition::new(ENCRYPTED, view.state == "On", &view.state, message))
 }
 
+/// Returns the condition `Encrypted` that the cluster's status already has.
 pub fn known(cluster: &StorageCluster) -> Option<&Condition> {
     find(&cluster.status.as_ref()?.conditions, ENCRYPTED)
 }

@@ -35,11 +35,15 @@ pub(super) struct Fences {
 /// What to do with a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FenceStep {
+    /// Whether to delete the pod or take its gate off.
     pub action: FenceAction,
+    /// The name of the pod.
     pub pod: String,
+    /// The pod's uid, so that a newer pod of that name stays untouched.
     pub uid: String,
 }
 
+/// The changes to a pod by which a fence begins or ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FenceAction {
     /// Delete the pod of a fenced node. The next one has the gate.

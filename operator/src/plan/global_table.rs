@@ -27,28 +27,38 @@ pub const FINALIZER: &str = "finalizers.stator.dev/GlobalTable";
 /// The object, and the objects of its namespace.
 #[derive(Clone, Debug)]
 pub struct GlobalObservation {
+    /// The object that is reconciled.
     pub object: GlobalTable,
+    /// All `GlobalTable` objects of the namespace.
     pub global_tables: Vec<GlobalTable>,
+    /// All `Table` objects of the namespace.
     pub tables: Vec<Table>,
+    /// All `StorageCluster` objects of the namespace.
     pub clusters: Vec<StorageCluster>,
     /// The Region that a new cluster `default` would get.
     pub default_region: String,
+    /// The time of the observation.
     pub now: Timestamp,
 }
 
 /// The names of the objects behind a replica. They may not exist yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalReplica {
+    /// The Region of the replica.
     pub region: String,
+    /// The name of its `StorageCluster`.
     pub cluster: String,
+    /// The name of its `Table` object.
     pub table: String,
 }
 
 impl GlobalObservation {
+    /// Returns the `StorageCluster` called `name`, if it exists.
     pub fn cluster(&self, name: &str) -> Option<&StorageCluster> {
         self.clusters.iter().find(|cluster| cluster.name_any() == name)
     }
 
+    /// Returns the `Table` object called `name`, if it exists.
     pub fn table(&self, name: &str) -> Option<&Table> {
         self.tables.iter().find(|table| table.name_any() == name)
     }
@@ -168,6 +178,7 @@ impl GlobalObservation {
         Ok(replicas)
     }
 
+    /// Returns the health of a global table that has no local replica in `region`, with advice on what to create.
     pub fn no_replica(&self, region: &str) -> Health {
         let message = match self.object.spec.table() {
             Some(_) => format!(
@@ -231,6 +242,7 @@ impl GlobalObservation {
         ))
     }
 
+    /// Whether the operator may detach `replica`: no object of it is read-only, and no other object manages its replication.
     pub fn may_detach(&self, replica: &LocalReplicaStatus) -> bool {
         let LocalReplicaStatus { storage_cluster, region_name, .. } = replica;
         let tables =

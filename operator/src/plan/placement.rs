@@ -16,6 +16,7 @@ pub type Labels = BTreeMap<String, String>;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Placement {
+    /// The label of kube nodes whose values are the zones.
     pub topology_key: String,
     /// The zones that racks named at the cluster's creation. Racks without a zone avoid them.
     pub reserved_zones: Vec<String>,

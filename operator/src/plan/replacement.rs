@@ -30,6 +30,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// A pod that cannot be scheduled because of its volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StrandedPod {
+    /// The name of the pod and of its storage node.
     pub name: String,
     /// What has become of the volume.
     pub trouble: String,

@@ -22,20 +22,26 @@ pub use self::report::{describe_replicas, event, recheck_after};
 /// What a manifest asks for.
 #[derive(Clone, Debug, Default)]
 pub struct Wanted {
+    /// The name of the table in every Region.
     pub table_name: String,
     /// May include the local Region.
     pub regions: Vec<String>,
+    /// Whether tables that both have items may join. For each key, the later write wins.
     pub merge: bool,
+    /// Whether the operator only reports, and changes nothing.
     pub is_read_only: bool,
 }
 
+/// What to change in the replication of one table, and the report about it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ReplicationPlan {
+    /// The changes to send to the storage nodes, in order.
     pub changes: Vec<ReplicationChange>,
     /// The Regions to pair with, if their clusters are in this namespace.
     pub pair: Vec<String>,
     /// Holds once all changes have succeeded, as does `health`.
     pub status: LocalReplicaStatus,
+    /// The state from which the conditions follow.
     pub health: Health,
 }
 
@@ -57,6 +63,7 @@ pub fn region_names<'a>(
     Ok(regions.into_iter().collect())
 }
 
+/// Returns the changes that bring the `live` replication to `wanted`. `before` is the replica's last status.
 pub fn plan(
     wanted: &Wanted,
     before: &LocalReplicaStatus,
@@ -156,6 +163,7 @@ fn has_replica(table: &GlobalTableStatus, region: &str) -> bool {
     table.replicas.iter().any(|link| link.region == region)
 }
 
+/// Whether the table is a replica of a global table, and is not detached.
 pub fn is_attached(table_name: &str, live: &ReplicationStatus) -> bool {
     live.tables
         .iter()

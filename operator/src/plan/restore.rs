@@ -8,17 +8,32 @@ use crate::crd::{Backup, table::TableRestore};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RestoreSource {
     /// A backup of the same storage cluster.
-    Backup { arn: String },
+    Backup {
+        /// The ARN of the backup.
+        arn: String,
+    },
     /// A table of the same storage cluster with point-in-time recovery.
-    Table { name: String, time: Option<Timestamp> },
+    Table {
+        /// The name of the source table.
+        name: String,
+        /// The moment to return to. `None`: the latest one.
+        time: Option<Timestamp>,
+    },
     /// A folder in the object store.
-    Location { url: String, time: Option<Timestamp> },
+    Location {
+        /// The URL of the folder.
+        url: String,
+        /// The moment to return to. `None`: the latest one.
+        time: Option<Timestamp>,
+    },
 }
 
 /// How far a restore is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RestoreState {
+    /// The storage nodes are still filling the table.
     Running,
+    /// The storage nodes have filled the table.
     Done,
     /// It has left no table, for this reason.
     Failed(String),
@@ -27,7 +42,9 @@ pub enum RestoreState {
 /// The items of a table, counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Contents {
+    /// The number of items.
     pub items: i64,
+    /// The sum of the items' sizes.
     pub size_bytes: i64,
     /// Over all items, in any order.
     pub checksum: String,
@@ -36,6 +53,7 @@ pub struct Contents {
 /// What a restore has done so far, as the storage nodes report it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoreReport {
+    /// Whether the restore runs, is done or has failed.
     pub state: RestoreState,
     /// What the files have, as far as they are read.
     pub files: Contents,

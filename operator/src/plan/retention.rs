@@ -9,10 +9,12 @@ use crate::crd::{
     scheduled_backup::Keep,
 };
 
+/// Whether a backup can be relied on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BackupHealth {
     /// The database has the whole backup, and no check has found anything wrong.
     Good,
+    /// The backup is not available yet, and has not failed.
     Unfinished,
     /// It was never whole, is gone, or has failed its check.
     Bad,
@@ -21,10 +23,13 @@ pub enum BackupHealth {
 /// The parts of a `Backup` object that matter here.
 #[derive(Clone, Debug)]
 pub struct BackupView<'a> {
+    /// The object that this view describes.
     pub object: &'a Backup,
+    /// Whether the backup can be relied on.
     pub health: BackupHealth,
     /// When the backup was made.
     pub time: Timestamp,
+    /// When a restore last proved the backup whole. `None` if none has.
     pub verified_at: Option<Timestamp>,
     /// Whether the second store has it, too.
     pub is_copied: bool,
@@ -33,6 +38,7 @@ pub struct BackupView<'a> {
 }
 
 impl<'a> BackupView<'a> {
+    /// Reads the view from the object's status and conditions.
     pub fn new(object: &'a Backup) -> Self {
         let status = object.status.as_ref();
         let conditions = status.map(|status| status.conditions.as_slice()).unwrap_or_default();

@@ -23,12 +23,14 @@ pub enum RolloutStep {
     /// Evict this pod, if the disruption budget allows it: a drain may have taken another one since the pods were read. Its StatefulSet
     /// creates it again from the present template.
     EvictPod {
+        /// The name of the pod to evict.
         pod: String,
         /// The uid, so that a newer pod of the same name is not evicted.
         uid: String,
     },
     /// Delete this pod, on which no replica group depends. The budget is closed because of this very pod.
     DeletePod {
+        /// The name of the pod to delete.
         pod: String,
         /// The uid, so that a newer pod of the same name is not deleted.
         uid: String,

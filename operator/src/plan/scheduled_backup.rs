@@ -27,6 +27,7 @@ use crate::{
 /// Everything that the decision depends on.
 #[derive(Clone, Debug)]
 pub struct ScheduleObservation {
+    /// The object that is reconciled.
     pub object: ScheduledBackup,
     /// All `Table` objects of the namespace.
     pub tables: Vec<Table>,
@@ -34,6 +35,7 @@ pub struct ScheduleObservation {
     pub backups: Vec<Backup>,
     /// What the schedule says while its storage cluster hibernates. It counts as suspended meanwhile.
     pub hibernation: Option<Health>,
+    /// The time of the observation, which decides whether a run is due.
     pub now: Timestamp,
 }
 
@@ -44,9 +46,11 @@ pub struct SchedulePlan {
     pub create: Vec<Backup>,
     /// Objects to remove, with their files.
     pub discard: Vec<Backup>,
+    /// The state from which the conditions follow.
     pub health: Health,
     /// The status without conditions.
     pub status: ScheduledBackupStatus,
+    /// Events besides the one about a change of the health.
     pub events: Vec<EventDraft>,
     /// Time until the next run.
     pub again: Option<Duration>,
@@ -54,6 +58,7 @@ pub struct SchedulePlan {
     pub last_good: Option<Timestamp>,
 }
 
+/// Returns the `Backup` objects to make and to remove now. It refuses a schedule that is invalid or has no future run.
 pub fn plan(observed: &ScheduleObservation) -> SchedulePlan {
     let spec = &observed.object.spec;
     let parsed = timetable::parse(&spec.schedule, spec.time_zone.as_deref());

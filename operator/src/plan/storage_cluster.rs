@@ -44,6 +44,7 @@ pub const SOON: Duration = Duration::from_secs(1);
 /// The parts of a StatefulSet that matter here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StatefulSetView {
+    /// The name of the rack whose pods the StatefulSet runs.
     pub rack: String,
     /// Whether its controller has seen the present spec, so that `update_revision` belongs to it.
     pub template_is_observed: bool,
@@ -58,12 +59,15 @@ pub struct PodView {
     pub name: String,
     /// Differs when a pod of the same name is created again.
     pub uid: String,
+    /// The name of the pod's rack.
     pub rack: String,
     /// The revision of the template that it was created from.
     pub revision: Option<String>,
     /// Its `Ready` condition.
     pub is_ready: bool,
+    /// Whether its container runs, ready or not.
     pub is_running: bool,
+    /// Whether the pod is being deleted.
     pub is_terminating: bool,
     /// Whether it was not assigned to a kube node yet.
     pub is_unscheduled: bool,
@@ -80,7 +84,9 @@ pub struct PodView {
 pub struct ClusterView {
     /// The id that the nodes generated when they formed the cluster.
     pub cluster_id: String,
+    /// The members of the cluster, including those that do not answer.
     pub nodes: Vec<NodeView>,
+    /// The replica groups.
     pub groups: Vec<GroupView>,
     /// Groups with a voter that lags or is away, or whose members are being changed.
     pub under_replicated_groups: u32,
@@ -92,22 +98,28 @@ pub struct ClusterView {
     pub store_location: Option<String>,
     /// The warnings of the storage nodes about backups and recovery windows. `None` while they are unknown.
     pub store_warnings: Option<Vec<String>>,
+    /// The state of encryption at rest. `None` if the storage nodes are too old to report it.
     pub encryption: Option<EncryptionView>,
 }
 
 /// A storage node, as the cluster reports it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeView {
+    /// The name of the storage node and of its pod.
     pub name: String,
+    /// Whether the node serves.
     pub state: NodeState,
+    /// Why the node is in that state, if the cluster says so.
     pub reason: Option<String>,
     /// Whether it hands its copies to other nodes, and then leaves the cluster.
     pub is_leaving: bool,
     /// The number of replica groups that have a copy there.
     pub replicas: u32,
+    /// The node's disk. `None` if the node has not reported it.
     pub disk: Option<DiskView>,
     /// What is damaged in its data and not repaired yet, and what the repair waits for.
     pub damage: Option<String>,
+    /// Set while a rolled-back volume keeps the node from serving.
     pub rollback: Option<RollbackView>,
 }
 
@@ -145,6 +157,7 @@ pub struct GroupView {
 /// Everything that the decision depends on.
 #[derive(Clone, Debug)]
 pub struct StorageObservation {
+    /// The object that is reconciled.
     pub object: StorageCluster,
     /// The image in the present template.
     pub image: String,
@@ -154,6 +167,7 @@ pub struct StorageObservation {
     pub present: Vec<String>,
     /// Read after our writes.
     pub sets: Vec<StatefulSetView>,
+    /// The storage pods that exist.
     pub pods: Vec<PodView>,
     /// What is wrong with the StorageClass. Read only while a pod is not scheduled.
     pub class_trouble: Option<String>,
@@ -173,15 +187,20 @@ pub struct StorageObservation {
     pub has_served: bool,
     /// What the pods say of themselves that run and are no members of the cluster.
     pub outsiders: Vec<NodeView>,
+    /// The time of the observation.
     pub now: Timestamp,
 }
 
 /// The next step, and the report about the object.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StoragePlan {
+    /// The next step of a rolling update.
     pub rollout: RolloutStep,
+    /// Whether the disruption budget lets a pod be evicted.
     pub budget: Budget,
+    /// The next change to a pod for a fence, if one is due.
     pub fence: Option<FenceStep>,
+    /// The state from which the conditions follow.
     pub health: Health,
     /// The status without conditions.
     pub status: StorageClusterStatus,
@@ -217,6 +236,7 @@ impl StorageObservation {
     }
 }
 
+/// Returns the next steps for a `StorageCluster`, and its status.
 pub fn plan(observed: &StorageObservation) -> StoragePlan {
     if hibernation::is_asked(&observed.object) {
         return hibernation::plan(observed);

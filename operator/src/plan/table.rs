@@ -51,16 +51,19 @@ pub const MUCH_LATER: Duration = Duration::from_secs(60);
 /// Everything that the decision depends on.
 #[derive(Clone, Debug)]
 pub struct TableObservation {
+    /// The object that is reconciled.
     pub table: Table,
     /// The deletion policy in the annotation of the namespace.
     pub namespace_deletion_policy: Option<String>,
     /// The name of an older Table of this namespace and storage cluster with the same `tableName`.
     pub older_sibling: Option<String>,
+    /// Whether its storage cluster exists and serves.
     pub cluster: ClusterState,
     /// Set when the DaxCluster `default` is wanted and missing.
     pub default_dax: Option<Absence>,
     /// The spec for a StorageCluster `default` that the operator creates.
     pub defaults: StorageClusterSpec,
+    /// What the database says about the table.
     pub service: ServiceState,
     /// Set when the manifest has `spec.stator.restore`.
     pub restore: Option<RestoreView>,
@@ -71,6 +74,7 @@ pub struct TableObservation {
 /// The storage cluster of a table.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ClusterState {
+    /// The `StorageCluster` does not exist.
     Missing(Absence),
     /// It does not serve yet, for this reason.
     NotAvailable(String),
@@ -78,6 +82,7 @@ pub enum ClusterState {
     Degraded(String),
     /// It has no pods, on purpose. This is what its tables say meanwhile.
     Hibernating(Health),
+    /// The cluster serves requests.
     Available,
 }
 
@@ -88,10 +93,13 @@ pub enum ServiceState {
     Unknown,
     /// The database did not answer, for this reason.
     Unreachable(String),
+    /// The database has no table of this name.
     Missing,
+    /// The database has this table.
     Present(Box<ServiceTable>),
 }
 
+/// What the controller does next for a `Table`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum TableStep {
     /// Only report.
@@ -112,10 +120,14 @@ pub enum TableStep {
     Restore(RestoreSource),
     /// Call UpdateTable, or the operation that the change needs.
     Update {
+        /// The name of the table in the database.
         table_name: String,
+        /// The one change that the call makes.
         change: TableChange,
     },
+    /// Call DeleteTable.
     Delete {
+        /// The name of the table in the database.
         table_name: String,
     },
 }
@@ -123,6 +135,7 @@ pub enum TableStep {
 /// The next step, and the report about the object once it is done.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TablePlan {
+    /// What the controller does next.
     pub step: TableStep,
     /// The health if the step succeeds.
     pub health: Health,
@@ -167,6 +180,7 @@ impl TablePlan {
     }
 }
 
+/// Returns the next step for a `Table`, including one that is being deleted.
 pub fn plan(observed: &TableObservation) -> TablePlan {
     if observed.table.metadata.deletion_timestamp.is_some() {
         return deletion::plan(observed);

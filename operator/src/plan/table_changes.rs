@@ -21,9 +21,11 @@ pub use settings::{ServiceRecovery, ServiceRestore, ServiceTimeToLive, tags, win
 pub struct ServiceTable {
     /// UUID of the table.
     pub table_id: String,
+    /// The `TableArn`, by which calls for tags and policies name the table.
     pub arn: String,
     /// Such as `ACTIVE`.
     pub status: String,
+    /// The partition key, and the sort key if there is one.
     pub key_schema: Vec<KeySchemaElement>,
     /// Types of the key attributes.
     pub attribute_definitions: Vec<AttributeDefinition>,
@@ -45,13 +47,17 @@ pub struct ServiceTable {
     pub item_count: i64,
     /// Size, approximately.
     pub size_bytes: i64,
+    /// The global indexes, including those that are being created or deleted.
     pub global_secondary_indexes: Vec<ServiceIndex>,
+    /// The local indexes, which cannot change after the table's creation.
     pub local_secondary_indexes: Vec<ServiceIndex>,
     /// Whether other Regions replicate it.
     pub has_replicas: bool,
     /// Absent while there is no stream.
     pub stream_view_type: Option<String>,
+    /// The ARN of the latest stream, if the table has one.
     pub latest_stream_arn: Option<String>,
+    /// The label of the latest stream, which is the time of its creation.
     pub latest_stream_label: Option<String>,
     /// Where the table comes from, while it is being restored.
     pub restore: Option<ServiceRestore>,
@@ -80,6 +86,7 @@ pub enum TableChange {
     DeletionProtection(bool),
     /// Change the billing mode. `PROVISIONED` needs the throughput in the same call.
     BillingMode {
+        /// `PROVISIONED` or `PAY_PER_REQUEST`.
         billing_mode: String,
         /// Only with `PROVISIONED`.
         provisioned_throughput: Option<ProvisionedThroughput>,
@@ -94,6 +101,7 @@ pub enum TableChange {
     WarmThroughput(WarmThroughput),
     /// Raise the throughput of a global index that is available at once.
     IndexWarmThroughput {
+        /// The global index to change.
         index_name: String,
         /// Only the members that rise.
         warm_throughput: WarmThroughput,
@@ -104,6 +112,7 @@ pub enum TableChange {
     TableClass(String),
     /// Create a global index.
     CreateIndex {
+        /// The index as the manifest declares it.
         index: Box<GlobalSecondaryIndex>,
         /// All definitions of the manifest, with those of the index's key.
         attribute_definitions: Vec<AttributeDefinition>,
@@ -112,6 +121,7 @@ pub enum TableChange {
     DeleteIndex(String),
     /// Change the throughput of a global index.
     IndexThroughput {
+        /// The global index to change.
         index_name: String,
         /// Of a provisioned table.
         provisioned_throughput: Option<ProvisionedThroughput>,
@@ -123,19 +133,44 @@ pub enum TableChange {
     /// End the stream.
     DisableStream,
     /// Switch the expiry of items.
-    TimeToLive { attribute_name: String, enabled: bool },
+    TimeToLive {
+        /// The attribute with an item's time of expiry.
+        attribute_name: String,
+        /// Whether items expire after the change.
+        enabled: bool,
+    },
     /// Switch point-in-time recovery, or change its period.
-    Recovery { enabled: bool, period_in_days: Option<i64> },
+    Recovery {
+        /// Whether recovery is on after the change.
+        enabled: bool,
+        /// How far back the table can be restored. `None` leaves it to the database.
+        period_in_days: Option<i64>,
+    },
     /// Set a resource policy. An empty one deletes it.
-    Policy { arn: String, policy: String },
+    Policy {
+        /// The resource that the policy is attached to.
+        arn: String,
+        /// The policy document, in JSON.
+        policy: String,
+    },
     /// Switch to this key, or to the cluster's own.
     Key(Option<String>),
     /// Change a scalable target or its policy.
     Scaling(ScalingChange),
     /// Set tags.
-    Tag { arn: String, tags: BTreeMap<String, String> },
+    Tag {
+        /// The ARN of the table.
+        arn: String,
+        /// The tags to add or overwrite, by key.
+        tags: BTreeMap<String, String>,
+    },
     /// Remove tags.
-    Untag { arn: String, keys: Vec<String> },
+    Untag {
+        /// The ARN of the table.
+        arn: String,
+        /// The keys of the tags to remove.
+        keys: Vec<String>,
+    },
 }
 
 impl TableChange {

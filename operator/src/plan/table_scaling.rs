@@ -16,36 +16,56 @@ pub const POLICY: &str = "stator-operator";
 pub struct Dimension {
     /// `None` for the table itself.
     pub index: Option<String>,
+    /// Whether read or write capacity is scaled.
     pub capacity: Capacity,
 }
 
+/// One of the two provisioned capacities of a table or index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Capacity {
+    /// Read capacity units.
     Read,
+    /// Write capacity units.
     Write,
 }
 
 /// A registered scalable target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScalableTarget {
+    /// The number that the target scales.
     pub dimension: Dimension,
     /// Minimum and maximum.
     pub bounds: (i32, i32),
     /// The target value of [`POLICY`], if it exists.
     pub own_percent: Option<i32>,
+    /// Whether the target has a scaling policy besides [`POLICY`].
     pub has_other_policies: bool,
+    /// Whether a scheduled action changes the target's bounds.
     pub has_scheduled_actions: bool,
 }
 
 /// One call of Application Auto Scaling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ScalingCall {
-    Register { minimum: i32, maximum: i32 },
-    PutPolicy { percent: i32 },
+    /// RegisterScalableTarget: creates the target, or changes its bounds.
+    Register {
+        /// The lower bound, in capacity units.
+        minimum: i32,
+        /// The upper bound, in capacity units.
+        maximum: i32,
+    },
+    /// PutScalingPolicy: creates or changes [`POLICY`].
+    PutPolicy {
+        /// The utilisation to aim for.
+        percent: i32,
+    },
+    /// DeleteScalingPolicy: removes [`POLICY`] from a target that others use too.
     DeletePolicy,
+    /// DeregisterScalableTarget: removes the target with its policies.
     Deregister,
 }
 
+/// A call of Application Auto Scaling, with the number that it applies to.
 pub type ScalingChange = (Dimension, ScalingCall);
 
 /// Sets each scaled number of `spec` to its live value, whoever registered the target.

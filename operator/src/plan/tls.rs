@@ -52,6 +52,7 @@ pub fn endpoint(cluster: &StorageCluster) -> String {
     StorageNames::of(cluster).endpoint(is_preferred(cluster))
 }
 
+/// Returns the TLS status of a cluster at `stage`, with the Secret and the server name that clients need.
 pub fn status(stage: TlsStage, names: &StorageNames) -> TlsStatus {
     TlsStatus { stage, secret_name: names.api_tls_secret(), server_name: names.host() }
 }
@@ -59,6 +60,7 @@ pub fn status(stage: TlsStage, names: &StorageNames) -> TlsStatus {
 /// What must have followed the present stage before the next one begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Gate {
+    /// The next stage may begin at once.
     Nothing,
     /// All storage pods run the present template.
     Nodes,
@@ -85,8 +87,11 @@ pub fn step(stage: Option<TlsStage>, target: Option<TlsStage>) -> (Gate, Option<
 /// The members of a TLS Secret, in PEM.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Bundle {
+    /// `ca.crt`: the CAs that clients trust.
     pub authorities: String,
+    /// `tls.crt`: the certificate that the servers show.
     pub certificate: String,
+    /// `tls.key`: the certificate's private key.
     pub key: String,
 }
 

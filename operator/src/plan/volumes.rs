@@ -3,6 +3,7 @@
 /// The parts of a StorageClass that matter here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StorageClassView {
+    /// The name by which claims ask for the class.
     pub name: String,
     /// Whether claims without a class get this one.
     pub is_default: bool,

@@ -102,10 +102,12 @@ pub fn recheck_after(health: &Health) -> Option<Duration> {
     }
 }
 
+/// Returns the health of an object whose workers are still starting.
 pub fn starting(message: &str) -> Health {
     Health::Progressing { available: false, reason: STARTING, message: message.to_owned() }
 }
 
+/// Returns the health of an object whose workers are unavailable, for a reason that may pass.
 pub fn problem(reason: &'static str, message: String) -> Health {
     Health::Recoverable { available: false, reason, message }
 }

@@ -13,6 +13,7 @@ use crate::{
     },
 };
 
+/// The names of the objects through which the API server reaches the webhook.
 #[derive(Clone, Debug)]
 pub struct Names {
     /// Namespace of the operator.
@@ -41,8 +42,11 @@ impl Names {
 
 /// Issues the webhook's certificate.
 pub struct Authority {
+    /// The objects that the certificate is issued for.
     pub names: Names,
+    /// Writes the Secrets and the webhook's CA bundle.
     pub kubernetes: Kubernetes,
+    /// Gives the time for issuing and renewing certificates.
     pub clock: SharedClock,
 }
 

@@ -15,6 +15,7 @@ pub struct ResolvedUpstream {
     pub endpoint: String,
     /// Secret with the CA of a storage cluster that serves TLS.
     pub authority_secret: Option<String>,
+    /// The Region that requests to the endpoint are signed for.
     pub region: String,
     /// Part of the ARNs that policies name. Unknown for an endpoint that is no storage cluster.
     pub account_id: Option<String>,
@@ -32,11 +33,17 @@ pub struct ResolvedUpstream {
 #[derive(Debug, Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DaxError {
+    /// The `StorageCluster` of this name, which the cache is to serve, does not exist.
     #[error("StorageCluster {0} does not exist")]
     NoStorageCluster(String),
     /// The CRD's schema should have refused this value.
     #[error("spec.{field}: {value:?} cannot be read")]
-    BadValue { field: &'static str, value: String },
+    BadValue {
+        /// The path of the field below `spec`.
+        field: &'static str,
+        /// The text that cannot be read.
+        value: String,
+    },
 }
 
 /// The storage cluster behind the cache, unless another endpoint is.

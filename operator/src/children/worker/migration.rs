@@ -27,6 +27,7 @@ pub fn secrets(remote: Remote<'_>) -> Vec<SecretUse> {
     all
 }
 
+/// Returns the workload that moves the table between `cluster` and `remote`.
 pub fn workload(migration: &Migration, remote: Remote<'_>, cluster: &StorageCluster) -> Workload {
     let (spec, other) = (&migration.spec, remote.table);
     let other_name = other.table_name.as_ref().unwrap_or(&spec.table_name);

@@ -19,6 +19,7 @@ pub fn secrets(trigger: &Trigger) -> Vec<SecretUse> {
     secrets
 }
 
+/// Returns the workload that delivers the changes of the table `table_name` in `cluster`.
 pub fn workload(trigger: &Trigger, table_name: &str, cluster: &StorageCluster) -> Workload {
     let spec = &trigger.spec;
     let mut fields = json!(spec);

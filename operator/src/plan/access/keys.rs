@@ -10,25 +10,33 @@ const DAY_SECONDS: i64 = 86_400;
 /// What the Secret holds.
 #[derive(Debug)]
 pub struct Published {
+    /// The id of the access key.
     pub id: String,
+    /// The `spec.revision` for which the key was issued.
     pub revision: i32,
 }
 
 /// A pod that takes its environment from the Secret.
 #[derive(Debug)]
 pub struct Consumer {
+    /// The name of the pod.
     pub pod: String,
+    /// When the pod was created. A pod that is older than the published key may still use the previous one.
     pub created: Timestamp,
 }
 
+/// What to do with the keys of an `AccessKey`, and the report about the object.
 #[derive(Debug, PartialEq, Eq)]
 pub struct KeyPlan {
+    /// The ids of the keys to delete.
     pub delete: Vec<String>,
     /// Whether to create a key afterwards, and write it into the Secret.
     pub issue: bool,
+    /// The health once the plan has been carried out.
     pub health: Health,
 }
 
+/// Decides which of the user's `live` keys to delete, and whether to issue a new one.
 pub fn plan(
     object: &AccessKey,
     published: Option<&Published>,

@@ -47,8 +47,11 @@ const SESSION_SECONDS: i32 = 3600;
 pub struct Objects {
     /// Only those with grants.
     pub tables: Vec<Table>,
+    /// The `Role` objects. Each asks for an IAM role.
     pub roles: Vec<Role>,
+    /// The `Policy` objects. Each asks for a managed policy.
     pub policies: Vec<Policy>,
+    /// The `AccessKey` objects. Each asks for an IAM user.
     pub keys: Vec<AccessKey>,
     /// Also those whose objects are being deleted: a worker needs its role to stop.
     pub workers: Vec<WorkerAccess>,
@@ -89,6 +92,7 @@ impl Objects {
         all
     }
 
+    /// Whether no object asks for any entity.
     pub fn is_empty(&self) -> bool {
         self.tables.is_empty()
             && self.roles.is_empty()
@@ -98,8 +102,10 @@ impl Objects {
     }
 }
 
+/// The IAM entities that the objects of one storage cluster ask for.
 #[derive(Debug, Default)]
 pub struct Wanted {
+    /// The entities that should exist, with their settings.
     pub entities: Entities,
     /// Entities that cannot be as wanted, and why. Such a role or user is denied everything: a missing policy might contain a `Deny`.
     pub blocked: BTreeMap<Entity, Health>,
@@ -162,10 +168,12 @@ impl Wanted {
     }
 }
 
+/// Returns the IAM role of a `Role`. It has the name in `spec.name`, or else the object's.
 pub fn role_entity(role: &Role) -> Entity {
     Entity { kind: Kind::Role, name: role.spec.name.clone().unwrap_or_else(|| role.name_any()) }
 }
 
+/// Returns the managed policy of a `Policy`. It has the name in `spec.name`, or else the object's.
 pub fn policy_entity(policy: &Policy) -> Entity {
     Entity {
         kind: Kind::Policy,
@@ -173,6 +181,7 @@ pub fn policy_entity(policy: &Policy) -> Entity {
     }
 }
 
+/// Returns the IAM user that holds the keys of an `AccessKey`.
 pub fn user_entity(key: &AccessKey) -> Entity {
     Entity { kind: Kind::User, name: format!("accesskey_{}", key.name_any()) }
 }

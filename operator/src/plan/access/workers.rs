@@ -34,8 +34,11 @@ const WRITE: [&str; 7] = [
 /// The needs of one object's workers in a storage cluster.
 #[derive(Debug)]
 pub struct WorkerAccess {
+    /// The metadata of the `Trigger` or `Migration`.
     pub object: ObjectMeta,
+    /// The names of the workers' objects, from which the name of their role follows.
     pub names: WorkerNames,
+    /// The name of the `StorageCluster` that the workers call.
     pub cluster: String,
     table: String,
     table_actions: Vec<&'static str>,

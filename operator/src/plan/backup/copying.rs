@@ -13,6 +13,7 @@ const USUAL: SignedDuration = SignedDuration::from_mins(5);
 /// The copy of a backup, as the storage nodes describe it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BackupCopy {
+    /// When the second store had the whole backup. `None` until then.
     pub copied_at: Option<Timestamp>,
     /// URL of its folder.
     pub location: Option<String>,
@@ -27,6 +28,7 @@ pub enum CopyState {
     NotWanted,
     /// No storage node has told.
     Unknown,
+    /// A storage node has described the copy, which may be unfinished.
     Found(BackupCopy),
 }
 

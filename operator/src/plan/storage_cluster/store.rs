@@ -16,6 +16,7 @@ const TABLES_MAX: usize = 100;
 /// The answer of the storage nodes to the restore of a lost cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReturningCluster {
+    /// The tables of the lost cluster, including those that do not come back.
     pub tables: Vec<ReturningTable>,
     /// Warnings about missing files, and about other histories of the cluster.
     pub warnings: Vec<String>,
@@ -24,6 +25,7 @@ pub struct ReturningCluster {
 /// A table of a lost cluster that comes back.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReturningTable {
+    /// The name that the table had in the lost cluster.
     pub table_name: String,
     /// The moment to which it returns.
     pub time: Option<Timestamp>,

@@ -20,6 +20,7 @@ pub struct RestoreView {
     pub source: Result<RestoreSource, String>,
     /// What the storage nodes say, until the restore is known to be complete.
     pub report: Option<RestoreReport>,
+    /// The time of the observation.
     pub now: Timestamp,
 }
 

@@ -16,9 +16,13 @@ use super::{ServiceTable, TableChange, bounds, key_text, raised};
 /// A secondary index as DescribeTable shows it. A local index has no status and no throughput.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceIndex {
+    /// The name by which the index is matched with the manifest.
     pub index_name: String,
+    /// The index's partition key, and its sort key if there is one.
     pub key_schema: Vec<KeySchemaElement>,
+    /// The attributes that the index holds.
     pub projection: Projection,
+    /// The `IndexArn`.
     pub arn: String,
     /// Number of entries, approximately.
     pub item_count: i64,

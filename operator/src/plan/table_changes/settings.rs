@@ -13,26 +13,33 @@ use super::{ServiceTable, TableChange};
 pub struct ServiceTimeToLive {
     /// True also while it is being enabled.
     pub enabled: bool,
+    /// The attribute with an item's time of expiry, if the table has one.
     pub attribute_name: Option<String>,
 }
 
 /// Point-in-time recovery, as DescribeContinuousBackups shows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceRecovery {
+    /// Whether point-in-time recovery is on.
     pub enabled: bool,
+    /// For how many days the database keeps changes, if it says so.
     pub period_in_days: Option<i64>,
     /// The span to which the table can be restored. Its end follows the present time.
     pub earliest: Option<Timestamp>,
+    /// The latest moment to which the table can be restored.
     pub latest: Option<Timestamp>,
 }
 
 /// Where a table comes from, as DescribeTable shows it during the restore.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceRestore {
+    /// The backup that is restored, if the source is a backup.
     pub source_backup_arn: Option<String>,
+    /// The table that the data comes from, if the database names it.
     pub source_table_arn: Option<String>,
     /// RFC 3339.
     pub restore_date_time: Option<String>,
+    /// Whether the restore is still running.
     pub in_progress: bool,
 }
 

@@ -28,11 +28,14 @@ const SERVICE_ENDINGS: [&str; 4] = ["-dynamodb", "-dax", "-storage", "-dax-nodes
 /// The side of a migration that is not the storage cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct Remote<'a> {
+    /// The table at the other endpoint, and how to reach it.
     pub table: &'a RemoteTable,
+    /// Whether the items come from the other endpoint. Otherwise they go there.
     pub is_source: bool,
 }
 
 impl Remote<'_> {
+    /// Returns the path of the spec's field that describes this side, for messages.
     pub fn field(self) -> &'static str {
         if self.is_source { "spec.source" } else { "spec.target" }
     }

@@ -33,9 +33,12 @@ struct Entry {
     blocked: Vec<BlockedRecord>,
 }
 
+/// The report about a `Trigger`.
 #[derive(Debug)]
 pub struct TriggerPlan {
+    /// The status without conditions.
     pub status: TriggerStatus,
+    /// The state from which the conditions follow.
     pub health: Health,
     /// An Event besides the one about a change of the health.
     pub event: Option<EventDraft>,
