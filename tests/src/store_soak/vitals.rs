@@ -74,14 +74,18 @@ fn size_mib(folder: &Path) -> Result<u64> {
 /// One number in the second quarter of a run and in the last. The first quarter is for filling up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Growth {
+    /// The samples of the second quarter.
     pub early: Range,
+    /// The samples of the last quarter.
     pub late: Range,
 }
 
 /// The least and the greatest of some samples.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Range {
+    /// The smallest sample.
     pub least: u64,
+    /// The largest sample.
     pub most: u64,
 }
 

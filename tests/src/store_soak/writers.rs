@@ -20,6 +20,7 @@ struct Slot {
     acknowledged: AtomicU64,
 }
 
+/// The running writers of one table, with the numbers sent and acknowledged for each item.
 pub struct Writers {
     table: String,
     slots: Arc<Vec<Slot>>,
@@ -102,6 +103,7 @@ impl Writers {
     }
 }
 
+/// Returns the primary key of the item with the index `at`, in DynamoDB JSON.
 #[must_use]
 pub fn key(at: usize) -> Value {
     json!({"pk": {"S": format!("item-{at}")}})
