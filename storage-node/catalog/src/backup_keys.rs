@@ -21,7 +21,8 @@ pub fn began_encrypted(state: &CatalogState, subject: SubjectRow) -> bool {
     row.is_some_and(|row| row.created_millis.saturating_add(SKEW_MILLIS) < began_millis)
 }
 
-/// Backups and snapshots that began after this time are encrypted. 0 if the cluster never had a plain table.
+/// Returns the time after which new backups and copies are encrypted: 0 if the cluster never had a plain table,
+/// `None` if it is unencrypted.
 pub fn encrypted_since_millis(state: &CatalogState) -> Option<u64> {
     let row = state.keys.get(&CLUSTER_KEY_ID)?;
     Some(if row.follows_plain_data { row.created_millis.saturating_add(SKEW_MILLIS) } else { 0 })

@@ -14,13 +14,13 @@ use super::rows::{Cuts, PartitionRow, ReshapeRow};
 const HASH_LEN: usize = 8;
 
 impl PartitionRow {
-    /// Its keys in the table or index `storage`, as they lie in the engine.
+    /// Returns the partition's keys in the table or index `storage`, as they lie in the engine.
     #[must_use]
     pub fn stored_range(&self, storage: StorageId) -> KeyRange {
         self.range(storage.in_epoch(self.epoch.0))
     }
 
-    /// Its keys under the prefix `storage`, whatever its epoch.
+    /// Returns the partition's keys under the prefix `storage`, ignoring its epoch.
     #[must_use]
     pub fn range(&self, storage: StorageId) -> KeyRange {
         let (lower, upper) = hash_range(storage, self.first_hash, self.last_hash);
@@ -75,7 +75,7 @@ impl PartitionRow {
             || self.cuts.before.as_deref().is_some_and(|before| before <= position)
     }
 
-    /// `None` if it has no keys, or if a cut contradicts its hashes.
+    /// Returns the partition's positions. `None` if it has no keys, or if a cut contradicts its hashes.
     fn interval(&self) -> Option<Interval> {
         let position = |hash: u64| Bytes::copy_from_slice(&hash.to_be_bytes());
         let Cuts { from, before } = self.cuts.clone();
@@ -96,7 +96,7 @@ struct Interval {
     end: Option<Bytes>,
 }
 
-/// `None` unless the partitions are well-formed and follow each other without gap or overlap.
+/// Returns the positions that the partitions cover. `None` unless they are well-formed and adjacent, without gap or overlap.
 fn interval_of(partitions: &[PartitionRow]) -> Option<Interval> {
     let (first, rest) = partitions.split_first()?;
     let mut all = first.interval()?;
@@ -117,7 +117,9 @@ impl ReshapeRow {
         sources.is_some() && sources == interval_of(&self.successors)
     }
 
-    /// Only for successors that this process has just computed. `None` if the sources are malformed or not adjacent.
+    /// Returns the plan after asserting that its successors cover its sources. `None` if the sources are malformed or not adjacent.
+    ///
+    /// Call it only for successors that this process has just computed.
     pub fn checked_plan(self) -> Option<Self> {
         if interval_of(&self.sources).is_none() {
             tracing::error!(

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::rows::{BackupRow, BackupStateRow, TableRow, TableStatusRow};
 use super::{CatalogState, Table};
 
-/// It sorts before every character of a table's name.
+/// Separates the own name from the storage id in a hidden name. It sorts before every character of a table's name.
 const HIDDEN: char = '#';
 
 impl TableRow {
@@ -18,11 +18,13 @@ impl TableRow {
         self.name.split(HIDDEN).next().unwrap_or_default()
     }
 
+    /// Whether the table has a hidden name.
     #[must_use]
     pub fn is_hidden(&self) -> bool {
         self.name.contains(HIDDEN)
     }
 
+    /// Returns the row under its hidden name, `<own name>#<storage id>`.
     #[must_use]
     pub fn hidden(&self) -> Self {
         Self { name: format!("{}{HIDDEN}{}", self.own_name(), self.storage_id.0), ..self.clone() }

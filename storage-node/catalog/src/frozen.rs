@@ -2,7 +2,7 @@
 
 use crate::rows::Row;
 
-/// Compares a row that begins with `level`.
+/// Compares the encoding of `R` with its frozen bytes. `level` is the first format level that has such rows.
 pub fn hold_row<R: Row>(level: u8) {
     let kind = format!("{} row, version {}", R::KIND, R::VERSION);
     stator_frozen::hold::<R>(

@@ -1,4 +1,4 @@
-//! Which replica groups take partitions, and which are ending or have ended (`membership/ending.rs`).
+//! Which replica groups take partitions, and which are ending or have ended (`storage-node/rooms/membership/src/ending.rs`).
 
 use stator_replication::GroupId;
 
@@ -6,6 +6,7 @@ use super::CatalogState;
 
 /// A cluster aims at so many data groups for each node, and never has more than [`GROUPS_MAX`] (ADR 0014).
 pub const GROUPS_PER_NODE: usize = 2;
+/// The most data groups that a cluster has.
 pub const GROUPS_MAX: usize = 256;
 
 impl CatalogState {
@@ -21,6 +22,7 @@ impl CatalogState {
         self.staying_groups().filter(move |group| Some(*group) != forming)
     }
 
+    /// Whether the group has ended: it is marked as ending, and its `GroupRow` is gone.
     pub fn has_ended(&self, group: GroupId) -> bool {
         self.ending.contains(&group) && !self.groups.contains_key(&group)
     }

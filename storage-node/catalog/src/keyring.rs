@@ -16,17 +16,21 @@ use tokio::time::Instant;
 use super::rows::keys::{CLUSTER_KEY_ID, DataKeyRow, KeyAccess};
 use super::{Catalog, CatalogState};
 
-/// This node cannot use a data key now. That says nothing about the data.
+/// Why this node cannot use a data key at present. The data itself may be intact.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KeyUnavailable {
+    /// This node cannot unwrap the data key, because it lacks this master key.
     #[error("this node lacks the master key {0}; add that key to its --master-key-file")]
     Master(MasterKeyId),
+    /// A key service wraps the data key, and this node has not obtained it yet.
     #[error(
         "this node has not obtained the table's data key; check that the key service is reachable and accepts the nodes' credentials"
     )]
     NotFetched,
+    /// The value does not decrypt under this cluster's data key.
     #[error("the value was not encrypted with this cluster's data key")]
     Foreign,
+    /// The key is customer managed, and this node's catalog may have missed its revocation.
     #[error(
         "this node cannot confirm with a majority of its cluster that the table's key is still enabled"
     )]
@@ -39,6 +43,7 @@ impl From<KeyUnavailable> for ApiError {
     }
 }
 
+/// This node's cache of unwrapped data keys, by storage id.
 pub struct Keyring {
     source: Arc<KeySource>,
     random: Arc<dyn RandomSource>,
@@ -47,6 +52,7 @@ pub struct Keyring {
     confirmed: RwLock<Instant>,
 }
 
+/// An unwrapped data key, as the cipher of a table's items.
 pub struct Unwrapped(pub Arc<DataKey>);
 
 impl Cipher for Unwrapped {
@@ -60,6 +66,7 @@ impl Cipher for Unwrapped {
 }
 
 impl Keyring {
+    /// Creates an empty keyring that counts as confirmed at this moment.
     pub fn new(source: Arc<KeySource>, random: Arc<dyn RandomSource>) -> Self {
         Self {
             source,
@@ -69,6 +76,7 @@ impl Keyring {
         }
     }
 
+    /// Records that this node's catalog has every revocation from before `as_of`.
     pub fn confirm(&self, as_of: Instant) {
         *self.confirmed.write() = as_of;
     }
@@ -80,18 +88,22 @@ impl Keyring {
         if is_stale { Err(KeyUnavailable::Unconfirmed) } else { Ok(()) }
     }
 
+    /// Returns the data key of `row`. Unwraps and caches it if a local master key wraps it; never calls a key service.
     pub fn get(&self, row: &DataKeyRow) -> Result<Arc<DataKey>, KeyUnavailable> {
         Ok(Arc::clone(&self.cipher(row)?.0))
     }
 
+    /// Caches an unwrapped data key, such as one from a key service.
     pub fn insert(&self, id: StorageId, key: DataKey) {
         self.unwrapped.write().insert(id, Arc::new(Unwrapped(Arc::new(key))));
     }
 
+    /// Forgets the data keys for which `keep` returns false.
     pub fn retain(&self, keep: impl Fn(StorageId) -> bool) {
         self.unwrapped.write().retain(|id, _| keep(*id));
     }
 
+    /// Returns the cached key of `row`, or unwraps it with a local master key and caches it.
     fn cipher(&self, row: &DataKeyRow) -> Result<Arc<Unwrapped>, KeyUnavailable> {
         if let Some(key) = self.unwrapped.read().get(&row.storage_id) {
             return Ok(Arc::clone(key));
@@ -108,11 +120,13 @@ impl Keyring {
 }
 
 impl Catalog {
+    /// Returns this node's master keys and key services.
     pub fn key_source(&self) -> &Arc<KeySource> {
         &self.keyring.source
     }
 
-    /// Also answers for a table that has just been closed, so that accepted work can finish.
+    /// Returns the key of a table's items, which encrypts nothing if the table is plain.
+    /// It also answers for a table that has just been closed, so that accepted work can finish.
     ///
     /// # Errors
     /// The table is encrypted, and this node lacks its key.
@@ -120,7 +134,8 @@ impl Catalog {
         self.table_key_in(&self.current.read(), table)
     }
 
-    /// [`Self::table_key`] for a new request. The outer error goes to the client. After the inner one, the router may retry.
+    /// Returns [`Self::table_key`] for a new request, unless the table is closed or its key may have been revoked.
+    /// The outer error goes to the client. After the inner one, the router may retry.
     pub fn accessible_key(
         &self,
         table: StorageId,
@@ -133,7 +148,7 @@ impl Catalog {
         Ok(self.table_key_in(&state, table))
     }
 
-    /// `None` if this node's catalog has no such key.
+    /// Returns a data key, both unwrapped and wrapped. `None` if this node's catalog has no such key.
     ///
     /// # Errors
     /// As [`Self::table_key`].
@@ -176,11 +191,13 @@ impl CatalogState {
         self.keys.get(&CLUSTER_KEY_ID)?.wrapped.master_key_id()
     }
 
-    /// Whether the cluster has a data key. It never loses it.
+    /// Whether the cluster has a data key. An encrypted cluster stays encrypted.
     pub fn is_encrypted(&self) -> bool {
         self.keys.contains_key(&CLUSTER_KEY_ID)
     }
 
+    /// Checks that the table's key allows requests.
+    ///
     /// # Errors
     /// A ValidationException if the table is closed because of its customer managed key.
     pub fn check_accessible(&self, table: StorageId) -> Result<(), ApiError> {

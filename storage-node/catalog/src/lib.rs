@@ -1,9 +1,10 @@
-//! The catalog as this node knows it: tables, partitions, groups and nodes.
+//! The catalog as this node knows it: tables, partitions, groups and nodes. The crate also defines what nodes say to each other
+//! about them ([`message`]).
 //!
 //! The rows of the meta group are the truth, and every node replicates them ([`rows`]). [`Catalog`] keeps a decoded cache, which
 //! readers share without waiting. It is rebuilt from the *applied* rows whenever the meta group has changed. The cache may be
-//! older than the leader's. So a request that misses a table first brings it up to date (`routing/barrier.rs`), and the leader
-//! of a data group checks each route by the group's own state.
+//! older than the leader's. So a request that misses a table first brings it up to date (`storage-node/core/src/routing/barrier.rs`),
+//! and the leader of a data group checks each route by the group's own state.
 
 pub mod backup_keys;
 pub mod bounds;
@@ -55,8 +56,10 @@ pub use self::table::Table;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CatalogError {
+    /// The engine failed to read.
     #[error(transparent)]
     Engine(#[from] EngineError),
+    /// A row cannot be decoded.
     #[error(transparent)]
     Row(#[from] RowError),
 }
@@ -70,18 +73,21 @@ pub struct CatalogState {
     pub cluster: Option<Arc<ClusterRow>>,
     /// By name.
     pub tables: Arc<BTreeMap<Arc<str>, Arc<Table>>>,
+    /// The format level of the cluster.
     pub formats: FormatsRow,
-    /// The same `Arc` for as long as no identity changes.
+    /// The IAM identities. Versions of the catalog share this `Arc` for as long as no identity changes.
     pub identities: Arc<IdentityRows>,
+    /// The targets that are registered for auto scaling.
     pub scalable_targets: Arc<Targets>,
     /// Deregistered targets, which are kept for their activities.
     pub former_targets: Arc<Targets>,
-    /// Empty in an unencrypted cluster.
+    /// The wrapped data keys of the cluster and its tables. Empty in an unencrypted cluster.
     pub keys: Arc<BTreeMap<StorageId, Arc<DataKeyRow>>>,
     /// By id.
     pub nodes: Arc<BTreeMap<NodeId, NodeRow>>,
     /// By id.
     pub groups: Arc<BTreeMap<GroupId, GroupRow>>,
+    /// The new group that has had no leader yet, if there is one.
     pub forming: Option<FormingRow>,
     /// The groups that are being emptied, and those that have ended.
     pub ending: Arc<BTreeSet<GroupId>>,
@@ -93,13 +99,15 @@ pub struct CatalogState {
     pub backups: Arc<BTreeMap<BackupIdRow, Arc<BackupRow>>>,
     /// What the object store has of tables, by table id.
     pub archives: Arc<BTreeMap<TableId, Arc<ArchiveRow>>>,
-    /// Restores and their like, by id.
+    /// Restores, by id.
     pub jobs: Arc<BTreeMap<LoadId, Arc<JobRow>>>,
     /// Exports, imports and bulk puts, by id, and so by time.
     pub transfers: Arc<BTreeMap<BackupIdRow, Arc<TransferRow>>>,
-    /// `None` before the first write to the backup store.
+    /// The cluster's histories in the backup store. `None` before the first write to that store.
     pub store: Option<Arc<StoreRow>>,
+    /// Where the files of backups and spans are, and what checks have found. Not every backup or span has a row.
     pub files: Arc<BTreeMap<SubjectRow, Arc<FilesRow>>>,
+    /// The paired Regions. `None` until the cluster has a certificate authority for replication.
     pub peers: Option<Arc<PeersRow>>,
 }
 
@@ -110,6 +118,7 @@ pub struct Catalog {
     /// Held while the cache is rebuilt, so that an older version never replaces a newer one.
     rebuilding: Mutex<()>,
     versions: watch::Sender<u64>,
+    /// The data keys that this node has unwrapped.
     pub keyring: keyring::Keyring,
     /// The leader of the meta group holds it while it changes the catalog.
     pub latch: Arc<tokio::sync::Mutex<()>>,
@@ -146,6 +155,7 @@ impl Catalog {
         self.versions.subscribe()
     }
 
+    /// Returns the table with this name from the cache, whatever its status.
     pub fn table(&self, name: &str) -> Option<Arc<Table>> {
         self.current.read().tables.get(name).cloned()
     }
@@ -201,6 +211,7 @@ pub fn read<R: Row>(state: &dyn EngineSnapshot, key: &[u8]) -> Result<Option<R>,
     Ok(state.get(Keyspace::Catalog, key)?.map(|bytes| R::decode(&bytes)).transpose()?)
 }
 
+/// Reads all rows whose keys begin with `prefix`.
 fn rows_of<R: Row>(state: &dyn EngineSnapshot, prefix: &[u8]) -> Result<Vec<R>, CatalogError> {
     let end = after_prefix(prefix.to_vec());
     state
@@ -212,11 +223,13 @@ fn rows_of<R: Row>(state: &dyn EngineSnapshot, prefix: &[u8]) -> Result<Vec<R>, 
         .collect()
 }
 
+/// Reads the rows of all dropped tables and indexes.
 fn dropped(state: &dyn EngineSnapshot) -> Result<BTreeMap<StorageId, DroppedRow>, CatalogError> {
     let rows: Vec<DroppedRow> = rows_of(state, DROPPED_PREFIX)?;
     Ok(rows.into_iter().map(|row| (row.storage_id, row)).collect())
 }
 
+/// Reads all identities. Returns the `Arc` of `held` if none has changed.
 fn identities(
     held: &CatalogState,
     state: &dyn EngineSnapshot,
@@ -228,6 +241,7 @@ fn identities(
     Ok(Arc::new(rows.into_iter().map(|row| (row.name.clone(), row)).collect()))
 }
 
+/// Returns `held` as `version`, with one table and the dropped rows read anew.
 fn with_table(
     held: &CatalogState,
     state: &dyn EngineSnapshot,
@@ -251,7 +265,7 @@ fn with_table(
     })
 }
 
-/// Reads rows of tables, backups, archives and jobs anew.
+/// Returns `held` as `version`, with the rows at `keys` read anew. For a kind that it does not know, it reads the whole catalog.
 fn with_rows(
     held: &CatalogState,
     state: &dyn EngineSnapshot,
@@ -317,6 +331,7 @@ fn take_row<K: Ord + Copy, R: Row>(
     Ok(())
 }
 
+/// Reads all rows under `prefix` into a map by `id`.
 fn by_id<K: Ord, R: Row>(
     state: &dyn EngineSnapshot,
     prefix: &[u8],
@@ -326,6 +341,7 @@ fn by_id<K: Ord, R: Row>(
     Ok(Arc::new(rows.into_iter().map(|row| (id(&row), Arc::new(row))).collect()))
 }
 
+/// Reads the whole catalog. Unchanged tables keep their `Arc` from `held`.
 fn whole(
     held: &CatalogState,
     state: &dyn EngineSnapshot,

@@ -1,6 +1,6 @@
 //! What nodes say to each other about data: one versioned request, one answer. Data only.
 //!
-//! A message is a format version byte and postcard. Items travel in the encoding of `table::codec`.
+//! A message is a format version byte and postcard. Items travel in the encoding of `stator_table::codec`.
 //!
 //! During an upgrade, nodes of two releases exchange these messages. Therefore:
 //! - Existing messages never change. No field is added, dropped, moved or given another type, and no variant is inserted or
@@ -9,8 +9,8 @@
 //!   refuses an unknown request before it does anything, so the sender must be able to go on without an answer. A new
 //!   answer is sent only to a new request.
 //! - What a node reports about itself, such as its clock, is a member of the JSON that answers [`DataRequest::NodeInfo`]
-//!   (`status.rs`). Readers ignore unknown members and have defaults for missing ones.
-//! - Everything else waits for the next format level (`formats.rs`).
+//!   ([`report`]). Readers ignore unknown members and have defaults for missing ones.
+//! - Everything else waits for the next format level ([`stator_formats`]).
 
 pub mod archive;
 pub mod count;
@@ -74,6 +74,7 @@ pub enum DataRequest {
     DrainLeaders,
     /// Hand the leadership of a group to the asking node, which is preferred and caught up.
     YieldLeader {
+        /// The group to hand over.
         group: GroupId,
         /// The node that asks.
         to: NodeId,
@@ -87,6 +88,7 @@ pub enum DataRequest {
     Purge {
         /// Storage id of the table.
         storage_id: StorageId,
+        /// The retired partition.
         partition: PartitionRow,
         /// Storage ids of the table's local indexes.
         local_indexes: Vec<StorageId>,
@@ -107,6 +109,7 @@ pub enum DataRequest {
     Throughput(ThroughputMessage),
     /// Make every volume demand a program that knows this level of the formats.
     DemandFormats {
+        /// The level that volumes must demand.
         level: FormatLevel,
         /// Time left for the request.
         deadline_millis: u32,
@@ -123,6 +126,7 @@ pub enum DataRequest {
     Compare(CompareMessage),
     /// Name the members of a group, as its leader. Since format level 2.
     Members {
+        /// The group whose members to name.
         group: GroupId,
         /// Time left for the request.
         deadline_millis: u32,
@@ -135,7 +139,7 @@ pub enum DataRequest {
     Reshape(ReshapeMessage),
     /// A request about the backup store, for the leader of the meta group. Release 0.2 refuses it.
     Store(store::StoreMessage),
-    /// Since format level 3.
+    /// Read or apply changes of a global table. Since format level 3.
     Global(global::GlobalMessage),
     /// Encrypt the next existing items of a partition. Since format level 3.
     Sweep(SweepMessage),
@@ -143,7 +147,7 @@ pub enum DataRequest {
     DataKey(StorageId),
     /// Report the units that each scalable target has consumed on your node. Since format level 3.
     Consumption,
-    /// Since format level 3.
+    /// Report or book hot keys, usage and item collections. Since format level 3.
     Figures(figures::FiguresRequest),
     /// Return the UpdateTableReplicaAutoScaling request that you hold under this id. Since format level 3.
     ScalingUpdate(u128),
@@ -249,45 +253,58 @@ pub enum Refusal {
 pub struct Route {
     /// Prefix of the keys of the table or global index.
     pub storage_id: StorageId,
+    /// The partition that holds the key.
     pub partition_id: PartitionId,
+    /// The group that stores the partition.
     pub group_id: GroupId,
-    /// Of the partition. It grows when the items migrate to a successor.
+    /// The partition's epoch. It grows when the items migrate to a successor.
     pub epoch: Epoch,
 }
 
 /// Operations that change the catalog.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ControlOperation {
+    /// DynamoDB's CreateTable.
     CreateTable,
+    /// DynamoDB's UpdateTable.
     UpdateTable,
+    /// DynamoDB's DeleteTable.
     DeleteTable,
+    /// DynamoDB's UpdateTimeToLive.
     UpdateTimeToLive,
+    /// DynamoDB's TagResource.
     TagResource,
+    /// DynamoDB's UntagResource.
     UntagResource,
+    /// DynamoDB's UpdateContinuousBackups.
     UpdateContinuousBackups,
+    /// DynamoDB's UpdateContributorInsights.
     UpdateContributorInsights,
+    /// DynamoDB's PutResourcePolicy.
     PutResourcePolicy,
+    /// DynamoDB's DeleteResourcePolicy.
     DeleteResourcePolicy,
-    /// Since format level 2, as all that follow.
+    /// DynamoDB's CreateBackup. This variant and all that follow need at least format level 2.
     CreateBackup,
+    /// DynamoDB's DeleteBackup.
     DeleteBackup,
-    /// With a `RestoreOrder` (`backups/restore/plan.rs`) as its body.
+    /// Restores a table. The body is a `RestoreOrder` (`storage-node/rooms/backups`).
     RestoreTable,
-    /// With a `ReplaceOrder` (`membership/replace_plan.rs`) as its body.
+    /// Replaces a node that has lost its volume. The body is a `ReplaceOrder` (`storage-node/rooms/membership`).
     ReplaceNode,
-    /// With a `TransferOrder` (`backups/transfers/plan.rs`) as its body.
+    /// Controls an export, an import or a bulk put. The body is a `TransferOrder` (`storage-node/rooms/transfers`).
     Transfer,
-    /// With an `Applicant` (`identity/bootstrap/joining.rs`) as its body.
+    /// Admits a new node. The body is an `Applicant` (`storage-node/volume`).
     JoinNode,
-    /// With a `LeaveOrder` (`membership/leave_plan.rs`) as its body.
+    /// Sets whether a node leaves the cluster. The body is a `LeaveOrder` (`storage-node/rooms/membership`).
     SetLeaving,
-    /// With a `NodeOrder` (`membership/node_plan.rs`) as its body.
+    /// Changes the row of a node. The body is a `NodeOrder` (`storage-node/rooms/membership`).
     UpdateNode,
-    /// With an `Order` (`global/plan.rs`) as its body. Since format level 3.
+    /// Changes global tables or paired Regions. The body is an `Order` (`storage-node/rooms/global`). Since format level 3.
     Global,
-    /// With an `Order` (`identities/plan.rs`) as its body. Since format level 3.
+    /// Changes IAM identities. The body is an `Order` (`storage-node/rooms/identities`). Since format level 3.
     Identities,
-    /// With a `stator_scaling::Command` as its body. Since format level 3.
+    /// Changes scalable targets. The body is a `stator_scaling::Command`. Since format level 3.
     AutoScaling,
 }
 
@@ -308,8 +325,9 @@ impl ControlOperation {
 /// An operation that changes the catalog.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ControlMessage {
-    /// The same for every repetition of the request.
+    /// Identifies the request across retries.
     pub request_id: RequestId,
+    /// The operation, which determines the type of `body`.
     pub operation: ControlOperation,
     /// The request body, mostly JSON.
     pub body: Bytes,
@@ -317,12 +335,16 @@ pub struct ControlMessage {
     pub deadline_millis: u32,
 }
 
+/// Asks a leader to encrypt the next existing items of a partition.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct SweepMessage {
+    /// The table's name.
     pub table: String,
+    /// The partition whose items to encrypt.
     pub route: Route,
-    /// A position in the partition.
+    /// The position in the partition at which to continue.
     pub from: Bytes,
+    /// Time left for the request.
     pub deadline_millis: u32,
 }
 
@@ -340,8 +362,11 @@ pub struct ThroughputMessage {
 /// The items of a table, or the entries of an index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableSize {
+    /// Identifies the table or index.
     pub storage_id: StorageId,
+    /// Number of items or entries.
     pub items: u64,
+    /// DynamoDB's size of all of them.
     pub bytes: u64,
 }
 

@@ -11,9 +11,9 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{Catalog, CatalogState};
 
-/// Many times as long as all loops together need for one row.
+/// The pause for each row of the catalog: many times as long as all loops together need for one row.
 const PAUSE_PER_ROW: Duration = Duration::from_micros(100);
-/// A scan of fewer rows costs less than the change that causes it.
+/// Smaller catalogs get no pause, because their scan costs less than the change that causes it.
 const PACED_ROWS_MIN: usize = 100;
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
@@ -39,12 +39,15 @@ pub struct PacedVersions<'a> {
 }
 
 impl Catalog {
+    /// Subscribes to new versions, for a loop that scans the whole catalog.
     pub fn paced_versions(&self) -> PacedVersions<'_> {
         PacedVersions { catalog: self, versions: self.versions(), paused_until: Instant::now() }
     }
 }
 
 impl PacedVersions<'_> {
+    /// Waits until the pause is over and the catalog has a new version.
+    ///
     /// # Cancel safety
     /// No change is lost by dropping the future.
     #[boxed]

@@ -71,7 +71,7 @@ impl From<ProposeError> for Refusal {
     }
 }
 
-/// Nothing was written when a leader could not be confirmed, so the request may be repeated.
+/// A failed read may be retried: nothing was written when a leader could not be confirmed.
 impl From<ReadError> for Refusal {
     fn from(error: ReadError) -> Self {
         match error {

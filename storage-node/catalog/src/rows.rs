@@ -95,9 +95,20 @@ const FORMATS: u8 = 0x0a;
 pub enum RowError {
     /// Written by a newer release.
     #[error("{kind} row has format version {found}, newer than {known}")]
-    NewerVersion { kind: &'static str, found: u8, known: u8 },
+    NewerVersion {
+        /// The row's [`Row::KIND`].
+        kind: &'static str,
+        /// The format version of the row.
+        found: u8,
+        /// The newest format version that this release reads.
+        known: u8,
+    },
+    /// The bytes are no row of this kind.
     #[error("{kind} row is corrupt")]
-    Corrupt { kind: &'static str },
+    Corrupt {
+        /// The row's [`Row::KIND`].
+        kind: &'static str,
+    },
 }
 
 /// The UUID of a table. A new table with the same name has another one.
@@ -123,14 +134,15 @@ impl LoadId {
 #[serde(transparent)]
 pub struct CopyId(pub u128);
 
-/// A kind of row.
+/// A kind of row, with its versioned encoding.
 pub trait Row: Serialize + DeserializeOwned {
+    /// The name of this kind of row in error messages.
     const KIND: &'static str;
 
     /// The format version that is written, unless the row has extras.
     const VERSION: u8 = 1;
 
-    /// The format version of a row with extras. The same as [`Row::VERSION`] for kinds of rows that have none.
+    /// The format version of a row with extras. It equals [`Row::VERSION`] for kinds of rows that have none.
     const VERSION_WITH_EXTRAS: u8 = Self::VERSION;
 
     /// What the row has beyond its fields in [`Row::VERSION`], if anything.
@@ -148,6 +160,7 @@ pub trait Row: Serialize + DeserializeOwned {
         None
     }
 
+    /// Returns the row as it is stored: a format version byte, postcard, and the extras if it has any.
     fn encode(&self) -> Bytes {
         match self.extras() {
             None => encode_versioned(self, Self::VERSION),
@@ -157,6 +170,8 @@ pub trait Row: Serialize + DeserializeOwned {
         }
     }
 
+    /// Reads a row of this or an older format version.
+    ///
     /// # Errors
     /// A newer format version, or bytes that are no such row.
     fn decode(bytes: &[u8]) -> Result<Self, RowError> {
@@ -252,9 +267,11 @@ pub enum LastChange {
 pub struct CountersRow {
     /// Raised by one with every change.
     pub version: u64,
+    /// What the change that made `version` has touched.
     pub last_change: LastChange,
     /// For a table or an index.
     pub next_storage_id: StorageId,
+    /// The id of the next new partition.
     pub next_partition_id: PartitionId,
     /// A node that replaces another one gets a new id.
     pub next_node_id: NodeId,
@@ -275,6 +292,7 @@ impl Default for CountersRow {
 /// A storage node. Its id belongs to one name and incarnation for ever.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRow {
+    /// The node's id in Raft and in RPC.
     pub node_id: NodeId,
     /// The name in `--peers`. In Kubernetes that of the pod.
     pub name: String,
@@ -290,6 +308,7 @@ pub struct NodeRow {
 /// Replicas of a data group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupRow {
+    /// The group that this row describes.
     pub group_id: GroupId,
     /// Node ids. The first is the preferred leader.
     pub voters: Vec<NodeId>,
@@ -330,6 +349,7 @@ pub fn dropped_key(storage_id: StorageId) -> Bytes {
     prefixed(DROPPED, &storage_id.0.to_be_bytes())
 }
 
+/// Returns the key that consists of the byte `kind` and `rest`.
 fn prefixed(kind: u8, rest: &[u8]) -> Bytes {
     let mut key = Vec::with_capacity(1 + rest.len());
     key.push(kind);

@@ -1,4 +1,5 @@
-//! Number and bytes of the items of each table and index, as DescribeTable reports them. `sizes.rs` counts them.
+//! Number and bytes of the items of each table and index, as DescribeTable reports them.
+//! `storage-node/rooms/sizes` counts them.
 
 use std::collections::BTreeMap;
 
@@ -10,6 +11,7 @@ use super::rows::PartitionRow;
 /// The items of a table, or the entries of an index.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Size {
+    /// Number of items or entries.
     pub items: u64,
     /// DynamoDB's size of all of them (docs/internals/dynamodb.md, "Item size").
     pub bytes: u64,
@@ -34,18 +36,21 @@ impl Size {
 pub struct Sizes(BTreeMap<StorageId, Size>);
 
 impl Sizes {
+    /// The sizes before any count, for tests.
     #[cfg(any(test, feature = "testing"))]
     pub const EMPTY: Self = Self(BTreeMap::new());
 
-    /// Zero for a table that is younger than the last count.
+    /// Returns the size of a table or index. Zero if it is younger than the last count.
     pub fn of(&self, storage_id: StorageId) -> Size {
         self.0.get(&storage_id).copied().unwrap_or_default()
     }
 
+    /// Replaces the size of a table or index.
     pub fn set(&mut self, storage_id: StorageId, size: Size) {
         self.0.insert(storage_id, size);
     }
 
+    /// Returns every counted table and index with its size, in the order of storage ids.
     pub fn all(&self) -> impl Iterator<Item = (StorageId, Size)> {
         self.0.iter().map(|(storage_id, size)| (*storage_id, *size))
     }

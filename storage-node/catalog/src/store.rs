@@ -7,7 +7,7 @@ use super::rows::{
 use super::{CatalogState, Table};
 
 impl StoreRow {
-    /// Newest first.
+    /// Returns the present history and the earlier ones, newest first.
     pub fn histories(&self) -> impl Iterator<Item = &HistoryRow> {
         std::iter::once(&self.history).chain(self.earlier.iter().rev())
     }
@@ -16,7 +16,9 @@ impl StoreRow {
 /// What a restore finds of a backup or a span.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Files<'a> {
+    /// No check has found anything missing or damaged.
     Complete,
+    /// A check has found this defect.
     Defective(&'a DefectRow),
     /// No check has confirmed that the store has the files.
     Unverified,
@@ -70,6 +72,7 @@ impl CatalogState {
         self.store.as_ref().map_or("", |store| &store.history.suffix)
     }
 
+    /// Returns why nothing may be written to the backup store. `None` if there is no fault.
     #[must_use]
     pub fn store_fault(&self) -> Option<StoreFaultRow> {
         self.store.as_ref()?.fault
@@ -84,6 +87,7 @@ impl CatalogState {
         spans.chain(self.backups.keys().copied().map(SubjectRow::Backup))
     }
 
+    /// Whether the catalog has the backup, in any state, or has the span and is not removing it.
     #[must_use]
     pub fn has_subject(&self, subject: SubjectRow) -> bool {
         match subject {
@@ -146,6 +150,7 @@ impl CatalogState {
         !has_lost_its_end && !self.is_inherited(subject)
     }
 
+    /// Returns what a restore would find of a backup or a span, according to the checks so far.
     #[must_use]
     pub fn files_of(&self, subject: SubjectRow) -> Files<'_> {
         let row = self.files.get(&subject);

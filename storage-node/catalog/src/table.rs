@@ -39,8 +39,11 @@ pub struct TableCounters {
 /// A table in the catalog.
 #[derive(Debug)]
 pub struct Table {
+    /// The row from which the other fields are derived.
     pub row: TableRow,
+    /// The partition key and the sort key, as requests are validated against them.
     pub key_schema: KeySchema,
+    /// `TableArn`. It has the table's own name, even if the table is hidden.
     pub arn: String,
     /// In the order of the row.
     pub local_indexes: Vec<IndexDefinition>,
@@ -52,6 +55,7 @@ pub struct Table {
 }
 
 impl Table {
+    /// Derives the key schema, the ARN and the definitions of indexes from `row`.
     pub fn new(row: TableRow, cluster: &ClusterRow) -> Self {
         let key_schema = key_schema(&row.partition_key, row.sort_key.as_ref());
         let arn = table_arn(&cluster.region, &cluster.account_id, row.own_name());
@@ -109,6 +113,7 @@ impl Table {
         }
     }
 
+    /// Returns the local or global index with this name, whatever its status.
     pub fn index(&self, name: &str) -> Option<&IndexDefinition> {
         self.local_indexes.iter().chain(&self.global_indexes).find(|index| index.name == name)
     }
@@ -221,10 +226,12 @@ pub fn route_to(storage_id: StorageId, partition: &PartitionRow) -> Route {
     }
 }
 
+/// Converts the key attributes of a row into a table's key schema.
 pub fn key_schema(partition_key: &KeyRow, sort_key: Option<&KeyRow>) -> KeySchema {
     KeySchema { partition_key: key_attribute(partition_key), sort_key: sort_key.map(key_attribute) }
 }
 
+/// Returns the ARN of a table.
 pub fn table_arn(region: &str, account_id: &str, name: &str) -> String {
     format!("arn:aws:dynamodb:{region}:{account_id}:table/{name}")
 }

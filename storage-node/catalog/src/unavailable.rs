@@ -10,11 +10,12 @@ pub const STORE_LACKS_FILES: &str =
 /// The cause that completes "because", for a store with a second writer.
 pub const OTHER_WRITER: &str = "another cluster with the same id has written into it: a copy of these volumes, or this cluster before a rollback";
 
-/// Why there are no backups now.
+/// Why the cluster cannot back up at present.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BackupsUnavailable {
     /// Human-readable.
     pub reason: String,
+    /// What has to happen before a retry can succeed.
     pub outlook: Outlook,
 }
 
@@ -32,6 +33,7 @@ pub enum Outlook {
 }
 
 impl BackupsUnavailable {
+    /// Describes a fault of the backup store, with its remedy.
     pub fn of_fault(fault: StoreFaultRow) -> Self {
         let (cause, remedy, outlook) = match fault {
             StoreFaultRow::Missing { .. } => (
@@ -52,6 +54,7 @@ impl BackupsUnavailable {
         }
     }
 
+    /// Returns the client's error: one that SDKs retry if the cause may pass by itself, otherwise a ValidationException.
     pub fn to_error(&self) -> ApiError {
         match self.outlook {
             Outlook::Settling | Outlook::Passing => ApiError::unavailable(self.reason.as_str()),

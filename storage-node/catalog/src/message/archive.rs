@@ -10,6 +10,7 @@ use super::load::{LoadAnswer, LoadMessage};
 use super::{Route, SetReadersMessage};
 use crate::rows::{ArchiveReaderRow, CopyId};
 
+/// A request about the archive, to the leader of a group.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum ArchiveRequest {
     /// [`DataRequest::SetReaders`](super::DataRequest::SetReaders) for readers with an archive, which that message has no place for.
@@ -24,6 +25,7 @@ pub enum ArchiveRequest {
     Load(LoadMessage, Vec<Option<Version>>),
 }
 
+/// The answer to an [`ArchiveRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ArchiveAnswer {
     /// To `SetReaders`.
@@ -38,8 +40,10 @@ pub enum ArchiveAnswer {
     Loaded(LoadAnswer),
 }
 
+/// Asks for a timestamp above those of all writes that a group has acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClockMessage {
+    /// The group whose leader answers.
     pub group: GroupId,
     /// Time left for the request.
     pub deadline_millis: u32,
@@ -48,6 +52,7 @@ pub struct ClockMessage {
 /// Asks until when the changes of a group are in the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProgressMessage {
+    /// The group whose leader answers.
     pub group: GroupId,
     /// The leader answers once it has archived all changes up to this timestamp, or at the deadline.
     pub through: u64,
@@ -67,7 +72,9 @@ pub struct GroupProgress {
 /// A span of a partition's changes that ended early, because too many changes waited for the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gap {
+    /// The partition that has lost changes.
     pub partition_id: PartitionId,
+    /// When the span began, milliseconds since 1970. That identifies it within the table.
     pub span_millis: u64,
     /// The changes at or before this timestamp are in the store. Of later ones, some or all are missing.
     pub after: u64,
@@ -78,6 +85,7 @@ pub struct Gap {
 pub struct CopyMessage {
     /// The table's name.
     pub table: String,
+    /// The partition to copy.
     pub route: Route,
     /// The folder in the store.
     pub folder: String,
@@ -91,8 +99,10 @@ pub struct CopyMessage {
     pub deadline_millis: u32,
 }
 
+/// The state of the copy of one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CopyAnswer {
+    /// The leader is still uploading items.
     Running {
         /// Items that are in the store.
         items: u64,
@@ -101,13 +111,18 @@ pub enum CopyAnswer {
         /// When the leader held the items that it copies.
         held: Option<CopyPeriod>,
     },
+    /// All items are in the store.
     Done {
+        /// The files that hold the items.
         files: Vec<CopiedFile>,
+        /// When the items were read.
         period: CopyPeriod,
+        /// Number of items in the files.
         items: u64,
+        /// DynamoDB's size of the copied items.
         bytes: u64,
     },
-    /// For people.
+    /// The copy has failed, with this message for people.
     Failed(String),
     /// The leader could not go on holding the items.
     Lost,
@@ -129,9 +144,14 @@ pub struct CopyPeriod {
 pub struct CopiedFile {
     /// Relative to the folder of the copy.
     pub path: String,
+    /// Size of the compressed file.
     pub size_bytes: u64,
+    /// SHA-256 of the compressed file, 64 hexadecimal digits.
     pub sha256: String,
+    /// Number of items in the file.
     pub items: u64,
+    /// The smallest timestamp in the file. Zero if it is empty.
     pub first: u64,
+    /// The greatest timestamp in the file.
     pub last: u64,
 }

@@ -20,6 +20,7 @@ pub struct CompareMessage {
 pub struct CountMessage {
     /// The table's name.
     pub table: String,
+    /// The partition whose items to count.
     pub route: Route,
     /// Engine key of the last item that was counted. `None` at the beginning.
     pub after: Option<Bytes>,
@@ -27,8 +28,10 @@ pub struct CountMessage {
     pub deadline_millis: u32,
 }
 
+/// The answer to a [`CountMessage`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CountAnswer {
+    /// Number, size and checksum of the items that this step has counted.
     pub contents: ContentsRow,
     /// For the next question. `None` at the end of the partition.
     pub next: Option<Bytes>,

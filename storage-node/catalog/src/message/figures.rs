@@ -6,6 +6,7 @@ use stator_table::keys::StorageId;
 
 use super::Route;
 
+/// A request about hot keys, usage or an item collection.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum FiguresRequest {
     /// Report the keys that you have counted.
@@ -13,22 +14,31 @@ pub enum FiguresRequest {
     /// Book the units that you have counted. Answered by `DataAnswer::Done`.
     SaveUsage,
     /// Add units to the catalog, as the leader of the meta group. Answered by `DataAnswer::Done`.
-    BookUsage { booking: Booking, deadline_millis: u32 },
+    BookUsage {
+        /// The units to add.
+        booking: Booking,
+        /// Time left for the request.
+        deadline_millis: u32,
+    },
     /// Report the size of an item collection, as the leader of its group.
     Collection(CollectionMessage),
 }
 
+/// The answer to a [`FiguresRequest`] that asks for a report.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum FiguresAnswer {
     /// For the rules PKC, PKT, SKC and SKT, in this order.
     HotKeys(Vec<CountedKeys>),
+    /// The size of an item collection.
     Collection {
+        /// Bytes of the collection that the leader has counted so far.
         bytes: u64,
         /// `false` while the leader still reads the collection.
         is_complete: bool,
     },
 }
 
+/// Asks a node for the hot keys that it has counted of one table or global index.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct HotKeysMessage {
     /// Of the table or global index.
@@ -39,6 +49,7 @@ pub struct HotKeysMessage {
     pub from_minute: u64,
 }
 
+/// The hottest keys that one node has counted for one rule of contributor insights.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct CountedKeys {
     /// The greatest sum first.
@@ -47,10 +58,12 @@ pub struct CountedKeys {
     pub floor: f64,
 }
 
+/// A hot key and its approximate count.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct CountedKey {
     /// The key attributes, memcomparable.
     pub key: Bytes,
+    /// A lower bound of what the rule has counted for the key.
     pub sum: f64,
     /// The true sum is greater by at most this.
     pub error: f64,
@@ -69,12 +82,15 @@ pub struct Booking {
     pub tables: Vec<(String, f64, f64)>,
 }
 
+/// Asks for the size of an item collection.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct CollectionMessage {
     /// The table's name.
     pub table: String,
+    /// The partition that holds the collection.
     pub route: Route,
     /// Engine key of an item of the collection.
     pub key: Bytes,
+    /// Time left for the request.
     pub deadline_millis: u32,
 }

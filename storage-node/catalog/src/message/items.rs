@@ -14,7 +14,7 @@ use super::Route;
 /// A write of one item.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct WriteMessage {
-    /// The same for every repetition of the request.
+    /// Identifies the request across retries, so that it takes effect at most once.
     pub request_id: RequestId,
     /// The table's name, by which the leader finds it in its catalog.
     pub table: String,
@@ -22,6 +22,7 @@ pub struct WriteMessage {
     pub route: Route,
     /// Time left for the request.
     pub deadline_millis: u32,
+    /// The put, update or deletion.
     pub action: WriteMessageAction,
     /// `ConditionExpression`.
     pub condition: Option<String>,
@@ -29,15 +30,20 @@ pub struct WriteMessage {
     pub names: Option<BTreeMap<String, String>>,
     /// `ExpressionAttributeValues` as an item.
     pub values: Option<Bytes>,
+    /// `ReturnValues`.
     pub return_values: ReturnValues,
     /// `ReturnValuesOnConditionCheckFailure` is `ALL_OLD`.
     pub return_item_on_failure: bool,
 }
 
+/// What a [`WriteMessage`] does to its item.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum WriteMessageAction {
     /// Replace the item.
-    Put { item: Bytes },
+    Put {
+        /// All attributes of the new item.
+        item: Bytes,
+    },
     /// Update the item.
     Update {
         /// The key attributes.
@@ -52,7 +58,7 @@ pub enum WriteMessageAction {
     },
 }
 
-/// The answer to a write. A group also remembers it under the request id (`group/outcome.rs`).
+/// The answer to a write. A group also remembers it under the request id (`storage-node/group/src/outcome.rs`).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct WriteOutcome {
     /// `Attributes`, as an item.
@@ -66,6 +72,7 @@ pub struct WriteOutcome {
 /// Reads of items of one group.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ReadMessage {
+    /// The group that stores the items.
     pub group_id: GroupId,
     /// Strongly consistent.
     pub consistent: bool,

@@ -13,16 +13,18 @@ use crate::rows::LoadId;
 pub struct LoadMessage {
     /// The table's name.
     pub table: String,
+    /// The partition to fill.
     pub route: Route,
     /// The job that fills the table. Any other one is refused.
     pub job: LoadId,
+    /// The items to put. Empty to ask only for the state of the partition.
     pub items: Vec<LoadedItem>,
     /// Time left for the request.
     pub deadline_millis: u32,
 }
 
 impl LoadMessage {
-    /// Uses the request of format level 2 unless an item has an origin.
+    /// Wraps the message in a request: that of format level 2, unless an item has an origin.
     pub fn into_request(mut self) -> DataRequest {
         if self.items.iter().all(|item| item.origin.is_none()) {
             return DataRequest::Load(self);
@@ -31,6 +33,7 @@ impl LoadMessage {
         DataRequest::Archive(ArchiveRequest::Load(self, origins))
     }
 
+    /// Gives the items back their origins, which [`Self::into_request`] has sent beside the message.
     pub fn with_origins(mut self, origins: Vec<Option<Version>>) -> Self {
         for (item, origin) in self.items.iter_mut().zip(origins) {
             item.origin = origin;
@@ -46,16 +49,16 @@ pub struct LoadedItem {
     pub key: Bytes,
     /// DynamoDB's size of the item.
     pub size_bytes: u32,
-    /// As `table::codec` writes them.
+    /// The item's attributes, as `stator_table::codec` writes them.
     pub attributes: Bytes,
     /// When it was last written. An item in the table that is as new or newer stays.
     pub hlc: Option<u64>,
-    /// Sent beside the message, in [`ArchiveRequest::Load`].
+    /// The item's version in a global table. It is sent beside the message, in [`ArchiveRequest::Load`].
     #[serde(skip)]
     pub origin: Option<Version>,
 }
 
-/// How a partition is that is being filled.
+/// The state of a partition that is being filled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoadAnswer {
     /// Whether the items were put. If not, the partition has to rest for a moment.

@@ -16,6 +16,7 @@ pub struct SetReadersMessage {
     pub table: String,
     /// All of one group.
     pub partitions: Vec<PartitionRow>,
+    /// Who reads the changes of the partitions from this request on.
     pub readers: ReadersRow,
     /// Time left for the request.
     pub deadline_millis: u32,

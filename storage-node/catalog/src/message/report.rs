@@ -14,7 +14,9 @@ use stator_replication::{GroupId, NodeId};
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeReport {
+    /// The node's own status, as the admin API shows it.
     pub node: NodeStatus,
+    /// The status of each group that the node leads.
     pub led: Vec<GroupStatus>,
     /// The ids of all nodes that vote in the groups that it leads, by group. Since format level 2.
     pub voters: BTreeMap<GroupId, BTreeSet<NodeId>>,
@@ -24,7 +26,7 @@ pub struct NodeReport {
     pub stalled: BTreeSet<GroupId>,
     /// The node's clock in milliseconds since 1970. Older versions do not report it.
     pub clock_millis: Option<u64>,
-    /// Older versions do not report them.
+    /// The node's view of its own health and of its peers. Older versions do not report it.
     pub vitals: Option<Vitals>,
     /// The ids of its master keys, the current one first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -35,7 +37,7 @@ pub struct NodeReport {
     pub backups: Option<BackupStoreStatus>,
 }
 
-/// What a node tells the others.
+/// What a node tells the others about its health and theirs, to detect gray failures.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Vitals {
@@ -45,6 +47,7 @@ pub struct Vitals {
     pub sync_millis: Option<u64>,
     /// Rounds since it started, or was paused.
     pub rounds: u32,
+    /// Whether the node judges itself unfit to lead groups.
     pub is_unfit: bool,
 }
 
@@ -62,6 +65,7 @@ pub struct StoreReport {
     pub location: Option<String>,
     /// Number of the history that the node has checked.
     pub history: u32,
+    /// What the node has last seen in the folder of the history that it has checked.
     pub sight: Sight,
     /// What the check of the store at the node's start has found.
     pub probe_failure: Option<String>,

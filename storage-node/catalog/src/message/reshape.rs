@@ -8,25 +8,28 @@ use stator_table::change_log::ChangePosition;
 /// A request to the leader of a group.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ReshapeMessage {
+    /// The group whose leader answers.
     pub group: GroupId,
+    /// What the leader is asked to do.
     pub ask: ReshapeAsk,
     /// Time left for the request.
     pub deadline_millis: u32,
 }
 
+/// What a [`ReshapeMessage`] asks of a leader.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum ReshapeAsk {
     /// Report size and traffic of the group's partitions.
     Measure,
     /// To the group of the sources: migrate items for a while, if there are any.
     Prepare(ReshapeName),
-    /// To the same: end the sources.
+    /// To the group of the sources: end the sources.
     HandOver(ReshapeName),
-    /// To the same: tell whether they have ended. The catalog no longer allows it.
+    /// To the group of the sources: tell whether they have ended. The catalog no longer allows it.
     Withdraw(ReshapeName),
     /// To the group of the successor that the items migrate to.
     Fill(ReshapeName, ItemParcel),
-    /// To the same: serve. The sources have ended at this timestamp.
+    /// To the group of the successor: serve. The sources have ended at this timestamp.
     Open(ReshapeName, u64),
     /// To any data group: tell whether a transaction that this other group coordinates runs there, or has a lock there.
     AwaitsCoordinator(GroupId),
@@ -35,6 +38,7 @@ pub enum ReshapeAsk {
 /// Where the catalog has a reshape.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReshapeName {
+    /// The table's name.
     pub table: String,
     /// See `ReshapeRow::id`.
     pub id: PartitionId,
@@ -53,6 +57,7 @@ pub struct ItemParcel {
     pub marks: Vec<(PartitionId, ChangePosition)>,
 }
 
+/// The answer to a [`ReshapeAsk`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReshapeAnswer {
     /// To `Measure`. Partitions of which the leader knows nothing are left out.

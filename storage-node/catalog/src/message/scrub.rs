@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use stator_replication::{GroupId, PieceStart, Sight};
 
+/// A request to check data for damage.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ScrubRequest {
     /// Check all your data soon.
@@ -12,18 +13,25 @@ pub enum ScrubRequest {
     },
     /// Digest a piece of your replica.
     Digest {
+        /// The group whose replica to digest.
         group: GroupId,
+        /// The log index at which the replicas are compared.
         log_index: u64,
+        /// The first key of the piece.
         start: PieceStart,
         /// How long to wait for the entry at this index.
         deadline_millis: u32,
     },
 }
 
+/// The answer to a [`ScrubRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ScrubAnswer {
     /// To `Hurry`: the time of the node.
-    Hurrying { now_millis: u64 },
+    Hurrying {
+        /// The clock of the answering node, milliseconds since 1970.
+        now_millis: u64,
+    },
     /// To `Digest`.
     Digest(Sight),
 }

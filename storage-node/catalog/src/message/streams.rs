@@ -8,6 +8,7 @@ use stator_table::change_log::ChangePosition;
 /// A question about a stream in partitions of one group.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct StreamMessage {
+    /// The group that stores the partitions.
     pub group_id: GroupId,
     /// One partition, or several if the question is for shards.
     pub partitions: Vec<PartitionId>,
@@ -15,11 +16,13 @@ pub struct StreamMessage {
     pub enabled_millis: u64,
     /// The asker knows that the stream is closed in every partition.
     pub closed: bool,
+    /// What to read of the stream.
     pub ask: StreamAsk,
     /// Time left for the request.
     pub deadline_millis: u32,
 }
 
+/// What a [`StreamMessage`] asks for.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum StreamAsk {
     /// All shards.
@@ -28,6 +31,7 @@ pub enum StreamAsk {
     Place {
         /// When the shard began.
         start_millis: u64,
+        /// The place whose position to find.
         place: StreamPlace,
     },
     /// Records of a shard.
@@ -56,13 +60,14 @@ pub enum StreamPlace {
     After(ChangePosition),
 }
 
-/// One variant for each of [`StreamAsk`].
+/// The answer to a [`StreamAsk`], with one variant for each of its variants.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum StreamAnswer {
     /// Shards by partition, oldest first.
     Shards(Vec<(PartitionId, Vec<ShardOutcome>)>),
     /// The position to read from.
     Place(ChangePosition),
+    /// The records that were read.
     Page(StreamPage),
 }
 

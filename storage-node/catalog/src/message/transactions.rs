@@ -20,6 +20,7 @@ pub struct Attempt {
     pub number: u64,
 }
 
+/// A request to a coordinator or a participant of a transaction.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum TransactionRequest {
     /// Coordinate a transaction.
@@ -34,12 +35,14 @@ pub enum TransactionRequest {
     Read(ReadVersionsMessage),
     /// Asks for the timestamp of a group's oldest lock.
     OldestLock {
+        /// The group whose leader answers.
         group: GroupId,
         /// Time left for the request.
         deadline_millis: u32,
     },
 }
 
+/// The answer to a [`TransactionRequest`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum TransactionAnswer {
     /// To `Run`.
@@ -59,7 +62,7 @@ pub enum TransactionAnswer {
 /// A whole transaction, for its coordinator.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct RunMessage {
-    /// The same for every repetition by the router.
+    /// Identifies the request across the router's retries.
     pub request_id: RequestId,
     /// Identifies the coordinator's record. Derived from the client's token, else the request id.
     pub record: u128,
@@ -76,7 +79,7 @@ pub struct RunMessage {
 /// One action of a transaction.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ActionMessage {
-    /// The same as a single write. Its request id and deadline are not used.
+    /// The action in the form of a single write. Its request id and deadline are not used.
     pub write: WriteMessage,
     /// Only the condition is evaluated, and nothing is written.
     pub check_only: bool,
@@ -85,10 +88,13 @@ pub struct ActionMessage {
 /// The actions of a transaction on items of one group.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct PrepareMessage {
+    /// The group that stores the items.
     pub group: GroupId,
+    /// The attempt that will own the locks.
     pub attempt: Attempt,
     /// The group that coordinates.
     pub coordinator: GroupId,
+    /// The actions to evaluate, all on items of this group.
     pub actions: Vec<ActionMessage>,
     /// Time left for the request.
     pub deadline_millis: u32,
@@ -126,7 +132,7 @@ pub struct TransactWritten {
     pub charges: Vec<Charge>,
 }
 
-/// A [`CancellationReason`].
+/// A [`CancellationReason`] in the form in which it travels between nodes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Reason {
     code: String,
@@ -173,7 +179,9 @@ pub enum Outcome {
 /// The decision about an attempt, for one group.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct FinishMessage {
+    /// The group that carries out the decision.
     pub group: GroupId,
+    /// The attempt that was decided.
     pub attempt: Attempt,
     /// Never pending.
     pub outcome: Outcome,
@@ -186,6 +194,7 @@ pub struct FinishMessage {
 pub struct OutcomeMessage {
     /// The group that coordinates.
     pub coordinator: GroupId,
+    /// The attempt whose decision the sender needs.
     pub attempt: Attempt,
     /// Time left for the request.
     pub deadline_millis: u32,
@@ -194,6 +203,7 @@ pub struct OutcomeMessage {
 /// Reads of one group.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ReadVersionsMessage {
+    /// The group that stores the items.
     pub group: GroupId,
     /// Partition and engine key of each item.
     pub keys: Vec<(PartitionId, Bytes)>,
@@ -208,6 +218,7 @@ pub struct ReadVersionsMessage {
 pub struct Version {
     /// The stored item, if it exists and was asked for.
     pub item: Option<Bytes>,
+    /// Whether the item exists, even if it was not asked for.
     pub exists: bool,
     /// Timestamp of the last write. For an absent item, that of the newest deletion that may have removed it.
     pub hlc: u64,

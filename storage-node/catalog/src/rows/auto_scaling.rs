@@ -5,18 +5,22 @@ use stator_scaling::{Target, TargetId};
 
 use super::Row;
 
+/// Prefix of the rows of registered targets.
 pub const TARGET_PREFIX: &[u8] = &[0x1d];
+/// Prefix of the rows of deregistered targets, which are kept for their activities.
 pub const FORMER_TARGET_PREFIX: &[u8] = &[0x1e];
 
 impl Row for Target {
     const KIND: &'static str = "scalable target";
 }
 
+/// Key of a registered target.
 #[must_use]
 pub fn target_key(id: TargetId) -> Bytes {
     [TARGET_PREFIX, &id.0.to_be_bytes()].concat().into()
 }
 
+/// Key of a deregistered target.
 #[must_use]
 pub fn former_target_key(id: TargetId) -> Bytes {
     [FORMER_TARGET_PREFIX, &id.0.to_be_bytes()].concat().into()

@@ -28,6 +28,7 @@ pub const JOB_PREFIX: &[u8] = &[JOB];
 pub struct BackupIdRow {
     /// When it was requested, milliseconds since 1970.
     pub millis: u64,
+    /// Distinguishes backups that were requested in one millisecond.
     pub random: u32,
 }
 
@@ -43,14 +44,20 @@ impl From<BackupIdRow> for JobId {
     }
 }
 
+/// A backup, from its request until its files are removed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupRow {
+    /// The last part of the backup's ARN.
     pub id: BackupIdRow,
     /// `BackupName`.
     pub name: String,
+    /// Whether a user or the cluster asked for the backup.
     pub made_by: BackupMakerRow,
+    /// Whether the backup is being made, available or being removed.
     pub state: BackupStateRow,
+    /// The name of the table that was backed up.
     pub table_name: String,
+    /// The id of the table that was backed up.
     pub table_id: TableId,
     /// The table with all its settings: the JSON of a `TableRecord` (`storage-node/backup-files/src/manifest.rs`).
     pub table: String,
@@ -60,7 +67,9 @@ pub struct BackupRow {
     pub item_count: u64,
     /// When it is removed, milliseconds since 1970. `None` for never.
     pub expires_millis: Option<u64>,
+    /// What the second store has of the backup.
     pub mirror: MirrorRow,
+    /// How long the table's changes are recorded for the backup. It is stored as the row's extras.
     #[serde(skip)]
     pub recording: RecordingRow,
 }
@@ -102,14 +111,18 @@ pub enum MirrorRow {
 /// `BackupType`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BackupMakerRow {
+    /// A caller of CreateBackup.
     User,
     /// The cluster, because a table with recovery was deleted.
     System,
 }
 
+/// Where a backup is in its life.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BackupStateRow {
+    /// Its files are being written.
     Creating,
+    /// All its files were written.
     Available,
     /// It does not exist for users any more. Its files are being removed.
     Removed {
@@ -123,6 +136,7 @@ pub enum BackupStateRow {
 /// What the object store has of a table: changes, and copies of all items.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArchiveRow {
+    /// The table whose archive this is.
     pub table_id: TableId,
     /// For logs, and for the time after the table.
     pub table_name: String,
@@ -142,6 +156,7 @@ pub enum UnaskedRecoveryRow {
     Off,
     /// By the cluster's default.
     On {
+        /// Length of the recovery window.
         days: u32,
         /// Milliseconds since 1970.
         since_millis: u64,
@@ -183,7 +198,9 @@ pub struct JobRow {
     pub id: LoadId,
     /// When it was requested, milliseconds since 1970.
     pub began_millis: u64,
+    /// What the job does.
     pub work: JobWorkRow,
+    /// Whether the job runs, has failed or is done.
     pub state: JobStateRow,
     /// The parts of the work that are done. What a part is, the work says.
     pub units_done: Vec<u64>,
@@ -191,15 +208,19 @@ pub struct JobRow {
     pub contents: ContentsRow,
 }
 
+/// What a job does.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum JobWorkRow {
     /// Fills a new table. A unit is a partition of the old one.
     Restore(RestoreRow),
 }
 
+/// Whether a job runs, has failed or is done.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JobStateRow {
+    /// The leader of the meta group works on the job.
     Running,
+    /// The job has ended with a permanent error.
     Failed {
         /// For people.
         reason: String,
@@ -210,14 +231,17 @@ pub enum JobStateRow {
     Done {
         /// Milliseconds since 1970.
         since_millis: u64,
+        /// How far the comparison of the table with the files is.
         comparison: ComparisonRow,
     },
 }
 
+/// A restore: which files it reads, and which table it fills.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct RestoreRow {
     /// The new table.
     pub table_name: String,
+    /// The files that the restore reads.
     pub source: SourceRow,
     /// `SourceBackupArn`.
     pub backup_arn: Option<String>,
@@ -235,17 +259,29 @@ pub enum SourceRow {
     /// A backup of this cluster. It cannot be deleted meanwhile.
     Backup(BackupIdRow),
     /// A table of this cluster, as it was at a timestamp.
-    Table { table_id: TableId, cut: u64 },
+    Table {
+        /// The table whose archive the job reads.
+        table_id: TableId,
+        /// The timestamp up to which changes are restored, inclusive.
+        cut: u64,
+    },
     /// The folder of a backup, or of a span of a table's archive, anywhere.
-    Location { url: String, cut: u64 },
+    Location {
+        /// URL of the folder.
+        url: String,
+        /// The timestamp up to which changes are restored, inclusive.
+        cut: u64,
+    },
 }
 
 /// Settings that have to wait until a table is full, because they would act on its items.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LaterSettingsRow {
+    /// The view type of the stream to enable. `None` for no stream.
     pub stream: Option<StreamViewRow>,
     /// The attribute by which items expire.
     pub time_to_live: Option<String>,
+    /// The recovery window to set, if the table gets point-in-time recovery.
     pub recovery_days: Option<u32>,
 }
 
@@ -271,6 +307,7 @@ impl Row for JobRow {
 }
 
 impl ArchiveRow {
+    /// Creates the row of an archive without spans.
     #[must_use]
     pub fn new(table_id: TableId, table_name: &str) -> Self {
         Self {
@@ -287,12 +324,14 @@ impl ArchiveRow {
         self.spans.last().filter(|span| span.ended.is_none())
     }
 
+    /// Returns the span that has not ended, for changing it.
     pub fn open_span_mut(&mut self) -> Option<&mut SpanRow> {
         self.spans.last_mut().filter(|span| span.ended.is_none())
     }
 }
 
 impl SpanRow {
+    /// Creates an open span without copies.
     #[must_use]
     pub fn new(began_millis: u64) -> Self {
         Self {
@@ -324,6 +363,7 @@ pub fn job_key(job: LoadId) -> Bytes {
 }
 
 impl JobRow {
+    /// Returns the restore that the job performs. Every kind of job is a restore, so it is never `None`.
     pub fn restore(&self) -> Option<&RestoreRow> {
         let JobWorkRow::Restore(restore) = &self.work;
         Some(restore)

@@ -5,8 +5,10 @@ use std::ops::AddAssign;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
+/// Number, size and checksum of a set of items.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContentsRow {
+    /// Number of items.
     pub items: u64,
     /// DynamoDB's size of the items.
     pub size_bytes: u64,
@@ -19,13 +21,14 @@ pub struct ContentsRow {
 pub enum ComparisonRow {
     /// Nobody has asked.
     Unasked,
+    /// The leader of the meta group is having the table's items counted.
     Running,
-    /// With what the table has.
+    /// The count is complete, and has found these contents in the table.
     Done(ContentsRow),
 }
 
 impl ContentsRow {
-    /// Adds an item by its attributes, as `table::codec` writes them.
+    /// Adds an item by its attributes, as `stator_table::codec` writes them.
     pub fn add(&mut self, attributes: &[u8], size_bytes: usize) {
         self.items += 1;
         self.size_bytes += size_bytes as u64;
@@ -34,6 +37,7 @@ impl ContentsRow {
 }
 
 impl ComparisonRow {
+    /// Whether the table's items are being counted.
     #[must_use]
     pub fn is_running(self) -> bool {
         self == Self::Running

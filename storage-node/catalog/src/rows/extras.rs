@@ -52,7 +52,7 @@ pub struct ArchiveReaderRow {
 
 impl TableRow {
     /// Begins a span of the archive, or ends the archive, in a change of the catalog that makes `version`. Afterwards the
-    /// partitions are told (`tables/readers.rs`). The table stays active.
+    /// partitions are told (`storage-node/rooms/tables/src/readers.rs`). The table stays active.
     pub fn set_archive(&mut self, archive: Option<ArchiveReaderRow>, version: u64) {
         if self.extras.archive == archive {
             return;
@@ -115,6 +115,7 @@ impl TableRow {
         }
     }
 
+    /// Encodes the extras, then layout and cuts, then the global part, as far as needed. `None` if the row has no extras.
     pub(super) fn extras_to_bytes(&self) -> Option<Vec<u8>> {
         let mut bytes = (self.extras != TableExtras::default()).then(|| to_bytes(&self.extras))?;
         if self.extras.layout != LayoutRow::default() || self.extras.global.is_some() {
@@ -127,6 +128,7 @@ impl TableRow {
         Some(bytes)
     }
 
+    /// Reads what `extras_to_bytes` has written into the row. `None` for other bytes.
     pub(super) fn take_extras(&mut self, bytes: &[u8]) -> Option<()> {
         let (extras, rest) = postcard::take_from_bytes(bytes).ok()?;
         self.extras = extras;
@@ -202,6 +204,7 @@ fn to_bytes<T: Serialize>(extras: &T) -> Vec<u8> {
     encoded.unwrap_or_default()
 }
 
+/// Decodes extras. `None` if the bytes are malformed, or if some are left over.
 fn from_bytes<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     let (extras, rest) = postcard::take_from_bytes(bytes).ok()?;
     rest.is_empty().then_some(extras)
@@ -301,7 +304,7 @@ mod tests {
         assert_eq!((row.readers_version, row.readers_settled), (2, false));
         assert_eq!(row.status, TableStatusRow::Active);
         assert!(row.stream_and_indexes_are_settled());
-        // The same again tells nobody.
+        // Setting an unchanged archive tells no partition.
         row.readers_are_settled();
         row.set_archive(Some(SPAN), 3);
         assert_eq!((row.readers_version, row.readers_settled), (2, true));

@@ -14,9 +14,11 @@ use super::{IndexStatusRow, Row, TableRow};
 /// Key of the [`PeersRow`].
 pub const PEERS_KEY: &[u8] = &[0x08];
 
-/// The keys of [`GlobalRow::stamps`].
+/// The key of the table's write capacity in [`GlobalRow::stamps`].
 pub const BILLING_SETTING: &str = "billing";
+/// The key of the time to live in [`GlobalRow::stamps`].
 pub const TTL_SETTING: &str = "ttl";
+/// Followed by the name of a global index, the key of that index in [`GlobalRow::stamps`].
 pub const INDEX_SETTING_PREFIX: &str = "index/";
 
 /// The cluster's certificate authority for replication, and the Regions that it trusts.
@@ -24,9 +26,11 @@ pub const INDEX_SETTING_PREFIX: &str = "index/";
 pub struct PeersRow {
     /// A clone with another id ignores the row.
     pub cluster_id: u128,
-    /// In PEM, like `key`.
+    /// The certificate of the authority, in PEM.
     pub certificate: String,
+    /// The private key of the authority, in PEM. `Debug` omits it.
     pub key: String,
+    /// The paired Regions, by name.
     pub peers: BTreeMap<String, PeerRow>,
 }
 
@@ -40,9 +44,12 @@ impl Row for PeersRow {
     const KIND: &'static str = "peers";
 }
 
+/// A paired Region: where to reach it, and how to recognise it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerRow {
+    /// The addresses at which the Region serves replication.
     pub addresses: Vec<String>,
+    /// The certificate of the Region's authority, in PEM.
     pub certificate: String,
 }
 
@@ -53,6 +60,7 @@ pub struct GlobalRow {
     pub region: String,
     /// A clone with another id does not replicate the table.
     pub cluster_id: u128,
+    /// Whether this replica takes part in replication.
     pub phase: PhaseRow,
     /// Whether the table may join one that has items, too.
     pub merges: bool,
@@ -74,16 +82,23 @@ pub struct GlobalRow {
     pub horizon_millis: u64,
     /// This replica has missed no older deletion. 0 until it is first admitted.
     pub current_millis: u64,
+    /// The state of the link to each other Region, by its name.
     pub links: BTreeMap<String, LinkRow>,
 }
 
+/// Whether this Region's replica of a global table takes part in replication.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PhaseRow {
+    /// The replica exchanges changes with the other Regions.
     #[default]
     Replicating,
+    /// The replica has stopped, because it could revive deleted items. It waits for an administrator.
     Outdated,
+    /// The replica compares its items with those of the other Regions, and deletes the old ones that they lack.
     Rejoining,
+    /// The table has left the global table, and has no replicas.
     Detached {
+        /// When it left, milliseconds since 1970.
         since_millis: u64,
     },
 }
@@ -93,7 +108,9 @@ pub enum PhaseRow {
 pub struct MemberRow {
     /// The last change of the next two fields. The later change wins.
     pub changed_millis: u64,
+    /// Whether the Region was removed from the global table.
     pub is_removed: bool,
+    /// The settings in which the Region's replica differs from the others.
     pub overrides: OverridesRow,
     /// When its table last joined or rejoined, by its own clock. 0 until it is admitted.
     pub incarnation: u64,
@@ -101,29 +118,36 @@ pub struct MemberRow {
     pub delivered_millis: u64,
 }
 
+/// The settings that one Region's replica has for itself. `None` stands for no override.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct OverridesRow {
+    /// `ProvisionedThroughputOverride.ReadCapacityUnits`.
     pub read_units: Option<i64>,
+    /// `OnDemandThroughputOverride.MaxReadRequestUnits`.
     pub read_limit: Option<i64>,
+    /// Whether `TableClassOverride` is `STANDARD_INFREQUENT_ACCESS`.
     pub infrequent_access: Option<bool>,
 }
 
-/// The greater stamp wins.
+/// When and where a shared setting was last changed. The greater stamp wins.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StampRow {
-    /// 0 for a setting from before the table was global.
+    /// Milliseconds since 1970. 0 for a setting from before the table was global.
     pub millis: u64,
+    /// The Region that made the change. It breaks ties.
     pub region: String,
 }
 
 /// What this Region alone knows about another.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkRow {
+    /// The next step in creating or deleting a replica. `None` if there is none to take.
     pub duty: Option<DutyRow>,
     /// When this Region asked for the replica.
     pub seeded_millis: Option<u64>,
     /// The id of the cluster in which the replica was last seen, and [`MemberRow::changed_millis`] at that time.
     pub seen_in: Option<(u128, u64)>,
+    /// How much this Region has fetched from the other.
     pub progress: ProgressRow,
     /// The other Region has the changes of all members up to this time.
     pub peer_synced_millis: u64,
@@ -142,15 +166,20 @@ pub struct LinkRow {
 /// The next step of a `ReplicaUpdates` request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DutyRow {
+    /// Ask the other Region to create its replica.
     Create,
+    /// Wait until both Regions have completed their first copy.
     AwaitCopy,
     /// In the new replica: copy the items of the Region that created it.
     Copy,
     /// Fetch the last writes of the replica.
     Drain {
+        /// When draining began, milliseconds since 1970.
         since_millis: u64,
     },
+    /// Ask the other Region to delete its replica.
     Delete {
+        /// When draining ended, milliseconds since 1970.
         since_millis: u64,
     },
 }
@@ -164,6 +193,7 @@ pub struct ProgressRow {
     pub cursors: Vec<Cursor>,
     /// The other Region's [`LinkRow::comparison`] when the last comparison began.
     pub comparison: u64,
+    /// The ranges of keys whose items this Region still has to compare with the other's.
     pub uncompared: Vec<Span>,
     /// This Region has everything that the other had at this time. 0 until the first copy is complete.
     pub synced_millis: u64,
@@ -172,17 +202,20 @@ pub struct ProgressRow {
 /// The last record that was read from a partition of another Region.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cursor {
+    /// The partition whose change log was read.
     pub partition_id: PartitionId,
+    /// The position of the record in the change log.
     pub position: ChangePosition,
-    /// Of that record. A log that was rolled back has none there, or another one.
+    /// The timestamp of the record. A log that was rolled back has no record at that position, or another one.
     pub hlc: u64,
 }
 
 /// A half-open interval of key positions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Span {
+    /// The first position, inclusive.
     pub from: Bytes,
-    /// `None` for the end of the table.
+    /// The position at which the interval ends, exclusive. `None` for the end of the table.
     pub before: Option<Bytes>,
 }
 
@@ -195,27 +228,32 @@ impl GlobalRow {
         })
     }
 
+    /// Whether `region` is one of [`Self::replicas`]. False for this Region.
     #[must_use]
     pub fn has_replica(&self, region: &str) -> bool {
         self.replicas().any(|(name, _)| name == region)
     }
 
+    /// Returns the row of `region`, or the default if it was never a member.
     #[must_use]
     pub fn member(&self, region: &str) -> MemberRow {
         self.members.get(region).copied().unwrap_or_default()
     }
 
+    /// Returns the incarnation of this Region's replica. 0 until it is admitted.
     #[must_use]
     pub fn incarnation(&self) -> u64 {
         self.member(&self.region).incarnation
     }
 
+    /// Returns the state of the link to `region`, or the default if there is none.
     #[must_use]
     pub fn link(&self, region: &str) -> &LinkRow {
         static UNUSED: std::sync::LazyLock<LinkRow> = std::sync::LazyLock::new(LinkRow::default);
         self.links.get(region).unwrap_or(&UNUSED)
     }
 
+    /// Returns the state of the link to `region` for changing it. Adds the default if there is none.
     pub fn link_mut(&mut self, region: &str) -> &mut LinkRow {
         self.links.entry(region.to_owned()).or_default()
     }
@@ -237,16 +275,19 @@ enum Shared<'a> {
 }
 
 impl TableRow {
+    /// Returns the table's state of replication. `None` if it was never global.
     #[must_use]
     pub fn global(&self) -> Option<&GlobalRow> {
         self.extras.global.as_deref()
     }
 
+    /// Whether the table has a replica in another Region.
     #[must_use]
     pub fn has_replicas(&self) -> bool {
         self.global().is_some_and(|global| global.replicas().next().is_some())
     }
 
+    /// Returns the keys in [`GlobalRow::stamps`] of the shared settings that the table has.
     #[must_use]
     pub fn shared_setting_names(&self) -> Vec<String> {
         self.shared_settings().into_keys().collect()
@@ -272,6 +313,7 @@ impl TableRow {
         }
     }
 
+    /// Returns the settings that all Regions share, by their keys in [`GlobalRow::stamps`].
     fn shared_settings(&self) -> BTreeMap<String, Shared<'_>> {
         let billing = Shared::Writes {
             units: self.billing.write_units,

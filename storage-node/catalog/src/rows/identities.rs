@@ -8,16 +8,20 @@ use serde::{Deserialize, Serialize};
 
 use super::Row;
 
+/// Prefix of [`IdentityRow`]s.
 pub const IDENTITY_PREFIX: &[u8] = &[0x1a];
 
-/// By name.
+/// The rows of all identities, by name.
 pub type IdentityRows = BTreeMap<String, IdentityRow>;
 
+/// One record of IAM, which the catalog stores without decoding it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdentityRow {
+    /// The record's key, without [`IDENTITY_PREFIX`].
     pub name: String,
     /// Whether `value` is encrypted under the cluster's data key.
     pub is_sealed: bool,
+    /// The encoded record. It may hold secrets, so `Debug` omits it.
     pub value: Bytes,
 }
 
@@ -31,6 +35,7 @@ impl fmt::Debug for IdentityRow {
     }
 }
 
+/// Key of an [`IdentityRow`].
 #[must_use]
 pub fn identity_key(name: &str) -> Bytes {
     [IDENTITY_PREFIX, name.as_bytes()].concat().into()

@@ -40,7 +40,9 @@ pub struct LayoutRow {
     pub epoch: Epoch,
     /// When a partition was last split, milliseconds since 1970.
     pub split_millis: u64,
+    /// The split, move or merge that is under way. A table has at most one at a time.
     pub reshape: Option<ReshapeRow>,
+    /// The partitions that serve no more, while their groups still have something of them.
     pub former: Vec<FormerRow>,
 }
 
@@ -53,18 +55,20 @@ pub struct ReshapeRow {
     pub sources: Vec<PartitionRow>,
     /// One or two partitions, in one group. A migration has exactly one, in a new epoch.
     pub successors: Vec<PartitionRow>,
+    /// How far the reshape is.
     pub step: StepRow,
     /// Known from the first [`StepRow::HandingOver`] on.
     pub heritage: HeritageRow,
 }
 
+/// How far a split, move or merge is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StepRow {
     /// The sources serve. Their items may be migrating.
     Preparing,
     /// The leader of the sources may end them.
     HandingOver,
-    /// It may not any more, but perhaps it has.
+    /// The leader of the sources may no longer end them, but perhaps it already has.
     Withdrawing,
 }
 
@@ -81,6 +85,7 @@ pub struct HeritageRow {
 /// A partition that serves no more, while its group still has something of it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerRow {
+    /// The partition's id, keys and group.
     pub partition: PartitionRow,
     /// The partitions that took its keys. None if it was a migration target that never served.
     pub successors: Vec<PartitionId>,
@@ -90,9 +95,11 @@ pub struct FormerRow {
     pub span_millis: Option<u64>,
     /// It may have records of this stream and of earlier ones.
     pub last_stream_millis: Option<u64>,
+    /// What the group still has of the partition.
     pub state: FormerStateRow,
 }
 
+/// What a group still has of a former partition. The states follow each other in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum FormerStateRow {
     /// Changes may still wait for the backup store.
@@ -106,6 +113,7 @@ pub enum FormerStateRow {
 /// A new replica group that has had no leader yet, as far as the catalog knows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormingRow {
+    /// The new group.
     pub group_id: GroupId,
     /// Its first voters. Each may begin it.
     pub founders: Vec<NodeId>,
@@ -118,6 +126,7 @@ impl Row for FormingRow {
 /// A replica group that gets no more partitions. It has ended once its `GroupRow` is gone. This row stays for ever.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndingRow {
+    /// The group that is ending or has ended.
     pub group_id: GroupId,
 }
 
@@ -132,6 +141,7 @@ impl ReshapeRow {
         self.successors.first().map_or(PartitionId(0), |successor| successor.partition_id)
     }
 
+    /// Returns the group that stores the sources.
     #[must_use]
     pub fn source_group(&self) -> GroupId {
         self.sources.first().map_or(GroupId(0), |source| source.group_id)
@@ -144,7 +154,7 @@ impl ReshapeRow {
         self.sources.iter().any(|source| source.epoch != successor.epoch).then_some(successor)
     }
 
-    /// For logs and metrics.
+    /// Returns `move`, `split` or `merge`, for logs and metrics.
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match (self.sources.len(), self.successors.len()) {
@@ -156,7 +166,7 @@ impl ReshapeRow {
 }
 
 impl HeritageRow {
-    /// That of the partitions of `table` itself. Nobody reads the changes of an index.
+    /// Returns the heritage of the partitions of `table` itself. Nobody reads the changes of an index.
     #[must_use]
     pub fn of(table: &TableRow) -> Self {
         let readers = table.readers();
@@ -167,6 +177,7 @@ impl HeritageRow {
         }
     }
 
+    /// Returns the readers with which the successors begin, including the archive.
     #[must_use]
     pub fn readers(&self) -> ReadersRow {
         ReadersRow { archive: self.archive, ..self.readers.clone() }

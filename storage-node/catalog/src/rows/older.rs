@@ -13,6 +13,7 @@ use super::{
     TableExtras, TableId, TableRow, TableStatusRow,
 };
 
+/// A [`TableRow`] in format version 1.
 #[derive(Deserialize)]
 struct TableV1 {
     name: String,
@@ -29,6 +30,7 @@ struct TableV1 {
     partitions: Vec<PartitionRow>,
 }
 
+/// A [`DroppedRow`] in format version 1.
 #[derive(Deserialize)]
 struct DroppedV1 {
     name: String,
@@ -36,6 +38,7 @@ struct DroppedV1 {
     partitions: Vec<PartitionRow>,
 }
 
+/// A [`PartitionStateRow`] in format version 1.
 #[derive(Deserialize)]
 struct PartitionV1 {
     storage_id: StorageId,
@@ -44,6 +47,7 @@ struct PartitionV1 {
     epoch: Epoch,
 }
 
+/// Decodes a table's row of version 1. `None` for another version, or malformed bytes.
 pub(super) fn table(version: u8, body: &[u8]) -> Option<TableRow> {
     if version != 1 {
         return None;
@@ -77,6 +81,7 @@ pub(super) fn table(version: u8, body: &[u8]) -> Option<TableRow> {
     })
 }
 
+/// Decodes a dropped table's row of version 1. `None` for another version, or malformed bytes.
 pub(super) fn dropped(version: u8, body: &[u8]) -> Option<DroppedRow> {
     if version != 1 {
         return None;
@@ -96,6 +101,7 @@ pub(super) fn dropped(version: u8, body: &[u8]) -> Option<DroppedRow> {
     })
 }
 
+/// Decodes a partition's row of version 1. `None` for another version, or malformed bytes.
 pub(super) fn partition(version: u8, body: &[u8]) -> Option<PartitionStateRow> {
     if version != 1 {
         return None;

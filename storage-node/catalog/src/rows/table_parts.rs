@@ -11,19 +11,24 @@ use super::{ArchiveReaderRow, KeyRow, PartitionRow};
 /// `Projection` of an index.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProjectionRow {
+    /// All attributes of the item.
     All,
+    /// Only the keys of the table and of the index.
     KeysOnly,
-    /// Also these attributes.
+    /// The keys and these attributes.
     Include(Vec<String>),
 }
 
+/// A local secondary index.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocalIndexRow {
+    /// `IndexName`.
     pub name: String,
     /// Prefix of its keys on disk.
     pub storage_id: StorageId,
     /// The partition key is the table's.
     pub sort_key: KeyRow,
+    /// The attributes that its entries hold.
     pub projection: ProjectionRow,
 }
 
@@ -61,8 +66,10 @@ pub struct IndexBillingRow {
     pub warm: Option<WarmRow>,
 }
 
+/// A global secondary index and its partitions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GlobalIndexRow {
+    /// `IndexName`.
     pub name: String,
     /// Prefix of its keys on disk.
     pub storage_id: StorageId,
@@ -70,8 +77,11 @@ pub struct GlobalIndexRow {
     pub hash_keys: Vec<KeyRow>,
     /// Up to four attributes.
     pub range_keys: Vec<KeyRow>,
+    /// The attributes that its entries hold.
     pub projection: ProjectionRow,
+    /// `IndexStatus`.
     pub status: IndexStatusRow,
+    /// The index's own throughput settings.
     pub billing: IndexBillingRow,
     /// Ascending, covering the whole hash space.
     pub partitions: Vec<PartitionRow>,
@@ -80,11 +90,13 @@ pub struct GlobalIndexRow {
 /// `StreamViewType`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StreamViewRow {
+    /// Only the key attributes of the item.
     KeysOnly,
     /// The item after the change.
     NewImage,
     /// The item before the change.
     OldImage,
+    /// The item before and after the change.
     NewAndOldImages,
 }
 
@@ -122,6 +134,7 @@ pub struct StreamRow {
 }
 
 impl StreamRow {
+    /// Whether the stream still gets records.
     #[must_use]
     pub fn is_enabled(&self) -> bool {
         self.disabled_millis.is_none()
@@ -170,6 +183,7 @@ pub struct SseRow {
 /// Settings that do not concern reads and writes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettingsRow {
+    /// `SSESpecification`, if the table has one.
     pub sse: Option<SseRow>,
     /// How many days recovery reaches back, and since when it is enabled (milliseconds since 1970).
     pub point_in_time_recovery: Option<(u32, u64)>,
@@ -189,12 +203,15 @@ pub struct SettingsRow {
 }
 
 impl SettingsRow {
+    /// Returns the JSON text of a resource policy, if it is in effect. `label` is that of a stream, or empty for the table.
     #[must_use]
     pub fn enforced_policy(&self, label: &str) -> Option<&str> {
         let (text, _) = self.resource_policies.get(label)?;
         self.resource_policies.contains_key(&enforced_key(label)).then_some(text)
     }
 
+    /// Stores the resource policy of the stream `label`, or of the table if that is empty.
+    /// `is_enforced` puts the policy into effect; false leaves an earlier enforcement in place.
     pub fn set_policy(&mut self, label: &str, text: String, revision: u64, is_enforced: bool) {
         self.resource_policies.insert(label.to_owned(), (text, revision));
         if is_enforced {
@@ -202,18 +219,20 @@ impl SettingsRow {
         }
     }
 
-    /// Returns its revision.
+    /// Removes the resource policy under `label`, and returns its revision. `None` if there was none.
     pub fn remove_policy(&mut self, label: &str) -> Option<u64> {
         self.resource_policies.remove(&enforced_key(label));
         self.resource_policies.remove(label).map(|(_, revision)| revision)
     }
 
+    /// Returns the tags of the stream with this label.
     #[must_use]
     pub fn stream_tags(&self, label: &str) -> BTreeMap<String, String> {
         let held = self.resource_policies.get(&stream_tags_key(label));
         held.and_then(|(json, _)| serde_json::from_str(json).ok()).unwrap_or_default()
     }
 
+    /// Replaces all tags of the stream with this label.
     pub fn set_stream_tags(&mut self, label: &str, tags: &BTreeMap<String, String>) {
         let key = stream_tags_key(label);
         if tags.is_empty() {
@@ -254,6 +273,7 @@ pub struct ReadersRow {
     /// The catalog version that these readers are from. Later ones replace earlier ones. A leader evaluates no write before its
     /// catalog has this version.
     pub catalog_version: u64,
+    /// The enabled stream, if there is one.
     pub stream: Option<StreamReaderRow>,
     /// Global secondary indexes, by storage id. A global table also lists that of its tombstones.
     pub indexes: Vec<StorageId>,

@@ -14,14 +14,20 @@ use super::{
 /// Type of a key attribute.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyTypeRow {
+    /// String.
     S,
+    /// Number.
     N,
+    /// Binary.
     B,
 }
 
+/// A key attribute of a table or an index.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyRow {
+    /// `AttributeName`.
     pub name: String,
+    /// `AttributeType`.
     pub key_type: KeyTypeRow,
 }
 
@@ -41,6 +47,7 @@ pub enum TableStatusRow {
 /// Throughput settings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BillingRow {
+    /// Whether `BillingMode` is `PAY_PER_REQUEST` and not `PROVISIONED`.
     pub on_demand: bool,
     /// Since when, milliseconds since 1970.
     pub on_demand_since_millis: Option<u64>,
@@ -67,6 +74,7 @@ pub struct PartitionRow {
     pub first_hash: u64,
     /// Last hash, inclusive.
     pub last_hash: u64,
+    /// The group that stores the partition.
     pub group_id: GroupId,
     /// 1, or greater for a partition that was migrated and for its parts. It is in the prefix of its keys.
     pub epoch: Epoch,
@@ -75,18 +83,24 @@ pub struct PartitionRow {
     pub cuts: Cuts,
 }
 
+/// A table: its schema, settings, indexes, streams and partitions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableRow {
+    /// `TableName`, or the hidden name of a deleted table (see [`Self::own_name`]).
     pub name: String,
     /// `TableId`, a UUID. A new table with the same name gets another one.
     pub table_id: TableId,
     /// Prefix of its keys on disk.
     pub storage_id: StorageId,
+    /// `TableStatus`.
     pub status: TableStatusRow,
     /// `CreationDateTime`, milliseconds since 1970.
     pub created_millis: u64,
+    /// The `HASH` key.
     pub partition_key: KeyRow,
+    /// The `RANGE` key, if the table has one.
     pub sort_key: Option<KeyRow>,
+    /// The billing mode and throughput of the table itself.
     pub billing: BillingRow,
     /// Whether the class is `STANDARD_INFREQUENT_ACCESS` and not `STANDARD`. `None` if it was never set.
     pub infrequent_access: Option<bool>,
@@ -106,13 +120,14 @@ pub struct TableRow {
     pub streams: Vec<StreamRow>,
     /// `TimeToLiveSpecification`.
     pub ttl: Option<TtlRow>,
+    /// The values of the table's tags, by key.
     pub tags: BTreeMap<String, String>,
     /// Settings that do not concern reads and writes.
     pub settings: SettingsRow,
     /// The catalog version that last changed the readers of the table's changes.
     pub readers_version: u64,
     /// Whether every partition knows the readers of `readers_version`. If not, the leader of the meta group is telling them
-    /// (`tables/readers.rs`).
+    /// (`storage-node/rooms/tables/src/readers.rs`).
     pub readers_settled: bool,
     /// What format level 2 has added. Nothing on level 1.
     #[serde(skip)]
@@ -154,17 +169,19 @@ pub struct DroppedRow {
     pub name: String,
     /// Prefix of its keys on disk.
     pub storage_id: StorageId,
+    /// The partitions that it had when it was deleted.
     pub partitions: Vec<PartitionRow>,
     /// Prefixes of the keys of its local indexes.
     pub local_indexes: Vec<StorageId>,
-    /// `None` if it never had a stream.
+    /// The table's partition key, for the records of its streams. `None` if it never had a stream.
     pub partition_key: Option<KeyRow>,
+    /// The table's sort key, for the records of its streams. `None` if it had no sort key.
     pub sort_key: Option<KeyRow>,
     /// All disabled. Their records stay while clients can read them.
     pub streams: Vec<StreamRow>,
     /// Only the records of its streams are left.
     pub only_streams_left: bool,
-    /// Since format level 2.
+    /// Its former partitions, of which groups still have something. Since format level 2.
     #[serde(skip)]
     pub former: Vec<FormerRow>,
     /// [`SettingsRow::resource_policies`], which guard the streams. Since format level 3.

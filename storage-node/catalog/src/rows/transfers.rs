@@ -21,14 +21,17 @@ pub const TRANSFER_PREFIX: &[u8] = &[TRANSFER];
 pub struct TransferRow {
     /// As in its ARN.
     pub id: BackupIdRow,
+    /// The name of the table that is read or written.
     pub table_name: String,
-    /// An import makes the table.
+    /// The id of the table that is read or written. An import creates that table.
     pub table_id: TableId,
     /// The request as a client sends it: JSON.
     pub request: String,
     /// `ClientToken`.
     pub token: Option<String>,
+    /// The kind of transfer, with what only that kind has.
     pub work: TransferWorkRow,
+    /// Whether the transfer runs or has ended.
     pub state: TransferStateRow,
     /// Where the next leader goes on.
     pub done: TransferProgressRow,
@@ -39,40 +42,51 @@ pub struct TransferRow {
 /// What a [`TransferRow`] is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TransferKind {
+    /// Writes a table's items or changes into files.
     Export,
+    /// Loads files into a new table.
     Import,
+    /// Puts the items of files into an existing table.
     BulkPut,
 }
 
+/// The kind of a transfer, with the data that only this kind has.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum TransferWorkRow {
-    /// All times are in seconds since 1970.
+    /// An export. All times are in seconds since 1970.
     Export {
         /// The beginning of an incremental export.
         from: Option<f64>,
         /// The moment of a full export, or the end of an incremental one.
         to: f64,
     },
+    /// An import into a new table.
     Import,
+    /// A bulk put into an existing table.
     BulkPut {
         /// Bytes of all files, once they were listed.
         input_bytes: Option<u64>,
+        /// The bytes written so far, to the table and to each index.
         written: WrittenBytesRow,
         /// Files with reports that are complete.
         reports: u32,
     },
 }
 
+/// Whether a transfer runs or has ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TransferStateRow {
+    /// The leader of the meta group works on the transfer.
     Running,
-    /// Only a bulk put.
+    /// A user has cancelled the transfer, and it has not stopped yet. Only a bulk put has this state.
     Cancelling,
+    /// The transfer has completed, failed or been cancelled.
     Ended {
         /// Milliseconds since 1970.
         at_millis: u64,
         /// `FailureCode` and `FailureMessage`.
         failure: Option<(String, String)>,
+        /// Whether a user's cancellation ended the transfer.
         was_cancelled: bool,
     },
 }
@@ -84,9 +98,11 @@ pub struct TransferProgressRow {
     pub through: String,
     /// The file that a bulk put reads, and how many of its rows are done. Imports repeat a file from its beginning.
     pub reading: Option<(String, u64)>,
+    /// The items and bytes of the part that is done.
     pub counts: TransferCountsRow,
 }
 
+/// How many items and bytes a transfer has processed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransferCountsRow {
     /// Items that were read, also those that could not be written.
@@ -100,6 +116,7 @@ pub struct TransferCountsRow {
 /// Bytes that a bulk put has written, as the service would charge for them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WrittenBytesRow {
+    /// Bytes written to the table itself.
     pub table: u64,
     /// By name.
     pub local_indexes: BTreeMap<String, u64>,
@@ -119,6 +136,7 @@ pub fn transfer_key(id: BackupIdRow) -> Bytes {
 }
 
 impl TransferRow {
+    /// Returns whether this is an export, an import or a bulk put.
     #[must_use]
     pub fn kind(&self) -> TransferKind {
         match self.work {
@@ -134,6 +152,7 @@ impl TransferRow {
         LoadId(u128::from(self.id.millis) << 32 | u128::from(self.id.random))
     }
 
+    /// Whether the transfer has completed, failed or been cancelled.
     #[must_use]
     pub fn has_ended(&self) -> bool {
         matches!(self.state, TransferStateRow::Ended { .. })

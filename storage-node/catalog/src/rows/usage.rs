@@ -11,13 +11,17 @@ use serde::{Deserialize, Serialize};
 
 use super::Row;
 
+/// Prefix of [`UsageRow`]s and [`BookedRow`]s, which sort by day.
 pub const DAYS_PREFIX: &[u8] = &[0x20, 0];
+/// Prefix of [`StoredRow`]s.
 pub const STORED_PREFIX: &[u8] = &[0x20, 1];
 
-/// One table on one UTC day.
+/// The usage of one table on one UTC day.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub struct UsageRow {
+    /// Read units consumed on the day.
     pub read_units: f64,
+    /// Write units consumed on the day.
     pub write_units: f64,
     /// The stored bytes at the beginning of the day, if they changed on it. So a day without changes needs no row.
     pub bytes_before: Option<u64>,
@@ -26,12 +30,14 @@ pub struct UsageRow {
 /// The last booking of one process for one day.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BookedRow {
+    /// The sequence number of the last booking, so that a retried one counts only once.
     pub sequence: u64,
 }
 
 /// The last count of a table with its indexes. An empty table has no row.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredRow {
+    /// Stored bytes of the table and its indexes.
     pub bytes: u64,
 }
 
@@ -47,17 +53,19 @@ impl Row for StoredRow {
     const KIND: &'static str = "stored bytes";
 }
 
-/// With an empty name, the prefix of the day's [`UsageRow`]s.
+/// Key of a [`UsageRow`]. With an empty name, the prefix of all such rows of the day.
 #[must_use]
 pub fn usage_key(day: u64, table: &str) -> Vec<u8> {
     [DAYS_PREFIX, &day.to_be_bytes(), &[0], table.as_bytes()].concat()
 }
 
+/// Key of a [`BookedRow`]. `run` identifies one start of a process.
 #[must_use]
 pub fn booked_key(day: u64, run: u128) -> Vec<u8> {
     [DAYS_PREFIX, &day.to_be_bytes(), &[1], &run.to_be_bytes()].concat()
 }
 
+/// Key of a [`StoredRow`].
 #[must_use]
 pub fn stored_key(table: &str) -> Vec<u8> {
     [STORED_PREFIX, table.as_bytes()].concat()

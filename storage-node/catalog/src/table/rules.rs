@@ -11,6 +11,7 @@ use crate::CatalogState;
 use crate::rows::{SettingsRow, StreamRow};
 
 impl Table {
+    /// Returns the keys, tags and enforced policies of the table and its streams. The first call builds them.
     pub fn rules(&self) -> &TableRules {
         self.rules.get_or_init(|| {
             let settings = &self.row.settings;
@@ -60,6 +61,7 @@ impl CatalogState {
     }
 }
 
+/// Returns the enforced policy and the tags of each stream, by its label.
 fn stream_rules(streams: &[StreamRow], settings: &SettingsRow) -> BTreeMap<String, ResourceRules> {
     let rules = |label: &str| ResourceRules {
         policy: policy(settings, label),
