@@ -1,4 +1,4 @@
-//! Levels: which formats a cluster writes, to disk and between its nodes.
+//! Format levels, which say what a cluster writes to disk and between its nodes, and the envelope of messages ([`message`]).
 //!
 //! A program reads every level up to its newest. It writes the level of its cluster, which the catalog holds. A new cluster
 //! begins with the newest level that all its founders know. Later only an explicit command raises the level, so until then
@@ -46,10 +46,15 @@ impl FormatLevel {
     pub const HISTORIES: Self = Self(3);
     /// IAM identities, and resource policies that are enforced.
     pub const ACCESS: Self = Self(3);
+    /// Encryption at rest begins with this level.
     pub const ENCRYPTION: Self = Self(3);
+    /// Regions can be paired, and tables can be global, from this level on.
     pub const GLOBAL_TABLES: Self = Self(3);
+    /// From this level on, small calls between nodes travel in RPC streams.
     pub const RPC_STREAMS: Self = Self(3);
+    /// From this level on, a replica confirms its leader by a probe of its peers (ADR 0044).
     pub const PROBES: Self = Self(3);
+    /// Scalable targets can be registered from this level on.
     pub const AUTO_SCALING: Self = Self(3);
     /// Usage, and questions to other nodes about hot keys and item collections.
     pub const FIGURES: Self = Self(3);
@@ -64,6 +69,7 @@ impl FormatLevel {
         if number < Self::FIRST.0 { None } else { Some(Self(number)) }
     }
 
+    /// Returns the level's number, 1 or greater.
     #[must_use]
     pub const fn number(self) -> u8 {
         self.0
@@ -115,6 +121,7 @@ pub fn needs_level(what: &str, needed: FormatLevel, present: FormatLevel) -> Api
     ))
 }
 
+/// Returns the remedy that ends the message of [`needs_level`]. `dev` is the address of the API, if this process is `dev`.
 fn how_to_raise(dev: Option<&SocketAddr>) -> String {
     // Whoever runs `dev` has this program, but perhaps not `stator`.
     let command = "storage-node raise-formats";

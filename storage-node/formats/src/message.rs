@@ -1,7 +1,7 @@
 //! The envelope of messages between nodes: a version byte, then postcard.
 //!
-//! The messages are defined by those who send them, such as `cluster/message.rs`. They keep them readable for neighbouring
-//! releases.
+//! The messages are defined by those who send them, such as `storage-node/catalog/src/message.rs`. The senders keep them
+//! readable for neighbouring releases.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -16,7 +16,10 @@ pub const MESSAGE_VERSION: u8 = 2;
 pub enum MessageError {
     /// Another release sent it.
     #[error("message has format version {found}, this release speaks {MESSAGE_VERSION}")]
-    OtherVersion { found: u8 },
+    OtherVersion {
+        /// The version byte of the message.
+        found: u8,
+    },
     /// The bytes are no message, or one of a kind that a later release has added.
     #[error(
         "message cannot be read by storage-node {}: it is damaged, or of a kind that a newer release has added",

@@ -17,6 +17,7 @@ pub(super) const SHARE_LASTS: Duration = Duration::from_secs(5);
 /// A node's report of what it consumed of one account. It asks for a new share.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct ShareRequest {
+    /// Identifies the table or index.
     pub storage_id: u64,
     /// Whether the account is for write units.
     pub writes: bool,
@@ -83,6 +84,7 @@ impl Account {
     }
 }
 
+/// Returns how long the account keeps unused units.
 fn keep(request: &ShareRequest) -> Duration {
     Duration::from_secs(request.keep_seconds.into())
 }

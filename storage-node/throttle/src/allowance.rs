@@ -27,6 +27,7 @@ pub(super) struct Allowance {
 }
 
 impl Allowance {
+    /// Creates a full allowance with an even part of `rate`, for one of `nodes`.
     pub(super) fn new(rate: f64, keep: Duration, nodes: u32, now: Duration) -> Self {
         Self {
             rate,
@@ -62,11 +63,13 @@ impl Allowance {
         self.bucket.set_rate(rate * fraction, keep, now);
     }
 
+    /// Whether a request may be admitted. Also notes the request for the next report.
     pub(super) fn has_tokens(&mut self, now: Duration) -> bool {
         self.used = true;
         self.bucket.has_tokens(now)
     }
 
+    /// Charges `units`, and notes them for the next report.
     pub(super) fn take(&mut self, units: f64, now: Duration) {
         self.used = true;
         self.units += units;

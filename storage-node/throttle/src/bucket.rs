@@ -10,7 +10,7 @@ pub(super) struct Bucket {
 }
 
 impl Bucket {
-    /// `rate` is in tokens a second. Unused tokens are kept for `keep`.
+    /// Creates a full bucket. `rate` is in tokens a second. Unused tokens are kept for `keep`.
     pub(super) fn new(rate: f64, keep: Duration, now: Duration) -> Self {
         let bound = rate * keep.as_secs_f64();
         Self { tokens: bound, rate, bound, filled_at: now }
@@ -45,7 +45,7 @@ impl Bucket {
         self.tokens = tokens.min(self.bound);
     }
 
-    /// Negative after an overdraft.
+    /// Returns the tokens at `now`. Negative after an overdraft.
     pub(super) fn tokens(&self, now: Duration) -> f64 {
         let elapsed = now.saturating_sub(self.filled_at).as_secs_f64();
         (self.tokens + elapsed * self.rate).min(self.bound)

@@ -1,4 +1,4 @@
-//! Whether a table, an index or a partition has capacity for a request.
+//! Throttling: decides whether a table, an index or a partition has capacity for a request.
 //!
 //! Pure: time comes in as a parameter. A request is admitted while its buckets are not empty, and afterwards charged for what it
 //! really consumed. So one request (a page of Query or Scan, or a large item) can bring a bucket below zero. A throttled
@@ -52,9 +52,11 @@ pub enum Throttling {
 pub struct Consumer<'a> {
     /// Identifies it.
     pub storage_id: u64,
+    /// The ARN of the table, also for an index. Throttling errors name it.
     pub table_arn: &'a str,
     /// `None` for the table itself.
     pub index_name: Option<&'a str>,
+    /// What the table or index may consume.
     pub limits: Limits,
     /// The group whose leader keeps its accounts.
     pub group: u32,
@@ -72,7 +74,7 @@ pub struct Throttle {
 }
 
 impl Throttle {
-    /// For a cluster of `nodes`.
+    /// Creates the throttle of one node in a cluster of `nodes`.
     pub fn new(mode: Throttling, nodes: u32) -> Self {
         Self {
             mode,
@@ -214,6 +216,7 @@ impl Throttle {
         }
     }
 
+    /// Returns the consumer's meter, and creates it if needed. Drops idle meters first if there are too many.
     fn meter_of<'m>(
         &self,
         meters: &'m mut BTreeMap<u64, Meter>,

@@ -22,6 +22,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// What a table or index may consume, units a second.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Limits {
+    /// Whether the table is on-demand and not provisioned.
     pub on_demand: bool,
     /// Read units: provisioned, or `MaxReadRequestUnits` if there is one.
     pub read: Option<f64>,
@@ -30,11 +31,13 @@ pub struct Limits {
     /// Read units that an on-demand table serves from the beginning, if more than usual: `WarmThroughput`, or its provisioned
     /// units from before.
     pub warm_read: f64,
-    /// The same for write units.
+    /// Write units that an on-demand table serves from the beginning, if more than usual: `WarmThroughput`, or its provisioned
+    /// units from before.
     pub warm_write: f64,
 }
 
 impl Limits {
+    /// Returns the units a second that the settings allow. `None` if they set no limit.
     pub(super) fn configured(&self, usage: Usage) -> Option<f64> {
         match usage {
             Usage::Read => self.read,
@@ -52,6 +55,7 @@ impl Limits {
     }
 }
 
+/// The buckets of one table or index on this node, for reads and for writes.
 #[derive(Debug)]
 pub(super) struct Meter {
     /// The group whose leader keeps the accounts.
@@ -61,7 +65,7 @@ pub(super) struct Meter {
 }
 
 impl Meter {
-    /// For a cluster of `nodes`.
+    /// Creates a meter with nothing consumed, for one node in a cluster of `nodes`.
     pub(super) fn new(nodes: u32, now: Duration) -> Self {
         Self { group: 0, read: Side::new(nodes, now), write: Side::new(nodes, now) }
     }
@@ -75,6 +79,7 @@ impl Meter {
         }
     }
 
+    /// Checks that there is capacity for another request. The error names the first limit that is exhausted.
     pub(super) fn admit(
         &mut self,
         mode: Throttling,
@@ -105,6 +110,7 @@ impl Meter {
         Ok(())
     }
 
+    /// Charges `units` against every limit that `mode` enforces.
     pub(super) fn charge(
         &mut self,
         mode: Throttling,
@@ -187,6 +193,7 @@ impl Side {
         }
     }
 
+    /// Returns the bucket of DynamoDB's ceiling for one partition, and creates it if needed.
     fn partition(&mut self, usage: Usage, partition: u64, now: Duration) -> &mut Bucket {
         let rate = match usage {
             Usage::Read => PARTITION_READ_UNITS_MAX,
@@ -218,6 +225,7 @@ impl Rising {
         Self { peak: 0.0, second: now, units: 0.0 }
     }
 
+    /// Whether this second's units are below the limit, which is at least `initial`.
     fn admits(&mut self, initial: f64, now: Duration) -> bool {
         self.turn(now);
         self.units < initial.max(2.0 * self.peak)
@@ -228,6 +236,7 @@ impl Rising {
         self.units += units;
     }
 
+    /// Begins a new second if the present one is over, and updates the peak.
     fn turn(&mut self, now: Duration) {
         if now.saturating_sub(self.second) >= SECOND {
             self.peak = self.peak.max(self.units);
