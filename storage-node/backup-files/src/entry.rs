@@ -28,7 +28,9 @@ pub struct FileEntry {
 /// A file that is ready to be stored.
 #[derive(Debug, Clone)]
 pub struct FinishedFile {
+    /// The bytes of the file.
     pub body: Bytes,
+    /// What a manifest records of the file.
     pub entry: FileEntry,
 }
 

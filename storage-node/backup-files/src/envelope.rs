@@ -62,6 +62,7 @@ impl FileKey {
         Self(Some((key, WrappedKey { wrapper: Wrapper::Customer(arn), ciphertext })))
     }
 
+    /// Whether [`Self::seal`] encrypts. If not, it returns its input.
     pub fn encrypts(&self) -> bool {
         self.0.is_some()
     }
@@ -109,6 +110,7 @@ pub struct Opener<'a> {
 }
 
 impl<'a> Opener<'a> {
+    /// Creates an opener that unwraps data keys with the keys of `store`.
     pub fn new(store: &'a BackupStore) -> Self {
         Self { store, last: None }
     }

@@ -19,10 +19,13 @@ use crate::store::{BackupStore, StoreError};
 
 const FOLDER: &str = "identities";
 
+/// One record of IAM, as the backup store has it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct IdentityRow {
+    /// The name under which the catalog stores the record.
     pub key: String,
+    /// The encoded record, in Base64 in the file. `Debug` omits it.
     #[serde(serialize_with = "to_base64", deserialize_with = "from_base64")]
     pub value: Bytes,
     /// Only encrypted files have such rows.
@@ -35,9 +38,12 @@ impl fmt::Debug for IdentityRow {
     }
 }
 
+/// One version of the cluster's IAM identities, as a file in the folder `identities`.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct IdentitiesManifest {
+    /// The records of this version.
     pub rows: Vec<IdentityRow>,
+    /// Whether the file is encrypted. It is not part of the JSON.
     #[serde(skip)]
     pub is_encrypted: bool,
 }

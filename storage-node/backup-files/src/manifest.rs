@@ -36,7 +36,9 @@ pub trait Manifest: Serialize + DeserializeOwned {
 pub struct ClusterManifest {
     /// The cluster's id, as a UUID.
     pub cluster_id: String,
+    /// The Region in the cluster's ARNs.
     pub region: String,
+    /// The account in the cluster's ARNs, twelve digits.
     pub account_id: String,
     /// Random. All nodes of a cluster read the same one, or they do not see the same store.
     pub token: String,
@@ -48,7 +50,9 @@ pub struct ClusterManifest {
 pub struct TableRecord {
     /// The `TableId`, a UUID.
     pub table_id: String,
+    /// The `TableArn` of the original table.
     pub table_arn: String,
+    /// When the table was created, milliseconds since 1970.
     pub created_millis: u64,
     /// The request that makes the table again: what `aws dynamodb create-table --cli-input-json` takes. It includes tags and the
     /// resource policy.
@@ -99,6 +103,7 @@ impl TableRecord {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PartitionFiles {
+    /// The partition's id.
     pub partition: u64,
     /// Where its change log stood when the copy began. Changes behind this place are needed beside the copy.
     #[serde(with = "place")]
@@ -136,17 +141,22 @@ impl CopyManifest {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupManifest {
+    /// `BackupArn`.
     pub backup_arn: String,
+    /// `BackupName`.
     pub backup_name: String,
     /// `USER`, `SYSTEM` or `AWS_BACKUP`.
     pub backup_type: String,
+    /// When the backup was requested, milliseconds since 1970.
     pub created_millis: u64,
+    /// The table that was backed up, with its settings.
     pub table: TableRecord,
     /// The moment: everything at or before this timestamp, and nothing later.
     #[serde(with = "stamp")]
     pub cut: Hlc,
     /// Of all items by DynamoDB's measure, when they were copied.
     pub size_bytes: u64,
+    /// Number of items when they were copied.
     pub item_count: u64,
     /// In the order of their keys.
     pub partitions: Vec<PartitionFiles>,
@@ -156,6 +166,7 @@ pub struct BackupManifest {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TableManifest {
+    /// The table, with its settings when the file was written.
     pub table: TableRecord,
     /// The last moment to which the span can be restored. `None` while it goes on; then the groups' files say it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -174,6 +185,7 @@ pub struct GroupManifest {
     /// Every change at or before this timestamp is in the store.
     #[serde(with = "stamp")]
     pub closed: Hlc,
+    /// How far the files of changes reach, for each archived partition of the group.
     pub partitions: Vec<PartitionMark>,
 }
 
@@ -181,6 +193,7 @@ pub struct GroupManifest {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PartitionMark {
+    /// The partition's id.
     pub partition: u64,
     /// The end of its last file.
     #[serde(with = "place")]
@@ -190,7 +203,9 @@ pub struct PartitionMark {
 /// `lineage/<partition>-<successor>.json`: the successor may have later changes of the partition's items.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SuccessorManifest {
+    /// The id of the partition that is split, moved or merged.
     pub partition: u64,
+    /// The id of a partition that takes its keys, or some of them.
     pub successor: u64,
 }
 

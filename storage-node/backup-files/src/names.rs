@@ -100,6 +100,7 @@ pub struct ChangeFile {
     pub after: ChangePosition,
     /// The last place of which it has the change.
     pub through: ChangePosition,
+    /// The file's path, size, checksum and timestamps.
     pub entry: FileEntry,
 }
 

@@ -14,9 +14,11 @@ pub const DELETED: &str = "deleted.json";
 /// In the folder of a span: what precedes one of its copies will be deleted.
 pub const EXPIRED: &str = "expired.json";
 
+/// The contents of [`DELETED`] and [`EXPIRED`], which announce that files will be deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DeletionNote {
+    /// When the note was written, milliseconds since 1970.
     pub noted_millis: u64,
     /// In [`EXPIRED`], the name of the oldest copy that stays.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -25,15 +25,34 @@ const LINE_BYTES_MAX: u64 = 8 * 1024 * 1024;
 pub enum FileError {
     /// The file is not as it was written.
     #[error("{path} is damaged: {reason}")]
-    Damaged { path: String, reason: String },
+    Damaged {
+        /// The path of the file.
+        path: String,
+        /// What is wrong with the file, for people.
+        reason: String,
+    },
     /// A later release wrote the file.
     #[error(
         "{path} has version {found} of the format {format}, and this release reads versions up to {known}"
     )]
-    NewerVersion { path: String, format: String, found: u32, known: u32 },
+    NewerVersion {
+        /// The path of the file.
+        path: String,
+        /// The name of the file's format.
+        format: String,
+        /// The version that the file has.
+        found: u32,
+        /// The newest version that this release reads.
+        known: u32,
+    },
     /// The file may well be intact.
     #[error("{path} is encrypted, and {problem}")]
-    Key { path: String, problem: KeyError },
+    Key {
+        /// The path of the encrypted file.
+        path: String,
+        /// Why its data key cannot be unwrapped.
+        problem: KeyError,
+    },
     /// The store has no such file, or does not give it out.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -79,7 +98,9 @@ impl Iterator for ItemLines {
 /// One change of an item.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
+    /// The timestamp of the change.
     pub hlc: Hlc,
+    /// When and where the write was first made, if it has a version of a global table.
     pub origin: Option<Version>,
     /// The key attributes.
     pub keys: Item,

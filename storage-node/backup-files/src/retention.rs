@@ -14,7 +14,9 @@ const DAY_MILLIS: u64 = 24 * 60 * 60 * 1000;
 /// A copy, which is complete.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ArchivedCopy {
+    /// The folder that has the copy's files.
     pub folder: String,
+    /// The manifest that names the copy's files.
     pub manifest: CopyManifest,
 }
 

@@ -167,8 +167,11 @@ async fn get_verified(store: &BackupStore, file: &FileEntry) -> Result<Bytes, Fi
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DeletionManifest {
+    /// The ARN of the deleted backup.
     pub backup_arn: String,
+    /// The name of the deleted backup.
     pub backup_name: String,
+    /// When the backup was deleted, milliseconds since 1970.
     pub deleted_millis: u64,
 }
 

@@ -9,7 +9,9 @@ use crate::names::{ChangeFile, PositionText};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the changes between {after} and {through} of the partition's log are missing")]
 pub struct MissingChanges {
+    /// The last position in the change log before the missing changes.
     pub after: PositionText,
+    /// The position at which the missing changes end, inclusive.
     pub through: PositionText,
 }
 

@@ -102,6 +102,7 @@ impl BackupStore {
         Self::at(&StoreSettings::default(), place)
     }
 
+    /// Returns the store with the keys by which it opens encrypted files.
     #[must_use]
     pub fn with_keys(self, keys: &Arc<KeySource>) -> Self {
         Self { keys: Arc::clone(keys), ..self }
@@ -119,6 +120,7 @@ impl BackupStore {
         Self { encrypted_since_millis, ..self }
     }
 
+    /// Returns the time after which backups and spans may have no plain files. `None` if plain files are always accepted.
     #[must_use]
     pub fn encrypted_since_millis(&self) -> Option<u64> {
         self.encrypted_since_millis
@@ -140,6 +142,7 @@ impl BackupStore {
         Self { folder: format!("{}{suffix}", self.folder), ..self.clone() }
     }
 
+    /// Whether the store is a local directory, and not a bucket of a service.
     #[must_use]
     pub fn is_directory(&self) -> bool {
         self.bucket.place.service == Service::Directory

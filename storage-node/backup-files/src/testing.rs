@@ -24,20 +24,28 @@ use crate::store::{BackupStore, StoreSettings};
 const PAGE_KEYS: usize = 1_000;
 const E_TAG: [(&str, &str); 1] = [("etag", "\"1\"")];
 
+/// A way in which the mock deviates from S3, as some real stores and policies do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Quirk {
     /// A gateway without a healthy backend.
     Gateway404,
     /// As SeaweedFS: a marker that sorts before the prefix gives an empty listing.
     NothingAfterEarlyMarker,
+    /// Every listing after a marker is empty.
     NothingAfterAnyMarker,
+    /// Listings ignore the delimiter.
     NoDelimiter,
+    /// Reads ignore the `Range` header.
     NoRanges,
+    /// Refuses puts with `If-None-Match`.
     NoConditionalPut,
+    /// Denies copies of objects.
     NoCopy,
+    /// Refuses multipart uploads.
     NoMultipart,
     /// As a key on Google Cloud Storage that may not delete.
     NoReplace,
+    /// Refuses deletions.
     NoDelete,
     /// As a bucket with Object Lock.
     RequiresChecksum,
@@ -48,8 +56,11 @@ pub enum Quirk {
 /// The work of the server so far.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Work {
+    /// Number of requests received.
     pub requests: usize,
+    /// Number of entries returned in listings.
     pub listed_entries: usize,
+    /// Bytes of objects returned to readers.
     pub read_bytes: usize,
 }
 
@@ -73,6 +84,7 @@ struct Bucket {
 type Parameters = BTreeMap<String, String>;
 
 impl MockS3 {
+    /// Starts a server with an empty bucket, on a free port of the loopback interface.
     pub async fn start(quirks: &[Quirk]) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
@@ -86,6 +98,7 @@ impl MockS3 {
         Self { port, bucket, _tasks: tasks, _stop: stop.drop_guard() }
     }
 
+    /// Returns the URL of the server.
     pub fn endpoint(&self) -> String {
         format!("http://127.0.0.1:{}", self.port)
     }
@@ -104,6 +117,7 @@ impl MockS3 {
         }
     }
 
+    /// Opens `s3://bucket/prefix` on this server.
     pub fn store(&self) -> BackupStore {
         BackupStore::open(&self.settings(), "").unwrap()
     }
@@ -113,6 +127,7 @@ impl MockS3 {
         self.bucket.lock().objects.insert(key.to_owned(), body);
     }
 
+    /// Returns the counts of the server's work since its start.
     pub fn work(&self) -> Work {
         self.bucket.lock().work
     }

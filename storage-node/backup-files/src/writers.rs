@@ -23,7 +23,9 @@ const KEPT: u64 = 32;
 /// The file `writers/<sequence>-<nonce>`. Only its name matters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Marker {
+    /// Orders the markers of a history: a later one has a greater number.
     pub sequence: u64,
+    /// Random. It distinguishes the markers that two writers put with one sequence number.
     pub nonce: u64,
 }
 
@@ -100,7 +102,10 @@ pub struct OwnMarkers {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sighting {
     /// Only this cluster has written since its confirmed marker.
-    Own { has_pending: bool },
+    Own {
+        /// Whether the store has the cluster's pending marker.
+        has_pending: bool,
+    },
     /// The confirmed marker is gone: the store is empty, another one, or older than it was.
     Missing,
     /// Another cluster has put a marker, or has closed the history.

@@ -13,18 +13,23 @@ use crate::ids::{PartitionId, RequestId};
 pub struct LogCommand {
     /// The request that asked for the change. A second command with the same id takes no effect.
     pub request_id: RequestId,
+    /// The partition that the command changes.
     pub partition: PartitionId,
     /// The epoch of the partition at evaluation.
     pub epoch: u64,
     /// The Raft term in which the leader evaluated the command. Replicas apply it only if it was logged in the same term.
     pub evaluation_term: u64,
+    /// The timestamp of the change, which the leader assigns.
     pub hlc: Hlc,
     /// The time of the item's previous change, if the item was there.
     pub previous_hlc: Option<Hlc>,
+    /// The keys that every replica puts or deletes, in one batch of the engine.
     pub writes: Vec<EngineWrite>,
     /// Records that go behind earlier ones, see [`Append`].
     pub appends: Vec<Append>,
+    /// What happened to the item.
     pub change: ChangeKind,
+    /// Who asked for the change.
     pub cause: Cause,
     /// The Region in which the change was first made.
     pub origin_region: String,
@@ -37,7 +42,9 @@ pub struct LogCommand {
 /// The item before and after a change, as stored bytes.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Images {
+    /// The item before the change, if the command carries it.
     pub old: Option<Bytes>,
+    /// The item after the change, if the command carries it.
     pub new: Option<Bytes>,
 }
 

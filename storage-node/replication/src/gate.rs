@@ -33,9 +33,19 @@ struct State {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum LogFinding {
     /// The log lacks an entry that this node has acknowledged to that leader.
-    Reverted { group: GroupId, leader: NodeId },
+    Reverted {
+        /// The group whose log lacks the entry.
+        group: GroupId,
+        /// The leader that sent the message.
+        leader: NodeId,
+    },
     /// The leader lacks an entry that this node knows to be committed.
-    Diverged { group: GroupId, leader: NodeId },
+    Diverged {
+        /// The group whose logs differ.
+        group: GroupId,
+        /// The leader that lacks the entry.
+        leader: NodeId,
+    },
 }
 
 /// How far one replica is.
@@ -43,6 +53,7 @@ pub enum LogFinding {
 pub struct LogEnd {
     /// The term of the last vote.
     pub term: u64,
+    /// The last entry of the replica's log.
     pub last: TermAndIndex,
     /// The voters of the group, according to this replica's log.
     pub voters: BTreeSet<u64>,
@@ -58,14 +69,17 @@ impl Gate {
         Self { is_closed: AtomicBool::new(true), closes_on_findings: true, state }
     }
 
+    /// Lets the node take part in Raft. Blocked peers stay blocked.
     pub fn open(&self) {
         self.is_closed.store(false, Ordering::Release);
     }
 
+    /// Keeps the node out of Raft until [`Gate::open`].
     pub fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
     }
 
+    /// Whether the node is kept out of Raft.
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.is_closed.load(Ordering::Acquire)
@@ -76,10 +90,12 @@ impl Gate {
         self.state.write().blocked.extend(peers);
     }
 
+    /// Ends the block of the messages from and to `peer`.
     pub fn unblock(&self, peer: NodeId) {
         self.state.write().blocked.remove(&peer);
     }
 
+    /// Whether [`Gate::block`] keeps out the messages from and to `peer`.
     #[must_use]
     pub fn is_blocked(&self, peer: NodeId) -> bool {
         self.state.read().blocked.contains(&peer)

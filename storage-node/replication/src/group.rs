@@ -128,6 +128,7 @@ impl GroupHandle {
         Self { inner: Arc::new(inner) }
     }
 
+    /// Returns the id of the group.
     #[must_use]
     pub fn id(&self) -> GroupId {
         self.inner.group

@@ -88,6 +88,7 @@ pub trait GroupData: Send + Sync + 'static {
 /// A group that lives on this node, and the members with which it begins. Later [`GroupHandle::change_members`] changes them.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct GroupConfig {
+    /// Identifies the group on all nodes.
     pub id: GroupId,
     /// The nodes whose majority commits.
     pub voters: Vec<NodeId>,
@@ -98,6 +99,7 @@ pub struct GroupConfig {
 /// A command took effect, or had taken effect before under the same request id.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Applied {
+    /// The index of the command's entry in the group's log.
     pub log_index: u64,
     /// The outcome of an earlier command with the same request id, if that one had taken effect.
     pub repeated: Option<Bytes>,
@@ -151,14 +153,17 @@ pub enum ReadError {
 
 /// What [`Replication::start`] needs.
 pub struct ReplicationOptions {
+    /// The id of this node.
     pub node_id: NodeId,
     /// The groups that a new volume of this node has. Later the volume knows which ones came and went.
     pub groups: Vec<GroupConfig>,
     /// Takes the commands that are applied. Only replication writes keys that belong to groups.
     pub engine: Arc<dyn Engine>,
+    /// Tells which keys of the engine belong to each group.
     pub data: Arc<dyn GroupData>,
     /// A directory for the log alone.
     pub log: Arc<dyn LogDirectory>,
+    /// Carries calls to other nodes.
     pub transport: Arc<dyn Transport>,
     /// For the timestamps of commands.
     pub clock: Arc<dyn WallClock>,
@@ -166,8 +171,11 @@ pub struct ReplicationOptions {
     pub seed: u64,
     /// Owns every task of replication.
     pub owner: TaskOwner,
+    /// The metrics that replication updates.
     pub metrics: ReplicationMetrics,
+    /// The intervals of heartbeats and elections, and other tunable amounts.
     pub timing: Timing,
+    /// Whether the blocking parts run on threads, or as tasks of a simulation.
     pub execution: Execution,
 }
 
@@ -181,7 +189,7 @@ pub struct Timing {
     /// The longest such time, and how long a follower keeps its leader. Writes resume soon after this time when a leader fails.
     /// All nodes of a cluster need the same.
     pub election_timeout_max: Duration,
-    /// The same if the leader's port refuses connections. It applies from format level 3 on, and must outlast `lease`.
+    /// How long a follower keeps a leader whose port refuses connections. It applies from format level 3 on, and must outlast `lease`.
     /// At every level, a leader refuses proposals after this time without a majority.
     pub election_timeout_if_refused: Duration,
     /// How long after a message that a majority answered a leader still knows that it leads. It answers strongly consistent reads
@@ -234,17 +242,24 @@ pub enum Execution {
     Threads,
     /// As tasks, with a pause in place of each sync of the log and each persist of the engine. For simulations, where threads
     /// would not be deterministic.
-    Simulated { sync_time: Duration, persist_time: Duration },
+    Simulated {
+        /// The pause in place of a sync of the log.
+        sync_time: Duration,
+        /// The pause in place of a persist of the engine.
+        persist_time: Duration,
+    },
 }
 
 /// Where a group stands, as one node sees it.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct GroupStatus {
+    /// The group that this status describes.
     pub id: GroupId,
     /// The newest term that this node knows.
     pub term: u64,
     /// The leader, as far as known.
     pub leader: Option<NodeId>,
+    /// Whether this node believes that it leads the group.
     pub is_leader: bool,
     /// The last index of this node's log; 0 for an empty log.
     pub last_log: u64,
@@ -265,6 +280,7 @@ pub struct GroupStatus {
 /// How far one voter is, as the leader knows it.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct VoterStatus {
+    /// The id of the voter.
     pub node: NodeId,
     /// The last index known to be in its log.
     pub matched: Option<u64>,

@@ -17,7 +17,7 @@ pub struct ReplicationMetrics {
     pub(crate) proposal_seconds: Histogram,
     /// Strongly consistent reads, and other answers that write nothing, which a leader gave without asking anybody.
     pub(crate) reads_by_lease: Counter,
-    /// The same after a leader or follower had asked a majority.
+    /// Strongly consistent reads, and other answers that write nothing, for which a leader or follower asked a majority.
     pub(crate) reads_by_round: Counter,
     /// Times that a group on this node saw a new leader.
     pub(crate) leader_changes: Counter,

@@ -42,15 +42,26 @@ pub enum StartError {
     Log(#[source] io::Error),
     /// The engine's state of a group cannot be used, or a snapshot whose install was interrupted.
     #[error("the state of group {group}: {source}")]
-    State { group: GroupId, source: io::Error },
+    State {
+        /// The group whose state is unusable.
+        group: GroupId,
+        /// What reading or installing the state has reported.
+        source: io::Error,
+    },
     /// The engine could not be persisted.
     #[error(transparent)]
     Engine(#[from] stator_engine::EngineError),
     /// The timing contradicts itself.
     #[error("the timing of replication: {0}")]
     Timing(String),
+    /// Raft refused to start a group.
     #[error("group {group} did not start: {reason}")]
-    Raft { group: GroupId, reason: String },
+    Raft {
+        /// The group that did not start.
+        group: GroupId,
+        /// The text of Raft's error.
+        reason: String,
+    },
 }
 
 impl StartError {
@@ -78,10 +89,13 @@ impl StartError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum InitializeError {
+    /// This node has no replica of the group.
     #[error("no such group on this node")]
     UnknownGroup,
+    /// This node is not among the group's configured members.
     #[error("this node is not a member of the group")]
     NotMember,
+    /// The group's Raft has stopped, for this reason.
     #[error("the group has stopped: {0}")]
     Stopped(String),
 }
@@ -115,11 +129,13 @@ impl Replication {
         self.groups.held()
     }
 
+    /// Returns the ticker of replication, so that other periodic tasks can wake together with its own.
     #[must_use]
     pub fn ticker(&self) -> crate::Ticker {
         self.starter.resources.ticker
     }
 
+    /// Returns the measurements of how long this node's log waits for its disk.
     #[must_use]
     pub fn sync_times(&self) -> &crate::SyncTimes {
         self.starter.keeper.sync_times()

@@ -121,13 +121,28 @@ pub trait Transport: Send + Sync + 'static {
 pub enum TransportError {
     /// The call was surely not delivered.
     #[error("call to node {to} not sent: {reason}")]
-    NotSent { to: NodeId, reason: String },
+    NotSent {
+        /// The node that was called.
+        to: NodeId,
+        /// Why the call was not sent, for people.
+        reason: String,
+    },
     /// As `NotSent`, because of a certificate or the TLS protocol. Neither a retry nor a restart of the peer helps.
     #[error("call to node {to} not sent: {reason}")]
-    Tls { to: NodeId, reason: String },
+    Tls {
+        /// The node that was called.
+        to: NodeId,
+        /// The error of TLS, for people.
+        reason: String,
+    },
     /// The call may have been delivered and may have taken effect.
     #[error("answer of node {to} lost: {reason}")]
-    Lost { to: NodeId, reason: String },
+    Lost {
+        /// The node that was called.
+        to: NodeId,
+        /// Why no answer came, for people.
+        reason: String,
+    },
 }
 
 /// Names the node that a call is meant for. A node that was replaced and its successor have one address, and an answer of

@@ -161,7 +161,7 @@ impl History {
         rows
     }
 
-    /// The same from the list of all writes.
+    /// Returns the rows that a merge must give, computed from the list of all writes.
     fn expected(&self, wanted: Wanted, mistake: Mistake) -> Vec<Row> {
         let [.., since, cut] = self.moments;
         let rows = (0..8).filter_map(|key| {

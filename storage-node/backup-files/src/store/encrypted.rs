@@ -14,7 +14,7 @@ pub enum FileEncryption {
 }
 
 impl BackupStore {
-    /// The same folder, whose new files are encrypted so.
+    /// Returns a store for this folder that asks S3 to encrypt new files as `encryption` says.
     ///
     /// # Errors
     /// [`StoreError::Refused`] if the store does not speak S3.

@@ -17,6 +17,7 @@ const FILES_MAX: usize = 1_000_000;
 pub struct StoredFile {
     /// Relative to the folder of the [`BackupStore`].
     pub path: String,
+    /// The size of the file as it is stored.
     pub size_bytes: u64,
 }
 

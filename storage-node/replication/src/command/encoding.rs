@@ -14,6 +14,7 @@ use crate::ids::{PartitionId, RequestId};
 pub(super) const FORMAT_VERSION: u8 = 2;
 
 impl LogCommand {
+    /// Returns the command as the log stores it, in the oldest format version that can hold it.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let writes: usize = self

@@ -14,6 +14,7 @@ use crate::ids::NodeId;
 /// The members that a group should have.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct GroupMembers {
+    /// The nodes whose majority commits.
     pub voters: BTreeSet<NodeId>,
     /// The nodes that follow without a vote.
     pub learners: BTreeSet<NodeId>,

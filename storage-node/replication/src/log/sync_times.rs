@@ -5,6 +5,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+/// Measures how long batches of the log take to become durable.
 #[derive(Debug, Default)]
 pub struct SyncTimes {
     state: Mutex<State>,
@@ -52,6 +53,7 @@ impl SyncTimes {
         self.state.lock().delay
     }
 
+    /// Makes each simulated sync take `delay` longer, as on a slow disk.
     #[cfg(any(test, feature = "testing"))]
     pub fn simulate_delay(&self, delay: Duration) {
         self.state.lock().delay = delay;

@@ -41,7 +41,7 @@ impl Replication {
         Self::start_behind(options, Arc::default()).await
     }
 
-    /// The same for a node that takes part only as far as `gate` allows.
+    /// Starts replication like [`Self::start`], for a node that takes part only as far as `gate` allows.
     ///
     /// # Errors
     /// [`StartError`]; nothing runs then.

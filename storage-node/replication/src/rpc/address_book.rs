@@ -18,6 +18,7 @@ pub struct AddressBook {
 }
 
 impl AddressBook {
+    /// Creates an empty address book.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -48,6 +49,7 @@ impl AddressBook {
         self.addresses.write().insert(node, address.into());
     }
 
+    /// Returns the address of `node`. `None` if the book has none.
     #[must_use]
     pub fn get(&self, node: NodeId) -> Option<String> {
         self.addresses.read().get(&node).cloned()

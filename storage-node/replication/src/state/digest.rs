@@ -19,6 +19,7 @@ const RANGE_SIZE_BYTES: u64 = 512;
 pub struct PieceStart {
     /// See [`stator_engine::Keyspace::code`].
     pub keyspace: u8,
+    /// The key within the keyspace, inclusive.
     pub key: Bytes,
 }
 
@@ -27,6 +28,7 @@ pub struct PieceStart {
 pub struct Piece {
     /// XXH3-128 of the rows, see `docs/internals/formats.md`.
     pub digest: u128,
+    /// The size of the piece, as it counts against the maximum size of a piece.
     pub size_bytes: u64,
     /// `None` behind the last row.
     pub next: Option<PieceStart>,
@@ -35,6 +37,7 @@ pub struct Piece {
 /// What a replica has seen at a log index.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Sight {
+    /// The replica has digested this piece at the log index.
     Seen(Piece),
     /// It had applied later entries already.
     Passed,
