@@ -17,6 +17,7 @@
 //! 0x11                          FormingRow     a new group, see `layout.rs`
 //! 0x12 | group id 4             EndingRow      a group that is being emptied, or has ended
 //! 0x18, 0x19                    the backup store, see `store.rs`
+//! 0x1a | name                   an identity, see `identities.rs`
 //! 0x1d | target id 16           Target         a scalable target, see `auto_scaling.rs`
 //! 0x1e | target id 16           Target         the activities of a deregistered target
 //! 0x20                          usage of tables, see `usage.rs`
