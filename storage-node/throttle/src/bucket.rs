@@ -16,15 +16,16 @@ impl Bucket {
         Self { tokens: bound, rate, bound, filled_at: now }
     }
 
-    /// Changes the rate. Saved tokens stay, up to the new bound.
+    /// Changes the rate, and for how long tokens are kept. Saved tokens stay, up to the new bound.
     pub(super) fn set_rate(&mut self, rate: f64, keep: Duration, now: Duration) {
+        let bound = rate * keep.as_secs_f64();
         #[expect(clippy::float_cmp, reason = "the same settings and share give the same rate")]
-        if rate == self.rate {
+        if rate == self.rate && bound == self.bound {
             return;
         }
         self.refill(now);
         self.rate = rate;
-        self.bound = rate * keep.as_secs_f64();
+        self.bound = bound;
         self.tokens = self.tokens.min(self.bound);
     }
 
@@ -58,5 +59,20 @@ impl Bucket {
     fn refill(&mut self, now: Duration) {
         self.tokens = self.tokens(now);
         self.filled_at = self.filled_at.max(now);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A table switches from provisioned to on-demand, with a maximum that equals its former capacity.
+    #[test]
+    fn a_shorter_burst_applies_although_the_rate_stays() {
+        let now = Duration::ZERO;
+        let mut bucket = Bucket::new(10.0, Duration::from_secs(300), now);
+        bucket.set_rate(10.0, Duration::from_secs(1), now);
+        bucket.take(10.0, now);
+        assert!(!bucket.has_tokens(now));
     }
 }
