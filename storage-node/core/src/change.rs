@@ -27,7 +27,7 @@ use super::routing::{REQUEST_TIMEOUT, millis_until};
 /// A planned change of the catalog.
 #[derive(Debug)]
 pub struct Change {
-    /// Rows to write. None if nothing changes.
+    /// Rows to write. Empty if nothing changes.
     pub writes: Vec<EngineWrite>,
     /// What other nodes have to reload.
     pub last_change: LastChange,
@@ -186,6 +186,7 @@ impl Cluster {
     }
 }
 
+/// Returns the change that writes the row of one table, and answers the request with `answer`.
 pub fn change_of(row: &TableRow, answer: Vec<u8>) -> Change {
     Change {
         writes: vec![catalog_write(table_key(&row.name), row)],

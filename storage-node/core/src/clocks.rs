@@ -1,4 +1,4 @@
-//! Whether this node's clock can be believed, as last judged ([`mod@judge`]). `health/clocks.rs` compares the clocks.
+//! Whether this node's clock can be believed, as last judged ([`mod@judge`]). `rooms/health/src/clocks.rs` compares the clocks.
 
 pub mod judge;
 
@@ -18,6 +18,7 @@ pub struct Clocks {
     state: Mutex<State>,
 }
 
+/// The outcome of the latest comparisons of clocks.
 #[derive(Debug, Default)]
 struct State {
     /// The judgement that is in force.
@@ -54,6 +55,7 @@ impl Clocks {
         *self.state.lock() = State::default();
     }
 
+    /// Returns the judgement that is in force. `None` before the first comparison, and after [`Self::forget`].
     pub fn held(&self) -> Option<Judgement> {
         self.state.lock().held
     }

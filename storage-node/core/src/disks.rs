@@ -2,7 +2,7 @@
 //!
 //! Every replica writes the same data, so the fullest disk decides. If a majority with space were enough, the full node would
 //! stop, and it could not follow the deletions that free space. Only nodes that answer are considered: others may be
-//! gone for ever. `health/disks.rs` asks them.
+//! gone for ever. `rooms/health/src/disks.rs` asks them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,17 +17,21 @@ use stator_volume::disk::{Disk, shortage_text};
 
 use super::Cluster;
 
+/// This node's disk, and the disks of other nodes that are short of space.
 pub struct Disks {
+    /// The disk under this node's data directory.
     pub own: Disk,
     /// The disks of other nodes that are low on space.
     short: Mutex<Arc<BTreeMap<NodeId, DiskStatus>>>,
 }
 
 impl Disks {
+    /// Begins with this node's disk, and knows of no shortage on other nodes.
     pub fn new(own: Disk) -> Self {
         Self { own, short: Mutex::default() }
     }
 
+    /// Replaces the list of other nodes whose disks are short of space.
     pub fn set_short(&self, short: BTreeMap<NodeId, DiskStatus>) {
         *self.short.lock() = Arc::new(short);
     }
@@ -51,7 +55,7 @@ impl Cluster {
         self.check_disk_space_in(&self.catalog.current(), groups)
     }
 
-    /// The same for the disks of some groups.
+    /// Refuses more data with a 503 while a voter of any of `groups` is short of disk space.
     pub fn check_disk_space_in(
         &self,
         state: &CatalogState,

@@ -1,4 +1,4 @@
-//! The replica groups that live on this node. They come and go while the node runs (`membership/hosting.rs`).
+//! The replica groups that live on this node. They come and go while the node runs (`rooms/membership/src/hosting.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ impl Groups {
 impl Cluster {
     /// Adds a group that lives on this node now.
     pub fn host(&self, group: GroupHandle) -> Arc<LocalGroup> {
-        // A node evaluates nothing before it has compared its clock with others (`health/clocks.rs`).
+        // A node evaluates nothing before it has compared its clock with others (`rooms/health/src/clocks.rs`).
         group.hold_back(self.clocks.held().is_none() && !self.is_alone());
         let region = self.identity.founding.region.clone();
         let (engine, random) = (Arc::clone(&self.engine), Arc::clone(&self.random));

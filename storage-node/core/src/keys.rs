@@ -38,6 +38,8 @@ impl Cluster {
         }))
     }
 
+    /// Decrypts a value that [`Self::seal_secret`] has encrypted.
+    ///
     /// # Errors
     /// This node lacks the master key, or the value was sealed by another cluster or with another `context`.
     pub fn open_secret(&self, context: &[u8], sealed: &[u8]) -> Result<Vec<u8>, KeyUnavailable> {
@@ -46,7 +48,8 @@ impl Cluster {
         if key.open(context, sealed, &mut plain) { Ok(plain) } else { Err(KeyUnavailable::Foreign) }
     }
 
-    /// A running node still serves from the data keys in its memory.
+    /// Returns a warning if this node lacks the master key in use, or has a problem with its key file.
+    /// The node still serves from the data keys in its memory.
     pub fn master_key_warning(&self) -> Option<String> {
         let source = self.catalog.key_source();
         let lacking = self
@@ -59,7 +62,7 @@ impl Cluster {
             .or_else(|| source.file_problem())
     }
 
-    /// For a replica that begins a request. Its router retries if only this node lacks the key.
+    /// Returns a table's key to a replica that begins a request. The router retries if only this node lacks the key.
     pub fn serving_key(&self, table: &Table) -> Result<TableKey, Refusal> {
         Ok(self
             .catalog
@@ -67,7 +70,7 @@ impl Cluster {
             .map_err(|error| Refusal::api(&error))??)
     }
 
-    /// For a router that has read stored bytes. Waits if its catalog is older than these, or if the key is being fetched.
+    /// Decrypts stored bytes that a router has read. Waits if its catalog is older than the bytes, or if the key is being fetched.
     pub async fn decrypt<T>(
         &self,
         table: StorageId,
@@ -106,7 +109,7 @@ fn lacks_master_key(node: &str, id: MasterKeyId) -> String {
     )
 }
 
-/// `nodes` has the master keys of each node that has answered, the current one first.
+/// Returns the cluster's status of encryption. `nodes` has the master keys of each node that has answered, the current one first.
 pub(super) fn encryption_status(
     catalog: &CatalogState,
     nodes: &[(&str, Vec<MasterKeyId>)],

@@ -1,4 +1,6 @@
-//! [`Cluster`]: what every room needs. It knows no room.
+//! What every room of a node needs: the catalog, the replica groups, the routing of requests, the clock and the tasks.
+//!
+//! [`Cluster`] holds them all. It knows no room, and calls the rooms only through the hooks in [`room`].
 
 pub mod change;
 pub mod clocks;
@@ -38,23 +40,39 @@ use self::room::Rooms;
 
 /// The catalog, the replica groups and the peers, as this node sees them.
 pub struct Cluster {
+    /// Who this node is, as its volume said at the start.
     pub identity: VolumeIdentity,
+    /// The format levels of this program and of its volume.
     pub levels: Levels,
+    /// This node's view of the catalog. It may lag behind the meta group.
     pub catalog: Catalog,
+    /// The storage engine, which all groups of this node share.
     pub engine: Arc<dyn Engine>,
+    /// Which disks of the cluster are short of space.
     pub disks: Disks,
+    /// Runs this node's Raft groups and their log.
     pub replication: Replication,
+    /// The groups that have a replica on this node.
     pub groups: Groups,
+    /// Sends messages to other nodes.
     pub transport: Arc<dyn Transport>,
+    /// Which nodes answer, and which node led each group last.
     pub reach: Reach,
+    /// The wall clock, as far as other nodes confirm it.
     pub clock: Arc<CheckedClock>,
+    /// How this node's clock compares with those of other nodes.
     pub clocks: Clocks,
+    /// The source of request ids and jitter. Simulations seed it.
     pub random: Arc<dyn RandomSource>,
+    /// Owns the background work of the rooms.
     pub tasks: TaskOwner,
+    /// The metrics that have a label for the table.
     pub metrics: TableMetrics,
+    /// The rooms of this node. The reference is weak, because the rooms hold the cluster.
     pub rooms: Weak<dyn Rooms>,
 }
 
+/// The format levels of this node, which may differ from the level of the cluster.
 pub struct Levels {
     /// The newest format level that this program knows.
     pub newest: FormatLevel,
@@ -63,18 +81,22 @@ pub struct Levels {
 }
 
 impl Cluster {
+    /// Returns this node's view of the catalog, which may lag behind the meta group.
     pub fn catalog(&self) -> &Catalog {
         &self.catalog
     }
 
+    /// Returns who this node is, as its volume said at the start.
     pub fn identity(&self) -> &VolumeIdentity {
         &self.identity
     }
 
+    /// Returns the cluster's Region, as in ARNs and signatures.
     pub fn region(&self) -> &str {
         &self.identity.founding.region
     }
 
+    /// Returns the cluster's account id, twelve digits.
     pub fn account_id(&self) -> &str {
         &self.identity.founding.account_id
     }
@@ -84,10 +106,12 @@ impl Cluster {
         self.replication.ticker().tick(period)
     }
 
+    /// Returns the node's source of random numbers. Simulations seed it.
     pub fn random(&self) -> &dyn RandomSource {
         &*self.random
     }
 
+    /// Returns this node's id. A node that replaces another one has a new id.
     pub fn node_id(&self) -> NodeId {
         self.identity.node_id
     }
@@ -97,6 +121,7 @@ impl Cluster {
         self.clock.now_unix_millis()
     }
 
+    /// Returns a new random id, by which a group recognizes the retries of one request.
     pub fn request_id(&self) -> RequestId {
         RequestId(self.random.next_u128())
     }

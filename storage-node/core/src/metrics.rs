@@ -33,6 +33,7 @@ const RETURNED_RECORDS: &str = "returned_records_count";
 const PAGED: [&str; 3] = ["Query", "Scan", GET_RECORDS];
 const GET_RECORDS: &str = "GetRecords";
 
+/// The counters of capacity, throttles, pages, expired items and conflicts, by table. Clones share the counters.
 #[derive(Clone, Default)]
 pub struct TableMetrics {
     consumed: [Family<OfIndex, Units>; 2],
@@ -45,6 +46,7 @@ pub struct TableMetrics {
     transaction_conflict: Family<OfTable, Counter>,
 }
 
+/// The labels of a series for a table or one of its global indexes. `index` is empty for the table itself.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct OfIndex {
     table: String,
@@ -57,6 +59,7 @@ impl OfIndex {
     }
 }
 
+/// The labels of a series for one operation on a table.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct OfOperation {
     table: String,
@@ -72,6 +75,7 @@ fn of<T>(pair: &[T; 2], usage: Usage) -> &T {
     }
 }
 
+/// The label of a series for a whole table.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct OfTable {
     table: String,

@@ -7,7 +7,9 @@ use stator_admin_api::NodeCause;
 pub struct Obstacle {
     /// For people.
     pub reason: String,
+    /// The kind of obstacle, for programs that read the admin API.
     pub cause: NodeCause,
+    /// How much of the node it stops.
     pub extent: Extent,
 }
 

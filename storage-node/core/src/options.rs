@@ -26,9 +26,13 @@ pub struct Upkeep {
     pub archive_waiting_bytes_max: u64,
     /// The limit of an item collection.
     pub item_collection_bytes: u64,
+    /// The delays and intervals of work on the backup store.
     pub store: StoreTiming,
+    /// The delays and intervals of global tables.
     pub global: GlobalTiming,
+    /// How often the node checks its data, and whether it repairs damage.
     pub scrub: ScrubOptions,
+    /// When partitions split, move and merge.
     pub partitions: PartitionLimits,
 }
 
@@ -62,9 +66,9 @@ pub struct StoreTiming {
     pub look_every: Duration,
     /// Between two checks of all files.
     pub check_every: Duration,
-    /// For the files to come back to a bucket that lacks them, before a new history begins.
+    /// How long the cluster waits for its files to come back to a bucket that lacks them, before a new history begins.
     pub missing_bucket: Duration,
-    /// The same for a directory, which may be a mount point that waits for an administrator.
+    /// How long the cluster waits for its files to come back to a directory, which may be a mount point that needs an administrator.
     pub missing_directory: Duration,
 }
 
@@ -81,6 +85,7 @@ impl Default for StoreTiming {
 }
 
 impl StoreTiming {
+    /// Returns how long the cluster waits for missing files, in a store that is a directory or a bucket.
     pub fn patience(self, is_directory: bool) -> Duration {
         if is_directory { self.missing_directory } else { self.missing_bucket }
     }
@@ -130,7 +135,7 @@ impl Default for ScrubOptions {
 pub struct PartitionLimits {
     /// A larger partition is split.
     pub size_bytes: u64,
-    /// So is one with more writes a second, or three times as many reads.
+    /// A partition with more writes a second, or three times as many reads, is split.
     pub writes: u64,
     /// Requests are counted over this time.
     pub window: Duration,

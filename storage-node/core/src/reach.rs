@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use stator_replication::{GroupId, NodeId};
 use tokio::time::Instant;
 
+/// What a router has learned from its calls: who leads each group, and which nodes do not answer.
 #[derive(Debug, Default)]
 pub struct Reach {
     /// The last node that answered as the leader of a group.
@@ -31,6 +32,7 @@ impl Reach {
         }
     }
 
+    /// Whether `node` failed to answer the last call.
     pub fn is_silent(&self, node: NodeId) -> bool {
         self.silent.lock().contains_key(&node)
     }

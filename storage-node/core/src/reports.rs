@@ -137,6 +137,7 @@ impl Cluster {
         }
     }
 
+    /// Returns the report of any node, this one included. `None` if the node does not report within two seconds.
     #[boxed]
     pub async fn report_of(&self, node: NodeId) -> Option<NodeReport> {
         if node == self.node_id() {
@@ -185,6 +186,7 @@ fn needs_state_choice(nodes: &[NodeStatus], groups: &[GroupStatus]) -> bool {
         || groups.iter().any(lacks_sources)
 }
 
+/// Completes the status of a node that sent no report, from its standing or from the reason for its silence.
 fn without_report(status: NodeStatus, unreported: Unreported) -> NodeStatus {
     let Standing { is_out, reason, version, newest_level, .. } = match unreported {
         Ok(standing) => standing,

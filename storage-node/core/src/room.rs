@@ -29,15 +29,19 @@ pub trait Room: Send + Sync {
     /// Called after the loops of a group have ended.
     fn group_stopped(&self, _group: GroupId) {}
 
+    /// Called after this node has read a new version of the catalog.
     fn catalog_changed(&self) {}
 }
 
 /// All rooms of a node. A room reaches one above it only with a message, as a peer would.
 pub trait Rooms: Send + Sync {
+    /// Returns the rooms that have hooks, in the order in which they start.
     fn all(&self) -> &[Arc<dyn Room>];
 
+    /// Hands a message to the room that does its work, and returns that room's answer.
     fn answer(&self, request: DataRequest) -> BoxFuture<'_, Result<DataAnswer, Refusal>>;
 
+    /// Returns this node's report for the status of the cluster.
     fn report(&self) -> NodeReport;
 }
 
@@ -100,13 +104,14 @@ impl Cluster {
         });
     }
 
+    /// Starts the loops of all rooms for a group that has a replica on this node.
     pub fn start_group(&self, local: &LocalGroup) {
         if let Some(rooms) = self.rooms.upgrade() {
             rooms.all().iter().for_each(|room| Arc::clone(room).start_group(local));
         }
     }
 
-    /// From here on, requests for `group` go to other nodes.
+    /// Removes `group` from this node's groups and ends its loops. Later requests for it go to other nodes.
     pub async fn stop_serving(&self, group: GroupId) {
         let Some(local) = self.groups.get(group) else { return };
         self.groups.remove(group);

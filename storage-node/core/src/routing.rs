@@ -4,7 +4,7 @@
 //! an unknown outcome is repeated under the same request id: the group remembers the id, so a repeated `ADD` counts once.
 //! All attempts share one deadline. At the deadline the caller learns that the outcome is unknown.
 //!
-//! [`locate`] finds tables and partitions in the catalog, [`barrier`] makes sure that the catalog is the newest.
+//! `locate` finds tables and partitions in the catalog, `barrier` makes sure that the catalog is the newest.
 
 mod barrier;
 pub mod calls;
@@ -37,6 +37,7 @@ const BACK_OFF_MAX: Duration = Duration::from_millis(100);
 /// Why a request has no result.
 #[derive(Debug)]
 pub enum RouteError {
+    /// The error for the client: the replica's own, or a 500 at the deadline.
     Api(ApiError),
     /// The partition is not where the router thought. Surely not executed.
     Stale,
@@ -70,8 +71,10 @@ impl From<RouteError> for Refusal {
 
 /// A request that the leader of a group answers, or any of its replicas.
 pub trait Routed: Sync {
+    /// The result of a request that has succeeded.
     type Output: Send;
 
+    /// Returns the group that answers the request.
     fn group(&self) -> GroupId;
 
     /// Whether any replica may answer.
@@ -258,6 +261,7 @@ impl Cluster {
         self.reach.whom(group, voters, routed.any_replica(), tried)
     }
 
+    /// Makes one attempt on another node. If the request needs the leader, gives up as soon as the group has another one.
     async fn ask<R: Routed>(
         &self,
         routed: &R,

@@ -1,4 +1,4 @@
-//! How far the archive is in one group (`archive`), as the group's leader knows it.
+//! How far the archive is in one group, as the group's leader knows it. The room `archive` does the uploads.
 
 use std::sync::Arc;
 
@@ -7,10 +7,12 @@ use stator_types::Hlc;
 use tokio::sync::{RwLock, watch};
 use tokio::time::Instant;
 
+/// What the archive's tasks for one group share on its leader.
 #[derive(Default)]
 pub struct GroupArchive {
     /// The latest timestamp that somebody waits for.
     pub wanted: watch::Sender<Hlc>,
+    /// How far the group's changes are in the backup store.
     pub reached: watch::Sender<Reached>,
     /// Commands that remove records hold it for reading until their outcome is settled. Whoever reads anew what is left, or closes a
     /// partition for ever, holds it for writing.
@@ -22,6 +24,7 @@ pub struct GroupArchive {
 pub struct Reached {
     /// The term of this node in which it was found out. No leader's term is 0.
     pub term: u64,
+    /// The progress that the group has published.
     pub progress: GroupProgress,
     /// The group has had no change between its published progress and this timestamp. It publishes this only on request.
     pub idle_through: Hlc,

@@ -25,6 +25,7 @@ pub struct Backlog {
 }
 
 impl Backlog {
+    /// Returns the number of records in a partition's outbox.
     pub fn waiting(&self, partition: PartitionId) -> u64 {
         self.waiting.lock().get(&partition).copied().unwrap_or(0)
     }
@@ -49,10 +50,12 @@ impl Backlog {
         Err(ApiError::from(throttled))
     }
 
+    /// Counts records that were appended to a partition's outbox.
     pub fn add(&self, partition: PartitionId, records: u64) {
         *self.waiting.lock().entry(partition).or_default() += records;
     }
 
+    /// Subtracts records that were removed from a partition's outbox. The count stops at zero.
     pub fn remove(&self, partition: PartitionId, records: u64) {
         let mut waiting = self.waiting.lock();
         if let Some(count) = waiting.get_mut(&partition) {
@@ -69,6 +72,7 @@ impl Backlog {
         self.removed.lock().clear();
     }
 
+    /// Notes that a partition's records up to and including `last` were removed, so that scans begin after them.
     pub fn removed_through(&self, partition: PartitionId, last: ChangePosition) {
         let mut removed = self.removed.lock();
         let through = removed.entry(partition).or_insert(last);

@@ -88,6 +88,8 @@ impl Changes {
         }
     }
 
+    /// Checks that the group still holds every partition in which these changes write.
+    ///
     /// # Errors
     /// [`Refusal::NotExecuted`] if a written partition has ended since the leader checked it. A deposed leader can see that.
     pub(super) fn check_not_ended(
@@ -106,7 +108,8 @@ impl Changes {
         Ok(())
     }
 
-    /// `entry` is the timestamp of the log entry. Every later leader's clock starts from it.
+    /// Panics unless the log entry's timestamp `entry` is after `previous`, and at or after that of every written item.
+    /// Every later leader's clock starts from `entry`.
     pub(super) fn assert_timestamps_rise(&self, previous: Option<Hlc>, entry: Hlc) {
         // Only the write of a single item has a previous timestamp. `item_writes` has refused it unless these two values rise.
         assert!(previous < Some(entry), "an item's timestamps must rise: {previous:?}, {entry:?}");
@@ -128,7 +131,8 @@ impl Changes {
             .clone()
     }
 
-    /// For an entry that changes one item several times. The writes of an entry reach the engine in one batch.
+    /// Drops all but the last write of each key, for an entry that changes one item several times.
+    /// The writes of an entry reach the engine in one batch.
     pub fn keep_last_write_of_each_key(&mut self) {
         let mut later = std::collections::BTreeSet::new();
         self.writes.reverse();
@@ -140,6 +144,7 @@ impl Changes {
         self.writes.retain(|write| !is_deletion_mark(write));
     }
 
+    /// Whether these changes write no row, append no record and open no partition.
     pub fn is_empty(&self) -> bool {
         self.writes.is_empty() && self.appends.is_empty() && self.opened.is_empty()
     }

@@ -58,10 +58,13 @@ pub struct Closing {
 }
 
 impl Closing {
+    /// Returns the timestamp that is about to be closed.
     pub fn stamp(self) -> Hlc {
         self.stamp
     }
 
+    /// Checks that closing this timestamp would not lower the one that the group has closed before.
+    ///
     /// # Errors
     /// [`Refusal::NotExecuted`] if the group has `closed` a later timestamp. A deposed leader may have read that of the next
     /// one. A lock from the disk may also be older than it.
@@ -73,7 +76,7 @@ impl Closing {
         Ok(())
     }
 
-    /// Every later leader's clock starts from `hlc`, so it cannot fall below the closed timestamp.
+    /// Returns the log entry that closes the timestamp. Every later leader's clock starts from `hlc`, so none falls below it.
     fn entry(self, changes: Changes, hlc: Hlc) -> Entry {
         // The closed timestamp is at most an earlier reading of the clock that gave `hlc`. No input lowers that clock.
         assert!(

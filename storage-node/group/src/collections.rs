@@ -40,12 +40,15 @@ pub struct Growth {
     hlc: Option<Hlc>,
 }
 
+/// The sizes of the item collections that a group's leader has measured in its term.
 #[derive(Debug, Default)]
 pub struct Collections(Arc<Mutex<State>>);
 
+/// The size of one item collection. The leader keeps it current as it logs changes.
 #[derive(Debug)]
 pub struct CollectionSize {
     bytes: AtomicI64,
+    /// When the measurement began.
     pub began: Instant,
     /// Cancelled when the measurement has ended. Until then the size is too small.
     pub measured: CancellationToken,
@@ -67,6 +70,7 @@ pub(super) struct InFlight {
     id: u64,
 }
 
+/// The sizes and the unapplied growth that the leader holds for one term.
 #[derive(Debug, Default)]
 struct State {
     term: u64,
@@ -84,6 +88,7 @@ pub fn collection_of(key: &[u8]) -> &[u8] {
 }
 
 impl Growth {
+    /// Returns what a change from `old` to `new` adds to the item's collection.
     /// `None` if the size stays, or if the table has no local index and so no collections.
     ///
     /// # Errors
@@ -195,6 +200,7 @@ impl Collections {
 }
 
 impl CollectionSize {
+    /// Returns the bytes of the items and of their entries in local indexes. Too small until the measurement has ended.
     pub fn bytes(&self) -> u64 {
         u64::try_from(self.bytes.load(Ordering::Relaxed)).unwrap_or(0)
     }
@@ -270,7 +276,7 @@ impl State {
         term == self.term
     }
 
-    /// Without room, it first forgets the smaller half, which is quick to measure again.
+    /// Adds a size. If the memory is full, it first forgets the smaller half of the collections, which is quick to measure again.
     fn insert(&mut self, collection: Bytes, size: Arc<CollectionSize>) {
         if self.memory_bytes >= MEMORY_BYTES_MAX {
             let mut all: Vec<_> = self

@@ -1,9 +1,13 @@
 //! Bugs that tests put in, to see that they would notice them.
 
+/// A bug that a test can switch on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
+    /// The leader closes a timestamp without waiting for the writes in flight.
     LatchesIgnored,
+    /// The leader closes a timestamp although a transaction has an older lock.
     LocksIgnored,
+    /// The leader closes a timestamp without logging an entry.
     NothingLogged,
     /// The leader of a partition copies its items as they are later, although no changes are recorded then.
     NothingHeld,
@@ -40,11 +44,13 @@ pub fn set(fault: Option<Fault>) {
     PRESENT.set(fault);
 }
 
+/// Whether a test has switched `fault` on in this thread.
 #[cfg(any(test, feature = "testing"))]
 pub fn has(fault: Fault) -> bool {
     PRESENT.get() == Some(fault)
 }
 
+/// Whether a test has switched `fault` on: never, in a build without the feature `testing`.
 #[cfg(not(any(test, feature = "testing")))]
 pub const fn has(_fault: Fault) -> bool {
     false

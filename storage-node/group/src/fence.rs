@@ -21,6 +21,7 @@ pub struct Fence {
 }
 
 impl Leader {
+    /// Keeps new writes out of `partitions` until the fence is dropped.
     /// Writes that hold their latches already may go on. Wait for them with `settle_writes`.
     pub fn fence<'a>(&self, partitions: impl IntoIterator<Item = &'a PartitionRow>) -> Fence {
         let partitions: Vec<PartitionId> =
@@ -29,6 +30,8 @@ impl Leader {
         Fence { leader: self.clone(), partitions }
     }
 
+    /// Checks that a write may begin in a partition.
+    ///
     /// # Errors
     /// [`Refusal::NotExecuted`] while the partition is fenced.
     pub(super) fn check_fence(&self, partition_id: PartitionId) -> Result<(), Refusal> {

@@ -16,11 +16,13 @@ use stator_types::Hlc;
 use super::stage::{Stage, stage_of, stages_of};
 use super::state::{partition_state_in, partitions_of, retired_of};
 
+/// The leader's cache of which partitions its group holds. It is read from the engine once in each term.
 #[derive(Debug, Default)]
 pub struct GroupGuard {
     held: Mutex<Held>,
 }
 
+/// The partitions of a group as the leader of one term knows them.
 #[derive(Debug, Default)]
 struct Held {
     /// The term in which the rest was read. No leader's term is 0.

@@ -22,6 +22,7 @@ pub fn latch_of(item_key: &[u8]) -> u64 {
     xxh3_64(item_key) % LATCHES
 }
 
+/// The latches of one group. The hash of an item's key selects its latch.
 #[derive(Debug)]
 pub struct Latches {
     /// Allocated at the first use, because a node may hold many groups that it does not lead.
@@ -74,7 +75,7 @@ impl Latches {
     }
 
     /// The latch of `item_key`, if it is free now. A caller that holds a latch already must not wait for another one,
-    /// unless it uses [`Latches::lock_all`].
+    /// unless it uses `Latches::lock_all`.
     pub fn try_lock(&self, item_key: &[u8]) -> Option<Latch> {
         let slot = usize::try_from(latch_of(item_key)).ok().and_then(|at| self.slots.get(at))?;
         let guard = Arc::clone(slot).try_lock_owned().ok()?;

@@ -34,10 +34,12 @@ use super::outcome::Outcome;
 pub struct Unconfirmed<T>(T);
 
 impl<T> Unconfirmed<T> {
+    /// Wraps an answer that the leader has just decided.
     pub fn new(answer: T) -> Self {
         Self(answer)
     }
 
+    /// Transforms the answer, which stays unconfirmed.
     pub fn map<U>(self, change: impl FnOnce(T) -> U) -> Unconfirmed<U> {
         Unconfirmed(change(self.0))
     }
@@ -81,7 +83,9 @@ impl From<Route> for LogTarget {
 /// What the leader logs.
 #[derive(Debug)]
 pub struct Entry {
+    /// The partition that the entry belongs to, or the group itself.
     pub place: LogTarget,
+    /// What the entry writes.
     pub changes: Changes,
     /// The client's request, whose answer the group remembers. `None` for work that nobody repeats.
     pub request_id: Option<RequestId>,
@@ -89,7 +93,9 @@ pub struct Entry {
     pub hlc: Option<Hlc>,
     /// Timestamp of the item's previous change, if the item was there.
     pub previous_hlc: Option<Hlc>,
+    /// The kind of change to an item that the log command records.
     pub change: ChangeKind,
+    /// Who caused the change, such as a client or expiry.
     pub cause: Cause,
 }
 
@@ -111,6 +117,7 @@ impl Entry {
 /// This node as the leader of a group in one term.
 #[derive(Clone)]
 pub struct Leader {
+    /// The group that this node leads.
     pub local: Arc<LocalGroup>,
     leadership: Leadership,
 }
@@ -125,7 +132,7 @@ impl LocalGroup {
         Ok(Leader { local: Arc::clone(self), leadership })
     }
 
-    /// The same leader again, for work that began earlier in `term`.
+    /// Returns this node as the group's leader if it still leads in `term`, for work that began earlier in that term.
     ///
     /// # Errors
     /// [`Refusal::NotLeader`], or [`Refusal::NotExecuted`] if the term is over.
@@ -136,6 +143,7 @@ impl LocalGroup {
 }
 
 impl Leader {
+    /// Returns the Raft term of this leadership.
     pub fn term(&self) -> u64 {
         self.leadership.term
     }

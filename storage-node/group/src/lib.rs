@@ -10,10 +10,10 @@
 //!   writes in flight and index entries that wait.
 //! - [`collections`]: the sizes of item collections.
 //! - [`close`]: until when nothing will change any more.
-//! - [`archive`], [`tasks`]: how far the group's archive is, and the background work that ends with the group.
-//! - [`state`], [`transaction_rows`], [`outcome`], [`purge`]: what the group keeps on disk beside items, and its removal.
+//! - [`archive`], `tasks`: how far the group's archive is, and the background work that ends with the group.
+//! - [`state`], [`transaction_rows`], `outcome`, `purge`: what the group keeps on disk beside items, and its removal.
 //!
-//! [`stage`], [`fence`] and [`migration`] are what the leader needs to hand a partition to its successors (`reshape.rs`).
+//! [`stage`], `fence` and [`migration`] are what the leader needs to hand a partition to its successors (the room `reshape`).
 
 pub mod archive;
 pub mod backlog;
@@ -61,6 +61,7 @@ use self::tasks::GroupTasks;
 
 /// A group that lives on this node.
 pub struct LocalGroup {
+    /// This node's replica of the group. It cannot propose to the log.
     pub replica: Replica,
     engine: Arc<dyn Engine>,
     /// For ids of entries that no client asked for.
@@ -70,22 +71,29 @@ pub struct LocalGroup {
     /// Of the items of its partitions. Each group has its own: while a group has lost its majority, its writes hold
     /// their latches, and those of other groups must not wait for them.
     pub latches: Latches,
+    /// Which partitions the group holds, as its leader has cached them.
     pub guard: GroupGuard,
     locks: Arc<GroupLocks>,
+    /// How many changes of each partition wait for global indexes.
     pub backlog: Backlog,
+    /// The sizes of the item collections that the leader has measured.
     pub collections: Collections,
     pub(crate) purges: Purges,
+    /// How far the group's changes are in the backup store.
     pub archive: GroupArchive,
+    /// The background work that ends with the group.
     pub tasks: GroupTasks,
     /// Held while partitions are told their readers.
     pub updating_readers: Mutex<()>,
     /// Held while the leader migrates or ends partitions.
     pub reshaping: Arc<Mutex<Option<Migration>>>,
+    /// Tells a running migration which keys the log has written.
     pub watch: Watch,
     fenced: Fenced,
 }
 
 impl LocalGroup {
+    /// Wraps a running replica, with empty caches. `region` is the cluster's Region.
     pub fn new(
         handle: GroupHandle,
         engine: Arc<dyn Engine>,

@@ -24,11 +24,13 @@ use super::leader::Leader;
 use super::state::{partitions_of, retired_of};
 use super::transaction_rows::{LockRow, decode, lock_key, locks_of};
 
+/// The leader's cache of the locks in its group.
 #[derive(Debug, Default)]
 pub(super) struct GroupLocks {
     held: Mutex<Held>,
 }
 
+/// The locks of a group by item key, as the leader of one term knows them.
 #[derive(Debug, Default)]
 struct Held {
     /// The term in which the rest was read. No leader's term is 0.
@@ -41,7 +43,9 @@ struct Held {
 /// The transaction that has locked an item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Holder {
+    /// The partition of the locked item.
     pub partition_id: PartitionId,
+    /// The attempt of the transaction that took the lock.
     pub attempt: Attempt,
     /// The group that knows the outcome.
     pub coordinator: GroupId,

@@ -33,6 +33,7 @@ struct Written {
     keys: Mutex<Keys>,
 }
 
+/// The written keys that wait to be sent again, up to a limit on their bytes.
 #[derive(Debug, Default)]
 struct Keys {
     waiting: BTreeSet<Bytes>,
@@ -46,7 +47,7 @@ pub(super) struct Noting {
     keys: Vec<Bytes>,
 }
 
-/// One migration.
+/// The keys that one migration still has to send.
 #[derive(Debug)]
 pub struct Unsent {
     written: Arc<Written>,
@@ -61,15 +62,18 @@ pub struct Unsent {
 pub struct Migration {
     /// See `ReshapeRow::id`.
     pub reshape: PartitionId,
+    /// The term of the leader that began the migration.
     pub term: u64,
+    /// A random number by which the target tells this migration from earlier ones.
     pub id: u64,
-    /// How many were sent.
+    /// How many parcels were sent.
     pub parcels: u64,
+    /// The keys that are left to send.
     pub unsent: Unsent,
 }
 
 impl Migration {
-    /// A migration of an earlier term has missed what other leaders wrote.
+    /// Whether this migration belongs to `reshape` and began in `term`. One of an earlier term has missed what other leaders wrote.
     pub fn is_for(&self, reshape: PartitionId, term: u64) -> bool {
         (self.reshape, self.term) == (reshape, term)
     }
@@ -84,6 +88,7 @@ impl Watch {
         Unsent { written, unread, in_flight: Vec::new() }
     }
 
+    /// Returns a guard that reports the written keys to the running migration when it is dropped. `None` without a migration.
     pub(super) fn noting(&self, writes: &[EngineWrite]) -> Option<Noting> {
         let written = self.0.read().upgrade()?;
         let items = writes.iter().filter(|write| write.keyspace == Keyspace::Items);
@@ -169,6 +174,7 @@ impl Unsent {
         Ok(entries)
     }
 
+    /// Notes that the target has taken the last parcel, so that its keys are not sent again.
     pub fn arrived(&mut self) {
         self.in_flight.clear();
     }

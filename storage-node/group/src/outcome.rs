@@ -15,8 +15,11 @@ const OUTCOME_VERSION: u8 = 2;
 
 /// An answer that a group remembers under the id of its request.
 pub trait Outcome: Sized {
+    /// Encodes the answer for the log.
     fn remember(&self) -> Bytes;
 
+    /// Decodes an answer that the group has remembered.
+    ///
     /// # Errors
     /// [`Refusal::Unknown`] if the bytes cannot be read. The request took effect: a refusal that says otherwise would let
     /// the client repeat an `ADD`.

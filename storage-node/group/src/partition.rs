@@ -51,10 +51,15 @@ pub struct LedPartition {
 pub struct DecidedChange<'a> {
     /// Engine key of the item.
     pub key: &'a Bytes,
+    /// The item before the change. `None` if there was none.
     pub old: Option<&'a StoredItem>,
+    /// The item after the change. `None` for a deletion.
     pub new: Option<&'a Item>,
+    /// The timestamp of the change.
     pub hlc: Hlc,
+    /// Who caused the change, such as a client or expiry.
     pub cause: Cause,
+    /// Whether the change is part of a transaction.
     pub in_transaction: bool,
     /// The version of the item's tombstone ([`LedPartition::tombstone`]).
     pub tombstone: Option<Version>,
@@ -65,6 +70,7 @@ pub struct DecidedChange<'a> {
 /// What a change of an item writes, and what that costs beside the table's own units.
 #[derive(Debug, Default)]
 pub struct ItemWrites {
+    /// The rows and records for the log entry.
     pub changes: Changes,
     /// Write units of each index that changes.
     pub index_units: Vec<IndexUnits>,
@@ -126,7 +132,7 @@ impl Checked {
             Known::New => {
                 let table = newest()?;
                 if !table.row.readers_settled {
-                    // The partition is about to be told its readers (`tables/readers.rs`). A row that comes with a write
+                    // The partition is about to be told its readers (`rooms/tables/src/readers.rs`). A row that comes with a write
                     // could be logged on the wrong side of that.
                     return Err(Refusal::NotExecuted);
                 }
@@ -149,7 +155,7 @@ impl Checked {
         Ok(LedPartition { table, readers, key, partition: self.partition.clone(), is_new })
     }
 
-    /// Writes what another partition has, whose readers know of it.
+    /// Returns the changes that store migrated entries in this partition. No reader is told, because those of the source know them.
     pub fn migrated(&self, entries: &[(Bytes, Option<Bytes>)]) -> Changes {
         let write = |(key, value): &(Bytes, Option<Bytes>)| EngineWrite {
             keyspace: Keyspace::Items,
@@ -181,10 +187,12 @@ impl Checked {
 }
 
 impl LedPartition {
+    /// Returns the partition's row, as the leader has checked it.
     pub fn partition(&self) -> &PartitionRow {
         &self.partition
     }
 
+    /// Returns the partition as the target of a log entry.
     pub fn place(&self) -> LogTarget {
         LogTarget::from(&self.partition)
     }
@@ -194,6 +202,8 @@ impl LedPartition {
         self.table.readers(&self.readers)
     }
 
+    /// Checks that a write at `hlc` is newer than the stored item.
+    ///
     /// # Errors
     /// [`Refusal::NotExecuted`] unless `hlc` is after the timestamp of `old`. A deposed leader may have read a write of the
     /// next one. A disk or a transaction's coordinator may have supplied a wrong timestamp.
@@ -217,6 +227,7 @@ impl LedPartition {
         Ok(ItemWrites { changes: self.sealed(changes)?, index_units })
     }
 
+    /// Encrypts the writes and records of `changes` with the table's data key, if the table has one.
     pub fn sealed(&self, mut changes: Changes) -> Result<Changes, Refusal> {
         self.key.seal_writes(&mut changes.writes, &mut changes.appends)?;
         Ok(changes)

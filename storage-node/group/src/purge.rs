@@ -1,5 +1,5 @@
 //! Emptying a partition that is closed for ever: everything that its group keeps for it beside the items. Each node removes
-//! the items by itself (`tables/leftovers.rs`).
+//! the items by itself (`rooms/tables/src/leftovers.rs`).
 //!
 //! A removed row leaves a tombstone until a compaction meets it, and a scan passes over every tombstone on its way. So each
 //! batch begins where the one before ended, and the removal takes time in proportion to the rows. Nothing is written to a
@@ -40,6 +40,7 @@ pub(crate) struct Purges {
     places: Mutex<BTreeMap<PartitionId, Purge>>,
 }
 
+/// How far the removal of one partition's rows has come.
 #[derive(Debug, Clone)]
 struct Purge {
     /// The term in which it began.
@@ -75,6 +76,7 @@ impl Purges {
     }
 }
 
+/// The removals of one log entry.
 #[derive(Debug, Default)]
 struct Batch {
     writes: Vec<EngineWrite>,

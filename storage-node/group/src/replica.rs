@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 /// A [`GroupHandle`] without the right to propose. Each method is that of the handle.
 pub struct Replica {
-    /// Visible in this room alone.
+    /// Visible in this crate alone.
     pub(super) handle: GroupHandle,
 }
 
@@ -21,14 +21,17 @@ impl Replica {
         Self { handle }
     }
 
+    /// Returns the id of the group.
     pub fn id(&self) -> GroupId {
         self.handle.id()
     }
 
+    /// Returns the leader as far as this node knows. `None` if the node has not heard from it for as long as an election takes.
     pub fn leader(&self) -> Option<NodeId> {
         self.handle.leader()
     }
 
+    /// Whether the group has a leader that can decide. If that is this node, a majority must have followed it lately.
     pub fn is_led(&self) -> bool {
         self.handle.is_led()
     }
@@ -38,38 +41,47 @@ impl Replica {
         self.handle.leadership().is_some()
     }
 
+    /// Waits until the leader may have changed. Call it before checking the leader and await it afterwards, to miss no change.
     pub fn leadership_changed(&self) -> impl Future<Output = ()> + use<> {
         self.handle.leadership_changed()
     }
 
+    /// Whether this node votes in the group, and does not only follow it.
     pub fn is_voter(&self) -> bool {
         self.handle.is_voter()
     }
 
+    /// Whether the replica's storage or a task of Raft has failed, so that it serves nothing until a restart.
     pub fn has_failed(&self) -> bool {
         self.handle.has_failed()
     }
 
+    /// Whether the replica's data may be read. Ask again after a read: it counts only if the data was readable to its end.
     pub fn is_readable(&self) -> bool {
         self.handle.is_readable()
     }
 
+    /// Keeps this node from evaluating requests even while it leads, until it knows whether its clock is right.
     pub fn hold_back(&self, held_back: bool) {
         self.handle.hold_back(held_back);
     }
 
+    /// Sets whether this node tries to be the first candidate when the leader is gone. By default it does.
     pub fn set_eager(&self, is_eager: bool) {
         self.handle.set_eager(is_eager);
     }
 
+    /// Sets whether this node may rely on leases while it leads. By default it may not.
     pub fn allow_lease(&self, is_allowed: bool) {
         self.handle.allow_lease(is_allowed);
     }
 
+    /// Returns where the group stands, as this node sees it.
     pub fn status(&self) -> GroupStatus {
         self.handle.status()
     }
 
+    /// Asks this leader to hand the group over to `to`. Returns before the handover has ended; watch [`Self::leader`].
     #[boxed]
     pub async fn transfer_leader(&self, to: NodeId) -> Result<(), ReadError> {
         self.handle.transfer_leader(to).await
@@ -80,40 +92,51 @@ impl Replica {
         Ok(self.handle.read_index(deadline).await?)
     }
 
+    /// On a follower, waits until it has applied every write that was acknowledged or read before the call.
+    ///
+    /// Returns `false` if this node leads, lags, or cannot confirm the leader. The caller then asks the leader.
     pub async fn follower_read_index(&self, deadline: Instant) -> bool {
         self.handle.follower_read_index(deadline).await
     }
 
+    /// Returns all members, also those without a vote. `None` while they change, or when the group has stopped.
     #[boxed]
     pub async fn settled_members(&self) -> Option<BTreeSet<NodeId>> {
         self.handle.settled_members().await
     }
 
+    /// Whether the group has exactly the `wanted` members, as far as this node knows, and no change of them is under way.
     pub fn has_members(&self, wanted: &GroupMembers) -> bool {
         self.handle.has_members(wanted)
     }
 
+    /// Changes the group's members towards `wanted`. Call it again until [`Self::has_members`].
     #[boxed]
     pub async fn change_members(&self, wanted: &GroupMembers) {
         self.handle.change_members(wanted).await;
     }
 
+    /// Returns a watch on the index of the last entry that this node has applied, 0 before the first.
     pub fn applied(&self) -> watch::Receiver<u64> {
         self.handle.applied()
     }
 
+    /// Returns a timestamp after every one that this group has applied or issued, and not before the wall clock.
     pub fn next_hlc(&self) -> Hlc {
         self.handle.next_hlc()
     }
 
+    /// Makes all further timestamps of this group later than `hlc`, which another group has issued.
     pub fn observe_hlc(&self, hlc: Hlc) {
         self.handle.observe_hlc(hlc);
     }
 
+    /// Returns how many records were appended under each prefix since the last call. Only one reader may call it.
     pub fn take_appended(&self) -> BTreeMap<Bytes, u64> {
         self.handle.take_appended()
     }
 
+    /// Waits until [`Self::take_appended`] may return something.
     #[boxed]
     pub async fn appended(&self) {
         self.handle.appended().await;

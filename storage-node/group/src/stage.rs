@@ -11,13 +11,16 @@ use stator_table::keys::FIRST_EPOCH;
 
 use super::state::{STAGE, partition_key, rows_of};
 
+/// The stored stage of one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StageRow {
+    /// How far in its life the partition is.
     pub stage: Stage,
-    /// The row of the partition has no place for them.
+    /// The cuts of the partition's key range. The group's row of the partition has no field for them.
     pub(crate) cuts: Cuts,
 }
 
+/// How far in its life a partition is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stage {
     /// The items of its sources are migrating to it.
@@ -27,6 +30,7 @@ pub enum Stage {
         /// The last parcel that was taken.
         number: u64,
     },
+    /// It has all its items, and takes requests.
     Serving,
     /// Its successors have its keys. Its group keeps its changes for their readers.
     Ended {
@@ -39,12 +43,14 @@ impl Row for StageRow {
     const KIND: &'static str = "stage";
 }
 
+/// Returns the write that sets the stage of `partition`.
 pub fn stage_write(partition: &PartitionRow, stage: Stage) -> EngineWrite {
     let key = partition_key(STAGE, partition.group_id, partition.partition_id);
     let row = StageRow { stage, cuts: partition.cuts.clone() };
     EngineWrite { keyspace: Keyspace::System, key, value: Some(row.encode()) }
 }
 
+/// Returns the stage of a partition. `None` if the group has no such row, as for a table's first partitions until they end.
 pub fn stage_of(
     state: &dyn EngineSnapshot,
     group: GroupId,

@@ -3,11 +3,11 @@
 //! ```text
 //! key                                         value
 //! 0x80 | partition id 8 | latch 2             deletion mark: version 1, HLC 8
-//! 0x81 | group id 4 | partition id 8          PartitionStateRow (catalog/rows.rs)
+//! 0x81 | group id 4 | partition id 8          PartitionStateRow (catalog/src/rows/tables.rs)
 //! 0x82 | group id 4 | partition id 8          retired: version 1
 //! 0x83 | partition id 8 | source 8            delivery mark: version 1, ChangePosition
-//! 0x88 | partition id 8 | index 8             BackfillRow (indexes/backfill.rs)
-//! 0x8a | group id 4                           ArchivedRow (archive/rows.rs), since format level 2
+//! 0x88 | partition id 8 | index 8             BackfillRow (rooms/indexes/src/backfill.rs)
+//! 0x8a | group id 4                           ArchivedRow (rooms/archive/src/rows.rs), since format level 2
 //! 0x8b | group id 4 | partition id 8          StageRow (stage.rs), since format level 2
 //! ```
 //! `transaction_rows.rs` has the keys between. A partition row comes with the first write to the partition. A retirement has a
@@ -18,7 +18,7 @@
 //! mark is written under the latch that names it, so it never runs backwards.
 //!
 //! A *delivery mark* is the position up to which a partition of a global index has taken the changes of one partition of its
-//! table (`indexes/delivery.rs`).
+//! table (`rooms/indexes/src/delivery.rs`).
 //!
 //! All these rows are part of the group's replicated state. [`GroupRanges`] derives from the partition rows which keys a
 //! snapshot of the group contains.
@@ -140,6 +140,7 @@ pub fn delivery_mark_key(partition_id: PartitionId, source: PartitionId) -> Byte
     Bytes::from(key)
 }
 
+/// Returns the write that records that `partition_id` of an index has taken the changes of `source` up to `position`.
 pub fn delivery_mark(
     partition_id: PartitionId,
     source: PartitionId,
@@ -156,6 +157,8 @@ pub fn delivery_mark(
     }
 }
 
+/// Reads the delivery mark under `key`. `None` before the first delivery.
+///
 /// # Errors
 /// The engine's, or a mark that cannot be read.
 pub fn read_delivery_mark(
@@ -295,6 +298,7 @@ pub fn retired_of(
     Ok(rows_of(state, RETIRED, group)?.into_iter().map(|(id, _)| id).collect())
 }
 
+/// Whether `group` has closed the partition for ever.
 pub fn is_retired(
     state: &dyn EngineSnapshot,
     group: GroupId,
@@ -304,7 +308,7 @@ pub fn is_retired(
 }
 
 /// The keys of items and index entries that `group` holds. Each node removes those of other partitions by itself
-/// (`tables/leftovers.rs`).
+/// (`rooms/tables/src/leftovers.rs`).
 ///
 /// # Errors
 /// The engine's, or a row that cannot be read.

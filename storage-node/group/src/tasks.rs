@@ -4,6 +4,7 @@ use stator_kit::task::TaskOwner;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+/// The background tasks of one group on this node.
 #[derive(Default)]
 pub struct GroupTasks {
     ended: CancellationToken,

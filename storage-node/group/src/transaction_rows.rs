@@ -29,6 +29,7 @@ const ROW_VERSION: u8 = 1;
 /// An item that a transaction has locked.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LockRow {
+    /// The attempt of the transaction that took the lock.
     pub attempt: Attempt,
     /// The group that decides.
     pub coordinator: GroupId,
@@ -47,8 +48,9 @@ pub struct LockRow {
 pub enum LockedChange {
     /// The item stays as it is: a check, or a write that changes nothing.
     Nothing,
-    /// Store this item, in the encoding of `table::codec`.
+    /// Store this item, in the encoding of `stator_table::codec`.
     Put(Bytes),
+    /// Delete the item.
     Remove,
 }
 
@@ -94,6 +96,7 @@ pub fn lock_write(
     system(lock_key(partition_id, item_key), row.map(encode))
 }
 
+/// Returns the key of a transaction's record in its coordinating group.
 pub fn record_key(group: GroupId, record: u128) -> Bytes {
     let mut key = record_prefix(group);
     key.extend_from_slice(&record.to_be_bytes());
@@ -120,10 +123,12 @@ pub fn record_writes(group: GroupId, row: &RecordRow) -> [EngineWrite; 2] {
     ]
 }
 
+/// Returns the write that removes a transaction's record.
 pub fn record_removal(group: GroupId, record: u128) -> EngineWrite {
     system(record_key(group, record), None)
 }
 
+/// Returns the write that removes the row which says when a record is due.
 pub fn due_removal(group: GroupId, due: Due) -> EngineWrite {
     system(due_key(group, due.millis, due.record), None)
 }
@@ -133,6 +138,7 @@ pub fn due_removal(group: GroupId, due: Due) -> EngineWrite {
 pub struct Due {
     /// Milliseconds since 1970.
     pub millis: u64,
+    /// The id of the transaction's record.
     pub record: u128,
 }
 
@@ -195,6 +201,8 @@ pub fn locks_of(
     .collect()
 }
 
+/// Decodes a lock or a record.
+///
 /// # Errors
 /// A newer version, or bytes that are no such row.
 pub fn decode<T: DeserializeOwned>(value: &[u8]) -> Result<T, EngineError> {

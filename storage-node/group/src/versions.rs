@@ -17,7 +17,7 @@ use super::changes::Changes;
 use super::partition::{DecidedChange, LedPartition};
 
 impl LedPartition {
-    /// `None` until the partition has been told that its table is global.
+    /// Returns the table's global row. `None` until the partition has been told that its table is global.
     pub fn global(&self) -> Option<&GlobalRow> {
         self.table
             .row
@@ -25,7 +25,7 @@ impl LedPartition {
             .filter(|_| self.readers.indexes.contains(&self.table.storage_id().tombstones()))
     }
 
-    /// Reads nothing if the item exists, or if the table is not global.
+    /// Returns the version of the tombstone under `key`. Reads nothing if the item exists, or if the table is not global.
     pub fn tombstone(
         &self,
         engine: &dyn Engine,
@@ -57,7 +57,7 @@ impl LedPartition {
         ))
     }
 
-    /// Leaves out a version that follows from the commit timestamp.
+    /// Encodes an item for the engine. Leaves out a version that follows from the commit timestamp.
     pub(super) fn stored(
         &self,
         item: &Item,
@@ -72,7 +72,8 @@ impl LedPartition {
         })
     }
 
-    /// `None` without the stream that replication reads. Only a table that has lost its last replica can be without it.
+    /// Returns the trailer of a change's stream record. `None` without the stream that replication reads.
+    /// Only a table that has lost its last replica can be without that stream.
     pub(super) fn trailer<'a>(
         &self,
         change: &DecidedChange<'a>,
@@ -90,7 +91,7 @@ impl LedPartition {
         })
     }
 
-    /// For a write that leaves the attributes as they are. It still has to beat earlier writes that have not arrived yet.
+    /// Adds the new version of a write that leaves the attributes as they are. It has to beat earlier writes that have not arrived.
     /// Indexes, stream and archive see no change, and the item keeps its commit timestamp.
     pub(super) fn write_version(
         &self,
@@ -112,7 +113,7 @@ impl LedPartition {
     }
 }
 
-/// A key never has both an item and a tombstone.
+/// Returns the write that sets or removes the item's tombstone, if one is needed. A key never has both an item and a tombstone.
 pub(super) fn tombstone_write(change: &DecidedChange<'_>, version: Version) -> Option<EngineWrite> {
     let value = change
         .new

@@ -57,6 +57,7 @@ pub enum Verdict {
 /// A verdict, and the time that goes with it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Judgement {
+    /// Whether this node's clock is right, wrong or in doubt.
     pub verdict: Verdict,
     /// How far this node's clock is ahead: of most others, or of the earliest where none has a majority.
     pub ahead_millis: i64,
@@ -103,6 +104,7 @@ pub(crate) fn judge(others: &[Offset], apart_max: i64) -> Judgement {
     }
 }
 
+/// Returns the median, or 0 of no values.
 fn middle(mut of: Vec<i64>) -> i64 {
     of.sort_unstable();
     of.get(of.len() / 2).copied().unwrap_or_default()

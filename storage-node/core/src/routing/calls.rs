@@ -32,22 +32,31 @@ use super::Routed;
 /// Asks for the timestamp of a group's oldest lock.
 pub struct OldestLock(pub GroupId);
 
+/// Asks the leader of the meta group for the log index that a node must apply to have the newest catalog.
 pub(crate) struct Barrier;
 
+/// Asks a leader to close partitions for ever, so that they take no more writes.
 pub struct Retire {
+    /// The partitions to close. All are in one group.
     pub partitions: Vec<PartitionRow>,
 }
 
+/// Asks a leader to remove the next rows of a retired partition. The answer says whether more are left.
 pub struct Purge {
+    /// The storage id of the partition's table or global index.
     pub storage_id: StorageId,
+    /// The retired partition.
     pub partition: PartitionRow,
+    /// The storage ids of the table's local indexes.
     pub local_indexes: Vec<StorageId>,
+    /// Whether the partition's stream records stay.
     pub keep_streams: bool,
 }
 
 /// A question for the members of a group.
 pub struct Members(pub GroupId);
 
+/// Asks the leader of the meta group to demand this format level of all volumes.
 pub struct RaiseFormats(pub FormatLevel);
 
 /// Implements [`Routed`] for each row. The two identifiers name the message and its deadline in all rows.
@@ -230,12 +239,12 @@ calls! { |call, deadline_millis|
     }
 }
 
-/// The partitions of one message are in the same group.
+/// Returns the group of the partitions of one message, which are all in the same group.
 fn group_of(partitions: &[PartitionRow]) -> GroupId {
     partitions.first().map_or(GroupId::META, |partition| partition.group_id)
 }
 
-/// The request of format level 1 has no field for the archive.
+/// Returns the request that carries `message`. Readers with an archive need another one, because that of level 1 has no such field.
 fn set_readers(message: SetReadersMessage) -> DataRequest {
     match message.readers.archive {
         None => DataRequest::SetReaders(message),

@@ -1,3 +1,5 @@
+//! Tests of the sizes of item collections.
+
 use stator_engine::{MemoryEngine, WriteBatch};
 use stator_kit::rng::{RandomSource as _, SeededRandom};
 use stator_model::key::{KeyAttribute, KeySchema, ScalarType};

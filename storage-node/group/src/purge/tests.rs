@@ -1,3 +1,5 @@
+//! Tests of the removal of a retired partition's rows.
+
 use stator_engine::WriteBatch;
 use stator_engine::testing::CountingEngine;
 
