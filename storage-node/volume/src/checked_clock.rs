@@ -1,7 +1,7 @@
 //! The wall clock of a node, as far as the other nodes confirm it.
 //!
 //! When the wall clock jumps, the node does not follow it at once. Its time goes on with the monotonic clock, until it has
-//! asked the other nodes which of the two is right (`cluster/clocks.rs`). So in these seconds no group gets timestamps from
+//! asked the other nodes which of the two is right (`rooms/health/src/clocks.rs`). So in these seconds no group gets timestamps from
 //! the future, and nothing is deleted early. A node without others always follows its wall clock.
 
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use tokio::time::Instant;
 /// when some of them smear a leap second. More than this is a mistake that somebody has to correct.
 pub const APART_MAX: Duration = Duration::from_secs(5);
 
+/// A wall clock that does not follow a jump of more than [`APART_MAX`] until the node has confirmed the new time.
 pub struct CheckedClock {
     wall: Arc<dyn WallClock>,
     /// A moment whose time was known. `None` until then: the node believes its wall clock.

@@ -1,11 +1,11 @@
-//! Watches how much room a node's disk has.
+//! Watches how much space a node's disk has.
 //!
 //! A deletion needs room before it frees any: for the log, for the engine's journal, and for the files that a compaction
 //! writes before it removes the old ones. So the node keeps a reserve free, and refuses writes that add data once only the
 //! reserve is left. If something else fills the disk, the node removes its spare file, which makes room for a start and for
 //! deletions.
 //!
-//! The decisions are pure ([`reserve_bytes`], [`Shortage`]); [`Disk`] looks and acts.
+//! The decisions are pure (`reserve_bytes`, `Shortage`); [`Disk`] looks and acts.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -24,7 +24,7 @@ use tokio::time::sleep;
 
 /// How often the node looks at its disk. Even at a gigabyte a second, the reserve lasts longer than that.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// The same for a disk with much free space.
+/// The longest pause between two looks, for a disk with much free space.
 const LOOK_EVERY_MAX: Duration = Duration::from_secs(2);
 /// More than a fast NVMe disk writes.
 const FILLED_BYTES_PER_MILLI: u64 = 8 << 20;
@@ -78,6 +78,7 @@ pub struct Disk {
     metrics: DiskMetrics,
 }
 
+/// The gauges of free space, of the reserve, and of whether the disk is short.
 #[derive(Clone, Debug, Default)]
 pub struct DiskMetrics {
     free: Gauge,

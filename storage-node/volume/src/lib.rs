@@ -1,4 +1,4 @@
-//! What a node knows by itself: its identity on the volume, its disk and its clock.
+//! What a node knows by itself, before it has a catalog: its identity on the volume, its free disk space and its clock.
 
 pub mod checked_clock;
 pub mod disk;

@@ -1,14 +1,23 @@
-//! How a cluster begins, how a node joins one, and how a node that lost its volume finds out.
+//! Gives a volume its identity: the node founds a cluster, joins one, or finds out that it must stay out.
 //!
-//! [`Bootstrap`] is the state machine of one node. [`Bootstrap::answer`] answers its peers at any time;
-//! [`Bootstrap::run`] works until the volume has an identity.
+//! [`Bootstrap`] is the state machine of one node. [`Bootstrap::answer`] answers its peers at any time.
+//! [`Bootstrap::run`] repeats one step, which depends on what the volume holds:
 //!
-//! Invariant: a node accepts a founding plan only on an empty volume, or on one that holds that very plan. The founder
-//! hands the plan out only until every peer has stored it. So at most one cluster ever comes out of a set of volumes, and a
-//! wiped volume never gets the vote that its name had before. It can only become another node ([`joining`], [`seats`]).
+//! | the volume holds | the step |
+//! | --- | --- |
+//! | nothing | Ask the peers. Join their cluster if they have one (`joining`); otherwise found one (`founding`) or wait. |
+//! | a plan that this node has minted, not yet complete | Hand the plan to the other founders (`founding`). |
+//! | any other identity | Ask the peers whether the node was replaced or has left (`seats`). Start unless one says so. |
 //!
-//! The plan comes with the format level at which the cluster begins. It is in the identity file from the first byte on, so no
-//! program that does not know the level ever opens the volume.
+//! The *founders* are the nodes in `--peers` of a new cluster. The first of them by name mints the *founding plan*, which lists
+//! the nodes and the voters of each group. A founding is *complete* once every founder has stored the plan.
+//!
+//! Invariant: a node accepts a founding plan only on an empty volume, or on one that holds that very plan. The first founder
+//! hands the plan out only until the founding is complete. So at most one cluster ever comes out of a set of volumes. A wiped
+//! volume never gets back the vote that its name had: it can only become a node with a new id.
+//!
+//! The plan comes with the format level at which the cluster begins. The first identity file already names that level, so a
+//! program that does not know the level never opens the volume.
 
 mod founding;
 mod joining;
@@ -44,15 +53,16 @@ use super::plan::{contact_at, node_id_at};
 use super::volume;
 use super::volume::{Founding, IdentityError, VolumeIdentity};
 
-/// The pause between two rounds of questions to the peers. A cluster is made once, so this is soon enough.
+/// The pause between two rounds of questions to the peers.
 const ASK_EVERY: Duration = Duration::from_millis(250);
 
-/// How long a start waits for a peer that knows whether this node still has its place. Peers that are there answer at once.
+/// How long a starting node waits for a peer to say whether it is still a member. A running peer answers at once.
 const TENURE_WITHIN: Duration = Duration::from_secs(1);
 
-/// What a node needs to know to begin.
+/// The flags and addresses with which a node founds or joins a cluster.
 #[derive(Clone)]
 pub struct BootstrapOptions {
+    /// The directory that holds the volume's identity file.
     pub data_dir: PathBuf,
     /// This node's name.
     pub name: String,
@@ -60,18 +70,20 @@ pub struct BootstrapOptions {
     pub rack: String,
     /// Where other nodes reach this one; `None` if none can.
     pub address: Option<String>,
-    /// The names in `--peers`, in name order. Together they found a cluster, if this node is one of them and there is none yet.
-    /// Otherwise they are whom to ask.
+    /// The names in `--peers`, in name order. If they include this node and there is no cluster yet, they found one together.
+    /// Otherwise this node asks them about their cluster.
     pub peers: Vec<String>,
+    /// The cluster's Region. A volume of another Region is refused.
     pub region: String,
+    /// The cluster's account id. A volume of another account is refused.
     pub account_id: String,
-    /// The number of data groups.
+    /// The number of data groups of a new cluster.
     pub groups: u32,
     /// The newest level of formats that this program knows.
     pub newest_level: FormatLevel,
     /// The level with which a new cluster begins, if all founders know it; `newest_level` at most.
     pub founding_level: FormatLevel,
-    /// Where this node reaches others. It begins with the peers ([`contact_at`]).
+    /// The addresses of other nodes. At first it has only the peers, under the ids of [`contact_at`].
     pub addresses: AddressBook,
 }
 
@@ -89,23 +101,23 @@ pub enum BootstrapError {
 pub enum Outcome {
     /// The node asks its peers; the reason says what it waits for.
     Waiting(String),
-    /// The node takes no part, for this reason, and only a person can change that. Mostly the cluster knows the node's name, but the
-    /// volume is empty, or that of a node that was replaced or has left.
+    /// The node stays out of the cluster for this reason, and only a person can change that. Usually its volume is empty although
+    /// the cluster knows its name, or the volume belongs to a node that was replaced or has left.
     NotVoting(String),
     /// The node has an identity.
     Member(VolumeIdentity),
 }
 
-/// The state machine of one node.
+/// The state machine that gives one node its identity, and answers the questions of its peers about theirs.
 pub struct Bootstrap {
     options: BootstrapOptions,
     volume: Mutex<Option<VolumeIdentity>>,
-    /// Whether the volume's node takes no part any more.
+    /// Whether the volume is marked as that of a node that must stay out of the cluster.
     is_retired: AtomicBool,
     outcome: watch::Sender<Outcome>,
-    /// Made while the volume is empty in a cluster that exists. It lives and dies with this process.
+    /// A random number that identifies this process when it asks to join. It is never stored, so a restart makes another one.
     token: OnceLock<u128>,
-    /// `None` until this node has the catalog.
+    /// Which node has which name. `None` until this node has the catalog.
     seats: Mutex<Option<Seats>>,
     departure: CancellationToken,
 }
@@ -158,12 +170,13 @@ impl Bootstrap {
         &self.options.rack
     }
 
+    /// Returns a watch on how far the node is on its way to an identity.
     pub fn outcome(&self) -> watch::Receiver<Outcome> {
         self.outcome.subscribe()
     }
 
-    /// Answers a peer. Never panics, whatever the peer sends. [`applicant_in`] says which message only a member can answer, once it
-    /// has the catalog.
+    /// Answers a peer's message, and never panics on one. A request to join is told to come back later: only a member with the
+    /// catalog can grant it, and such a member picks it out first with [`applicant_in`].
     pub fn answer(&self, payload: &[u8]) -> Bytes {
         let answer = match decode::<Ask>(payload) {
             Ok(Ask::Report) => Answer::Report(self.report()),
@@ -185,8 +198,8 @@ impl Bootstrap {
 
     /// Works until the volume has an identity, and returns it.
     ///
-    /// A node that takes no part stays here, with its reason in [`Bootstrap::outcome`]. With an empty volume it goes on when it
-    /// may replace the node that it was, or when its peers turn out to be empty, too.
+    /// For a node that must stay out this does not return, and [`Bootstrap::outcome`] has the reason. A node with an empty volume
+    /// keeps asking: it may be allowed to replace its predecessor, or its peers may turn out to be empty, too.
     ///
     /// # Errors
     /// [`BootstrapError`] when the volume cannot be written.
@@ -221,7 +234,8 @@ impl Bootstrap {
         }
     }
 
-    /// Whether the cluster goes on without the node of this volume. Without an answer in time the node starts, and asks again then.
+    /// Asks the peers whether this node was replaced or has left, and retires the volume if so.
+    /// Returns `false` if no peer answers in time: the node then starts, and asks again while it runs.
     async fn has_lost_its_place(&self, transport: &dyn Transport) -> Result<bool, BootstrapError> {
         let Ok(Tenure::Over(Retirement { reason, .. })) =
             timeout(TENURE_WITHIN, self.tenure(transport)).await
@@ -233,7 +247,7 @@ impl Bootstrap {
         Ok(true)
     }
 
-    /// Notes on the volume that its node takes no part any more, for this reason. No later start does.
+    /// Marks the volume, so that its node stays out of the cluster at every later start and gives `reason`.
     ///
     /// # Errors
     /// [`BootstrapError`] when the volume cannot be written.
@@ -241,12 +255,12 @@ impl Bootstrap {
         Ok(volume::retire(&self.options.data_dir, reason)?)
     }
 
-    /// Cancelled when this process learns that its node has left the cluster, as it was asked to.
+    /// Returns a token that is cancelled when this process learns that its node was removed from the cluster on request.
     pub fn departure(&self) -> &CancellationToken {
         &self.departure
     }
 
-    /// Records that the cluster has begun, and this node's part in that is done.
+    /// Records on the volume that the founding of the cluster is complete.
     ///
     /// # Errors
     /// [`BootstrapError`] when the volume cannot be written.
@@ -262,7 +276,7 @@ impl Bootstrap {
         self.change_identity(|identity| identity.level = identity.level.max(level))
     }
 
-    /// Records the name that a node which is alone has got by its flags.
+    /// Writes the node's name to the volume, if the flags have renamed it. Only a node that is alone can be renamed.
     ///
     /// # Errors
     /// [`BootstrapError`] when the volume cannot be written.
@@ -277,6 +291,7 @@ impl Bootstrap {
         Ok(())
     }
 
+    /// Applies `change` to the identity, first on the volume and then in memory. Does nothing while the volume is empty.
     fn change_identity(
         &self,
         change: impl FnOnce(&mut VolumeIdentity),
@@ -293,14 +308,14 @@ impl Bootstrap {
         Ok(())
     }
 
-    /// The peers but for this node, in name order, each with the id by which `addresses` has it.
+    /// Returns the other peers in name order, each with the id under which the address book has it.
     fn others(&self) -> Vec<(NodeId, &str)> {
         let peers = self.options.peers.iter().enumerate();
         let peers = peers.map(|(at, peer)| (contact_at(at), peer.as_str()));
         peers.filter(|(_, peer)| *peer != self.options.name).collect()
     }
 
-    /// Logs an outcome and makes it visible, if it is another than before.
+    /// Publishes and logs an outcome, unless it is the current one.
     fn set_outcome(&self, outcome: Outcome) {
         self.outcome.send_if_modified(|held| {
             let changed = *held != outcome;
@@ -319,7 +334,7 @@ impl Bootstrap {
     }
 }
 
-/// A cluster id as people see it.
+/// Formats a cluster id for people, as a UUID.
 pub fn hex_id(cluster_id: u128) -> String {
     uuid::Uuid::from_u128(cluster_id).to_string()
 }
@@ -329,8 +344,8 @@ fn is_first(identity: &VolumeIdentity) -> bool {
     identity.node_id == node_id_at(0)
 }
 
-/// A volume belongs to one node of one cluster. Flags that say otherwise are refused. Until the cluster is founded, `--peers` has to
-/// name its founders. Later it may name any nodes.
+/// Refuses flags that name another node, Region or account than the volume's identity.
+/// Until the founding is complete, `--peers` must also name exactly the founders. Later it may name any nodes.
 fn check(identity: &VolumeIdentity, options: &BootstrapOptions) -> Result<(), IdentityError> {
     let Founding { nodes, region, account_id, .. } = &identity.founding;
     let founders: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();

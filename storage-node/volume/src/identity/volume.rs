@@ -33,9 +33,11 @@ const FILE_SIZE_BYTES_MAX: u64 = 1 << 20;
 pub struct VolumeIdentity {
     /// The node that owns the volume.
     pub name: String,
+    /// The node's id in the replica groups. No other volume ever gets it.
     pub node_id: NodeId,
-    /// 1 for a founder.
+    /// Counts the nodes that have had this name, from 1.
     pub incarnation: u64,
+    /// The plan with which the cluster began.
     pub founding: Founding,
     /// Whether every peer has stored the plan. The founder records this. The other nodes record it once they have read the
     /// cluster's row in the catalog.
@@ -47,7 +49,7 @@ pub struct VolumeIdentity {
 }
 
 impl VolumeIdentity {
-    /// The same under another name, if the node founded its cluster alone. While it is alone nobody else knows its name.
+    /// Returns the identity renamed to `name`, if the node founded its cluster alone. While it is alone nobody else knows its name.
     #[must_use]
     pub(super) fn under_name(mut self, name: &str) -> Self {
         if let [founder] = self.founding.nodes.as_mut_slice()
@@ -59,7 +61,7 @@ impl VolumeIdentity {
         self
     }
 
-    /// On one volume, the node's id and the level only grow, and a founding stays complete.
+    /// Whether this identity was written after `other`. On one volume, id and level only grow, and a founding stays complete.
     fn is_later_than(&self, other: &Self) -> bool {
         let age = |identity: &Self| (identity.node_id, identity.level, identity.complete);
         self.founding.cluster_id == other.founding.cluster_id && age(self) > age(other)
@@ -71,9 +73,9 @@ impl VolumeIdentity {
 pub struct Founding {
     /// A random number, minted by the first name.
     pub cluster_id: u128,
-    /// Never changes.
+    /// The cluster's Region. It never changes.
     pub region: String,
-    /// Never changes.
+    /// The cluster's account id. It never changes.
     pub account_id: String,
     /// The founders in name order; their ids are 1, 2, 3, …
     pub nodes: Vec<FoundingNode>,
@@ -81,9 +83,12 @@ pub struct Founding {
     pub groups: Vec<Vec<NodeId>>,
 }
 
+/// One founder in the founding plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FoundingNode {
+    /// The founder's position in name order, from 1.
     pub node_id: NodeId,
+    /// The founder's name, as in `--peers`.
     pub name: String,
     /// Its failure domain.
     pub rack: String,
@@ -93,9 +98,12 @@ pub struct FoundingNode {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum IdentityError {
+    /// A file or directory of the volume cannot be read or written.
     #[error("{path}: {source}")]
     Io {
+        /// The file or directory.
         path: PathBuf,
+        /// The error of the file system.
         #[source]
         source: io::Error,
     },
@@ -104,16 +112,36 @@ pub enum IdentityError {
         "{path}: the volume is at format level {found}, and storage-node {} knows levels up to {known}: run a newer storage-node on it",
         env!("CARGO_PKG_VERSION")
     )]
-    NewerLevel { path: PathBuf, found: FormatLevel, known: FormatLevel },
+    NewerLevel {
+        /// The identity file.
+        path: PathBuf,
+        /// The format level that the volume demands.
+        found: FormatLevel,
+        /// The newest format level that this program knows.
+        known: FormatLevel,
+    },
     /// The file is damaged, or no identity file.
     #[error("{path} is damaged ({what}): put the file back, or wipe the whole volume")]
-    Damaged { path: PathBuf, what: &'static str },
+    Damaged {
+        /// The identity file.
+        path: PathBuf,
+        /// What is wrong with it, such as `checksum`.
+        what: &'static str,
+    },
     /// The volume holds data but no identity.
     #[error("{path} holds data but no identity file: put the file back, or wipe the whole volume")]
-    DataWithoutIdentity { path: PathBuf },
+    DataWithoutIdentity {
+        /// The data directory.
+        path: PathBuf,
+    },
     /// The volume belongs to another node or cluster than the flags name.
     #[error("the volume belongs to {found}, but this node is configured as {configured}")]
-    Mismatch { found: String, configured: String },
+    Mismatch {
+        /// The node, Region and account that the volume names, in words.
+        found: String,
+        /// The node, Region and account that the flags name, in words.
+        configured: String,
+    },
 }
 
 /// The folder with the databases of other Regions, for `dev`.
@@ -121,8 +149,9 @@ pub const REGIONS: &str = "regions";
 /// The directory with the backups of `dev`, in its data directory.
 pub const BACKUPS: &str = "backups";
 
-/// The directories with the data of a node.
+/// The directory of the storage engine, in the data directory.
 pub const ENGINE: &str = "engine";
+/// The directory of the Raft log, in the data directory.
 pub const LOG: &str = "log";
 
 /// The file that says why the node of a volume takes no part any more.
@@ -131,6 +160,7 @@ const COPY: &str = "identity.copy";
 /// For reads after the first one, which has checked that the program knows the level of the volume.
 const ANY_LEVEL: FormatLevel = FormatLevel::of(u8::MAX).expect("255 is a level");
 
+/// Returns the path of the identity file in `data_dir`.
 pub fn path_in(data_dir: &Path) -> PathBuf {
     data_dir.join("identity")
 }
@@ -177,7 +207,7 @@ pub fn record_start(data_dir: &Path) -> Result<(), IdentityError> {
     Ok(())
 }
 
-/// A damaged copy counts as none.
+/// Reads `identity.copy`. A damaged copy counts as none.
 fn read_copy(
     data_dir: &Path,
     newest: FormatLevel,
@@ -272,7 +302,7 @@ pub(super) fn remove_data(data_dir: &Path) -> Result<(), IdentityError> {
     remove(data_dir, COPY, |path| fs::remove_file(path))
 }
 
-/// The directory itself stays: it may be a link to another disk, or the mount point of one.
+/// Removes the contents of a directory. The directory itself stays: it may be a link to another disk, or the mount point of one.
 fn empty_directory(path: &Path) -> io::Result<()> {
     for entry in fs::read_dir(path)? {
         let entry = entry?;
@@ -338,6 +368,7 @@ fn encode(identity: &VolumeIdentity) -> Vec<u8> {
     out
 }
 
+/// Why the bytes of an identity file cannot be decoded.
 enum Problem {
     Newer(FormatLevel),
     Damaged(&'static str),

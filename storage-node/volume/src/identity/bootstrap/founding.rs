@@ -12,6 +12,7 @@ use super::peers::{Answer, Ask, Report, Step, ask, ask_or_problem, common_level,
 use super::{Bootstrap, BootstrapError, Outcome, check, hex_id};
 
 impl Bootstrap {
+    /// Stores the founder's plan, and answers whether that has succeeded.
     pub(super) fn answer_plan(&self, plan: Founding, level: FormatLevel) -> Answer {
         match self.accept(plan, level) {
             Ok(()) => Answer::Stored,
@@ -19,6 +20,7 @@ impl Bootstrap {
         }
     }
 
+    /// Returns what this node tells its peers about its flags and its volume.
     pub(super) fn report(&self) -> Report {
         let options = &self.options;
         Report {
@@ -130,6 +132,7 @@ impl Bootstrap {
         Ok(())
     }
 
+    /// Makes the plan of a new cluster, with a random id and the reporting nodes as founders.
     pub(super) fn mint(&self, reports: &[Report], random: &dyn RandomSource) -> Founding {
         let nodes: Vec<FoundingNode> = reports
             .iter()
@@ -179,8 +182,8 @@ impl Bootstrap {
     }
 }
 
-/// What to do about a node that refuses the plan although it knew the level when it was asked: it went back to an older
-/// program meanwhile.
+/// Returns advice for a peer that refuses the plan although it knew the level when it was asked.
+/// Such a peer has gone back to an older program meanwhile.
 fn hint(level: FormatLevel) -> String {
     match level {
         FormatLevel::FIRST => String::new(),

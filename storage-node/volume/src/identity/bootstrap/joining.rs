@@ -1,8 +1,8 @@
 //! How a process with an empty volume becomes a node of a cluster that exists.
 //!
-//! It tells a member who it is, and the member asks the catalog (`cluster/membership/joining.rs`). If the name is new, the process gets an
-//! id that nobody had. If the name has a node, that one has lost its volume, and only a request by a person gives the process its
-//! place. Either way the id is for this process alone ([`Seat::token`]), and it asks until it has one.
+//! It tells a member who it is, and the member asks the catalog (`rooms/membership/src/joining.rs`). If the name is new, the process
+//! gets an id that nobody had. If the name has a node, that one has lost its volume, and only a request by a person gives the process
+//! its place. Either way the id is for this process alone ([`Seat::token`]), and it asks until it has one.
 
 use std::time::Duration;
 
@@ -25,14 +25,17 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(6);
 /// A process with an empty volume that wants to be a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Applicant {
+    /// The node name that the process asks for.
     pub name: String,
     /// Its failure domain.
     pub rack: String,
     /// Where other nodes reach it, `host:port`.
     pub address: String,
-    /// See [`Seat::token`].
+    /// The random number that identifies the process ([`Seat::token`]).
     pub token: u128,
+    /// The Region in its flags, which must be the cluster's.
     pub region: String,
+    /// The account id in its flags, which must be the cluster's.
     pub account_id: String,
     /// The newest level of formats that its program knows.
     pub newest_level: FormatLevel,
@@ -43,9 +46,11 @@ pub struct Applicant {
 pub enum Admission {
     /// It is a node of the cluster.
     Granted {
+        /// The node id and incarnation that the applicant gets.
         seat: Seat,
         /// The level of formats that its volume has to demand of its program.
         level: FormatLevel,
+        /// The cluster's founding plan, which the applicant stores on its volume.
         founding: Founding,
     },
     /// Not now, for this reason.
@@ -73,7 +78,7 @@ pub fn applicant_in(payload: &[u8]) -> Option<Applicant> {
     }
 }
 
-/// Why a process does not vote whose volume is empty, and whose name has a node.
+/// Returns the message for a process that does not vote, because its volume is empty and the cluster knows its name.
 pub fn lost_volume(name: &str, cluster_id: u128) -> String {
     format!(
         "the volume of {name} is empty, but cluster {} already exists and knows this name; \

@@ -1,4 +1,4 @@
-//! Carries the messages by which nodes notice a volume that was rolled back (ADR 0035). The module `cluster` defines their contents.
+//! Carries the messages by which nodes notice a volume that was rolled back (ADR 0035). The room `rollback` defines their contents.
 
 use bytes::Bytes;
 use stator_formats::message::{decode, encode};
@@ -12,6 +12,7 @@ use super::{Bootstrap, BootstrapError, Outcome, volume};
 /// A peer's answer to a question about volumes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LineageAnswer {
+    /// The peer's answer, in JSON.
     Said(String),
     /// The process has no volume of a member of this cluster.
     NoVolume,
@@ -22,6 +23,7 @@ pub enum LineageAnswer {
 }
 
 impl LineageAnswer {
+    /// Encodes the answer as the message to the peer that asked.
     pub fn into_bytes(self) -> Bytes {
         encode(&self.into_answer())
     }
@@ -44,6 +46,7 @@ pub fn lineage_question_in(payload: &[u8]) -> Option<String> {
     }
 }
 
+/// Sends `peer` a question about volumes, in JSON. Returns [`LineageAnswer::Silent`] if no answer comes before `deadline`.
 #[boxed]
 pub async fn ask_lineage(
     transport: &dyn Transport,

@@ -17,7 +17,7 @@ use super::seats::{Seat, Standing};
 /// How long one question to a peer may take.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Release 008d308 knows the first two. It answers [`Answer::Refused`] to the others, and does nothing.
+/// A question to a peer. Release 008d308 knows the first two; it answers [`Answer::Refused`] to the others, and does nothing.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Ask {
     Report,
@@ -41,6 +41,7 @@ pub(super) enum Ask {
     Lineage(String),
 }
 
+/// A peer's answer to an [`Ask`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Answer {
     Report(Report),
@@ -196,7 +197,7 @@ pub(super) async fn ask(transport: &dyn Transport, to: NodeId, question: &Ask) -
     ask_until(transport, to, question, Instant::now() + ASK_TIMEOUT).await
 }
 
-/// The same with another deadline.
+/// Asks a peer; `None` when no readable answer came before `deadline`.
 pub(super) async fn ask_until(
     transport: &dyn Transport,
     to: NodeId,
@@ -206,7 +207,7 @@ pub(super) async fn ask_until(
     try_ask(transport, to, question, deadline).await.ok()
 }
 
-/// The same as [`ask`], but the error says what is wrong with TLS, if that is the cause.
+/// Asks a peer. Without an answer, the error says what is wrong with TLS, if that is the cause.
 pub(super) async fn ask_or_problem(
     transport: &dyn Transport,
     to: NodeId,

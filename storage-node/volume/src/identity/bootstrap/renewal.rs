@@ -32,12 +32,15 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// The request of a damaged node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Renewal {
+    /// The cluster that the damaged volume belongs to.
     pub cluster_id: u128,
+    /// The node's name, which its successor keeps.
     pub name: String,
+    /// The id that the node gives up.
     pub node_id: NodeId,
-    /// See [`Seat::token`].
+    /// The random number that identifies the asking process ([`Seat::token`]).
     pub token: u128,
-    /// Milliseconds since 1970. The others have to have checked their data since.
+    /// When the damage was found, in milliseconds since 1970. The other nodes must have checked their data since then.
     pub found_at_millis: u64,
 }
 
@@ -115,7 +118,7 @@ impl Bootstrap {
         }
     }
 
-    /// Lets the new node of the volume take part. Its predecessor has left the mark that keeps a node out.
+    /// Removes the mark that retired the volume's previous node, so that its new node can take part.
     ///
     /// # Errors
     /// [`BootstrapError`] when the volume cannot be written.
@@ -126,6 +129,7 @@ impl Bootstrap {
         Ok(())
     }
 
+    /// Retires the old node, removes its data, and writes the identity of the new node on `seat`, in this order.
     fn begin_anew(
         &self,
         old: VolumeIdentity,

@@ -31,6 +31,7 @@ const NOBODY: NodeId = NodeId(0);
 pub struct Seats {
     /// The level of formats that a new volume has to demand of its program.
     pub level: FormatLevel,
+    /// The seat of each node name, also of the names whose node has left.
     pub by_name: BTreeMap<String, Seat>,
 }
 
@@ -68,6 +69,7 @@ impl Seat {
 /// Why a node is no longer a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Retirement {
+    /// The explanation for people, with what to do about the volume.
     pub reason: String,
     /// False if the node was replaced.
     pub is_removal: bool,
@@ -91,6 +93,7 @@ pub struct Standing {
 /// Whether the node of this volume still has its seat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Tenure {
+    /// A peer has confirmed that the node has its seat.
     Kept,
     /// The node was replaced or has left, and takes no part, for this reason.
     Over(Retirement),
@@ -108,7 +111,7 @@ pub async fn standing_of(
     standing_or_problem(transport, node, deadline).await.ok()
 }
 
-/// The same as [`standing_of`].
+/// Asks a node how it stands, like [`standing_of`], and tells a failure of TLS from silence.
 ///
 /// # Errors
 /// What is wrong with TLS, if that is why no answer came.
@@ -125,7 +128,7 @@ pub async fn standing_or_problem(
 }
 
 impl Bootstrap {
-    /// Takes over which seats the catalog has, to tell peers.
+    /// Remembers the seats of the catalog, to answer the questions of peers.
     pub fn note_seats(&self, seats: Seats) {
         *self.seats.lock() = Some(seats);
     }

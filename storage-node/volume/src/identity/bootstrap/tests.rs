@@ -1,3 +1,5 @@
+//! Tests of how volumes found a cluster, join one, or stay out.
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
@@ -21,7 +23,7 @@ struct Loopback {
 }
 
 impl Loopback {
-    /// What the catalog says to an applicant, in place of `cluster/membership/joining.rs`.
+    /// What the catalog says to an applicant, in place of `rooms/membership/src/joining.rs`.
     fn admission(&self, applicant: &Applicant) -> Option<Admission> {
         let (seat, founding) = self.admitted.lock().clone()?;
         Some(if seat.token == Some(applicant.token) {
