@@ -45,11 +45,12 @@ const RAISE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long it may take to ask all nodes and to change the catalog.
 const NODES_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The admin API of one node.
 pub struct Admin {
     database: Arc<OnceLock<Arc<Database>>>,
     bootstrap: Arc<Bootstrap>,
     guard: Arc<Guard>,
-    /// The databases of other Regions, which `dev` has beside `cluster`.
+    /// The databases of other Regions, which `dev` has beside `database`.
     others: Option<Arc<dyn RegionalDatabases>>,
     caches: Caches,
 
@@ -57,7 +58,7 @@ pub struct Admin {
 }
 
 impl Admin {
-    /// The admin API in front of `cluster`, which may be filled in later.
+    /// Creates the admin API in front of `database`, which may be filled in later.
     pub fn new(
         database: Arc<OnceLock<Arc<Database>>>,
         bootstrap: Arc<Bootstrap>,
@@ -261,6 +262,7 @@ fn refuse(error: &ApiError) -> Response {
 
 /// An error that is not one of DynamoDB's.
 fn plain(status: StatusCode, message: &str) -> Response {
+    /// The JSON body of the error.
     #[derive(Serialize)]
     struct Message<'a> {
         message: &'a str,

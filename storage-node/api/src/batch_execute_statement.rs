@@ -49,6 +49,7 @@ struct Answer {
     consumed: Consumed,
 }
 
+/// Why one statement of a batch has failed.
 struct Failure {
     error: ApiError,
     /// Whether the statement itself is right and only does not fit the stored item.

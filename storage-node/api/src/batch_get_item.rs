@@ -142,7 +142,7 @@ async fn read_table(
     Ok(answer)
 }
 
-/// Unprocessed keys take at most about `request_bytes`. Without room for them, the whole body would be copied to a larger buffer.
+/// Writes the answer. Its buffer also has `request_bytes` for the unprocessed keys, so that the body is not copied to a larger one.
 fn response(
     reads: &[TableRead],
     answers: &[TableAnswer],

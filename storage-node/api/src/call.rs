@@ -115,7 +115,7 @@ impl<'a> Gate<'a> {
         self.call.table_name(given)
     }
 
-    /// `resource` is an ARN, or `*`.
+    /// Checks that the caller may do `action` on `resource`, which is an ARN or `*`.
     ///
     /// # Errors
     /// AccessDeniedException.
@@ -140,6 +140,8 @@ impl<'a> Gate<'a> {
         self.pass(self.authorizer.on_resource(action, resource, facts, table.as_deref()))
     }
 
+    /// Checks that the caller may do `action` on the table `name`.
+    ///
     /// # Errors
     /// AccessDeniedException.
     pub(super) fn authorize_table(
@@ -159,7 +161,7 @@ impl<'a> Gate<'a> {
         self.check(Permission { action, table: name, index: None, facts })
     }
 
-    /// `resource` is the ARN of a scalable target, or `*`.
+    /// Checks that the caller may do `action` on `resource`, which is the ARN of a scalable target or `*`.
     pub(super) fn authorize_target(
         &self,
         action: &str,
@@ -179,7 +181,7 @@ impl<'a> Gate<'a> {
         self.pass(self.authorizer.on_resource(action, resource, facts, rules.as_ref()))
     }
 
-    /// The node reaches the object store with its own credentials, so it checks the caller's right to the files itself.
+    /// Checks that the caller may read files in `bucket`. The store cannot check that, because the node uses its own credentials.
     pub(super) fn authorize_input(
         &self,
         bucket: &str,
@@ -189,7 +191,7 @@ impl<'a> Gate<'a> {
         self.authorize("s3:GetObject", &format!("arn:aws:s3:::{bucket}/{prefix}*"))
     }
 
-    /// See [`Self::authorize_input`].
+    /// Checks that the caller may write files into `bucket`. The store cannot check that, because the node uses its own credentials.
     pub(super) fn authorize_output(
         &self,
         bucket: &str,
@@ -217,6 +219,7 @@ impl<'a> Gate<'a> {
         self.pass(self.authorizer.on_table(&permission, rules))
     }
 
+    /// Fails the first try on a table that this catalog lacks, unless an administrator calls.
     /// The handler might find the table in a newer catalog, with a policy that this check has not seen.
     fn note_unknown_table(&self) -> Result<(), ApiError> {
         if self.is_first_try && !self.call.requester.identity.is_administrator() {
@@ -225,7 +228,8 @@ impl<'a> Gate<'a> {
         Ok(())
     }
 
-    /// For a request that continues after a refusal. Call it before any effect.
+    /// Returns a refusal of the first try, so that the request runs again on the newest catalog.
+    /// A request that continues after a refusal calls it before any effect.
     pub(super) fn retry_if_refused(&self) -> Result<(), ApiError> {
         self.checks.lock().refusal.clone().filter(|_| self.is_first_try).map_or(Ok(()), Err)
     }
@@ -289,7 +293,7 @@ impl<'a> Gate<'a> {
     }
 }
 
-/// An empty set of permissions proves nothing. The parsers refuse empty batches and transactions first.
+/// Returns the error for a request that needs no permission, which would prove nothing. The parsers refuse such requests first.
 fn nothing_to_authorize() -> ApiError {
     ApiError::internal("the request names no table to authorise")
 }

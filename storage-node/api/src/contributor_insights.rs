@@ -31,7 +31,7 @@ pub(super) async fn describe(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     Ok(insights.to_json().into())
 }
 
-/// The token names the table and the index after which the page begins, in the order of names.
+/// Answers ListContributorInsights. The token names the table and the index after which the page begins, in the order of names.
 pub(super) async fn list(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = ListContributorInsightsRequest::parse(gate.body())?;
     let call = gate.authorize(Operation::ListContributorInsights.action(), "*")?;

@@ -10,7 +10,7 @@ use tokio::time::timeout_at;
 
 use super::call::{Call, Gate};
 
-/// `dev` answers only when the name is free, because test suites create the same table again at once.
+/// Answers DeleteTable. `dev` answers only when the name is free, because test suites create the same table again at once.
 pub(super) async fn run(gate: &Gate<'_>, is_dev: bool) -> Result<Bytes, ApiError> {
     let request = DeleteTableRequest::parse(gate.body())?;
     let name = gate.table_name(&request.table_name)?;

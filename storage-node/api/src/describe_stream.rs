@@ -79,7 +79,7 @@ async fn whole_lineage(
     }
 }
 
-/// `inherited` is the parent if that lies in another partition.
+/// Describes one shard. `inherited` is its parent if that lies in another partition.
 fn shard(partition_id: u64, outcome: &ShardOutcome, inherited: Option<String>) -> Shard {
     let parent = outcome.parent_start_millis;
     Shard {

@@ -17,7 +17,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     Ok(DescribeTableResponse { table: call.database.tables.describe(&table) }.to_json().into())
 }
 
-/// Whoever waits for a restored table asks for it until it is active. If it is gone, that is the place to say why.
+/// Adds to `error` why the table's restore has failed, if it has. A client that waits for the table learns the reason here.
 fn with_failed_restore(gate: &Gate<'_>, mut error: ApiError, given: &str) -> ApiError {
     let name = table_name_of(given);
     let Ok(call) = gate.authorize_table(Operation::DescribeTable.action(), name) else {

@@ -20,16 +20,25 @@ use tokio::time::Instant;
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(1);
 const NO_CLUSTER: &str = "This node is starting, or is not part of a cluster yet";
 
+/// Authenticates the callers of a node, and records their requests in the audit log.
 pub struct Guard {
     /// Empty until the node is part of a cluster. Its identities also serve the other Regions of `dev`.
     pub database: Arc<OnceLock<Arc<Database>>>,
+    /// Verifies the signatures of requests.
     pub authenticator: Authenticator,
+    /// Receives the events of requests.
     pub audit: AuditLog,
+    /// Owns the tasks that requests start.
     pub tasks: TaskOwner,
+    /// The clock for the age of signatures and sessions.
     pub clock: SharedClock,
+    /// The node's own Region.
     pub region: String,
+    /// The cluster's account id, twelve digits.
     pub account_id: String,
+    /// Whether plain text is refused, except for the health check.
     pub requires_tls: bool,
+    /// Whether the node runs as `dev`.
     pub is_dev: bool,
 }
 
@@ -42,11 +51,12 @@ impl Guard {
         self.database.get().ok_or_else(|| ApiError::unavailable(NO_CLUSTER))
     }
 
+    /// Whether the node has no credentials file, and so accepts any caller.
     pub(super) fn takes_any_caller(&self) -> bool {
         self.authenticator.credentials_file().is_none()
     }
 
-    /// Their ARNs.
+    /// Returns the ARNs of the administrators.
     pub(super) fn administrators(&self) -> Vec<String> {
         let principals = match self.authenticator.credentials_file() {
             Some(file) => file.principals(),
@@ -55,7 +65,7 @@ impl Guard {
         principals.iter().map(|principal| principal.arn(&self.account_id)).collect()
     }
 
-    /// A key that another node has just issued is valid here at once.
+    /// Verifies a request's signature. After an unknown key it retries on the newest catalog, so a new key is valid here at once.
     pub(super) async fn authenticate<'r>(
         &self,
         service: Service,
@@ -73,12 +83,13 @@ impl Guard {
         }
     }
 
-    /// Returns whether the catalog is the newest now.
+    /// Fetches the newest catalog, for a second at most. Returns whether that has succeeded.
     pub(super) async fn catch_up(&self) -> bool {
         let Some(database) = self.database.get() else { return false };
         Box::pin(database.identities.confirm(Instant::now() + CATCH_UP_WITHIN)).await.is_ok()
     }
 
+    /// Returns a guard that records `event` as cancelled, unless the request finishes or discards it.
     pub(super) fn pending(&self, event: Event) -> PendingEvent<'_> {
         let message = "The client disconnected. The request may have taken effect.".to_owned();
         let error =
@@ -86,7 +97,7 @@ impl Guard {
         PendingEvent { log: &self.audit, event: Some(Event { error, ..event }) }
     }
 
-    /// `requester` is `None` if authentication has failed.
+    /// Begins the audit event of a request. `requester` is `None` if authentication has failed.
     pub(super) fn event(&self, requester: Option<&Requester>, parts: &Parts) -> Event {
         match requester {
             Some(requester) => requester.event(&self.region, &self.account_id),
@@ -120,7 +131,7 @@ impl PendingEvent<'_> {
         }
     }
 
-    /// For a request that records a fuller event itself.
+    /// Records nothing, for a request that records a fuller event itself.
     pub(super) fn discard(mut self) {
         self.event = None;
     }

@@ -33,7 +33,7 @@ impl Call<'_> {
     }
 }
 
-/// Returns how long it has waited for the `bytes`.
+/// Adds `bytes` to a reservation. Returns how long it has waited for them.
 ///
 /// # Errors
 /// ThrottlingException.

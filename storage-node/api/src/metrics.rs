@@ -21,12 +21,14 @@ pub struct ApiMetrics {
     seconds: Family<Kind, Histogram, fn() -> Histogram>,
 }
 
+/// The labels of the count of requests.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct Outcome {
     operation: &'static str,
     code: &'static str,
 }
 
+/// The label of the histogram of latency.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct Kind {
     operation: &'static str,

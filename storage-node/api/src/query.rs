@@ -59,7 +59,8 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     Ok(answer)
 }
 
-/// Policies read the key condition, so validating first saves parsing it twice. A denial still precedes a validation error.
+/// Validates and authorises a Query. Policies read the key condition, so validating first saves parsing it twice.
+/// A denial still precedes a validation error.
 fn authorize<'a>(gate: &Gate<'a>) -> Result<(Call<'a>, ValidatedQuery), ApiError> {
     let parse = || QueryRequest::parse(gate.body());
     match Authorized::new(parse()?, |_| Ok(()))?.validate() {

@@ -8,6 +8,7 @@ use stator_model::operations::{Operation, UnbuiltRequest};
 use super::call::Gate;
 use super::request::newest_catalog;
 
+/// The member of the request that names the table.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Named {

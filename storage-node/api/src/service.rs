@@ -92,6 +92,7 @@ pub struct Api {
 }
 
 impl Api {
+    /// Creates a port that answers the DynamoDB API only. `others` has the databases of other Regions, for `dev`.
     pub fn new(
         guard: Arc<Guard>,
         front: Front,
@@ -123,6 +124,7 @@ impl Api {
         Self { memory, ..self }
     }
 
+    /// Sets what the port answers beside the DynamoDB API.
     #[must_use]
     pub fn at(mut self, port: Port) -> Self {
         self.console.has_admin_api = matches!(port, Port::Dev(Some(_)) | Port::Admin(_));
@@ -169,7 +171,7 @@ impl Api {
         response
     }
 
-    /// An answer tells the client more than a closed connection would.
+    /// Refuses a request without TLS. An answer tells the client more than a closed connection would.
     async fn refuse_plain_text(&self, parts: &Parts) -> Response<Full<Bytes>> {
         let error = ApiError::new(
             ErrorCode::AccessDeniedException,
@@ -222,7 +224,8 @@ impl Api {
         Some(Box::pin(self.administer(admin?, request)).await)
     }
 
-    /// An operator must reach an overloaded node, and the admin API also changes things. So its answers count, and are never dropped.
+    /// Answers a request of the admin API. The answer counts against the memory budget, but is never dropped:
+    /// an operator must reach an overloaded node, and the request may have changed something.
     async fn administer(
         &self,
         admin: &Router,
@@ -239,7 +242,7 @@ impl Api {
         Response::from_parts(parts, Full::new(memory.attach(body.to_bytes())))
     }
 
-    /// Other websites may call DynamoDB only, because administration takes no signature in `dev`.
+    /// Whether a request may reach the admin API of `dev`. Other websites may not, because that API takes no signature.
     fn may_administer_dev(&self, parts: &Parts) -> bool {
         parts.uri.path().starts_with("/v1/")
             && !stator_console::is_from_other_site(&parts.headers)

@@ -19,6 +19,7 @@ const CHECKSUM_LEN: usize = 8;
 /// in the developer guide prints an iterator from its 380th character on.
 const PLACE_LEN: usize = 502;
 
+/// The place in a shard that an iterator stands for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ShardPlace {
     /// Prefix of the table's keys.

@@ -24,7 +24,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     change_table(gate, Operation::UpdateTable, &request.table_name, message).await
 }
 
-/// The other Region trusts this one, and does not know the caller. So this one checks the rights to the replica.
+/// Checks the caller's rights to the replicas that a request changes. Their Regions trust this one, and do not know the caller.
 fn authorize_replicas(gate: &Gate<'_>, request: &UpdateTableRequest) -> Result<(), ApiError> {
     let name = gate.table_name(&request.table_name)?;
     for update in &request.replica_updates {

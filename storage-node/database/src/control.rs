@@ -29,6 +29,7 @@ use stator_tables::unsupported::UnsupportedSettings;
 use stator_transfers::plan::plan_transfer;
 use tokio::time::Instant;
 
+/// Runs the operations that change the catalog, on the leader of the meta group.
 pub struct Control {
     cluster: Arc<Cluster>,
     archive: Arc<Archive>,

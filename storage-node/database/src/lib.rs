@@ -1,4 +1,6 @@
-//! [`Database`]: the core and all rooms of a node, put together.
+//! Puts the core and all rooms of a node together.
+//!
+//! [`Database`] builds and starts the rooms, and hands each message of another node to the room that does its work.
 
 mod control;
 mod options;
@@ -45,28 +47,51 @@ pub use self::options::{DatabaseMetrics, DatabaseOptions};
 
 /// A node's handle to the database. The APIs call its rooms.
 pub struct Database {
+    /// The core that all rooms share: catalog, groups, routing, clock and tasks.
     pub cluster: Arc<Cluster>,
+    /// Decodes, confirms and changes IAM identities.
     pub identities: Arc<Identities>,
+    /// Admits and charges requests, measures the traffic of partitions, and counts hot keys.
     pub throughput: Arc<Throughput>,
+    /// Books the units and bytes of each table and day.
     pub usage: Arc<UsageMeter>,
+    /// Writes and reads single items, and reads the pages of Query and Scan.
     pub items: Arc<Items>,
+    /// Writes or reads several items, all or none.
     pub transactions: Arc<Transactions>,
+    /// Serves DynamoDB Streams.
     pub streams: Arc<Streams>,
+    /// Uploads the changes and items of partitions to the backup store.
     pub archive: Arc<Archive>,
+    /// Creates, changes, describes and deletes tables.
     pub tables: Arc<Tables>,
+    /// Measures consumption, and changes the capacity of tables.
     pub auto_scaler: Arc<AutoScaler>,
+    /// Delivers changes to global indexes, and backfills new ones.
     pub indexes: Arc<Indexes>,
+    /// Fetches the changes of global tables from other Regions, and answers their calls.
     pub global: Arc<GlobalTables>,
+    /// Runs backups, point-in-time recovery and restores.
     pub backups: Arc<Backups>,
+    /// Runs exports, imports and bulk puts.
     pub transfers: Arc<Transfers>,
+    /// Splits, moves and merges partitions.
     pub reshape: Arc<Reshaper>,
+    /// Counts the items and bytes of tables.
     pub sizes: Arc<SizeCounter>,
+    /// Raises the format level.
     pub formats: Arc<Formats>,
+    /// Adds and removes nodes and groups, and places replicas.
     pub membership: Arc<Membership>,
+    /// Watches clocks, disks and gray failures, and moves leaderships.
     pub health: Arc<Health>,
+    /// Finds damaged data, and repairs it.
     pub scrubber: Arc<Scrubber>,
+    /// Notices volumes that were rolled back.
     pub rollbacks: Arc<Rollbacks>,
+    /// Builds this node's report, readiness and gauges.
     pub status: Arc<Status>,
+    /// Hands each change of the catalog to the room that plans it.
     pub control: Arc<Control>,
     encryption: Arc<Encryption>,
     /// The rooms that have hooks, in the order in which they start.
@@ -86,6 +111,7 @@ impl Database {
         }))
     }
 
+    /// Starts the background work: the task that follows the catalog, the loops of each group, and those of the rooms.
     pub fn start(&self) {
         let cluster = &self.cluster;
         cluster.run("follow catalog", cluster, async |cluster| cluster.follow_catalog().await);
@@ -94,7 +120,7 @@ impl Database {
         self.started.iter().for_each(|room| Arc::clone(room).start());
     }
 
-    /// A room gets only the rooms that it calls, so the order of these lines is the order of the layers.
+    /// Builds all rooms. A room gets only the rooms that it calls, so the order of these lines is the order of the layers.
     #[expect(clippy::too_many_lines, reason = "one list of all rooms")]
     fn assemble(cluster: Arc<Cluster>, options: DatabaseOptions) -> Self {
         let DatabaseOptions { upkeep, metrics, second_store, recovery_days, scratch, .. } = options;
@@ -203,6 +229,7 @@ impl Rooms for Database {
     }
 }
 
+/// Collects the rooms that have hooks, in the order in which they are built.
 #[derive(Default)]
 struct Started(Vec<Arc<dyn Room>>);
 
@@ -213,6 +240,7 @@ impl Started {
     }
 }
 
+/// Builds the core, and hosts the groups that are already running.
 fn open_core(options: &DatabaseOptions, catalog: Catalog, rooms: Weak<dyn Rooms>) -> Arc<Cluster> {
     let volume = options.identity.level.number().into();
     let cluster = Arc::new(Cluster {

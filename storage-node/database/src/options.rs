@@ -31,15 +31,19 @@ use stator_volume::checked_clock::CheckedClock;
 use stator_volume::disk::Disk;
 use stator_volume::identity::VolumeIdentity;
 
+/// The parts and settings from which a node builds its database.
 pub struct DatabaseOptions {
+    /// Who this node is, as its volume says.
     pub identity: VolumeIdentity,
     /// This node's failure domain, as configured.
     pub rack: String,
+    /// The open storage engine, which all groups share.
     pub engine: Arc<dyn Engine>,
     /// The disk that holds the engine.
     pub disk: Disk,
     /// The groups that live on this node.
     pub replication: Replication,
+    /// Sends messages to other nodes.
     pub transport: Arc<dyn Transport>,
     /// The clock that the groups take their timestamps from.
     pub clock: Arc<CheckedClock>,
@@ -47,12 +51,15 @@ pub struct DatabaseOptions {
     pub random: Arc<dyn RandomSource>,
     /// Owner of background work.
     pub tasks: TaskOwner,
+    /// Which throughput limits the node enforces.
     pub throttling: Throttling,
     /// Whether settings that this version does not act on are refused or stored.
     pub unsupported_settings: UnsupportedSettings,
     /// How long a read of a global index waits at most for changes that were acknowledged before it.
     pub index_wait: Duration,
+    /// The master keys and the key service.
     pub keys: Arc<KeySource>,
+    /// The intervals and limits of background work.
     pub upkeep: Upkeep,
     /// The newest level of formats that this program knows.
     pub newest_level: FormatLevel,
@@ -64,9 +71,11 @@ pub struct DatabaseOptions {
     pub second_store: SecondStoreOptions,
     /// Days of recovery for tables that never set it.
     pub recovery_days: Option<u32>,
+    /// When to back up all tables, and which of these backups to keep. `None` for no scheduled backups.
     pub backup_schedule: Option<BackupSchedule>,
     /// An existing directory for data that does not fit into memory for a while.
     pub scratch: PathBuf,
+    /// The metrics of the rooms, already registered.
     pub metrics: DatabaseMetrics,
     /// All metrics of the node.
     pub registry: Arc<Registry>,
@@ -87,6 +96,7 @@ pub struct DatabaseMetrics {
 }
 
 impl DatabaseMetrics {
+    /// Creates the metrics of all rooms, and registers them with the node's registry.
     pub fn register(registry: &mut Registry) -> Self {
         let surveyed = Surveyed::default();
         registry.register_collector(Box::new(surveyed.clone()));

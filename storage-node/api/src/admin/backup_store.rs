@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::{NODES_TIMEOUT, Permitted, answer_with, ask_another};
 
+/// The query string of a check of the backup store.
 #[derive(Debug, Deserialize)]
 pub(super) struct CheckQuery {
     #[serde(default)]

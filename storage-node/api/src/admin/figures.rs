@@ -30,6 +30,7 @@ const KEYS_MAX: u64 = 100;
 /// How long a request waits for the newest catalog. Hot keys matter most when the cluster is in trouble.
 const NEWEST_WITHIN: Duration = Duration::from_secs(2);
 
+/// The query string of a request for hot keys.
 #[derive(Deserialize)]
 pub(super) struct HotKeysQuestion {
     index: Option<String>,
@@ -37,6 +38,7 @@ pub(super) struct HotKeysQuestion {
     limit: Option<u64>,
 }
 
+/// The query string of a request for usage.
 #[derive(Deserialize)]
 pub(super) struct UsageQuestion {
     table: Option<String>,

@@ -28,6 +28,7 @@ pub struct Caches {
 }
 
 impl Caches {
+    /// Creates the client for the ops ports in `names`, each `host:port`.
     pub fn new(names: Vec<String>, tasks: &TaskOwner) -> Self {
         let options = ClientOptions { idle_connections_max: 2, ..ClientOptions::default() };
         Self { names, client: HttpClient::new(options, tasks) }
@@ -63,7 +64,7 @@ impl Caches {
     }
 }
 
-/// A process with an IPv4 and an IPv6 address must count once.
+/// Keeps the IPv4 addresses if there are any, and otherwise those of IPv6. A process that has both must count once.
 fn of_one_family(addresses: BTreeSet<SocketAddr>) -> impl Iterator<Item = SocketAddr> {
     let has_ipv4 = addresses.iter().any(SocketAddr::is_ipv4);
     addresses.into_iter().filter(move |address| address.is_ipv4() == has_ipv4).take(ADDRESSES_MAX)

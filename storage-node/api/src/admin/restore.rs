@@ -31,6 +31,7 @@ type Outcome = Result<RestoreClusterResponse, ApiError>;
 #[derive(Default)]
 pub(super) struct ClusterRestore(Mutex<Option<Pending>>);
 
+/// A restore of a cluster that was begun, with its request and its shared outcome.
 struct Pending {
     request: RestoreClusterRequest,
     outcome: Shared<BoxFuture<'static, Outcome>>,
@@ -38,7 +39,7 @@ struct Pending {
 }
 
 impl ClusterRestore {
-    /// `start` begins the work, which must go on without being polled.
+    /// Returns the outcome of the pending restore for `request`, or of a new one. `start` begins work that must go on without polling.
     async fn join_or_start(
         &self,
         request: RestoreClusterRequest,
@@ -69,6 +70,7 @@ impl ClusterRestore {
     }
 }
 
+/// The query string that names the location to search for recoverable tables.
 #[derive(Debug, Deserialize)]
 pub(super) struct At {
     location: String,
@@ -83,6 +85,7 @@ pub(super) async fn restore_table(
     answer(database.backups.restore_from_location(&request, deadline).await)
 }
 
+/// The query string of a request about a restored table.
 #[derive(Debug, Deserialize)]
 pub(super) struct Question {
     table: String,

@@ -163,6 +163,7 @@ impl<'a> Source<'a> {
     }
 }
 
+/// Reads the pages of one statement from its table or index.
 struct Reader<'a> {
     call: &'a Call<'a>,
     source: &'a Source<'a>,

@@ -21,7 +21,7 @@ pub(super) struct Trail {
 }
 
 impl Api {
-    /// `None` for reads, which show nothing to a client that has left.
+    /// Begins the event that is recorded even if the client hangs up. `None` for reads, which show nothing to a client that has left.
     pub(super) fn pending_write(
         &self,
         operation: Operation,
@@ -41,7 +41,7 @@ impl Api {
         })
     }
 
-    /// Gives the answer a request id, if it needs one for its event.
+    /// Records a request in the audit log. Gives the answer a request id, if the event needs one.
     pub(super) fn audit(
         &self,
         operation: Operation,

@@ -16,6 +16,7 @@ use super::Api;
 use crate::call::Gate;
 use crate::request::newest_catalog;
 
+/// The error of a call of Application Auto Scaling, with its HTTP status.
 struct Refused {
     status: StatusCode,
     failure: Failure,

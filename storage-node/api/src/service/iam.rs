@@ -27,6 +27,7 @@ struct Execution {
     request_id: RequestId,
 }
 
+/// The error of a call of IAM or STS, with its HTTP status.
 struct QueryError {
     status: StatusCode,
     failure: Failure,
@@ -119,7 +120,7 @@ impl Execution {
         executed.map_err(|_| ApiError::unavailable("This node is stopping"))?
     }
 
-    /// Authorises by the same identities that it reads and changes.
+    /// Executes the call. It is authorised by the same identities that it reads and changes.
     fn execute(&mut self, keys: &KeyDirectory) -> Result<Answer, QueryError> {
         let (guard, now) = (&*self.guard, self.guard.now());
         self.requester.refresh(keys, now)?;

@@ -67,7 +67,7 @@ impl Api {
         Ok(poll.seal(caller.secret.as_ref().map(|secret| secret.secret()), salt, &answer))
     }
 
-    /// No policy can grant the snapshot, because it has every secret.
+    /// Authenticates a poll, and refuses all but administrators. No policy can grant the snapshot, because it has every secret.
     async fn administrator<'r>(
         &self,
         parts: &'r Parts,
