@@ -38,15 +38,18 @@ const SYSTEM_CA_FILE: &str = "/etc/ssl/certs/ca-certificates.crt";
 #[derive(Debug, Parser)]
 #[command(name = "storage-node", version)]
 pub struct Cli {
+    /// The command to run.
     #[command(subcommand)]
     pub command: Command,
     /// Wording of error messages for which DynamoDB has two: `classic` or `current`. Use the same on all nodes of a cluster.
     #[arg(long, env = "STATOR_WORDING", default_value_t = Wording::Current, global = true)]
     pub wording: Wording,
+    /// Flags for logs and traces.
     #[command(flatten)]
     pub telemetry: TelemetryArgs,
 }
 
+/// The commands of the program.
 #[derive(Debug, Subcommand)]
 #[expect(clippy::large_enum_variant, reason = "a process has one")]
 pub enum Command {
@@ -97,6 +100,7 @@ pub struct AdminArgs {
 /// Flags of `raise-formats`.
 #[derive(Debug, Args)]
 pub struct RaiseFormatsArgs {
+    /// The node to ask, and the key to sign with.
     #[command(flatten)]
     pub admin: AdminArgs,
     /// The format level to raise the cluster to. Default: the newest that this program knows.
@@ -109,6 +113,7 @@ pub struct RaiseFormatsArgs {
 pub struct ReplaceNodeArgs {
     /// Name of the node that has lost its volume, as in `--peers`.
     pub name: String,
+    /// The node to ask, and the key to sign with.
     #[command(flatten)]
     pub admin: AdminArgs,
 }
@@ -121,6 +126,7 @@ pub struct ChooseStateArgs {
     /// Erase the data of nodes that have another history or do not answer. Their replicas are rebuilt.
     #[arg(long)]
     pub discard: bool,
+    /// The node to ask, and the key to sign with.
     #[command(flatten)]
     pub admin: AdminArgs,
 }
@@ -133,6 +139,7 @@ pub struct RemoveNodeArgs {
     /// Return as soon as the removal has begun.
     #[arg(long)]
     pub no_wait: bool,
+    /// The node to ask, and the key to sign with.
     #[command(flatten)]
     pub admin: AdminArgs,
 }
@@ -142,6 +149,7 @@ pub struct RemoveNodeArgs {
 pub struct KeepNodeArgs {
     /// Name of the node.
     pub name: String,
+    /// The node to ask, and the key to sign with.
     #[command(flatten)]
     pub admin: AdminArgs,
 }
@@ -152,6 +160,7 @@ pub struct ScrubArgs {
     /// Return as soon as the nodes have begun.
     #[arg(long)]
     pub no_wait: bool,
+    /// The node to ask, and the key to sign with.
     #[command(flatten)]
     pub admin: AdminArgs,
 }
@@ -199,16 +208,22 @@ pub struct DevArgs {
     /// Throughput limits to enforce. By default `dev` enforces none, so that it does not slow local programs down.
     #[arg(long, env = "STATOR_THROTTLING", value_enum, default_value_t = Throttling::Off)]
     pub throttling: Throttling,
+    /// Flags for TLS towards clients, identity providers and the audit log.
     #[command(flatten)]
     pub access: AccessArgs,
+    /// Flags for the memory of requests in flight.
     #[command(flatten)]
     pub memory: MemoryArgs,
+    /// Flags for the console.
     #[command(flatten)]
     pub console: ConsoleArgs,
+    /// Flags for backups and recovery.
     #[command(flatten)]
     pub backups: BackupArgs,
+    /// Flags for encryption at rest.
     #[command(flatten)]
     pub keys: stator_keys::KeyArgs,
+    /// Flags for background work.
     #[command(flatten)]
     pub upkeep: UpkeepArgs,
 }
@@ -269,6 +284,7 @@ pub struct UpkeepArgs {
 }
 
 impl UpkeepArgs {
+    /// Returns the intervals and limits that the flags set, with defaults for those that have no flag.
     #[must_use]
     pub fn upkeep(self) -> Upkeep {
         Upkeep {
@@ -363,16 +379,22 @@ pub struct ServeArgs {
     /// DynamoDB's own limits for partitions and on-demand tables.
     #[arg(long, env = "STATOR_THROTTLING", value_enum, default_value_t = Throttling::Configured)]
     pub throttling: Throttling,
+    /// Flags for TLS towards clients, identity providers and the audit log.
     #[command(flatten)]
     pub access: AccessArgs,
+    /// Flags for the memory of requests in flight.
     #[command(flatten)]
     pub memory: MemoryArgs,
+    /// Flags for the console.
     #[command(flatten)]
     pub console: ConsoleArgs,
+    /// Flags for backups and recovery.
     #[command(flatten)]
     pub backups: BackupArgs,
+    /// Flags for encryption at rest.
     #[command(flatten)]
     pub keys: stator_keys::KeyArgs,
+    /// Flags for background work.
     #[command(flatten)]
     pub upkeep: UpkeepArgs,
 }
@@ -380,6 +402,7 @@ pub struct ServeArgs {
 /// One node in `--peers`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
+    /// The node's name, as in its own `--node-name`.
     pub name: String,
     /// Its RPC port, `host:port`. Every connect looks the host up again.
     pub address: String,
@@ -406,32 +429,41 @@ pub enum ConfigError {
         "dev accepts any caller, so it listens on loopback only, not on {0}; add --allow-remote, or use serve"
     )]
     NotLoopback(IpAddr),
+    /// `--peers` has this name twice.
     #[error("--peers names {0} twice")]
     PeerTwice(String),
+    /// Neither `--peers` nor `--address` says where other nodes reach the node of this name.
     #[error(
         "--peers does not name this node, {0}, and --address does not say where others reach it"
     )]
     NotAPeer(String),
+    /// The RPC port would be open with neither `--tls-dir` nor `--insecure`.
     #[error(
         "the RPC port needs --tls-dir or --insecure; --no-rpc closes it only while --peers names no other node"
     )]
     RpcUnsecured,
+    /// This account id is not twelve digits.
     #[error("--account-id must be twelve digits, not {0:?}")]
     AccountId(String),
+    /// This Region is empty, or has other characters than letters, digits and dashes.
     #[error("--region must be letters, digits and dashes, not {0:?}")]
     Region(String),
-    /// The same URL on two servers is refused, too: a restore tells the stores apart by their URLs.
+    /// The URLs of the second store and of the first overlap. Different servers do not help: a restore tells stores apart by URL.
     #[error(
         "--backup-copy-store {0} and --backup-store {1} overlap; choose another bucket or folder, even if the servers differ"
     )]
     MirrorInStore(String, String),
+    /// A second store is given without a first one.
     #[error("--backup-copy-store copies the backups in --backup-store, which is not given")]
     CopiesOfNothing,
+    /// A backup schedule is given without a backup store.
     #[error("--backup-schedule needs --backup-store")]
     ScheduleWithoutStore,
 }
 
 impl DevArgs {
+    /// Checks the address, the stores, the Region and the account.
+    ///
     /// # Errors
     /// [`ConfigError`].
     pub fn validate(&self) -> Result<(), ConfigError> {

@@ -15,23 +15,33 @@ pub enum StartError {
     /// The port is taken, or the process may not use it.
     #[error("cannot listen on {address}: {source}; choose another address with {flag}")]
     Listen {
+        /// The flag that sets the address.
         flag: &'static str,
+        /// The address that cannot be bound.
         address: SocketAddr,
+        /// The error of the operating system.
         #[source]
         source: io::Error,
     },
     /// The data directory cannot be used.
     #[error("{path}: {source}")]
     DataDir {
+        /// The file or directory that cannot be used.
         path: PathBuf,
+        /// The error of the file system.
         #[source]
         source: io::Error,
     },
+    /// Another process holds the lock of the data directory.
     #[error("{path} is in use by another storage-node process")]
-    InUse { path: PathBuf },
+    InUse {
+        /// The data directory.
+        path: PathBuf,
+    },
     /// The credentials file cannot be used.
     #[error(transparent)]
     Credentials(#[from] stator_kit::access::CredentialsError),
+    /// The audit log cannot be started.
     #[error(transparent)]
     Audit(#[from] stator_audit::StartError),
     /// The certificates cannot be used.

@@ -300,7 +300,7 @@ fn log_no_rpc(args: &ServeArgs) {
     }
 }
 
-/// Several data groups for each node, so that leaders spread evenly, and so does the load of a lost node.
+/// Returns the number of data groups of a new cluster: several for each node, so that leaders and a lost node's traffic spread evenly.
 fn default_groups(nodes: usize) -> u32 {
     u32::try_from(nodes.saturating_mul(GROUPS_PER_NODE).clamp(4, GROUPS_MAX)).unwrap_or(u32::MAX)
 }

@@ -103,7 +103,7 @@ impl Node {
         Self::start_beside(options, seams, None).await
     }
 
-    /// `regions` connects a Region of `dev` with the others in its process.
+    /// Starts a node like [`Self::start`]. `regions` connects a Region of `dev` with the others in its process.
     async fn start_beside(
         mut options: NodeOptions,
         seams: Seams,
@@ -221,7 +221,7 @@ impl Node {
         self.stop(false).await;
     }
 
-    /// The same for a node that has [`Node::failed`]. Returns whether damaged data was the cause, and a new start may repair it.
+    /// Stops a node that has [`Node::failed`]. Returns whether damaged data was the cause, and a new start may repair it.
     pub async fn shutdown_after_failure(self) -> bool {
         self.stop(true).await
     }

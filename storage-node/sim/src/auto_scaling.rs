@@ -1,3 +1,5 @@
+//! Auto scaling across the nodes of a cluster, also while nodes are silent or crash.
+
 use std::sync::Arc;
 use std::time::Duration;
 

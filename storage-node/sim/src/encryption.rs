@@ -1,3 +1,5 @@
+//! Encryption at rest: master keys and data keys across the nodes of a cluster.
+
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -115,7 +115,7 @@ impl TestNodes {
         Self::start_at(FormatLevel::FIRST, seed, upkeep).await
     }
 
-    /// The same with formats of any level.
+    /// Starts the nodes with formats of `level`, and waits until each group has a leader.
     pub(crate) async fn start_at(level: FormatLevel, seed: u64, upkeep: Upkeep) -> Self {
         Self::start_in(Surroundings::default(), level, seed, upkeep).await
     }

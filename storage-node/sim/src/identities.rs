@@ -1,3 +1,5 @@
+//! IAM identities across the nodes of a cluster: staleness, encryption and restores.
+
 use std::time::Duration;
 
 use stator_access::STALENESS_MAX;

@@ -1,3 +1,5 @@
+//! Partitions that split, move and merge.
+
 mod by_themselves;
 mod churn;
 mod clients;

@@ -1,3 +1,5 @@
+//! The booking of usage, also while answers are lost and leaders change.
+
 use std::sync::Arc;
 use std::time::Duration;
 

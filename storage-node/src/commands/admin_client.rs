@@ -23,20 +23,28 @@ const DEADLINE: Duration = Duration::from_secs(20);
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AdminError {
+    /// The node demands a signature, and the command has no access key.
     #[error(
         "an access key of the cluster is needed: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
     )]
     NoKey,
+    /// The node refuses the signature, with this message.
     #[error(
         "the node refuses the signature: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to a key of its credentials file, \
          --region to its Region, and --admin to its admin port. The node says: {0}"
     )]
     WrongKey(String),
+    /// The CA certificates for an `https` URL cannot be used.
     #[error("--ca-file: {0}")]
     CaFile(#[from] TlsError),
     /// No answer came, or none of an admin API.
     #[error("the admin API at {endpoint} does not answer: {reason}")]
-    Unreachable { endpoint: String, reason: String },
+    Unreachable {
+        /// The URL of the admin API.
+        endpoint: String,
+        /// What happened in place of an answer.
+        reason: String,
+    },
     /// The node refuses, for this reason.
     #[error("{0}")]
     Refused(String),

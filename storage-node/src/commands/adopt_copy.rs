@@ -19,17 +19,21 @@ use crate::error::StartError;
 /// Why no volume was changed, or only some. The command may be repeated.
 #[derive(Debug, thiserror::Error)]
 pub enum AdoptError {
+    /// This directory has no identity file.
     #[error("{0} is not the data directory of a node")]
     NoVolume(PathBuf),
+    /// This directory belongs to another cluster than those before it.
     #[error("{0} belongs to another cluster than the preceding data directories")]
     OtherCluster(PathBuf),
+    /// An identity file cannot be read or written.
     #[error(transparent)]
     Identity(#[from] volume::IdentityError),
+    /// A data directory cannot be locked, for example because a node runs on it.
     #[error(transparent)]
     Volume(#[from] StartError),
 }
 
-/// Returns the message that the command prints.
+/// Gives each copied volume the new cluster id. Returns the message that the command prints.
 ///
 /// # Errors
 /// [`AdoptError`].
@@ -63,7 +67,7 @@ pub fn run(args: &AdoptCopyArgs) -> Result<String, AdoptError> {
     ))
 }
 
-/// The low half of the id stays, so the same name gives the same id however often it is applied.
+/// Derives a clone's cluster id from its name. The low half stays, so applying the same name again gives the same id.
 fn id_of_clone(cluster_id: u128, name: &str) -> u128 {
     let low = cluster_id & u128::from(u64::MAX);
     let high = xxh3_64_with_seed(name.as_bytes(), u64::try_from(low).unwrap_or_default());

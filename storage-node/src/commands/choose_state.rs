@@ -8,7 +8,7 @@ use stator_kit::task::TaskOwner;
 use super::admin_client::{AdminClient, AdminError};
 use crate::config::ChooseStateArgs;
 
-/// Returns the message that the command prints.
+/// Asks the node to continue its cluster. Returns the message that the command prints.
 ///
 /// # Errors
 /// [`AdminError`].

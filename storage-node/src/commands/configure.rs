@@ -28,20 +28,30 @@ const CREDENTIALS: &str = "credentials.json";
 const KEY: &str = "key.env";
 const TLS: &str = "tls";
 
+/// Why `configure` has failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigureError {
+    /// This path exists, and the command overwrites nothing.
     #[error("{0} already exists, and this command overwrites nothing")]
     Exists(PathBuf),
+    /// A file or directory cannot be read or written.
     #[error("{path}: {source}")]
-    File { path: PathBuf, source: io::Error },
+    File {
+        /// The file or directory.
+        path: PathBuf,
+        /// The error of the file system.
+        source: io::Error,
+    },
+    /// The CA cannot be read, or a certificate cannot be made.
     #[error("certificates: {0}")]
     Tls(#[from] TlsError),
+    /// An argument or an existing file is wrong, for this reason.
     #[error("{0}")]
     Invalid(String),
 }
 
-/// Returns the message that the command prints.
+/// Runs a subcommand of `configure`. Returns the message that the command prints.
 ///
 /// # Errors
 /// [`ConfigureError`].

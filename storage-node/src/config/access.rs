@@ -8,13 +8,19 @@ use stator_audit::{AuditArgs, AuditOptions};
 /// The values of [`AccessArgs`], which describes each.
 #[derive(Debug, Clone, Default)]
 pub struct AccessOptions {
+    /// The directory with the certificate of the API and admin ports. `None` for plain text only.
     pub api_tls_dir: Option<PathBuf>,
+    /// Whether the API and admin ports refuse plain text, except for the health check.
     pub require_tls: bool,
+    /// The URLs of the OpenID Connect providers whose public keys the node may fetch.
     pub oidc_issuers: Vec<String>,
+    /// The PEM file with the CA certificates of the OpenID Connect providers.
     pub oidc_ca_file: PathBuf,
+    /// What the audit log records, and where.
     pub audit: AuditOptions,
 }
 
+/// Flags for TLS towards clients, identity providers and the audit log.
 #[derive(Debug, Args)]
 pub struct AccessArgs {
     /// Directory with tls.crt and tls.key, reloaded when they change. The API and admin ports then accept TLS beside plain text.
@@ -29,11 +35,13 @@ pub struct AccessArgs {
     /// CA certificates for `--oidc-issuers`, in PEM.
     #[arg(long, env = "STATOR_OIDC_CA_FILE", default_value = super::SYSTEM_CA_FILE)]
     pub oidc_ca_file: PathBuf,
+    /// Flags for the audit log.
     #[command(flatten)]
     pub audit: AuditArgs,
 }
 
 impl AccessArgs {
+    /// Converts the flags to the options of a node.
     #[must_use]
     pub fn options(self) -> AccessOptions {
         let Self { api_tls_dir, require_tls, oidc_issuers, oidc_ca_file, audit } = self;

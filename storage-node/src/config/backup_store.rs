@@ -6,12 +6,15 @@ use clap::{Args, Subcommand};
 
 use super::AdminArgs;
 
+/// Flags of `backup-store`.
 #[derive(Debug, Args)]
 pub struct BackupStoreArgs {
+    /// What to do with the backup store.
     #[command(subcommand)]
     pub command: BackupStoreCommand,
 }
 
+/// The commands of `backup-store`.
 #[derive(Debug, Subcommand)]
 pub enum BackupStoreCommand {
     /// Check now that the store has every file that a restore would read. Waits, and fails if there are warnings.
@@ -19,11 +22,13 @@ pub enum BackupStoreCommand {
         /// Also download every file and compare its checksum.
         #[arg(long)]
         contents: bool,
+        /// The node to ask, and the key to sign with.
         #[command(flatten)]
         admin: AdminArgs,
     },
     /// Stop waiting for a store that has lost the cluster's files, and begin a new history in it.
     BeginHistory {
+        /// The node to ask, and the key to sign with.
         #[command(flatten)]
         admin: AdminArgs,
     },
@@ -31,11 +36,13 @@ pub enum BackupStoreCommand {
     AbandonLastBackup {
         /// Name of the deleted table.
         table: String,
+        /// The node to ask, and the key to sign with.
         #[command(flatten)]
         admin: AdminArgs,
     },
 }
 
+/// Flags of `adopt-copy`.
 #[derive(Debug, Args)]
 pub struct AdoptCopyArgs {
     /// Name of the copy, such as `staging`. The new cluster id is derived from it, so give the same name for every volume of the copy.

@@ -53,11 +53,13 @@ pub struct BackupArgs {
     /// Also keep all scheduled backups of this many days. Use the same on all nodes.
     #[arg(long, env = "STATOR_BACKUP_KEEP_DAYS", value_name = "N", default_value_t = 0)]
     pub backup_keep_days: u32,
+    /// Flags for the second store.
     #[command(flatten)]
     pub mirror: MirrorArgs,
 }
 
 impl BackupArgs {
+    /// Returns the schedule with its retention. `None` without `--backup-schedule`.
     #[must_use]
     pub fn schedule(&self) -> Option<BackupSchedule> {
         let keep = Retention { newest: self.backup_keep_newest, days: self.backup_keep_days };

@@ -8,12 +8,15 @@ use clap::{Args, Subcommand};
 
 use super::is_node_name;
 
+/// Flags of `configure`.
 #[derive(Debug, Args)]
 pub struct ConfigureArgs {
+    /// Which files to generate.
     #[command(subcommand)]
     pub command: ConfigureCommand,
 }
 
+/// The commands of `configure`.
 #[derive(Debug, Subcommand)]
 pub enum ConfigureCommand {
     /// Create a directory with a CA, an access key, and the files of each node.
@@ -43,11 +46,14 @@ pub enum ConfigureCommand {
     },
 }
 
+/// One node in the arguments of `configure`: `NAME=HOST` or `NAME=HOST@RACK`.
 #[derive(Debug, Clone)]
 pub struct Machine {
+    /// The node's name in the cluster.
     pub name: String,
     /// A DNS name, or an IP address without brackets.
     pub host: String,
+    /// The node's failure domain. By default, its name.
     pub rack: String,
 }
 
@@ -83,7 +89,7 @@ fn is_label(text: &str) -> bool {
     is_node_name(text) && text.starts_with(|c: char| c.is_ascii_alphanumeric())
 }
 
-/// A name that ends in a number is a mistyped IP address.
+/// Whether `host` is a DNS name. One that ends in a number counts as a mistyped IP address.
 fn is_dns_name(host: &str) -> bool {
     host.split('.').all(is_label)
         && host.rsplit('.').next().is_some_and(|last| last.parse::<u64>().is_err())

@@ -15,6 +15,7 @@ use super::ConfigError;
 /// The second store.
 #[derive(Debug, Clone)]
 pub struct MirrorSettings {
+    /// Where the second store is, and how to reach it.
     pub store: StoreSettings,
     /// How long a mirror stays after its backup was deleted.
     pub keep_deleted: Duration,

@@ -21,7 +21,7 @@ use crate::error::StartError;
 
 const RELOAD_EVERY: Duration = Duration::from_secs(2);
 
-/// Both files are reloaded when they change.
+/// The credentials, the certificate and the audit log of a node's ports. Both files are reloaded when they change.
 pub(super) struct Access {
     pub(super) credentials: Option<CredentialsStore>,
     pub(super) tls: Option<ReloadingServerConfig>,

@@ -12,6 +12,7 @@ use crate::config::MirrorSettings;
 pub enum BackupPlace {
     /// Nowhere: backups are refused.
     None,
+    /// The store that `--backup-store` names.
     Store(StoreSettings),
     /// A folder, which is made when it is missing.
     Folder(PathBuf),
@@ -22,7 +23,7 @@ pub enum BackupPlace {
 }
 
 impl BackupPlace {
-    /// The same place, whose backups are also mirrored, if a second store is given.
+    /// Adds a second store, if one is given, to which the backups of this place are mirrored.
     #[must_use]
     pub fn mirrored_to(self, mirror: Option<MirrorSettings>) -> Self {
         match mirror {

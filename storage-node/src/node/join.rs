@@ -121,7 +121,7 @@ impl Joining {
         Ok(())
     }
 
-    /// Also removes the data of the volume, if `choose-state` has given it up.
+    /// Opens the guard against rolled-back volumes. Also removes the data of the volume, if `choose-state` has given it up.
     fn open_rollback_guard(
         &self,
         identity: &VolumeIdentity,

@@ -10,12 +10,17 @@ use crate::error::StartError;
 /// The addresses at which a node listens. In place of port 0, they have the port that the system chose.
 #[derive(Debug, Clone, Copy)]
 pub struct Addresses {
+    /// The port of the DynamoDB API, if the node has one.
     pub api: Option<SocketAddr>,
+    /// The port of node-to-node RPC, if the node has one.
     pub rpc: Option<SocketAddr>,
+    /// The port of the admin API, if it has one of its own.
     pub admin: Option<SocketAddr>,
+    /// The port of liveness, readiness and metrics, if the node has one.
     pub ops: Option<SocketAddr>,
 }
 
+/// The bound ports of a node. A port that the node does not open is `None`.
 pub(super) struct Listeners {
     pub(super) api: Option<TcpListener>,
     pub(super) rpc: Option<TcpListener>,
@@ -69,7 +74,7 @@ impl Listeners {
     }
 }
 
-/// `serve` and `dev` have different flags for the DynamoDB API.
+/// Returns the flag that sets the address of the DynamoDB API, which differs between `serve` and `dev`.
 fn api_flag(options: &NodeOptions) -> &'static str {
     if options.admin_listen.is_some() { "--api-listen" } else { "--listen" }
 }

@@ -16,7 +16,7 @@ pub(super) struct Budgets {
 }
 
 impl Budgets {
-    /// `chosen_bytes` is `--request-memory-bytes`.
+    /// Creates the budgets and registers their metrics. `chosen_bytes` is `--request-memory-bytes`.
     pub(super) fn register(chosen_bytes: Option<usize>, registry: &mut Registry) -> Self {
         let limit_bytes = cgroup_limit_bytes();
         let bytes = chosen_bytes.unwrap_or_else(|| default_budget_bytes(limit_bytes, OTHER_BYTES));

@@ -19,8 +19,10 @@ use super::backups::BackupPlace;
 use super::regions::Regions;
 use crate::config::{AccessOptions, Peer};
 
+/// Where a node keeps its data.
 #[derive(Debug, Clone)]
 pub enum DataDir {
+    /// Data in this directory, which is created when it is missing.
     Disk(PathBuf),
     /// Data in memory, until the process ends.
     Memory,
@@ -35,8 +37,10 @@ pub enum Security {
     Tls(PathBuf),
 }
 
+/// The settings of one node, from the flags of `serve` or `dev`.
 #[derive(Debug, Clone)]
 pub struct NodeOptions {
+    /// Where the node keeps its data.
     pub data: DataDir,
     /// This node's name.
     pub name: String,
@@ -47,7 +51,9 @@ pub struct NodeOptions {
     pub peers: Vec<Peer>,
     /// Where other nodes reach this one. Without it, its entry in `peers` says so.
     pub address: Option<String>,
+    /// The cluster's Region, as in ARNs and signatures.
     pub region: String,
+    /// The cluster's account id, twelve digits.
     pub account_id: String,
     /// The Regions that callers may sign for.
     pub regions: Regions,
@@ -57,7 +63,9 @@ pub struct NodeOptions {
     pub groups: u32,
     /// Lists the administrators. Without it, anybody is one.
     pub credentials_file: Option<PathBuf>,
+    /// TLS towards clients, identity providers and the audit log.
     pub access: AccessOptions,
+    /// How calls between nodes are protected.
     pub security: Security,
     /// The address of the DynamoDB API.
     pub api_listen: Option<SocketAddr>,
@@ -89,6 +97,7 @@ pub struct NodeOptions {
     pub backups: BackupPlace,
     /// Days of recovery for tables that never set it.
     pub recovery_days: Option<u32>,
+    /// When to back up all tables, and which of these backups to keep. `None` for no scheduled backups.
     pub backup_schedule: Option<BackupSchedule>,
     /// The newest level of formats that this program knows: [`FormatLevel::NEWEST`], unless a test plays a later release.
     pub newest_level: FormatLevel,
@@ -113,7 +122,9 @@ impl NodeOptions {
 /// What a node takes from its surroundings, so that tests can replace it.
 #[derive(Clone)]
 pub struct Seams {
+    /// The machine's wall clock, before other nodes have checked it.
     pub clock: Arc<dyn WallClock>,
+    /// The source of ids, tokens and jitter.
     pub random: Arc<dyn RandomSource>,
     /// The log filter behind the ops port.
     pub log_filter: LogFilterHandle,

@@ -160,7 +160,7 @@ impl Ports<'_> {
         })
     }
 
-    /// A node that verifies signatures accepts its own Region only, so it has no others.
+    /// Returns the databases of other Regions, if the node has any. One that verifies signatures accepts its own Region only.
     fn other_regions(&self) -> Option<Arc<OtherRegions>> {
         if !self.regions_are_apart || self.access.credentials.is_some() {
             return None;

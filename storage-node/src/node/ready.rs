@@ -24,7 +24,7 @@ enum Shown {
     Ready,
     ReadyBut(String),
     NotReady(String),
-    /// The same as before.
+    /// The port keeps its last answer, because the obstacle may pass soon.
     AsBefore,
 }
 

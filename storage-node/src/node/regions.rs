@@ -56,6 +56,7 @@ pub enum Regions {
     Beside(FormatLevel),
 }
 
+/// Starts and holds the databases of the other Regions of `dev`.
 pub(super) struct OtherRegions {
     /// The options of the node itself. Each database gets them with its own Region.
     options: NodeOptions,

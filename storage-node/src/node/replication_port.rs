@@ -40,6 +40,7 @@ tokio::task_local! {
     static CALLER: Arc<Paired>;
 }
 
+/// Answers the calls of paired Regions, and sends this Region's calls to them.
 pub(super) struct ReplicationPort {
     /// Weak, because the database holds this as its transport.
     database: Weak<OnceLock<Arc<Database>>>,
@@ -48,6 +49,7 @@ pub(super) struct ReplicationPort {
     paired: Mutex<BTreeMap<String, Arc<Paired>>>,
 }
 
+/// The certificate and the client for one paired Region.
 struct Paired {
     region: String,
     row: PeerRow,
@@ -137,7 +139,7 @@ impl ReplicationPort {
         Some((caller.tls.clone(), caller))
     }
 
-    /// Issues a new certificate when the peer's row has changed, and once a day.
+    /// Returns the pairing with `region`. Issues a new certificate when the peer's row has changed, and once a day.
     fn paired(&self, region: &str) -> Result<Arc<Paired>, RegionError> {
         let database = self
             .database()

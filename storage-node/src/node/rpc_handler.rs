@@ -19,6 +19,7 @@ pub(super) struct NodeRpc {
     serving: RwLock<Option<Serving>>,
 }
 
+/// What answers calls for Raft and for data, once the node is part of a cluster.
 #[derive(Clone)]
 struct Serving {
     replication: Replication,

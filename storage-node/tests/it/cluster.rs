@@ -144,7 +144,7 @@ async fn a_drained_node_leads_nothing_and_no_write_fails_meanwhile() {
     assert_eq!(client.count_items(cluster.nodes[0].api, "orders").await, written);
 }
 
-/// The same program, path and signatures with a quorum of one.
+/// A single node serves with a quorum of one, through the program, path and signatures of a larger cluster.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_node_is_a_cluster_too() {
     let (mut cluster, client) = Cluster::start_of(1).ready_with_orders().await;

@@ -68,12 +68,12 @@ impl Process {
         Self::start_dev(PathBuf::from(PROGRAM), None, data_dir)
     }
 
-    /// The same with a `storage-node` of another release.
+    /// `dev` on `data_dir`, with a `storage-node` of another release.
     pub(crate) fn dev_of(program: PathBuf, data_dir: &Path) -> Self {
         Self::start_dev(program, None, data_dir)
     }
 
-    /// The same with the file systems that another process sees.
+    /// `storage-node dev` on `data_dir`, with the file systems that the process `other` sees.
     pub(crate) fn dev_that_sees(other: u32, data_dir: &Path) -> Self {
         Self::start_dev(PathBuf::from(PROGRAM), Some(other), data_dir)
     }

@@ -23,6 +23,7 @@ const ROUNDS: u32 = 4;
 /// The marker of the keyspace of items. Without it, fjall deletes all items.
 const MARKER: &str = "engine/keyspaces/3/current";
 
+/// How the node ends before its volume is harmed.
 #[derive(Clone, Copy, Debug)]
 enum Stop {
     Clean = 0,
@@ -83,6 +84,7 @@ async fn has_everything(client: &Client, port: u16, is_consistent: bool) -> bool
     items.map(hits).eq((0..KEYS).map(|_| ROUNDS))
 }
 
+/// A child process that is killed when this is dropped.
 struct Running(Child);
 
 impl Drop for Running {

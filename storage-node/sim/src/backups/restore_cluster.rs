@@ -1,3 +1,5 @@
+//! Restores of a whole cluster from the backup store, also with missing or damaged files.
+
 use bytes::Bytes;
 use stator_admin_api::RestoreSource;
 use stator_backup_files::envelope::FileKey;

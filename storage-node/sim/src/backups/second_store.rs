@@ -1,3 +1,5 @@
+//! Mirrors of backups in the second store, and restores from them.
+
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -106,7 +106,7 @@ impl World {
         world
     }
 
-    /// The same with a table, which the first Region has replicated to the others.
+    /// Starts the Regions with a table, which the first Region has replicated to the others.
     pub(super) async fn with_table(seed: u64, ahead_millis: &[u64]) -> Arc<Self> {
         let world = Self::start(seed, ahead_millis).await;
         world.region(0).create_table(TABLE).await;

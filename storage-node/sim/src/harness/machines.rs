@@ -113,7 +113,7 @@ impl Site {
         }
     }
 
-    /// The same machines, with copies of what their volumes have synced.
+    /// Returns duplicates of these machines, with what their volumes have synced.
     pub(super) fn copy(&self, written: &Written) -> Self {
         let copy = Self::new(self.surroundings, self.level, self.upkeep, self.founding.clone());
         for (node, machine) in self.machines.lock().iter() {

@@ -92,7 +92,7 @@ async fn wait_moved(nodes: &TestNodes, group: GroupId, from: usize, to: usize) {
 
 async fn start(seed: u64) -> TestNodes {
     let surroundings = Surroundings { has_spare: true, ..Surroundings::default() };
-    // At this level, only the test assigns voters (`membership/placement.rs`).
+    // At this level, only the test assigns voters (`rooms/membership/src/placement.rs`).
     TestNodes::start_in(surroundings, FormatLevel::FIRST, seed, Upkeep::default()).await
 }
 

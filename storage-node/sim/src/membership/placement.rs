@@ -1,3 +1,5 @@
+//! The placement of replicas while nodes go away and return.
+
 mod large;
 
 use std::time::Duration;

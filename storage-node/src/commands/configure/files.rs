@@ -63,7 +63,7 @@ pub(super) fn read_text(path: &Path) -> Result<String, ConfigureError> {
     stator_kit::text::read(path, FILE_BYTES_MAX).map_err(io::Error::other).map_err(at(path))
 }
 
-/// In name order, without hidden entries.
+/// Returns the paths in `dir` in name order, without hidden entries.
 pub(super) fn entries(dir: &Path) -> Result<Vec<PathBuf>, ConfigureError> {
     let mut paths = Vec::new();
     for entry in fs::read_dir(dir).map_err(at(dir))? {

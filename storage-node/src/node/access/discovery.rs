@@ -65,7 +65,7 @@ async fn follow(issuer: &str, client: &HttpClient, database: &OnceLock<Arc<Datab
     }
 }
 
-/// Its ARN.
+/// Returns the ARN of the identity provider with this issuer, if the cluster has one.
 fn provider_of(issuer: &str, database: &Database) -> Option<String> {
     let keys = database.identities.current().ok()?;
     keys.directory
@@ -80,6 +80,7 @@ async fn refresh(
     client: &HttpClient,
     database: &Database,
 ) -> anyhow::Result<()> {
+    /// The part of an issuer's discovery document that says where its keys are.
     #[derive(Deserialize)]
     struct Configuration {
         jwks_uri: String,

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use stator_kit::rng::{RandomSource as _, SeededRandom};
 
+/// What is wrong with a harmed file or directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Missing,
@@ -14,6 +15,7 @@ pub(super) enum Kind {
     Outdated,
 }
 
+/// One way to harm a volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Harm {
     /// A file or a directory, relative to the volume.
