@@ -1,4 +1,8 @@
 //! Decides whether two replicas may exchange items, and takes over what the other one knows. Pure.
+//!
+//! Two replicas must not meet by accident: a restored table would revive deleted items, and two tables with items would mix. So
+//! each Region judges the other's state before it fetches anything. Once it has *admitted* the other replica, it records that
+//! incarnation in its member list.
 
 use stator_catalog::rows::global::{DutyRow, GlobalRow, MemberRow, PhaseRow, ProgressRow};
 
@@ -6,18 +10,29 @@ use super::plan::check_region;
 use super::protocol::{Problem, ReplicaState, Reply};
 use crate::upkeep::synced_until_millis;
 
-/// Including those that were removed.
+/// The most Regions of a table, including those that were removed.
 pub(super) const MEMBERS_MAX: usize = 64;
 
+/// Whether this replica may exchange items with another one.
 #[derive(Debug, PartialEq)]
 pub(super) enum Verdict {
+    /// The replicas may exchange items.
     Admitted,
-    /// This replica could revive deleted items.
+    /// This replica could revive deleted items, and must stop until it rejoins.
     Outdated,
+    /// The replicas must not exchange items yet. The link reports the problem, and retries.
     Refused(Problem),
 }
 
-/// `own` is the state of this replica as `other` would get it.
+/// Decides whether this replica admits `other`. `own` is the state of this replica as `other` would get it.
+///
+/// The first rule that applies decides:
+///
+/// 1. An outdated replica exchanges nothing.
+/// 2. A table with a customer managed key exchanges nothing with an unencrypted one.
+/// 3. If either replica has admitted the other's incarnation, they belong together.
+/// 4. A former member that returns with items needs an administrator's command, because it may have been restored.
+/// 5. An empty replica admits any other. One with items does so only if either side has asked for a merge or a rejoin.
 pub(super) fn judge(own: &ReplicaState, other: &ReplicaState) -> Verdict {
     if is_outdated(own, other) {
         return Verdict::Outdated;
@@ -54,17 +69,22 @@ pub(super) fn judge(own: &ReplicaState, other: &ReplicaState) -> Verdict {
     )))
 }
 
+/// Whether `one` could revive deleted items, judged by what `other` knows.
+///
+/// Either `other` knows a later incarnation, so `one` was rolled back. Or tombstones that `one` has never fetched may be gone.
 fn is_outdated(one: &ReplicaState, other: &ReplicaState) -> bool {
     other.member(&one.region).incarnation > one.incarnation()
         || (1..other.horizon_millis).contains(&one.current_millis)
 }
 
+/// Returns the problem that tells an administrator to rejoin the table in `region`.
 pub(super) fn must_rejoin(region: &str) -> Problem {
     Problem::stopped(format!(
         "the table in {region} was restored, rolled back or detached; run `stator replica rejoin` there"
     ))
 }
 
+/// Returns the message that tells an administrator to encrypt the table in `region`.
 pub(super) fn must_encrypt(region: &str) -> String {
     format!(
         "a customer managed key needs encrypted replicas, but the table in {region} or its backups are unencrypted; give that \
@@ -72,11 +92,15 @@ pub(super) fn must_encrypt(region: &str) -> String {
     )
 }
 
+/// Whether this replica lists `incarnation` as the admitted one of `region`.
 pub(super) fn has_admitted(global: &GlobalRow, region: &str, incarnation: u64) -> bool {
     incarnation > 0 && global.member(region).incarnation == incarnation
 }
 
-/// See [`ReplicaState::current_millis`].
+/// Returns the time before which this replica has missed no deletion of `region`: its [`ReplicaState::current_millis`] for that
+/// reader.
+///
+/// That is the link's progress with this `incarnation`, or the table's own time until the link has completed a copy.
 pub(super) fn current_with(global: &GlobalRow, region: &str, incarnation: u64) -> u64 {
     let progress = &global.link(region).progress;
     if progress.incarnation == incarnation && progress.synced_millis > 0 {
@@ -86,7 +110,9 @@ pub(super) fn current_with(global: &GlobalRow, region: &str, incarnation: u64) -
     }
 }
 
-/// For a replica that [`judge`] has admitted.
+/// Merges the members, horizon and progress that `other` reports into `global`. [`judge`] must have admitted `other`.
+///
+/// A new incarnation of `other` resets the link's progress.
 pub(super) fn adopt(global: &mut GlobalRow, other: &ReplicaState, now_millis: u64) {
     // A replica that is still copying must not claim that it has had all old items: a rejoin would delete those that it lacks.
     let is_whole = synced_until_millis(global) > Some(0);
@@ -119,7 +145,7 @@ pub(super) fn adopt(global: &mut GlobalRow, other: &ReplicaState, now_millis: u6
     }
 }
 
-/// Judges again by this row, which another link may have changed since `own` was taken from it.
+/// Adopts the state of `other` if [`judge`] still admits it. Another link may have changed `global` since `own` was taken from it.
 pub(super) fn admit(
     global: &mut GlobalRow,
     own: &ReplicaState,
@@ -137,14 +163,18 @@ pub(super) fn admit(
     }
 }
 
-/// One comparison is not enough to end a rejoin: that Region may be new, or restored without knowing it yet.
+/// Whether a rejoin is complete: this replica has compared its items with every admitted member that is not returning itself.
+///
+/// One comparison is not enough, because that Region may be new, or restored without knowing it yet.
 pub(super) fn has_rejoined(global: &GlobalRow) -> bool {
     let admitted = global.replicas().filter(|(_, member)| member.incarnation > 0);
     let links = admitted.map(|(region, _)| global.link(region)).filter(|link| !link.is_returning);
     links.map(|link| link.progress.synced_millis).min() > Some(0)
 }
 
-/// Removes a Region whose table was deleted. A cluster that was rebuilt, or has yet to create the table, stays.
+/// Handles the answer that `region` has no such table: removes the member if this same cluster had the table before.
+///
+/// A Region whose cluster was rebuilt, or has yet to create the table, stays a member.
 pub(super) fn note_missing(
     global: &mut GlobalRow,
     region: &str,
@@ -156,6 +186,8 @@ pub(super) fn note_missing(
     }
 }
 
+/// Marks `region` as removed, and drops the duty of its link. The member's row stays, so that the removal reaches the other
+/// Regions.
 pub(super) fn remove_member(global: &mut GlobalRow, region: &str, now_millis: u64) {
     if global.has_replica(region) {
         change_member(global, region, now_millis).is_removed = true;
@@ -163,6 +195,7 @@ pub(super) fn remove_member(global: &mut GlobalRow, region: &str, now_millis: u6
     }
 }
 
+/// Returns the member's row for editing, with a change time that beats every earlier change known here.
 pub(super) fn change_member<'a>(
     global: &'a mut GlobalRow,
     region: &str,
@@ -173,6 +206,7 @@ pub(super) fn change_member<'a>(
     member
 }
 
+/// Merges another Region's row of a member into `member`. The later change wins, and the incarnation and delivery time only rise.
 fn merge_member(member: &mut MemberRow, other: MemberRow) {
     let rank = |member: &MemberRow| (member.changed_millis, member.is_removed, member.overrides);
     *member = MemberRow {

@@ -30,21 +30,22 @@ use tokio::time::{Instant, sleep};
 use super::scan::{holder, target};
 use super::{GlobalTables, soon, unexpected};
 
-/// Items of one log entry. Local writes that share a latch with one of them wait for the entry.
+/// The most items in one log entry. Local writes that share a latch with one of them wait for the entry.
 const BATCH_ITEMS_MAX: usize = 256;
 const BATCH_SIZE_BYTES_MAX: usize = 1 << 20;
-/// With index entries and stream records. The last item may exceed it.
+/// The size limit of a log entry, with its index entries and stream records. The last item may exceed it.
 const ENTRY_SIZE_BYTES_MAX: usize = 4 << 20;
-/// The longest keys, with every byte escaped, are shorter.
+/// The longest position that another Region may send. The longest keys, with every byte escaped, are shorter.
 const POSITION_LEN_MAX: usize = 8 << 10;
-/// Before items are sent again that a transaction had locked.
+/// The pause before resending items that a transaction had locked.
 const RETRY_AFTER: Duration = Duration::from_millis(5);
 
 /// What a key has: an item, the version of a tombstone, or neither.
 type Held = (Option<StoredItem>, Option<Version>);
 
 impl GlobalTables {
-    /// Keeps the order of the changes of each item.
+    /// Writes the fetched `items` that beat the local versions, and returns when all are done. The changes of each item keep their
+    /// order.
     pub(super) async fn apply(
         &self,
         table: &Table,
@@ -80,7 +81,7 @@ impl GlobalTables {
         Ok(())
     }
 
-    /// Returns the items that have to be sent again.
+    /// Sends `items` to the leader of `partition` in batches. Returns the items that have to be sent again.
     async fn apply_in(
         &self,
         table: &Table,
@@ -123,7 +124,9 @@ impl GlobalTables {
         Ok(rest.to_vec())
     }
 
-    /// Returns the indexes of the items that it has deferred. The request is idempotent.
+    /// Writes the winning `items` in one log entry, as the leader of their partition. The request is idempotent.
+    ///
+    /// Returns the indexes of the items that it has deferred, because a transaction locks them or the entry is full.
     pub(super) async fn apply_as_leader(
         &self,
         leader: &Leader,
@@ -182,6 +185,7 @@ impl GlobalTables {
         Ok(deferred)
     }
 
+    /// Whether `item` beats the local item or tombstone under its key.
     fn wins(&self, item: &VersionedItem, (old, tombstone): &Held) -> bool {
         let tombstone = tombstone.filter(|_| !faults::has(Fault::TombstonesIgnored));
         let version =
@@ -194,6 +198,8 @@ impl GlobalTables {
         )
     }
 
+    /// Returns the changes that replace `held` with `item`, and updates `held`.
+    ///
     /// Also charges the table, which never throttles a replicated write.
     fn replace(
         &self,
@@ -234,7 +240,9 @@ impl GlobalTables {
     }
 }
 
-/// Decodes the attributes. `None` unless the item belongs under `key`, and `key` into the partition.
+/// Checks a fetched item, and decodes its attributes. Returns `Some(None)` for a deletion.
+///
+/// Returns `None` if the item is malformed, does not belong under `key`, or does not belong in the partition.
 fn validated(led: &LedPartition, key: &Bytes, item: &VersionedItem) -> Option<Option<Item>> {
     let is_here =
         holder(&led.table, &item.position).ok()?.partition_id == led.partition().partition_id;

@@ -1,4 +1,7 @@
 //! Compares all items with those of another Region, and fetches the pages that differ. A new replica is filled in the same way.
+//!
+//! The link reads a page of its own items and tombstones, and sends the page's digest. The source sends its page only if the
+//! digests differ. A `Span` here is a range of positions, not a period of an archive.
 
 use bytes::Bytes;
 use futures::future::try_join_all;
@@ -13,9 +16,10 @@ use super::link::{Interrupt, Link};
 use super::protocol::{Ask, ReplicaState, Reply};
 use super::scan::{digest, is_before};
 
-/// Spans that are compared at the same time.
+/// How many key ranges are compared concurrently.
 const LANES: u32 = 4;
 
+/// Returns the key ranges with which a comparison begins. Together they cover the table.
 pub(super) fn whole_table() -> Vec<Span> {
     let position = |hash: u64| Bytes::copy_from_slice(&hash.to_be_bytes());
     even_ranges(LANES)
@@ -28,6 +32,7 @@ pub(super) fn whole_table() -> Vec<Span> {
 }
 
 impl Link {
+    /// Compares the key ranges that the link's progress lists as uncompared. Returns when none is left.
     pub(super) async fn compare(&self, other: &ReplicaState) -> Result<(), Interrupt> {
         let spans = self.progress.lock().uncompared.clone();
         self.note(|health| health.is_comparing = !spans.is_empty());
@@ -37,6 +42,7 @@ impl Link {
         Ok(())
     }
 
+    /// Compares one key range page by page, and shrinks it in the link's progress after each page.
     async fn compare_span(&self, other: &ReplicaState, mut span: Span) -> Result<(), Interrupt> {
         loop {
             let next = self
@@ -51,7 +57,10 @@ impl Link {
         }
     }
 
-    /// Returns where the next page begins.
+    /// Compares the first page of `span`, and applies the source's items that win. Returns where the next page begins, or `None` at
+    /// the end of the table.
+    ///
+    /// A rejoining replica also deletes the items that the source once had and no longer has.
     async fn compare_page(
         &self,
         other: &ReplicaState,
@@ -86,6 +95,7 @@ impl Link {
     }
 }
 
+/// Returns the entry of the sorted `page` that has the position of `item`.
 fn find<'a>(page: &'a [VersionedItem], item: &VersionedItem) -> Option<&'a VersionedItem> {
     page.get(page.binary_search_by(|held| held.position.cmp(&item.position)).ok()?)
 }

@@ -1,5 +1,39 @@
 //! Global tables: each Region fetches the changes of every other, and the last writer wins (ADR 0040).
 //!
+//! # Terms
+//!
+//! - A *replica* is one Region's table. The *members* are all Regions of the table, including those that were removed.
+//! - A *link* is the task that fetches one table from one other Region, its *source*.
+//! - An *incarnation* numbers one life of a replica. A join or rejoin begins a new one, which makes all earlier progress void.
+//! - An item's *version* is the timestamp and Region of its write. The greater version wins.
+//! - A *tombstone* keeps the version of a deletion, so that an older write cannot revive the item.
+//! - The *horizon* is the time before which tombstones may be gone. It trails the time up to which every member has the changes of
+//!   every other.
+//! - A *position* is an item's key without the table's prefix. It is equal in all Regions, however their partitions are split.
+//!
+//! # How a write reaches another Region
+//!
+//! 1. The link asks the source for its state, and decides whether the two replicas may exchange items: it *admits* the source. The
+//!    source's own link does so in the other direction.
+//! 2. The link takes *cursors* at the ends of the source's change logs, and from then on fetches the records after them.
+//! 3. Meanwhile it *compares* all items, page by page, and fetches the pages that differ. That fills a new replica, and repairs one
+//!    whose cursors have expired.
+//! 4. The leaders of the local partitions write each fetched item that beats the version that they have.
+//!
+//! The receiver keeps the cursors in its catalog. So a rollback rolls them back too, and a source keeps no records for an absent
+//! Region.
+//!
+//! # Phases of a replica
+//!
+//! | phase | begins when | fetches items | serves items to other Regions |
+//! |---|---|---|---|
+//! | `Replicating` | the table joins, or a rejoin ends | yes | yes |
+//! | `Outdated` | another Region's state or cursor shows that the replica could revive deleted items | no | no |
+//! | `Rejoining` | an administrator asks for a rejoin | yes, and deletes the items that the others have deleted | no |
+//! | `Detached` | an administrator detaches the table | no | no |
+//!
+//! # Modules
+//!
 //! The leader of the meta group runs one *link* for each table and other Region. In reading order:
 //!
 //! - [`protocol`]: what Regions ask each other. [`source`] answers.
@@ -61,6 +95,7 @@ use self::scaling::HeldUpdates;
 
 /// Carries a request to [`GlobalTables::answer_region`] of any node in another Region, and proves who calls.
 pub trait RegionTransport: Send + Sync {
+    /// Sends `request` to `region`, and returns the encoded answer. Fails at `deadline` at the latest.
     fn call<'a>(
         &'a self,
         region: &'a str,
@@ -69,21 +104,26 @@ pub trait RegionTransport: Send + Sync {
     ) -> BoxFuture<'a, Result<Bytes, RegionError>>;
 }
 
+/// Why a [`RegionTransport`] has no answer from a Region.
 #[derive(Debug)]
 pub enum RegionError {
+    /// This cluster is not paired with the Region.
     NotPaired,
+    /// The call failed, for this human-readable reason.
     Unreachable(String),
 }
 
+/// The room of global tables: runs the links to other Regions, and answers their requests.
 pub struct GlobalTables {
     cluster: Arc<Cluster>,
     throughput: Arc<Throughput>,
     streams: Arc<Streams>,
     auto_scaler: Arc<AutoScaler>,
+    /// The auto scaling updates that run on this node, kept for other Regions to fetch.
     pub scaling_updates: HeldUpdates,
     timing: GlobalTiming,
     transport: OnceLock<Arc<dyn RegionTransport>>,
-    /// By table and Region, while this node leads the meta group.
+    /// The health of each link, by table and Region. Empty unless this node leads the meta group.
     health: Mutex<BTreeMap<(StorageId, String), LinkHealth>>,
     /// Wakes the supervisor, which sleeps while no table is global.
     changed: Notify,
@@ -103,6 +143,7 @@ impl Room for GlobalTables {
 }
 
 impl GlobalTables {
+    /// Creates the room. It reaches no other Region until [`Self::connect`] gives it a transport.
     pub fn new(
         cluster: &Arc<Cluster>,
         throughput: &Arc<Throughput>,
@@ -125,11 +166,13 @@ impl GlobalTables {
         })
     }
 
-    /// Without a transport no Region is paired. Only the first call counts.
+    /// Sets the transport to other Regions. Without one, no Region counts as paired. Only the first call has an effect.
     pub fn connect(&self, transport: Arc<dyn RegionTransport>) {
         self.transport.get_or_init(|| transport);
     }
 
+    /// Carries out an administrator's join, rejoin, detach or removal of a Region for `table`.
+    ///
     /// # Errors
     /// The caller's error, or a 500 at the deadline.
     #[boxed]
@@ -141,6 +184,7 @@ impl GlobalTables {
         self.order(&Order::Change { table: table.to_owned(), change }).await
     }
 
+    /// Answers another node of this cluster, as the leader of the group that `message` names.
     #[boxed]
     pub async fn answer_as_leader(&self, message: GlobalMessage) -> Result<GlobalAnswer, Refusal> {
         let deadline = deadline_in(message.deadline_millis);
@@ -170,6 +214,7 @@ impl GlobalTables {
         }
     }
 
+    /// Sends `ask` to the leader of a group of this cluster, and returns its answer.
     async fn ask_group(
         &self,
         group: GroupId,
@@ -179,6 +224,7 @@ impl GlobalTables {
         self.cluster.route(&GlobalMessage { group, ask, deadline_millis: 0 }, deadline).await
     }
 
+    /// Has the leader of the meta group plan and commit `order`.
     async fn order(&self, order: &Order) -> Result<(), ApiError> {
         // The leader of the meta group may run a release that does not know the operation.
         plan::check_level(&self.cluster.catalog.current())?;
@@ -208,7 +254,7 @@ impl GlobalTables {
         Ok(())
     }
 
-    /// The same table in this node's catalog, and never a later one with its name.
+    /// Returns the newest state of `table` in this node's catalog. A later table with its name does not match.
     fn newest(&self, table: &Table) -> Result<Arc<Table>, ApiError> {
         let newest = self.cluster.catalog.table(&table.row.name);
         newest
@@ -221,10 +267,12 @@ impl GlobalTables {
     }
 }
 
+/// Returns the deadline of a request that begins now.
 pub fn soon() -> Instant {
     Instant::now() + REQUEST_TIMEOUT
 }
 
+/// Returns the error for an answer whose type does not match the request.
 fn unexpected() -> ApiError {
     ApiError::internal("another node sent an unexpected type of answer")
 }

@@ -1,5 +1,8 @@
 //! Fetches the changes of one table from one other Region.
 //!
+//! A link alternates between two steps. It *greets* the source to get its state, and then runs a session with that state. Each
+//! request carries the state's digest, so the source answers with its new state as soon as that changes.
+//!
 //! A *session* lasts while the other replica's state stays the same. It follows the change log, compares what is due, and saves its
 //! progress, all at the same time. Any step can be repeated, so a session may be dropped wherever it waits.
 
@@ -27,29 +30,33 @@ use crate::adopt::{admit, adopt, has_rejoined, note_missing};
 const CALL_TIMEOUT: Duration = LONG_POLL.saturating_add(Duration::from_secs(10));
 const BACK_OFF_FIRST: Duration = Duration::from_millis(20);
 const BACK_OFF_MAX: Duration = Duration::from_secs(2);
-/// Between two requests of a link that has caught up. Each request costs the source a confirmation of each leader.
+/// The interval between two requests of a link that has caught up. Each request costs the source a confirmation of each leader.
 const FETCH_EVERY: Duration = Duration::from_millis(40);
+/// How often a session saves its progress and looks at the source's settings.
 const TEND_EVERY: Duration = Duration::from_millis(500);
-/// Twice what the clocks within one cluster may differ.
+/// How far another Region's timestamps may be ahead of this node's clock: twice what the clocks within one cluster may differ.
 pub(super) const AHEAD_MILLIS_MAX: u64 = 10_000;
 
+/// The task that fetches one table from one other Region. It runs on the leader of the meta group.
 pub(super) struct Link {
     pub(super) room: Arc<GlobalTables>,
-    /// As it was when the link started.
+    /// The table as it was when the link started. [`Self::current`] returns its newest state.
     pub(super) table: Arc<Table>,
+    /// The source: the Region from which the link fetches.
     pub(super) region: String,
-    /// Ahead of the catalog, and never ahead of the applied items.
+    /// How much the link has fetched. It may be ahead of the catalog's row, but never of the applied items.
     pub(super) progress: Mutex<ProgressRow>,
     /// The time up to which this task has applied the change log.
     caught_up_millis: Mutex<Option<u64>>,
-    /// Something has happened that should be saved at once.
+    /// Wakes [`Self::tend`] after progress that should be saved at once.
     pub(super) advanced: Notify,
 }
 
 /// Why a session ends.
 pub(super) enum Interrupt {
-    /// The next session begins with this state.
+    /// The source has sent its state. The next session begins with it.
     State(Box<ReplicaState>),
+    /// The link cannot go on. It reports the problem, backs off, and greets the source again.
     Problem(Problem),
 }
 
@@ -60,6 +67,7 @@ impl<P: Into<Problem>> From<P> for Interrupt {
 }
 
 impl Link {
+    /// Creates a link that resumes from the progress in the table's row.
     pub(super) fn new(room: Arc<GlobalTables>, table: Arc<Table>, region: String) -> Self {
         let progress = table.row.global().map(|global| global.link(&region).progress.clone());
         Self {
@@ -72,6 +80,7 @@ impl Link {
         }
     }
 
+    /// Runs one session after another, until the supervisor cancels the task.
     pub(super) async fn run(&self) -> Infallible {
         let mut state: Option<Box<ReplicaState>> = None;
         let mut back_off = BACK_OFF_FIRST;
@@ -100,7 +109,7 @@ impl Link {
         }
     }
 
-    /// Creates the other replica if that is due, and asks for its state.
+    /// Creates the other replica if that is due, and asks for its state. The state arrives as [`Interrupt::State`].
     async fn greet(&self) -> Result<Infallible, Interrupt> {
         let (table, global) = self.current()?;
         if global.link(&self.region).duty == Some(DutyRow::Create) {
@@ -113,6 +122,10 @@ impl Link {
         Err(self.refused(self.ask(0, Ask::State).await?.reply))
     }
 
+    /// Admits the source's state `other`, and then fetches items until something interrupts the session.
+    ///
+    /// A new incarnation of the source, or a link without cursors, starts at the ends of the change logs and compares the whole
+    /// table.
     async fn session(&self, other: &ReplicaState) -> Result<Infallible, Interrupt> {
         self.edit(|global| {
             global.link_mut(&self.region).is_returning = other.phase != PhaseRow::Replicating
@@ -156,6 +169,10 @@ impl Link {
             .map(|(never, ..)| never)
     }
 
+    /// Judges the source's state, and records it in the catalog. Fails if the two replicas must not exchange items.
+    ///
+    /// Also marks this replica as outdated if `other` proves that, and deletes the table if the Region that created it asks for
+    /// that.
     async fn admit(&self, other: &ReplicaState) -> Result<(), Problem> {
         let (table, global) = self.current()?;
         let region = &self.region;
@@ -201,7 +218,9 @@ impl Link {
         Ok(())
     }
 
-    /// Fetches the next changes while it applies the last ones.
+    /// Follows the source's change logs, and fetches the next changes while it applies the last ones.
+    ///
+    /// If the logs have expired, it drops the cursors, so that the next session compares the whole table.
     async fn follow(&self, other: &ReplicaState) -> Result<Infallible, Interrupt> {
         let (cursors, mut asked) = (self.progress.lock().cursors.clone(), Instant::now());
         let mut answer = self.fetch(other, cursors, false).await?;
@@ -250,17 +269,20 @@ impl Link {
         }
     }
 
+    /// Asks the source for the changes after `cursors`. With `waits`, the source holds the request while it has none.
     async fn fetch(
         &self,
         other: &ReplicaState,
         cursors: Vec<Cursor>,
         waits: bool,
     ) -> Result<Answer, Interrupt> {
-        // This cluster may have just started from a snapshot.
+        // Until the link has caught up, it asks for this Region's own writes too: the cluster may have just started from a
+        // snapshot.
         let echoes = !waits && self.caught_up_millis.lock().is_none();
         self.ask(other.digest, Ask::Changes { cursors, echoes, waits }).await
     }
 
+    /// Applies a page of fetched items, and records that the source is not silent.
     pub(super) async fn receive(&self, items: Vec<VersionedItem>) -> Result<(), Problem> {
         self.note(LinkHealth::received);
         self.edit(|global| {
@@ -275,7 +297,7 @@ impl Link {
         Ok(())
     }
 
-    /// Saves the progress, and follows the other replica's settings.
+    /// Periodically saves the progress, advances the deletion of a replica, and follows the source's settings.
     async fn tend(&self, other: &ReplicaState) -> Result<Infallible, Interrupt> {
         loop {
             self.save(other).await?;
@@ -310,6 +332,7 @@ impl Link {
         }
     }
 
+    /// Writes the link's progress into the catalog if that is due, and ends a rejoin that is complete.
     async fn save(&self, other: &ReplicaState) -> Result<(), Problem> {
         let (timing, now_millis) = (self.room.timing, self.room.cluster.now_millis());
         let progress = {
@@ -340,7 +363,9 @@ impl Link {
         .await
     }
 
-    /// Holds back everything from a Region whose clock is far ahead.
+    /// Sends `ask` to the source, and returns its answer. `state_digest` names the source's state that this link has accepted.
+    ///
+    /// Refuses an answer whose timestamps are far ahead, because its items would beat all local writes until that time.
     pub(super) async fn ask(&self, state_digest: u64, ask: Ask) -> Result<Answer, Interrupt> {
         let incarnation = self.table.row.global().map_or(0, GlobalRow::incarnation);
         let request =
@@ -371,6 +396,7 @@ impl Link {
         Ok(answer)
     }
 
+    /// Converts a reply other than the expected one into the end of the session.
     pub(super) fn refused(&self, reply: Reply) -> Interrupt {
         match reply {
             Reply::State(other) => Interrupt::State(other),
@@ -378,6 +404,7 @@ impl Link {
         }
     }
 
+    /// Replaces the link's duty `done` with `next`. Any other duty stays.
     async fn next_duty(&self, done: DutyRow, next: DutyRow) -> Result<(), Problem> {
         self.edit(|global| {
             let duty = &mut global.link_mut(&self.region).duty;
@@ -388,6 +415,7 @@ impl Link {
         .await
     }
 
+    /// Edits the table's global row, unless the source has been removed or this replica has rejoined.
     async fn edit(&self, edit: impl Fn(&mut GlobalRow) + Send + Sync) -> Result<(), Problem> {
         Ok(self
             .room
@@ -399,12 +427,14 @@ impl Link {
             .await?)
     }
 
+    /// Returns the table and its global row from this node's newest catalog.
     pub(super) fn current(&self) -> Result<(Arc<Table>, GlobalRow), ApiError> {
         let table = self.room.newest(&self.table)?;
         let global = table.row.global().cloned().ok_or_else(ApiError::not_found)?;
         Ok((table, global))
     }
 
+    /// Updates the link's health, if the supervisor still tracks it.
     pub(super) fn note(&self, change: impl FnOnce(&mut LinkHealth)) {
         if let Some(health) =
             self.room.health.lock().get_mut(&(self.table.storage_id(), self.region.clone()))

@@ -31,16 +31,18 @@ use super::{GlobalTables, soon, unexpected};
 const READ_SIZE_BYTES_MAX: usize = 8 << 20;
 /// A record counts as at least this large, which bounds the items of an answer.
 const RECORD_SIZE_BYTES_MIN: usize = 1_024;
-/// After this time the changes of the other groups leave without those of a slow one.
+/// How long the source waits for a group. Then it answers with the changes of the other groups.
 const GROUP_TIMEOUT: Duration = Duration::from_secs(2);
-/// Between two checks for new records, while other tables keep the groups busy.
+/// The pause between two checks for new records, while other tables keep the groups busy.
 const CHECK_EVERY: Duration = Duration::from_millis(20);
-/// The same for a group that has no replica on this node.
+/// The pause between two checks for new records in groups that have no replica on this node.
 const POLL_EVERY: Duration = Duration::from_millis(100);
-/// The node that removes the records of an ended partition may have a clock that is ahead.
+/// An ended partition's records count as expired this much early, because the node that removes them may have a clock that is
+/// ahead.
 const REMOVAL_MARGIN_MILLIS: u64 = 10_000;
 
 impl GlobalTables {
+    /// Returns a cursor at the end of each partition's change log.
     pub(super) async fn heads(&self, table: &Table) -> Result<Vec<Cursor>, ApiError> {
         let mut by_group: BTreeMap<GroupId, Vec<PartitionId>> = BTreeMap::new();
         for partition in &table.row.partitions {
@@ -52,6 +54,7 @@ impl GlobalTables {
         Ok(heads.await?.concat())
     }
 
+    /// Returns the cursors at the ends of the change logs of `partitions`, which all belong to `group`.
     async fn heads_in(
         &self,
         group: GroupId,
@@ -120,6 +123,12 @@ impl GlobalTables {
         }
     }
 
+    /// Reads the changes after `cursors`, and returns the reply with the changed items. With `echo`, it includes the writes that
+    /// came from that Region.
+    ///
+    /// The reply is `Changes` with the next cursors, `Trimmed` if records after a cursor are gone, or `NotAdmitted` if a cursor
+    /// shows that this replica was rolled back. A group that does not answer keeps its cursors.
+    ///
     /// An ended partition is read to its end before its successors, so the changes of an item keep their order.
     pub(super) async fn changes(
         &self,
@@ -131,7 +140,7 @@ impl GlobalTables {
         if cursors.iter().any(|cursor| Some(cursor.partition_id) > newest) {
             return self.note_fork(table).await;
         }
-        // The first cursors of a group may use up its share of the answer.
+        // The first cursors of a group may use up its share of the answer, so each request starts at a random one.
         let first = self.cluster.random.below(cursors.len().max(1) as u64);
         cursors.rotate_left(usize::try_from(first).unwrap_or_default());
         let Some(by_group) = by_group(table, &cursors) else {
@@ -191,7 +200,7 @@ impl GlobalTables {
         Ok((Reply::Changes { cursors: next, is_complete }, self.decrypted(table, &all).await?))
     }
 
-    /// Each Region has its own keys.
+    /// Returns `items` with their attributes decrypted, because each Region has its own keys.
     async fn decrypted(
         &self,
         table: &Table,
@@ -210,13 +219,15 @@ impl GlobalTables {
         self.cluster.decrypt(table.storage_id(), soon(), open).await
     }
 
-    /// Another Region has read changes that this one does not have.
+    /// Marks this replica as outdated, and returns the reply to the caller. A *fork* means that the caller has read changes that
+    /// this replica does not have.
     async fn note_fork(&self, table: &Table) -> Result<(Reply, Vec<VersionedItem>), ApiError> {
         let incarnation = table.row.global().map_or(0, GlobalRow::incarnation);
         self.order(&Order::MarkOutdated { table: table.row.name.clone(), incarnation }).await?;
         Ok((Reply::NotAdmitted, Vec::new()))
     }
 
+    /// Returns a cursor at the end of each partition's change log, as the leader of their group.
     pub(super) async fn heads_as_leader(
         &self,
         leader: &Leader,
@@ -248,6 +259,7 @@ impl GlobalTables {
         partitions.iter().map(head).collect()
     }
 
+    /// Reads the records after each cursor, as the leader of their group. The cursors share one budget of bytes.
     pub(super) async fn changes_as_leader(
         &self,
         leader: &Leader,
@@ -265,7 +277,10 @@ impl GlobalTables {
     }
 }
 
-/// Returns the changes that were made in this Region, and the replicated writes from `origins`.
+/// Reads one partition's log after `cursor`, and deducts the records' size from `budget`.
+///
+/// Returns the changes that were made in this Region, and the replicated writes from `origins`. The log has *forked* if it lacks
+/// the record that `cursor` names, although that record has not expired.
 fn read(
     state: &dyn EngineSnapshot,
     mut cursor: Cursor,
@@ -303,6 +318,7 @@ fn read(
     Ok(LogRead::Read { items, cursor, is_at_end: true })
 }
 
+/// Returns the row of a partition that has ended, or `None` if the table lists no such former partition.
 fn former(table: &Table, partition_id: PartitionId) -> Option<&FormerRow> {
     table
         .row
@@ -313,7 +329,8 @@ fn former(table: &Table, partition_id: PartitionId) -> Option<&FormerRow> {
         .find(|former| former.partition.partition_id == partition_id)
 }
 
-/// `None` if a cursor names no partition of this table. So no caller reads the log of another one.
+/// Sorts `cursors` by the group of their partition. Returns `None` if one names no partition of this table, so that no caller reads
+/// the log of another table.
 fn by_group(table: &Table, cursors: &[Cursor]) -> Option<BTreeMap<GroupId, Vec<Cursor>>> {
     let former = table.row.extras.layout.former.iter().map(|former| &former.partition);
     let groups: BTreeMap<_, _> = table

@@ -13,6 +13,7 @@ use stator_admin_api::GlobalTableStatus;
 
 type LinkLabels = [(&'static str, String); 2];
 
+/// The lag, stalls and received items of this node's links.
 #[derive(Clone, Default)]
 pub struct GlobalMetrics {
     lag: Family<LinkLabels, Gauge<f64, AtomicU64>>,
@@ -22,6 +23,7 @@ pub struct GlobalMetrics {
 }
 
 impl GlobalMetrics {
+    /// Creates the metrics, and adds them to `registry`.
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
         registry.register_with_unit(
@@ -47,7 +49,7 @@ impl GlobalMetrics {
         self.received.get_or_create(&[("source_region", region.to_owned())]).inc_by(items as u64);
     }
 
-    /// Removes the series of all other links.
+    /// Sets the gauges of the links of `tables`, and removes the series of all other links.
     pub(super) fn show(&self, tables: impl Iterator<Item = GlobalTableStatus>) {
         let mut shown = self.shown.lock();
         let earlier = std::mem::take(&mut *shown);

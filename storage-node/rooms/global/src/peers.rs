@@ -17,21 +17,20 @@ use super::adopt::MEMBERS_MAX;
 use super::plan::{GlobalPlanner, Order, check_region};
 use super::{GlobalTables, soon};
 
+/// A change of the cluster's pairing, for the leader of the meta group.
 #[derive(Serialize, Deserialize)]
 pub(super) enum PeersOrder {
-    /// Has no effect if the cluster has an authority.
-    Initialize {
-        certificate: String,
-        key: String,
-    },
+    /// Stores the cluster's authority. Has no effect if the cluster has one.
+    Initialize { certificate: String, key: String },
+    /// Trusts a Region, or replaces its address and certificate.
     Add(Peer),
-    Remove {
-        region: String,
-    },
+    /// Stops trusting a Region.
+    Remove { region: String },
 }
 
 impl GlobalTables {
-    /// `None` in a cluster that was never paired, and in a clone of one that was.
+    /// Returns the cluster's authority and paired Regions. `None` in a cluster that was never paired, and in a clone of one that
+    /// was.
     pub fn peers(&self) -> Option<Arc<PeersRow>> {
         self.cluster
             .catalog
@@ -41,7 +40,7 @@ impl GlobalTables {
             .filter(|row| row.cluster_id == self.cluster_id())
     }
 
-    /// Creates the authority at the first call.
+    /// Returns this Region's name and certificate, which another cluster needs for pairing. The first call creates the authority.
     ///
     /// # Errors
     /// The format level is too low, or the catalog is unavailable.
@@ -65,16 +64,18 @@ impl GlobalTables {
         Ok(Peer { region, address: String::new(), certificate: row.certificate.clone() })
     }
 
-    /// Replaces an earlier peer of the same Region.
+    /// Pairs this cluster with `peer`. Replaces an earlier peer of the same Region.
     ///
     /// # Errors
-    /// The caller's error, or as [`Self::identity`].
+    /// The peer is invalid, the format level is too low, or the catalog is unavailable.
     #[boxed]
     pub async fn add_peer(&self, peer: Peer) -> Result<(), ApiError> {
         self.identity().await?;
         self.order(&Order::Peers(PeersOrder::Add(peer))).await
     }
 
+    /// Ends the pairing with `region`.
+    ///
     /// # Errors
     /// The Region is not paired, or the catalog is unavailable.
     #[boxed]
@@ -83,6 +84,7 @@ impl GlobalTables {
     }
 }
 
+/// Plans the change of the catalog's row of peers that `order` asks for.
 pub(super) fn plan(order: PeersOrder, planner: GlobalPlanner<'_>) -> Result<Change, ApiError> {
     let cluster_id = planner.planner.cluster_id;
     let held = planner.state.peers.as_deref().filter(|row| row.cluster_id == cluster_id);
@@ -114,6 +116,7 @@ pub(super) fn plan(order: PeersOrder, planner: GlobalPlanner<'_>) -> Result<Chan
     Ok(Change { writes: writes.into_iter().collect(), ..Change::default() })
 }
 
+/// Checks a peer's name, certificate and addresses, and returns its row.
 fn validated(peer: Peer, own_region: &str) -> Result<PeerRow, ApiError> {
     let Peer { region, address, certificate } = peer;
     check_region(&region)?;

@@ -25,30 +25,23 @@ use crate::settings::{follow_settings, ttl_of};
 use crate::upkeep::ask_for_comparison;
 
 const REGION_LENGTH_MAX: usize = 64;
+/// The stream that a global table needs. Its records are the change log that other Regions fetch.
 const STREAM: Option<StreamViewType> = Some(StreamViewType::NewAndOldImages);
 
-/// The body of `ControlOperation::Global`, as JSON.
+/// A command for the leader of the meta group: the body of `ControlOperation::Global`, as JSON.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Order {
-    Change {
-        table: String,
-        change: ReplicationChange,
-    },
-    /// An UpdateTable request.
-    UpdateReplicas {
-        request: String,
-    },
-    CreateReplica {
-        state: Box<ReplicaState>,
-    },
-    FollowSettings {
-        table: String,
-        state: Box<ReplicaState>,
-    },
-    MarkOutdated {
-        table: String,
-        incarnation: u64,
-    },
+    /// An administrator's join, rejoin, detach or removal of a Region.
+    Change { table: String, change: ReplicationChange },
+    /// An UpdateTable request with `ReplicaUpdates`, as JSON.
+    UpdateReplicas { request: String },
+    /// Creates a table as a replica of the one that has `state`.
+    CreateReplica { state: Box<ReplicaState> },
+    /// Takes one step towards the shared settings in another replica's `state`.
+    FollowSettings { table: String, state: Box<ReplicaState> },
+    /// Stops the replica because it could revive deleted items, unless it has left `incarnation` or is detached.
+    MarkOutdated { table: String, incarnation: u64 },
+    /// Changes the cluster's pairing.
     Peers(PeersOrder),
 }
 
@@ -60,6 +53,7 @@ pub(super) struct GlobalPlanner<'a> {
     pub(super) cluster: &'a ClusterRow,
 }
 
+/// Plans the change of the catalog for `body`, the JSON of a `ControlOperation::Global`.
 pub fn plan_global(
     planner: Planner<'_>,
     body: &[u8],
@@ -99,6 +93,7 @@ pub fn plan_global(
 }
 
 impl GlobalPlanner<'_> {
+    /// Returns the table's row after an administrator's `change`.
     fn change(
         self,
         table: &Table,
@@ -128,7 +123,8 @@ impl GlobalPlanner<'_> {
             ReplicationChange::Join { regions, merge } => {
                 let mut global = self.attached(table)?;
                 global.merges = merge;
-                // A table that was detached is no restored one, so a merge is all that it needs.
+                // Other Regions refuse a former member that returns with items, because it may be a restored table. A detached
+                // table is not one, so a merge counts as the administrator's command, until the new incarnation is first admitted.
                 global.is_commanded |= merge && global.current_millis == 0 && global.was_detached;
                 (global, regions)
             }
@@ -152,7 +148,9 @@ impl GlobalPlanner<'_> {
         self.replicating(table, global, counters)
     }
 
-    /// The row of a table that is global, or one that makes it so.
+    /// Returns the global row to which Regions can be added. A table that is not global, or is detached, gets a new incarnation.
+    ///
+    /// Fails in a clone of the cluster in which the table was global.
     pub(super) fn attached(self, table: &Table) -> Result<GlobalRow, ApiError> {
         match table.row.global() {
             Some(global) if matches!(global.phase, PhaseRow::Detached { .. }) => {
@@ -172,7 +170,7 @@ impl GlobalPlanner<'_> {
         }
     }
 
-    /// Keeps the list of Regions, and forgets all progress with them.
+    /// Returns the global row of a new incarnation. It keeps the list of Regions, and forgets all progress with them.
     fn new_incarnation(self, row: &TableRow) -> GlobalRow {
         let earlier = row.global().cloned().unwrap_or_default();
         // No other Region has accepted an incarnation from a clock that was far ahead.
@@ -202,14 +200,16 @@ impl GlobalPlanner<'_> {
         }
     }
 
-    /// A Region that this one has never heard of loses to a removal that another Region knows.
+    /// Adds `region` to the members, or brings it back if it was removed.
+    ///
+    /// A member that is new here gets the change time 0. So if another Region knows that it was removed, that removal wins.
     pub(super) fn add(self, global: &mut GlobalRow, region: &str) -> Result<(), ApiError> {
         check_region(region)?;
         if global.members.entry(region.to_owned()).or_default().is_removed {
             change_member(global, region, self.planner.now_millis).is_removed = false;
             let link = global.link_mut(region);
             (link.duty, link.problem) = (None, None);
-            // The stream may have been off meanwhile.
+            // The stream may have been off since the removal, so the Region must compare its items.
             ask_for_comparison(link, self.planner.now_millis);
         }
         if global.current_millis == 0 {
@@ -223,7 +223,8 @@ impl GlobalPlanner<'_> {
         Ok(())
     }
 
-    /// Enables the stream that replication reads, and has the partitions told.
+    /// Returns the table's row with `global`, and with the stream that replication reads. The partitions are told of either if it
+    /// is new.
     pub(super) fn replicating(
         self,
         table: &Table,
@@ -243,6 +244,7 @@ impl GlobalPlanner<'_> {
         Ok(row)
     }
 
+    /// Returns the row of a new table that is a replica of `creator`. A retry of the same request returns the existing row.
     fn create_replica(
         self,
         creator: &ReplicaState,
@@ -280,6 +282,7 @@ impl GlobalPlanner<'_> {
     }
 }
 
+/// Fails unless the cluster's format level has global tables.
 pub(super) fn check_level(state: &CatalogState) -> Result<(), ApiError> {
     if state.formats.level < FormatLevel::GLOBAL_TABLES {
         return Err(needs_level("global tables", FormatLevel::GLOBAL_TABLES, state.formats.level));
@@ -287,6 +290,7 @@ pub(super) fn check_level(state: &CatalogState) -> Result<(), ApiError> {
     Ok(())
 }
 
+/// Fails unless `region` is a valid Region name.
 pub(super) fn check_region(region: &str) -> Result<(), ApiError> {
     if is_region(region) && region.len() <= REGION_LENGTH_MAX {
         return Ok(());
@@ -302,6 +306,7 @@ pub(super) fn with_global(row: &TableRow, global: GlobalRow) -> TableRow {
     row
 }
 
+/// Returns the table `name`. Fails if it is missing, or is not active.
 pub(super) fn active<'a>(state: &'a CatalogState, name: &str) -> Result<&'a Table, ApiError> {
     let table = find(state, name)?;
     if !table.is_active() {

@@ -21,41 +21,61 @@ use super::{GlobalTables, RegionError};
 /// How long a source holds a request for changes while it has none.
 pub(super) const LONG_POLL: Duration = Duration::from_secs(5);
 
+/// A request from one Region, the *caller*, to another, the *source*.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Request {
+    /// The table's name, which is equal in all Regions.
     pub table: String,
-    /// Of the caller's replica.
+    /// The incarnation of the caller's replica, or 0 if its table is not global.
     pub incarnation: u64,
-    /// Of the [`ReplicaState`] that the caller has accepted. If the state has changed, it is the only answer.
+    /// The digest of the source's [`ReplicaState`] that the caller has accepted, or 0. If the state differs, the source answers
+    /// with it and serves no items.
     pub state_digest: u64,
+    /// What the caller wants.
     pub ask: Ask,
 }
 
+/// What a Region can ask of another.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Ask {
+    /// Return the replica's state. The caller sends the digest 0 with it.
     State,
     /// Create the table as a replica of the caller's.
     Create(Box<ReplicaState>),
+    /// Return cursors at the ends of the table's change logs.
     Heads,
+    /// Return the changes after the cursors.
     Changes {
+        /// The last record that the caller has read from each partition.
         cursors: Vec<Cursor>,
         /// Also return the caller's own writes, which it lacks if it was rolled back.
         echoes: bool,
+        /// Whether the source holds the request for some seconds while it has no changes.
         waits: bool,
     },
+    /// Return a page of items and tombstones, unless it equals the caller's.
     Compare {
+        /// The positions that the caller's page covers.
         span: Span,
+        /// The digest of the caller's page.
         digest: u64,
     },
+    /// Take a step of a request about the table's auto scaling.
     AutoScaling(ScalingStep),
+    /// Return the body of the update that the ticket names.
     ScalingUpdate(Ticket),
 }
 
-/// With a ticket, the Region fetches that update from the caller. Each step is answered with the Region's settings.
+/// A step of DescribeTableReplicaAutoScaling or UpdateTableReplicaAutoScaling in another Region, which answers with its settings.
+///
+/// With a ticket, that Region first fetches the update from the caller.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub enum ScalingStep {
+    /// Change nothing.
     Describe,
+    /// Validate the Region's part of the update, and change nothing.
     Check(Ticket),
+    /// Apply the Region's part of the update.
     Apply(Ticket),
 }
 
@@ -66,38 +86,53 @@ pub struct Ticket {
     pub(super) id: u128,
 }
 
+/// A source's answer to a [`Request`].
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Answer {
-    /// The source's time before it read anything.
+    /// The source's time before it read anything, in milliseconds since 1970.
     pub(super) clock_millis: u64,
+    /// The outcome of the request.
     pub reply: Reply,
+    /// The items and deletions of [`Reply::Changes`] or [`Reply::Items`]. They travel in postcard, after the JSON.
     #[serde(skip)]
     pub items: Vec<VersionedItem>,
 }
 
+/// The outcome of a [`Request`].
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Reply {
+    /// The source's state. It replaces the expected reply if the request's digest is stale.
     State(Box<ReplicaState>),
+    /// The replica that [`Ask::Create`] asked for exists.
     Created,
+    /// A cursor at the end of each partition's change log.
     Heads(Vec<Cursor>),
+    /// The answer's items are the changes after the caller's cursors.
     Changes {
+        /// The cursors for the next request. Those of an ended partition's successors replace its own.
         cursors: Vec<Cursor>,
+        /// Whether every log was read to its end, so that the caller has caught up with the answer's time.
         is_complete: bool,
     },
     /// The change log lacks records after the cursors.
     Trimmed,
-    /// The span has the caller's digest.
+    /// The source's page has the caller's digest.
     Equal,
+    /// The pages differ. The answer's items are the source's page.
     Items {
+        /// The position at which the next page begins. `None` at the end of the table.
         next: Option<Bytes>,
     },
+    /// The source has no active table of this name.
     NoTable {
+        /// The source's cluster id, which tells a deleted table from a rebuilt cluster.
         cluster_id: u128,
     },
     /// The table exists, and does not list the caller.
     NotShared,
-    /// The source has not read and accepted the caller's state yet.
+    /// The source serves no items to the caller now: it has not admitted the caller's incarnation, or is not ready to replicate.
     NotAdmitted,
+    /// The source cannot answer, for this human-readable reason.
     Failed(String),
     /// An element of `Replicas` in the response of DescribeTableReplicaAutoScaling.
     AutoScaling(Result<serde_json::Value, stator_scaling::Error>),
@@ -105,41 +140,51 @@ pub enum Reply {
     ScalingUpdate(Option<String>),
 }
 
-/// What a replica tells one other replica about itself. It changes rarely.
+/// What a replica tells one other replica, the *reader*, about itself. It changes rarely. Times are in milliseconds since 1970.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ReplicaState {
-    /// Of the other fields. The reader only sends it back, because an older release does not know all fields.
+    /// A hash of the other fields. The reader only sends it back, because an older release does not know all fields.
     pub digest: u64,
     pub(super) region: String,
     pub(super) cluster_id: u128,
     pub(super) phase: PhaseRow,
+    /// All Regions of the table as this replica knows them, including its own and those that were removed.
     pub(super) members: BTreeMap<String, MemberRow>,
-    /// Also true if it is about to copy items. It is current only until the reader is admitted.
+    /// Whether the replica has items, or is about to copy some. The value is current only until the reader is admitted.
     pub(super) has_items: bool,
+    /// Whether the replica may join a table that has items, too.
     pub(super) merges: bool,
+    /// Whether an administrator has asked for this incarnation to rejoin, and it is not admitted yet.
     pub(super) is_commanded: bool,
-    /// A CreateTable request.
+    /// The table's settings, as the JSON of a CreateTable request.
     pub(super) definition: String,
+    /// The attribute that holds the items' expiry time. `None` while TTL is off.
     pub(super) ttl_attribute: Option<String>,
+    /// The last change of each shared setting, by the setting's name.
     pub(super) stamps: BTreeMap<String, StampRow>,
+    /// Tombstones from before this time may be gone, in any Region.
     pub(super) horizon_millis: u64,
-    /// It has the changes of all members up to this time.
+    /// The replica has the changes of all members up to this time.
     pub(super) synced_millis: u64,
-    /// It has missed no older deletion of the reader. 0 if it is new.
+    /// The replica has missed no deletion that the reader made before this time. 0 if the replica is new.
     pub(super) current_millis: u64,
-    /// The incarnation of the reader whose items it has copied, or 0.
+    /// The incarnation of the reader whose items the replica has copied, or 0.
     pub(super) filled_from: u64,
+    /// A change of this value makes the reader compare all its items with the replica's.
     pub(super) comparison: u64,
-    /// Why it has received nothing from the reader for a long time.
+    /// Why the replica has received nothing from the reader for a long time.
     pub(super) problem: Option<String>,
+    /// The Region that created the replica, and that alone may ask for its deletion.
     pub(super) created_by: Option<String>,
+    /// Whether the table has deletion protection.
     pub(super) is_protected: bool,
-    /// It asks the reader to delete its table.
+    /// Whether the replica asks the reader to delete its table.
     pub(super) wants_deletion: bool,
-    /// The table has a data key, and no unencrypted backup.
+    /// Whether the table has a data key, and no unencrypted backup.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_encrypted: bool,
+    /// Whether a customer managed key wraps the table's data key.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) has_customer_key: bool,
 }
@@ -152,20 +197,24 @@ pub(super) struct Problem {
 }
 
 impl ReplicaState {
+    /// Returns the state with its digest filled in. The digest must be 0 before.
     pub(super) fn with_digest(self) -> Self {
         Self { digest: xxhash_rust::xxh3::xxh3_64(&to_json(&self)), ..self }
     }
 
+    /// Returns what the replica knows of `region`: the default row if it is no member.
     pub(super) fn member(&self, region: &str) -> MemberRow {
         self.members.get(region).copied().unwrap_or_default()
     }
 
+    /// Returns the replica's own incarnation.
     pub(super) fn incarnation(&self) -> u64 {
         self.member(&self.region).incarnation
     }
 }
 
 impl Answer {
+    /// Returns the bytes that the transport carries: the head as JSON, then the items, both in postcard.
     pub(super) fn encode(&self) -> Bytes {
         let size_bytes: usize = self.items.iter().map(VersionedItem::size_bytes).sum();
         let encoded = postcard::to_extend(
@@ -176,6 +225,7 @@ impl Answer {
         encoded.unwrap_or_default().into()
     }
 
+    /// Parses the bytes of an answer. Returns `None` if this release cannot read them.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (head, items): (&[u8], _) = postcard::from_bytes(bytes).ok()?;
         Some(Self { items, ..serde_json::from_slice(head).ok()? })
@@ -183,10 +233,12 @@ impl Answer {
 }
 
 impl Problem {
+    /// Returns a problem that lasts until the other Region, or its administrator, has taken a step.
     pub(super) fn waiting(text: String) -> Self {
         Self { state: LinkState::WaitingForPeer, text }
     }
 
+    /// Returns a problem that an administrator has to resolve.
     pub(super) fn stopped(text: String) -> Self {
         Self { state: LinkState::Stopped, text }
     }
@@ -195,7 +247,7 @@ impl Problem {
         Self { state: LinkState::Unreachable, text }
     }
 
-    /// For a reply that is not the expected one.
+    /// Returns the problem that an unexpected reply from `region` stands for.
     pub(super) fn of_reply(region: &str, reply: Reply) -> Self {
         match reply {
             Reply::NoTable { .. } => Self::waiting(format!("{region} has no table of this name")),
@@ -227,6 +279,7 @@ impl From<Refusal> for Problem {
 }
 
 impl GlobalTables {
+    /// Sends `request` to `region`, and returns its answer if that arrives `within` the time.
     pub(super) async fn call(
         &self,
         region: &str,
@@ -255,6 +308,7 @@ impl GlobalTables {
     }
 }
 
+/// Serializes a message or an order as JSON.
 pub fn to_json(value: &impl Serialize) -> Bytes {
     let json = serde_json::to_vec(value);
     assert!(json.is_ok(), "all maps of the protocol have text keys");

@@ -1,4 +1,7 @@
 //! UpdateTable with `ReplicaUpdates`. The plan notes a duty, which the link to that Region carries out.
+//!
+//! The duties of a new replica are `Create`, then `AwaitCopy` until the replica is filled. Those of a deletion are `Drain`, which
+//! fetches the replica's last writes, then `Delete`, which asks it to delete its table.
 
 use std::time::Duration;
 
@@ -26,7 +29,8 @@ use crate::adopt::{change_member, remove_member};
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl GlobalTables {
-    /// Returns the response body.
+    /// Carries out an UpdateTable request with `ReplicaUpdates`, after probing the Regions that it names. Returns the response
+    /// body.
     ///
     /// # Errors
     /// The caller's error, also for what another Region would refuse.
@@ -47,7 +51,7 @@ impl GlobalTables {
         self.cluster.control(ControlOperation::Global, to_json(&order), soon()).await
     }
 
-    /// Asks every other Region of the table, before it gets a customer managed key.
+    /// Checks that the table is encrypted in every other Region, before it gets a customer managed key.
     #[boxed]
     pub async fn check_replicas_encrypted(&self, name: &str) -> Result<(), ApiError> {
         let Some(table) = self.cluster.catalog.table(name) else { return Ok(()) };
@@ -77,6 +81,8 @@ impl GlobalTables {
         Ok(())
     }
 
+    /// Asks `region` for its state, and fails if it would refuse `action`.
+    ///
     /// A replica that does not answer can be deleted. It then keeps its table.
     async fn probe(
         &self,
@@ -119,6 +125,7 @@ impl GlobalTables {
 }
 
 impl GlobalPlanner<'_> {
+    /// Plans the members, overrides and duties that the UpdateTable request in `body` asks for.
     pub(super) fn update_replicas(
         self,
         body: &[u8],
@@ -177,6 +184,7 @@ impl GlobalPlanner<'_> {
     }
 }
 
+/// Validates the request's `ReplicaUpdates`, and returns each action with its replica. `local` is this Region.
 fn changes<'a>(
     request: &'a UpdateTableRequest,
     table: &Table,
@@ -188,6 +196,7 @@ fn changes<'a>(
     })
 }
 
+/// Returns `held` with the overrides that `replica` sets.
 fn overridden(held: OverridesRow, replica: &ReplicaRegion) -> OverridesRow {
     OverridesRow {
         read_units: replica.read_units().or(held.read_units),

@@ -19,6 +19,7 @@ use super::protocol::Problem;
 use super::upkeep::Steady;
 use super::{GlobalTables, soon, unexpected};
 
+/// What the leader of the meta group has observed of one link. It is kept in memory only.
 #[derive(Clone)]
 pub(super) struct LinkHealth {
     /// The local incarnation, and whether the other Region is a member. The health begins anew when either changes.
@@ -28,7 +29,7 @@ pub(super) struct LinkHealth {
     pub(super) warning: Option<String>,
     problem: Option<Problem>,
     last_contact: Option<Instant>,
-    /// Of the last page of changes or items, even an empty one. Before the first, when this node took the link over.
+    /// When the last page of changes or items arrived, even an empty one. Before the first, when this node took the link over.
     last_page: Instant,
     last_checkpoint: Instant,
     delivering_since: Option<Instant>,
@@ -54,14 +55,17 @@ impl LinkHealth {
         }
     }
 
+    /// Records an answer of any kind from the source.
     pub(super) fn answered(&mut self) {
         self.last_contact = Some(Instant::now());
     }
 
+    /// Records that a page of changes or items has arrived.
     pub(super) fn received(&mut self) {
         self.last_page = Instant::now();
     }
 
+    /// Records that a page of changes was applied. `caught_up_millis` is the source's time if the page reached the end of its logs.
     pub(super) fn delivered(&mut self, caught_up_millis: Option<u64>, now_millis: u64) {
         self.problem = None;
         self.delivering_since.get_or_insert_with(Instant::now);
@@ -70,6 +74,7 @@ impl LinkHealth {
         self.caught_up_millis = caught_up_millis.or(self.caught_up_millis);
     }
 
+    /// Records a problem, and logs it if the link's state changes.
     pub(super) fn failed(&mut self, table: &str, problem: Problem) {
         if self.problem.as_ref().map(|held| held.state) != Some(problem.state) {
             match problem.state {
@@ -90,7 +95,7 @@ impl LinkHealth {
         self.delivering_since.is_some()
     }
 
-    /// True once in each interval.
+    /// Whether to save the link's progress now. Returns true once in each interval `every`.
     pub(super) fn is_checkpoint_due(&mut self, every: Duration) -> bool {
         let is_due = self.last_checkpoint.elapsed() >= every;
         if is_due {
@@ -99,6 +104,7 @@ impl LinkHealth {
         is_due
     }
 
+    /// Returns what the link has done for the whole last `period`, or `None` if it was neither silent nor delivering throughout.
     pub(super) fn steady(&self, period: Duration) -> Option<Steady> {
         if self.last_page.elapsed() >= period {
             return Some(Steady::Silent {
@@ -108,6 +114,7 @@ impl LinkHealth {
         self.delivering_since.filter(|since| since.elapsed() >= period).map(|_| Steady::Delivering)
     }
 
+    /// Returns the link's entry in the status of the admin API.
     fn status(self, region: &str, link: &LinkRow, now_millis: u64) -> ReplicaLinkStatus {
         // During a comparison the log is current, and older changes may still be missing.
         let caught_up = self
@@ -136,6 +143,8 @@ impl LinkHealth {
 }
 
 impl GlobalTables {
+    /// Returns the paired Regions, and the state of each global table and link.
+    ///
     /// Without a leader of the meta group no link runs, and this node reports their states as unknown.
     ///
     /// # Errors
@@ -153,6 +162,7 @@ impl GlobalTables {
         }
     }
 
+    /// Returns the status as this node knows it. Only the leader of the meta group knows the health of the links.
     pub(super) fn status_as_leader(&self) -> ReplicationStatus {
         let (state, peers) = (self.cluster.catalog.current(), self.peers());
         let peers = peers.iter().flat_map(|row| &row.peers).map(|(region, peer)| Peer {
@@ -172,6 +182,7 @@ impl GlobalTables {
         }
     }
 
+    /// Returns the status of a table and its links, or `None` if the table is not global.
     pub(super) fn table_status(&self, table: &Table) -> Option<GlobalTableStatus> {
         let global = table.row.global()?;
         let (state, problem) = match global.phase {

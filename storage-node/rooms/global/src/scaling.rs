@@ -28,12 +28,14 @@ const UPDATE_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub struct HeldUpdates(Mutex<BTreeMap<u128, Bytes>>);
 
+/// A guard that keeps an update's body available until it is dropped.
 struct Held<'a> {
     updates: &'a HeldUpdates,
     id: u128,
 }
 
 impl HeldUpdates {
+    /// Returns the body of the update with this ticket id, or `None` if it does not run on this node.
     pub fn get(&self, id: u128) -> Option<Bytes> {
         self.0.lock().get(&id).cloned()
     }
@@ -51,7 +53,7 @@ impl Drop for Held<'_> {
 }
 
 impl GlobalTables {
-    /// Returns the response. A Region that does not answer appears without its settings.
+    /// Returns the response of DescribeTableReplicaAutoScaling. A Region that does not answer appears without its settings.
     ///
     /// # Errors
     /// This Region's catalog cannot be read.
@@ -65,7 +67,8 @@ impl GlobalTables {
         Ok(describe_replicas(&json!(described), replicas))
     }
 
-    /// All Regions check their parts before any applies its own. Repeating an update is safe.
+    /// Applies the UpdateTableReplicaAutoScaling request in `body`. All Regions check their parts before any applies its own.
+    /// Repeating an update is safe.
     ///
     /// # Errors
     /// The caller's error, or a 503 if a Region does not answer. The message says whether anything may have changed.
@@ -124,7 +127,7 @@ impl GlobalTables {
         Ok(Reply::AutoScaling(Ok(self.auto_scaler.describe_replica(table))))
     }
 
-    /// Returns the request body, or the reason why there is none.
+    /// Fetches the update that `ticket` names from `caller`. Returns the request body, or the reason why there is none.
     async fn fetch_update(
         &self,
         caller: &str,
@@ -142,7 +145,7 @@ impl GlobalTables {
         }
     }
 
-    /// Answers [`Ask::ScalingUpdate`].
+    /// Answers [`Ask::ScalingUpdate`] with the update's body, from the node that holds it.
     pub(super) async fn redeem(&self, Ticket { node, id }: Ticket) -> Result<Reply, ApiError> {
         let body = if node == self.cluster.node_id() {
             self.scaling_updates.get(id)
@@ -158,6 +161,7 @@ impl GlobalTables {
         Ok(Reply::ScalingUpdate(body.map(|body| String::from_utf8_lossy(&body).into_owned())))
     }
 
+    /// Returns the command for this Region's part of the update in `body`, or `None` if it has no part.
     fn own_part(
         &self,
         table: &Table,
@@ -166,6 +170,7 @@ impl GlobalTables {
         ReplicaUpdate::parse(body.as_bytes())?.command(&table.row.name, self.cluster.region())
     }
 
+    /// Sends `step` to all `regions` concurrently. Returns the settings or the failure of each, in that order.
     async fn ask_about_scaling(
         &self,
         table: &Table,
@@ -194,12 +199,14 @@ impl GlobalTables {
     }
 }
 
+/// Why another Region has not confirmed a step.
 enum Failure {
     Refused(stator_scaling::Error),
     Unanswered(Problem),
 }
 
 impl Failure {
+    /// Returns the client's error. `outcome` tells the client whether anything has changed.
     fn with(self, outcome: &str) -> ApiError {
         match self {
             Self::Refused(error) => {
@@ -222,6 +229,7 @@ fn problem_of(region: &str, reply: Reply) -> Problem {
     }
 }
 
+/// Returns the other Regions that have a replica of the table.
 fn others(table: &Table) -> Vec<&str> {
     let replicas = table.row.global().into_iter().flat_map(GlobalRow::replicas);
     replicas.map(|(region, _)| region.as_str()).collect()

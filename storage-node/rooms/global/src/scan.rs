@@ -26,7 +26,7 @@ use super::{GlobalTables, soon, unexpected};
 
 const PAGE_ROWS_MAX: usize = 2_048;
 const PAGE_SIZE_BYTES_MAX: usize = 1 << 20;
-/// Tombstones that one log entry removes. It holds their latches.
+/// The most tombstones that one log entry removes. It holds their latches.
 const COLLECTED_ROWS_MAX: usize = 128;
 const FIRST_POSITION: Bytes = Bytes::from_static(&[0; 8]);
 
@@ -34,6 +34,7 @@ const FIRST_POSITION: Bytes = Bytes::from_static(&[0; 8]);
 type Rows = (Vec<(Bytes, Bytes)>, Option<Bytes>);
 
 impl GlobalTables {
+    /// Returns the first page of the items and tombstones in `span`, in key order. A page never crosses the end of a partition.
     #[boxed]
     pub async fn scan(&self, table: &Table, span: &Span) -> Result<ItemPage, ApiError> {
         match self
@@ -45,6 +46,7 @@ impl GlobalTables {
         }
     }
 
+    /// Whether the table has any item or tombstone.
     pub(super) async fn has_items(&self, table: &Table) -> Result<bool, ApiError> {
         let mut next = Some(FIRST_POSITION);
         while let Some(from) = next {
@@ -58,6 +60,7 @@ impl GlobalTables {
         Ok(false)
     }
 
+    /// Removes the table's tombstones from before its horizon. After each step it pauses for as long as the step took.
     pub(super) async fn collect_tombstones(&self, table: &Table) -> Result<(), ApiError> {
         let mut next = Some(FIRST_POSITION);
         while let Some(from) = next {
@@ -74,6 +77,7 @@ impl GlobalTables {
         Ok(())
     }
 
+    /// Sends a request to the leader of the partition that holds `position`, and follows splits and moves.
     async fn ask_holder(
         &self,
         table: &Table,
@@ -92,6 +96,7 @@ impl GlobalTables {
         }
     }
 
+    /// Reads the first page of the items and tombstones in `span`, as the leader of the partition.
     pub(super) async fn scan_as_leader(
         &self,
         leader: &Leader,
@@ -132,6 +137,8 @@ impl GlobalTables {
         Ok(ItemPage { items, next })
     }
 
+    /// Removes one batch of old tombstones from `from` on, as the leader of the partition. Returns where the next batch begins, or
+    /// `None` at the end of the table.
     pub(super) async fn collect_as_leader(
         &self,
         leader: &Leader,
@@ -184,6 +191,7 @@ impl GlobalTables {
     }
 }
 
+/// Returns the partition that holds `position`.
 pub(super) fn holder<'a>(table: &'a Table, position: &[u8]) -> Result<&'a PartitionRow, ApiError> {
     holder_of(&table.row.partitions, position)
         .ok_or_else(|| ApiError::validation("another Region sent a malformed key"))
@@ -193,11 +201,12 @@ pub(super) fn target(table: &Table, partition: &PartitionRow) -> Target {
     Target { table: table.row.name.clone(), route: table.route(partition) }
 }
 
-/// `None` is the end of the table.
+/// Whether `position` lies before `end`, where `None` is the end of the table.
 pub(super) fn is_before(position: &Bytes, end: Option<&Bytes>) -> bool {
     end.is_none_or(|end| position < end)
 }
 
+/// Hashes the positions, versions and attributes of a page. Equal pages have equal digests in all Regions.
 pub(super) fn digest(items: &[VersionedItem]) -> u64 {
     let mut hasher = Xxh3::new();
     for VersionedItem { position, version, attributes } in items {
@@ -210,7 +219,7 @@ pub(super) fn digest(items: &[VersionedItem]) -> u64 {
     hasher.digest()
 }
 
-/// Reads the part of `span` that lies in `partition`.
+/// Reads one page of the part of `span` that lies in `partition`.
 fn rows(
     state: &dyn EngineSnapshot,
     storage: StorageId,

@@ -18,7 +18,7 @@ use stator_tables::plan::Planner;
 
 use super::protocol::ReplicaState;
 
-/// The table as a CreateTable request for a new replica.
+/// Returns the table as the JSON of a CreateTable request for a new replica.
 pub(super) fn definition(table: &Table) -> String {
     to_request(TableSettings {
         deletion_protection_enabled: false,
@@ -42,11 +42,12 @@ fn to_request(mut settings: TableSettings) -> String {
     String::from_utf8_lossy(&CreateTableRequest::from(settings).to_json()).into_owned()
 }
 
+/// Parses the settings of another replica, as [`definition`] has written them.
 pub(super) fn parse(definition: &str) -> Result<TableSettings, ApiError> {
     Ok(CreateTableRequest::parse(definition.as_bytes())?.settings)
 }
 
-/// Whether [`Planner::follow`] has something to do now.
+/// Whether [`follow_settings`] has something to do now.
 pub(super) fn is_behind(row: &TableRow, other: &ReplicaState) -> bool {
     row.global().is_some_and(|global| {
         newer_settings(row, global, other).next().is_some()
@@ -54,7 +55,7 @@ pub(super) fn is_behind(row: &TableRow, other: &ReplicaState) -> bool {
     })
 }
 
-/// Indexes come last, and one at a time.
+/// Returns the settings whose last change in `other` beats the one here. Indexes come last, and only while the table is at rest.
 fn newer_settings<'a>(
     row: &TableRow,
     global: &GlobalRow,
@@ -70,7 +71,7 @@ fn newer_settings<'a>(
     own.chain(indexes).filter(|(name, stamp)| Some(*stamp) > global.stamps.get(*name))
 }
 
-/// Takes one step towards the settings of `other`.
+/// Returns the table's row after one step towards the settings of `other`. A step changes one setting or index.
 pub(super) fn follow_settings(
     planner: Planner<'_>,
     table: &Table,
@@ -117,6 +118,7 @@ pub(super) fn follow_settings(
     Ok(row)
 }
 
+/// Returns the TTL setting of `other` as a row of this catalog, or `None` if TTL is off there.
 pub(super) fn ttl_of(planner: Planner<'_>, other: &ReplicaState) -> Option<TtlRow> {
     other.ttl_attribute.clone().map(|attribute| TtlRow {
         attribute,
@@ -153,7 +155,8 @@ pub(super) fn apply_overrides(global: &mut GlobalRow, settings: &mut TableSettin
     }
 }
 
-/// Returns false if it has only removed a different index of the same name.
+/// Makes the index `name` match that of `theirs`. Returns false if it has only removed a different index of that name, so that
+/// another step must add the new one.
 fn follow_index(settings: &mut TableSettings, theirs: &TableSettings, name: &str) -> bool {
     let indexes = &mut settings.global_secondary_indexes;
     let wanted = theirs.global_secondary_indexes.iter().find(|index| index.index_name == name);
@@ -175,7 +178,8 @@ fn follow_index(settings: &mut TableSettings, theirs: &TableSettings, name: &str
     true
 }
 
-/// The mode and an index may have been changed in different Regions.
+/// Makes the capacity of the table and its indexes fit the billing mode. The mode and an index may have been changed in different
+/// Regions.
 fn fit_billing_mode(settings: &mut TableSettings, theirs: &TableSettings) {
     let of_table = settings.provisioned_throughput;
     settings.on_demand_throughput = settings.on_demand_throughput.filter(|_| of_table.is_none());
@@ -211,6 +215,7 @@ fn define_attributes(settings: &mut TableSettings) {
     }
 }
 
+/// Returns the write capacity of `theirs` with the read capacity of `own`, if that has one. `None` if `theirs` is not provisioned.
 fn with_write_units(
     own: Option<ProvisionedThroughput>,
     theirs: Option<ProvisionedThroughput>,
@@ -221,6 +226,7 @@ fn with_write_units(
     })
 }
 
+/// Returns the write limit of `theirs` with the read limit of `own`. `None` if neither limit is set.
 fn with_write_limit(
     own: Option<OnDemandThroughput>,
     theirs: Option<OnDemandThroughput>,

@@ -18,7 +18,7 @@ use crate::adopt::{current_with, has_admitted};
 use crate::upkeep::synced_until_millis;
 
 impl GlobalTables {
-    /// The transport must have authenticated `caller`.
+    /// Returns the encoded answer to a request from the Region `caller`, which the transport must have authenticated.
     #[boxed]
     pub async fn answer_region(&self, caller: &str, request: &[u8]) -> Bytes {
         let mut clock_millis = self.cluster.now_millis();
@@ -37,6 +37,7 @@ impl GlobalTables {
         Answer { clock_millis, reply, items }.encode()
     }
 
+    /// Serves a request, and returns the reply with its items. After a long poll it renews `clock_millis`, the answer's time.
     async fn reply(
         &self,
         caller: &str,
@@ -84,7 +85,7 @@ impl GlobalTables {
         }
     }
 
-    /// These requests read no items, so the caller need not know the newest state.
+    /// Answers a request about auto scaling. These requests read no items, so the caller need not know the newest state.
     async fn reply_on_scaling(&self, caller: &str, request: &Request) -> Result<Reply, ApiError> {
         let table = match self.shared_with(caller, &request.table) {
             Ok(table) => table,
@@ -98,7 +99,8 @@ impl GlobalTables {
         }
     }
 
-    /// The only way from a request to a table.
+    /// Returns the table `name` if it lists `caller` as a replica, and otherwise the reply that refuses. This is the only way from
+    /// a request to a table.
     fn shared_with(&self, caller: &str, name: &str) -> Result<Arc<Table>, Reply> {
         let table = self.cluster.catalog.table(name).filter(|table| table.is_active());
         let table = table.ok_or(Reply::NoTable { cluster_id: self.cluster_id() })?;
@@ -108,7 +110,8 @@ impl GlobalTables {
         if is_shared { Ok(table) } else { Err(Reply::NotShared) }
     }
 
-    /// The inner error is the reply to a caller that may not read items.
+    /// Returns the table if `caller` may read its items: the caller knows the current state, and is admitted. The inner error is
+    /// the reply to any other caller.
     async fn permitted(
         &self,
         caller: &str,
@@ -126,6 +129,7 @@ impl GlobalTables {
         Ok(if admits(global, caller, request) { Ok(table) } else { Err(Reply::NotAdmitted) })
     }
 
+    /// Returns the state of this replica for the Region `reader`, whose replica has `incarnation`.
     pub(super) async fn state_for(
         &self,
         table: &Table,
@@ -173,6 +177,7 @@ impl GlobalTables {
     }
 }
 
+/// Whether this replica is replicating, and has admitted the caller's incarnation.
 fn admits(global: &GlobalRow, caller: &str, request: &Request) -> bool {
     global.phase == PhaseRow::Replicating && has_admitted(global, caller, request.incarnation)
 }

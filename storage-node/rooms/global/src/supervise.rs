@@ -18,18 +18,17 @@ use crate::upkeep::{advance_horizon, tend_links};
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 const COLLECT_CHECK_EVERY: Duration = Duration::from_secs(5);
 
+/// A background task of one global table. The supervisor restarts a task when any of its fields changes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Task {
+    /// Removes the tombstones from before the horizon.
     CollectTombstones,
-    /// A link restarts for a drain, so that "caught up" means after the request.
-    Link {
-        region: String,
-        incarnation: u64,
-        is_draining: bool,
-    },
+    /// Fetches from `region`. A link restarts for a drain, so that "caught up" means after the request to delete the replica.
+    Link { region: String, incarnation: u64, is_draining: bool },
 }
 
 impl GlobalTables {
+    /// Keeps the tasks, health and horizons of all global tables in step with the catalog. Never returns.
     pub(super) async fn supervise(self: &Arc<Self>) {
         let mut running: BTreeMap<(StorageId, Task), DropGuard> = BTreeMap::new();
         loop {
@@ -70,6 +69,7 @@ impl GlobalTables {
         }
     }
 
+    /// Returns the tasks that should run for a table. A clone or an outdated replica runs no link.
     fn tasks_of(&self, global: &GlobalRow) -> Vec<Task> {
         let replicates =
             global.cluster_id == self.cluster_id() && global.phase != PhaseRow::Outdated;
@@ -84,6 +84,7 @@ impl GlobalTables {
         links.chain([Task::CollectTombstones]).collect()
     }
 
+    /// Spawns `task`, and returns a guard that cancels it when dropped.
     fn start_task(self: &Arc<Self>, table: &Arc<Table>, task: Task) -> DropGuard {
         let (room, table, token) =
             (Arc::clone(self), Arc::clone(table), self.cluster.tasks.token().child_token());
@@ -101,7 +102,8 @@ impl GlobalTables {
         guard
     }
 
-    /// Removed Regions have an entry, too: they count as silent.
+    /// Keeps a health entry for each other member of `tables`, and drops the rest. Removed Regions have one too: they count as
+    /// silent.
     fn track_health(&self, tables: &[Arc<Table>]) {
         let mut health = self.health.lock();
         let mut earlier = std::mem::take(&mut *health);
@@ -118,6 +120,7 @@ impl GlobalTables {
         }
     }
 
+    /// Handles the table's silent links, and advances its horizon.
     async fn tend_table(&self, table: &Table) {
         let links: BTreeMap<_, _> = {
             let health = self.health.lock();
@@ -146,6 +149,7 @@ impl GlobalTables {
         }
     }
 
+    /// Removes old tombstones whenever the horizon has moved. Returns when the table is gone.
     async fn keep_collecting(&self, table: &Table) {
         let mut collected = 0;
         while let Ok(newest) = self.newest(table) {

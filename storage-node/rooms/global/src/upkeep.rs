@@ -13,7 +13,9 @@ use crate::adopt::remove_member;
 /// What a link has done for all of [`GlobalTiming::silence`].
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Steady {
+    /// The link has applied changes without a failure.
     Delivering,
+    /// The link has received no page. `problem` is its last failure, if any.
     Silent { problem: Option<String> },
 }
 
@@ -21,11 +23,12 @@ pub(super) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// This replica has the changes of all admitted members up to this time. `None` without such members.
+/// Returns the time up to which this replica has the changes of all admitted members. `None` without such members.
 pub(super) fn synced_until_millis(global: &GlobalRow) -> Option<u64> {
     least_of_links(global, |link| link.progress.synced_millis)
 }
 
+/// Returns the least `time` among the links to admitted members. A link that follows another incarnation of its member counts as 0.
 fn least_of_links(global: &GlobalRow, time: impl Fn(&LinkRow) -> u64) -> Option<u64> {
     let admitted = global.replicas().filter(|(_, member)| member.incarnation > 0);
     admitted
@@ -37,7 +40,10 @@ fn least_of_links(global: &GlobalRow, time: impl Fn(&LinkRow) -> u64) -> Option<
         .min()
 }
 
-/// A tombstone may go once every member has the changes of every other from well after its time.
+/// Advances the horizon, before which tombstones may be removed.
+///
+/// A tombstone may go once every member has the changes of every other from well after its time. The horizon stands still while
+/// this replica is outdated, rejoining or not yet admitted, and while a removed or detached replica may still return.
 pub(super) fn advance_horizon(global: &mut GlobalRow, now_millis: u64, timing: GlobalTiming) {
     let may_return = |since_millis: u64| {
         now_millis < since_millis.saturating_add(millis(timing.removed_retention))
@@ -78,6 +84,8 @@ pub(super) fn advance_horizon(global: &mut GlobalRow, now_millis: u64, timing: G
     }
 }
 
+/// Handles the links that are silent: records their problems, and removes a member whose deletion is overdue.
+///
 /// A silent Region may have sent changes to this one alone. So the others are asked to compare their items with this one's.
 pub(super) fn tend_links(
     global: &mut GlobalRow,
@@ -112,6 +120,7 @@ pub(super) fn tend_links(
     overdue.iter().for_each(|region| remove_member(global, region, now_millis));
 }
 
+/// Makes the link's Region compare all its items with this one's. It learns of the request from this replica's next state.
 pub(super) fn ask_for_comparison(link: &mut LinkRow, now_millis: u64) {
     link.comparison = now_millis.max(link.comparison + 1);
 }
