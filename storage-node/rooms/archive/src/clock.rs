@@ -23,6 +23,7 @@ impl Archive {
         Ok(Hlc(try_join_all(asked).await?.into_iter().max().unwrap_or_default()))
     }
 
+    /// Returns a new timestamp of `group`, after confirming that this node still leads it.
     #[boxed]
     pub async fn clock_as_leader(&self, group: GroupId, deadline: Instant) -> Result<u64, Refusal> {
         let leader = self.cluster.local_group(group)?.lead()?;

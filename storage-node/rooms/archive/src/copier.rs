@@ -75,6 +75,7 @@ impl Stop {
     }
 }
 
+/// The state of one partition's copy on its leader.
 pub(super) struct Copier<'a> {
     archive: &'a Arc<Archive>,
     copying: &'a Arc<Copying>,

@@ -19,14 +19,14 @@ use super::Archive;
 const KEYLESS_MAX: Duration = Duration::from_secs(10);
 
 impl Archive {
-    /// Manifests never use a customer key, so checks, mirrors and retention continue while it is revoked.
+    /// Returns the key for manifests. It is never a customer key, so checks, mirrors and retention continue while one is revoked.
     pub fn manifest_key(&self) -> Result<FileKey, StoreError> {
         let catalog = &self.cluster.catalog;
         let Some(id) = catalog.current().master_key_id() else { return Ok(FileKey::default()) };
         FileKey::under_master(catalog.key_source(), id, &self.cluster.random).map_err(no_key)
     }
 
-    /// For a table's files of items and changes.
+    /// Returns the key for a table's files of items and changes.
     pub(super) fn file_key(&self, table: StorageId) -> Result<FileKey, StoreError> {
         match self.cluster.catalog.data_key(table).map_err(no_key)? {
             Some((key, WrappedKey { wrapper: Wrapper::Customer(arn), ciphertext })) => {

@@ -5,7 +5,7 @@
 //! reader. From then on every change appends a `ChangeRecord` to the change log of its partition. One task for each group, the
 //! [`recorder`], works while this node leads the group. It goes in rounds ([`round`]):
 //!
-//! 1. It begins to close a timestamp (`group/close.rs`). Every change at or below it is now in the change logs, or never comes.
+//! 1. It begins to close a timestamp ([`stator_group::close`]). Every change at or below it is in the change logs, or never comes.
 //! 2. It gets a [`permit`], writes the records of each partition into files and puts them into the store.
 //! 3. It removes them from the change logs, by commands of the group. The last one closes the timestamp, and says that all changes up to
 //!    there are in the store.
@@ -67,11 +67,13 @@ use self::uploads::Waiting;
 /// Files of changes that a node makes at the same time. Each takes a few MiB of memory.
 const FILES_AT_ONCE: usize = 8;
 
+/// The room that uploads the changes and items of partitions, and through which other rooms reach the backup store.
 pub struct Archive {
     cluster: Arc<Cluster>,
     upkeep: Upkeep,
     /// `None` if the node has no usable store.
     store: Option<BackupStore>,
+    /// Whether the store is usable, as this node knows it.
     pub store_state: StoreState,
     /// The upload backlog of each group that this node leads.
     waiting: Mutex<BTreeMap<GroupId, Waiting>>,
@@ -79,7 +81,9 @@ pub struct Archive {
     keyless_since: Mutex<BTreeMap<StorageId, Instant>>,
     /// A permit for each file of changes in memory.
     files: Semaphore,
+    /// The copies of partitions that this node makes as their leader.
     pub copies: RunningCopies,
+    /// The metrics of the upload backlog and of the store.
     pub metrics: ArchiveMetrics,
     /// For tasks that outlive their request.
     this: Weak<Self>,
@@ -104,6 +108,7 @@ impl Room for Archive {
 }
 
 impl Archive {
+    /// Creates the room. `store_problem` is why the node cannot use the store that it was given.
     pub fn new(
         cluster: &Arc<Cluster>,
         upkeep: Upkeep,

@@ -29,9 +29,13 @@ const WARNINGS: &str = "backup_warnings";
 pub enum WarningKind {
     /// Nothing is written, because the store lacks the cluster's files or has another writer.
     Stopped,
+    /// The cluster has recently begun a new history, which has no earlier backups.
     NewHistory,
+    /// Files of a backup are missing or damaged.
     Backup,
+    /// Missing or damaged files have shortened a table's recovery window.
     Window,
+    /// A deleted table's data stays on the nodes, because its last backup is not verified yet.
     LastBackup,
     /// A check of the store or of its files does not succeed.
     Check,
@@ -49,6 +53,7 @@ const WARNING_KINDS: [(WarningKind, &str); 7] = [
     (WarningKind::Schedule, "schedule"),
 ];
 
+/// The size and age of the upload backlog, and the failures and warnings of the backup store.
 #[derive(Clone, Default)]
 pub struct ArchiveMetrics {
     waiting_records: Gauge,
@@ -61,6 +66,7 @@ pub struct ArchiveMetrics {
     through_millis: Arc<Mutex<BTreeMap<GroupId, u64>>>,
 }
 
+/// The label `kind` of a series.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct OfKind {
     kind: &'static str,
@@ -100,6 +106,7 @@ impl ArchiveMetrics {
         metrics
     }
 
+    /// Sets the gauge of each kind to its number of occurrences in `warnings`.
     pub fn warned(&self, warnings: &[WarningKind]) {
         for (of_kind, kind) in WARNING_KINDS {
             let count = warnings.iter().filter(|warning| **warning == of_kind).count();

@@ -8,7 +8,7 @@
 //! - *Held* items are read as they were when the copy began ([`stator_engine::Engine::hold`]). Only the changes until then are
 //!   needed. But held items are lost when the leader changes, or when they use too much disk space.
 //!
-//! The requester polls (`archive/running_copies.rs`). After a leader change, the copy restarts on the new
+//! The requester polls ([`crate::running_copies`]). After a leader change, the copy restarts on the new
 //! leader under new file names. The files of an incomplete copy are deleted. After a crash they
 //! stay in the folder, but no manifest references them.
 
@@ -35,6 +35,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 pub struct CopyPartition {
     /// The table's name.
     pub table: String,
+    /// Identifies the partition, as the requester's catalog has it.
     pub route: Route,
     /// The folder in the store.
     pub folder: String,
@@ -46,8 +47,10 @@ pub struct CopyPartition {
     pub knows_period: bool,
 }
 
+/// The state of a partition's copy, as a poll finds it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CopyProgress {
+    /// The copy is under way, or waits for its turn.
     Running {
         /// Items that are in the store.
         items: u64,
@@ -56,8 +59,9 @@ pub enum CopyProgress {
         /// When the items were held.
         held: Option<CopyPeriod>,
     },
+    /// All items are in the store.
     Done(PartitionCopy),
-    /// A human-readable reason.
+    /// The copy has failed, for this human-readable reason.
     Failed(String),
     /// The leader could not go on holding the items.
     Lost,
@@ -68,7 +72,9 @@ pub enum CopyProgress {
 pub struct PartitionCopy {
     /// Their paths are relative to the folder that was asked for.
     pub files: Vec<FileEntry>,
+    /// When the items were read.
     pub period: CopyPeriod,
+    /// The number of items in the files.
     pub items: u64,
     /// DynamoDB's size of the items.
     pub bytes: u64,

@@ -149,6 +149,7 @@ impl Archive {
 
     /// Whether the leader of the meta group puts markers. One of release 0.2 does not.
     async fn leader_marks(&self) -> Result<bool, StoreError> {
+        /// The part of a node's report that this check reads.
         #[derive(Deserialize)]
         struct Report {
             node: NodeStatus,

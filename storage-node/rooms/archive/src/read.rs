@@ -112,7 +112,7 @@ pub(super) fn survey(
     let retired = retired_of(&*state, group)?;
     for (partition_id, row) in partitions_of(&*state, group)? {
         let reader = row.readers.archive;
-        // The purge of a closed partition removes its records too (`group/purge.rs`).
+        // The purge of a closed partition removes its records too (`purge` in `stator_group`).
         let is_closed = retired.contains(&partition_id);
         if is_closed || (reader.is_none() && !left.contains(&partition_id)) {
             continue;

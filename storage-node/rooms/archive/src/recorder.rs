@@ -48,6 +48,7 @@ const BACK_OFF_MAX: Duration = Duration::from_secs(30);
 /// The time allowed for removing dropped records: in effect unlimited.
 const DROP_WITHIN: Duration = Duration::from_secs(3_600);
 
+/// Archives the changes of one group during one term of its leader.
 struct Recorder<'a> {
     archive: &'a Archive,
     leader: Leader,
@@ -279,7 +280,7 @@ impl<'a> Recorder<'a> {
         Work::begin(self.archive, self.leader.clone(), &self.left, &self.counts).await
     }
 
-    /// Consults this node's catalog. Partitions learn of the archive from a leader whose catalog
+    /// Whether this node's catalog has an archived table in the group. Partitions learn of the archive from a leader whose catalog
     /// has it.
     fn has_archived_table(&self) -> bool {
         let state = self.archive.cluster.catalog.current();

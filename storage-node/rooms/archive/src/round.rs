@@ -76,15 +76,18 @@ struct Job {
     is_done: bool,
 }
 
+/// How far a round, or its work on one partition, has come.
 #[derive(Debug)]
 pub(super) enum Progress {
     /// Every record is in the store, or was dropped.
     Done,
     /// The deadline passed.
     Unfinished,
+    /// The store is unavailable, or a data key is missing.
     Away(StoreError),
 }
 
+/// The outcome of storing or dropping one batch of a partition's records.
 enum Step {
     More,
     Last,
@@ -157,7 +160,7 @@ impl<'a> Work<'a> {
         Hlc(self.archived.through)
     }
 
-    /// After [`Progress::Away`], false means that only a data key is missing.
+    /// Whether the store has failed in this round. After [`Progress::Away`], false means that only a data key is missing.
     pub(super) fn has_failed_upload(&self) -> bool {
         self.is_away.load(Ordering::Relaxed)
     }
@@ -196,6 +199,7 @@ impl<'a> Work<'a> {
         Ok(progress)
     }
 
+    /// Stores or drops the records of one partition, until none is left or `until` has passed.
     async fn work_off(&self, mut job: Job, until: Instant) -> Result<(Job, Progress), Refusal> {
         while Instant::now() < until {
             let reader = job.place.reader.filter(|_| job.place.gap_after().is_none());
@@ -225,7 +229,8 @@ impl<'a> Work<'a> {
         self.permit.as_ref()?.as_ref().ok()
     }
 
-    /// Such a span has ended, and its partitions are about to learn of the next one.
+    /// Whether the reader's span began in an earlier history. Such a span has ended, and its partitions are about to learn of the
+    /// next one.
     fn is_of_earlier_history(&self, reader: ArchiveReaderRow) -> bool {
         self.held_permit().is_some_and(|permit| reader.span_millis < permit.began_millis)
     }
@@ -368,6 +373,8 @@ impl<'a> Work<'a> {
         self.leader.log(entry, Unconfirmed::new(()), held, deadline).await
     }
 
+    /// Returns the writes of `removals`, and a guard that keeps their partitions from being closed.
+    ///
     /// Leaves out partitions that were closed meanwhile. Nothing may be written for them once they are purged.
     async fn hold(
         &self,

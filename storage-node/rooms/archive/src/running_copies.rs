@@ -23,6 +23,7 @@ const MADE_AT_ONCE: usize = 2;
 /// A partition and the job that wants its copy.
 pub(crate) type CopyKey = (PartitionId, CopyId);
 
+/// The copies that this node tracks, by partition and job.
 pub struct RunningCopies {
     by_key: Mutex<BTreeMap<CopyKey, Arc<Copying>>>,
     /// A permit for each copy that is being made.
@@ -39,6 +40,7 @@ pub(crate) struct Copying {
     asked_at: Mutex<Instant>,
 }
 
+/// The outcome of registering a copy.
 #[derive(Debug)]
 pub(crate) enum Entered {
     /// The caller has to begin this copy.

@@ -11,6 +11,7 @@ use stator_kit::task::boxed;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
+/// The message for a request that needs a backup store in a cluster without one.
 pub const NO_STORE: &str =
     "The cluster has no backup store: start its storage nodes with --backup-store";
 
@@ -34,7 +35,7 @@ pub struct StoreState {
 }
 
 impl StoreState {
-    /// `problem` is why the node cannot use the store that it was given.
+    /// Creates the state before the first check. `problem` is why the node cannot use the store that it was given.
     pub(crate) fn new(is_set: bool, problem: Option<String>) -> Self {
         let reason = match (&problem, is_set) {
             (Some(problem), _) => format!("The backup store cannot be used: {problem}"),
@@ -60,14 +61,17 @@ impl StoreState {
         }
     }
 
+    /// Returns what this node has last seen of the store.
     pub fn report(&self) -> StoreReport {
         self.own.lock().clone()
     }
 
+    /// Edits this node's own report.
     pub fn note_own(&self, change: impl FnOnce(&mut StoreReport)) {
         change(&mut self.own.lock());
     }
 
+    /// Asks this node to check the store again, and does not wait for the check.
     pub fn look_again(&self) {
         self.look.notify_one();
     }
@@ -103,7 +107,7 @@ impl StoreState {
         Some(BackupStoreStatus { problem, ..BackupStoreStatus::default() })
     }
 
-    /// As [`Self::unavailable`], but gives nodes that have just started a moment.
+    /// Returns why the cluster cannot back up now, after giving nodes that have just started a moment.
     #[boxed]
     pub async fn settled(&self, deadline: Instant) -> Option<BackupsUnavailable> {
         let is_settled = |found: &Option<BackupsUnavailable>| {
@@ -116,7 +120,7 @@ impl StoreState {
         self.unavailable()
     }
 
-    /// Returns whether the value changed.
+    /// Records the combined result of all nodes. Returns whether it has changed.
     pub fn note_of_all(&self, found: Option<BackupsUnavailable>) -> bool {
         self.of_all.send_if_modified(|held| {
             let is_news = *held != found;

@@ -22,6 +22,7 @@ impl Waiting {
 }
 
 impl Archive {
+    /// Whether this node has opened a backup store. The store may still be unreachable.
     pub fn has_store(&self) -> bool {
         self.store.is_some()
     }

@@ -243,6 +243,7 @@ pub(super) fn archived_groups(state: &CatalogState) -> BTreeSet<GroupId> {
     archived.flat_map(|table| groups_for_store(table)).collect()
 }
 
+/// Returns the table with this id, by scanning all tables of the catalog.
 pub fn table_by_id(state: &CatalogState, table_id: TableId) -> Option<&std::sync::Arc<Table>> {
     state.tables.values().find(|table| table.row.table_id == table_id)
 }

@@ -44,7 +44,8 @@ use crate::archives::table_by_id;
 use crate::describe::{arn_of_backup, global_region, recorded_table};
 use crate::lineage::groups_for_store;
 
-/// By then the leaders of the partitions have forgotten the copies of a failed attempt.
+/// The pause before retrying the last backup of a deleted table. By then the leaders of the partitions have forgotten the copies of
+/// the failed attempt.
 const LAST_BACKUP_AGAIN: Duration = Duration::from_secs(90);
 
 /// The item count and size of a table's copy. Until the backup is complete, its row reports the last count, which may be hours old.
@@ -232,6 +233,7 @@ impl Backups {
         }
     }
 
+    /// Returns the ARN of the backup, or an empty string before the cluster is initialized.
     pub fn backup_arn(&self, row: &BackupRow) -> String {
         let state = self.cluster.catalog.current();
         state.cluster.as_deref().map(|cluster| arn_of_backup(row, cluster)).unwrap_or_default()

@@ -169,6 +169,7 @@ impl Backups {
         failed.into_iter().map(|(subject, _)| subject).collect()
     }
 
+    /// Checks one backup or span, and records the result. Then checks the backup's mirror, or expires the span's old files.
     async fn check_subject(
         &self,
         subject: SubjectRow,
@@ -202,6 +203,7 @@ impl Backups {
         }
     }
 
+    /// Looks for missing or damaged files of one backup or span. Returns `None` if it finds none.
     async fn find_defect(
         &self,
         subject: SubjectRow,
@@ -225,6 +227,7 @@ impl Backups {
         Ok(defect.map(|defect| DefectRow { found_millis, is_in_contents, ..defect }))
     }
 
+    /// Records the result of a check in the catalog. `checked_in` is the number of the history in which the check ran.
     async fn note_finding(
         &self,
         subject: SubjectRow,

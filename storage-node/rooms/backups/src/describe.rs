@@ -40,7 +40,7 @@ pub(crate) fn table_record(table: &Table, recovery_days: Option<u32>) -> TableRe
     }
 }
 
-/// [`TableRecord::global_region`], also if the table has become global since the record was made.
+/// Returns the Region of the recorded table if it is global, also if it has become global since the record was made.
 pub(super) fn global_region(state: &CatalogState, record: &TableRecord) -> Option<String> {
     record.global_region.clone().or_else(|| {
         let id = TableId(uuid::Uuid::parse_str(&record.table_id).ok()?.as_u128());
@@ -118,7 +118,7 @@ pub(crate) fn backup_summary(backup: &BackupRow, cluster: &ClusterRow) -> Backup
 /// The answer of DescribeBackup.
 ///
 /// # Errors
-/// As [`BackupRow::record`].
+/// This release cannot parse the stored record of the table.
 pub(crate) fn backup_description(
     backup: &BackupRow,
     cluster: &ClusterRow,

@@ -66,6 +66,7 @@ pub trait TransferJobs: Send + Sync {
     fn forget(self: Arc<Self>, id: BackupIdRow) -> BoxFuture<'static, Result<Done, RetryLater>>;
 }
 
+/// The running, resting and queued work of one leader of the meta group.
 #[derive(Default)]
 struct Driver {
     works: BTreeMap<Work, Doing>,
@@ -77,6 +78,7 @@ struct Driver {
     history: u32,
 }
 
+/// What a work item is doing: its task runs, or it pauses before the next run.
 enum Doing {
     Running(CancellationToken),
     Resting { until: Instant },

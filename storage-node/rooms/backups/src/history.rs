@@ -61,6 +61,7 @@ impl Backups {
         }
     }
 
+    /// Checks the store and puts markers until `demand` is met. Begins a new history if the cluster must leave this one.
     async fn serve_demand(&self, demand: Demand) -> Result<(), JobError> {
         let state = self.cluster.catalog.current();
         if state.store.is_none() {

@@ -26,7 +26,7 @@ use super::driver::Done;
 use super::request::into_api_error;
 use super::retry::{JobError, RetryLater};
 
-/// Gathers a burst of changes into one file.
+/// The pause that gathers a burst of changes into one file.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// With a TableId, the key of a row that has a [`TablePolicy`] as JSON.
@@ -42,6 +42,7 @@ pub(super) struct Rights {
     targets: Vec<Target>,
 }
 
+/// A table's resource policy, as the file of identities stores it.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct TablePolicy {
@@ -49,6 +50,7 @@ pub(super) struct TablePolicy {
     pub(super) is_enforced: bool,
 }
 
+/// The table policies and scalable targets of a lost cluster, kept until their tables are restored.
 #[derive(Default)]
 pub(super) struct RestoredRights {
     /// By TableId. `None` if the lost cluster never enforced a policy.
@@ -59,7 +61,8 @@ pub(super) struct RestoredRights {
 }
 
 impl RestoredRights {
-    /// Prefers the newest policy, because the one in the table's backup may grant what was revoked since.
+    /// Returns the policy for a restored table. Prefers the newest one, because the one in the table's backup may grant what was
+    /// revoked since.
     pub(super) fn policy_of(
         &mut self,
         table_id: &str,
@@ -84,6 +87,7 @@ impl RestoredRights {
 }
 
 impl Rights {
+    /// Whether the catalog has any identity, scalable target or enforced table policy to save.
     pub(super) fn exist_in(state: &CatalogState) -> bool {
         !state.identities.is_empty()
             || !state.scalable_targets.is_empty()
@@ -108,7 +112,7 @@ impl Rights {
 }
 
 impl Backups {
-    /// Secrets are decrypted, because the restoring cluster has another data key.
+    /// Returns the rows for the file of identities. Secrets are decrypted, because the restoring cluster has another data key.
     fn rows_to_save(&self, rights: &Rights) -> Result<Vec<IdentityRow>, ApiError> {
         let keys = self.identities.current()?;
         let identities = keys.directory.rows().filter(|(key, _)| !is_token_key_row(key));
@@ -160,7 +164,9 @@ impl Backups {
         Ok(Done::for_now(PAUSE))
     }
 
-    /// Runs before the table is ordered. So an interrupted restore loses no target, and a repeated one revives none.
+    /// Restores the scalable targets of `table`. A failure becomes a warning in `rights`.
+    ///
+    /// It runs before the table is ordered. So an interrupted restore loses no target, and a repeated one revives none.
     pub(super) async fn restore_targets_of(&self, table: &str, rights: &mut RestoredRights) {
         let Some(targets) = rights.targets.remove(table) else { return };
         let restored = async {
@@ -185,7 +191,8 @@ impl Backups {
         }
     }
 
-    /// A damaged file does not keep the tables from being restored.
+    /// Restores the newest identities in `store`, and returns the rights that belong to tables. A damaged file gives only a
+    /// warning, so that the tables can still be restored.
     pub(super) async fn restore_identities_from(
         &self,
         store: &BackupStore,

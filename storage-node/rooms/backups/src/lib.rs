@@ -2,8 +2,8 @@
 //!
 //! The catalog holds the desired state: backups, archives and jobs. The leader of the meta group does the work.
 //!
-//! CreateBackup goes from `control.rs` to `backup/plan.rs`, which plans the backup's row. [`due`] finds that row, [`driver`] starts a
-//! task, and [`backup`] writes the files. The leaders of the partitions copy the items (`archive/partition_copy.rs`).
+//! `storage-node/database` hands CreateBackup to [`backup::plan`], which plans the backup's row. [`due`] finds that row,
+//! [`driver`] starts a task, and [`backup`] writes the files. The leaders of the partitions copy the items ([`stator_archive`]).
 //!
 //! | file | job |
 //! |---|---|
@@ -25,7 +25,7 @@
 //! | `identities` | save users, roles and policies for `restore_cluster` |
 //! | `stores` | whether all nodes see the same object store |
 //! | `second_store` | mirror backups into another store |
-//! | `retry.rs` | when a job retries, and when it fails |
+//! | `retry` | when a job retries, and when it fails |
 
 pub mod archives;
 pub mod backup;
@@ -71,28 +71,37 @@ use self::schedule::BackupSchedule;
 use self::second_store::state::{SecondStore, SecondStoreOptions};
 use self::store_work::StoreWork;
 
+/// The room of backups, point-in-time recovery and restores.
 pub struct Backups {
     cluster: Arc<Cluster>,
     identities: Arc<Identities>,
     archive: Arc<Archive>,
     timing: StoreTiming,
     store_work: StoreWork,
+    /// This node's view of the second store, to which backups are mirrored.
     pub second: SecondStore,
     /// Days of recovery for tables that never set it.
     recovery_days: Option<u32>,
     schedule: Option<BackupSchedule>,
     /// A directory for temporary files.
     scratch: PathBuf,
-    /// Weak, because that room holds this one.
+    /// The room that runs exports, imports and bulk puts. The reference is weak, because that room holds this one.
     transfers: OnceLock<Weak<dyn TransferJobs>>,
+    /// The metrics of backups, mirrors and transfers.
     pub metrics: BackupMetrics,
 }
 
+/// The node's settings for [`Backups`].
 pub struct BackupsOptions {
+    /// The intervals and delays of the work on the backup store.
     pub timing: StoreTiming,
+    /// The store to which backups are mirrored, if any.
     pub second_store: SecondStoreOptions,
+    /// Days of point-in-time recovery for tables that never set it. `None` leaves their recovery off.
     pub recovery_days: Option<u32>,
+    /// When to back up all tables. `None` if the node has no schedule.
     pub schedule: Option<BackupSchedule>,
+    /// A directory for temporary files.
     pub scratch: PathBuf,
 }
 
@@ -108,6 +117,7 @@ impl Room for Backups {
 }
 
 impl Backups {
+    /// Creates the room. Its tasks begin when the room is started.
     pub fn new(
         cluster: &Arc<Cluster>,
         identities: &Arc<Identities>,

@@ -54,8 +54,11 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// An item to load. With a timestamp, the newest version of a key wins. Without one, the later row wins.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LoadRow {
+    /// The item's primary key, which selects its partition.
     pub key: PrimaryKey,
+    /// All attributes of the item, including those of its key.
     pub item: Item,
+    /// The timestamp of the item's write, if the source records one.
     pub hlc: Option<Hlc>,
     /// The version that the item had in a global table. Needs format level 3.
     pub origin: Option<Version>,
@@ -83,6 +86,7 @@ pub struct Batches {
 }
 
 impl Batches {
+    /// Begins with no rows. The more indexes `table` has, the smaller its batches are.
     pub fn new(table: Arc<Table>) -> Self {
         let indexes = table.local_indexes.len() + table.global_indexes.len();
         Self {

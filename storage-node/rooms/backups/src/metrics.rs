@@ -19,20 +19,24 @@ const BACKUP_COPIES: &str = "backup_copies";
 /// The time since the request for the oldest complete backup that the second store lacks: `stator_backup_uncopied_age_seconds`.
 const UNCOPIED_AGE: &str = "backup_uncopied_age";
 
+/// Counts backups and mirrors, and shows how far the second store lags.
 #[derive(Clone, Default)]
 pub struct BackupMetrics {
     backups: Family<OfResult, Counter>,
     mirrors: Family<OfResult, Counter>,
     unmirrored_age: Gauge<f64, AtomicU64>,
+    /// The metrics of exports, imports and bulk puts.
     pub transfers: TransferMetrics,
 }
 
+/// The label `result` of a counter.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct OfResult {
     result: &'static str,
 }
 
 impl BackupMetrics {
+    /// Creates the metrics, and adds them to `registry`.
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = Self { transfers: TransferMetrics::register(registry), ..Self::default() };
         registry.register(

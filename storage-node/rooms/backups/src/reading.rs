@@ -22,6 +22,7 @@ const SORTED_BYTES: usize = 64 << 20;
 
 /// Takes the rows of a partition. It is called on a thread that may block.
 pub trait Rows: Send + 'static {
+    /// What [`Self::end`] returns after the last row.
     type Output: Send + 'static;
 
     /// Consumes the next row, in key order.

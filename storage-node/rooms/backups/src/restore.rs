@@ -75,7 +75,7 @@ impl Backups {
         Ok(Done::default())
     }
 
-    /// Returns the number of items.
+    /// Loads all remaining units of a restore into its table. Returns the number of items.
     async fn fill(&self, job: &JobRow, table_name: &str) -> Result<u64, Failure> {
         let table = self.cluster.catalog.table(table_name);
         let table = table.filter(|table| table.row.extras.loading == Some(job.id));
@@ -153,7 +153,7 @@ impl Backups {
 struct Loader {
     keys: KeySchema,
     keeps_versions: bool,
-    /// That of the source table if it is global, else this one.
+    /// The Region of the source table if it is global, and otherwise this one.
     region: RegionId,
     gathered: Batches,
     batches: mpsc::Sender<Batch>,

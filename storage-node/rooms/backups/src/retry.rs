@@ -150,10 +150,12 @@ impl Default for RetryBudget {
 }
 
 impl RetryBudget {
+    /// Starts a full budget, with the shortest backoff.
     pub fn new() -> Self {
         Self { since: Instant::now(), pause: PAUSE_MIN, is_logged: false }
     }
 
+    /// Starts a full budget with a long pause, for steps that take minutes and restart from the beginning.
     pub fn for_long_steps() -> Self {
         Self { pause: LONG_PAUSE, ..Self::new() }
     }

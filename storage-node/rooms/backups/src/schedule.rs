@@ -27,17 +27,21 @@ use super::Backups;
 use super::backup::plan::{BACKUPS_MAX, new_backup};
 use crate::restore::plan::restores_from;
 
-/// Bounds the size of a log entry, and the number of scheduled backups that a user's backup waits behind.
+/// The most backups that run or expire in one batch. It bounds a log entry, and the backups that a user's backup waits behind.
 const BATCH_MAX: usize = 16;
 /// The schedule leaves a tenth of the cluster's limit to CreateBackup.
 const ROWS_MAX: usize = BACKUPS_MAX / 10 * 9;
 
+/// When the cluster backs up all its tables, and how long it keeps those backups.
 #[derive(Debug, Clone)]
 pub struct BackupSchedule {
+    /// The times of the runs.
     pub timetable: Timetable,
+    /// Which scheduled backups of each table stay.
     pub keep: Retention,
 }
 
+/// What the schedule has to do now.
 #[derive(Default)]
 struct Plan<'a> {
     /// The tables that the run lacks. The one that has waited longest comes first.
@@ -49,6 +53,7 @@ struct Plan<'a> {
 }
 
 impl Backups {
+    /// Begins the backups that the latest run lacks, and deletes expired ones, as the leader of the meta group.
     pub(super) async fn follow_schedule(self: Arc<Self>) {
         let Some(BackupSchedule { timetable, keep }) = &self.schedule else { return };
         let (state, now) = (self.cluster.catalog.current(), self.cluster.now_millis());
@@ -75,6 +80,7 @@ impl Backups {
         }
     }
 
+    /// Returns the tables that `run` still has to back up, and the backups that have expired.
     fn plan_run<'a>(
         &self,
         state: &'a CatalogState,
@@ -118,6 +124,7 @@ impl Backups {
         plan
     }
 
+    /// Returns the change of the catalog that begins and deletes the backups of `plan`.
     fn change_of_plan(
         &self,
         plan: &Plan<'_>,

@@ -75,6 +75,7 @@ impl Backups {
         Ok(self.second.store()?.with_suffix(self.cluster.catalog.current().history_suffix()))
     }
 
+    /// Checks the second store once, and records the result. Returns the pause before the next check.
     pub async fn look_at_second_store(&self) -> Duration {
         // Different URLs may name the same store. Only a comparison with the first store's token proves that the two differ.
         let first = self.archive.store_state.report().token;
@@ -95,6 +96,7 @@ impl Backups {
         pause
     }
 
+    /// Claims the second store for this cluster, and returns its mark. Fails if it has the token `first` of the first store.
     async fn claim_second_store(&self, first: &str) -> Result<u64, String> {
         let store = self.second_history().map_err(|problem| problem.to_string())?;
         let found = claim(&store, &self.own_manifest()).await;

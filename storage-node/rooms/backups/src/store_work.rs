@@ -62,6 +62,7 @@ pub(crate) struct CheckRequests {
     pub(crate) suspects: BTreeSet<SubjectRow>,
 }
 
+/// The requests and results that the leader's tasks for the backup store share.
 pub(crate) struct StoreWork {
     pub(crate) demands: Inbox<Demand>,
     /// The outcome of the history task's latest round.

@@ -23,6 +23,7 @@ const PARTITIONS_AT_ONCE: usize = 8;
 /// The most partitions in a held copy, which holds all of a table's partitions at once. A node can track four times as many copies.
 pub(super) const PARTITIONS_HELD_MAX: usize = 256;
 
+/// The files of a complete copy of a table.
 #[derive(Debug, Default)]
 pub(super) struct TableCopy {
     /// In key order. Paths are relative to the folder.
@@ -107,6 +108,8 @@ impl Backups {
         Ok(Some(whole))
     }
 
+    /// Polls the copy of one partition until it is complete.
+    ///
     /// # Errors
     /// `None` if the partition's hold was lost or taken again, which invalidates the holds of the other partitions.
     async fn copy_until_done(

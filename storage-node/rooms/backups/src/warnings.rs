@@ -22,6 +22,7 @@ const CHECK_OVERDUE_MILLIS: u64 = 6 * 60 * 60 * 1_000;
 /// The status lists at most this many warnings, and counts the rest.
 const SHOWN_MAX: usize = 10;
 
+/// A warning for the status, with its kind for the metrics.
 struct Warning {
     kind: WarningKind,
     text: String,
@@ -91,7 +92,7 @@ impl Backups {
     }
 }
 
-/// `location` gives the URL of a history's folder by its suffix.
+/// Returns the warnings that follow from the catalog. `location` gives the URL of a history's folder by its suffix.
 fn warnings(
     state: &CatalogState,
     location: impl Fn(&str) -> String,

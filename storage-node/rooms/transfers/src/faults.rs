@@ -42,6 +42,7 @@ impl<'a> RowPlace<'a> {
     }
 }
 
+/// One line of the list: a bad row and its error.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct FaultLine<'a> {

@@ -1,6 +1,6 @@
 //! Planning exports, imports and bulk puts. Pure.
 //!
-//! A plan only records the desired state in the catalog. The tasks in `cluster/backups/transfers` do the work.
+//! A plan only records the desired state in the catalog. The jobs of [`Transfers`](crate::Transfers) do the work.
 
 use serde::{Deserialize, Serialize};
 use stator_backups::backup::plan::check_backups;
@@ -51,6 +51,7 @@ pub(crate) enum TransferOrder {
     },
 }
 
+/// Plans an export, an import, a bulk put or its cancellation, for the order in `body`.
 pub fn plan_transfer(
     planner: Planner<'_>,
     body: &[u8],

@@ -1,6 +1,6 @@
 //! Planning CreateBackup and DeleteBackup, and the last backup of a table. Pure.
 //!
-//! A plan only changes the catalog. `backups/driver.rs` then starts the work.
+//! A plan only changes the catalog. The [`driver`](crate::driver) then starts the work.
 
 use stator_catalog::rows::{
     BackupIdRow, BackupMakerRow, BackupRow, BackupStateRow, ClusterRow, MirrorRow, RecordingRow,
@@ -25,7 +25,7 @@ use crate::describe::{
 };
 use crate::restore::plan::restores_from;
 
-/// Ten for each table that a cluster can have. Every node holds all their rows in memory.
+/// The most backups of a cluster: ten for each table that it can have. Every node holds all their rows in memory.
 pub(crate) const BACKUPS_MAX: usize = 25_000;
 /// How long the last backup of a deleted table is kept.
 const SYSTEM_BACKUP_MILLIS: u64 = 35 * 24 * 60 * 60 * 1_000;
@@ -49,6 +49,7 @@ pub fn check_backups(
     planner.backups.map_err(BackupsUnavailable::to_error)
 }
 
+/// Plans the row of a new backup for the CreateBackup request in `body`.
 pub fn plan_create_backup(
     planner: Planner<'_>,
     body: &[u8],
@@ -100,6 +101,7 @@ pub fn plan_last_backup(
     Some(BackupRow { expires_millis: Some(planner.now_millis + SYSTEM_BACKUP_MILLIS), ..row })
 }
 
+/// Plans the removal of the backup that the DeleteBackup request in `body` names.
 pub fn plan_delete_backup(
     planner: Planner<'_>,
     body: &[u8],

@@ -18,11 +18,13 @@ use crate::recovery::copy_folder;
 use crate::retry::JobError;
 use crate::source::GroupFiles;
 
+/// Returns a transient error, so that the check is retried later.
 fn later<T>(reason: &str) -> Result<T, JobError> {
     Err(JobError::Transient(reason.to_owned()))
 }
 
 impl Backups {
+    /// Checks the files of one span, and returns its defect, if any.
     pub(super) async fn check_span(
         &self,
         state: &CatalogState,
@@ -77,6 +79,7 @@ impl Backups {
     }
 }
 
+/// The files of one span, and how thoroughly to check them.
 pub(crate) struct SpanFiles<'a> {
     pub(crate) store: &'a BackupStore,
     pub(crate) folder: &'a str,

@@ -50,6 +50,7 @@ pub(super) fn found(row: &StoreRow, location: String, has_pending: bool, reach: 
     next
 }
 
+/// The facts from which the row of a new history is planned.
 pub(super) struct NewHistory {
     pub(super) cluster_id: u128,
     pub(super) suffix: String,

@@ -81,6 +81,7 @@ impl Backups {
         self.cluster.barrier(deadline).await
     }
 
+    /// Serves another node's request about the backup store, as the leader of the meta group.
     #[boxed]
     pub async fn store_for_router(&self, message: StoreMessage) -> Result<(), Refusal> {
         self.serve_store_request(&message.request, deadline_in(message.deadline_millis)).await

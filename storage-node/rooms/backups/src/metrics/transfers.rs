@@ -16,6 +16,7 @@ const ITEMS: &str = "transferred_items";
 /// `stator_transferred_bytes_total{kind}`.
 const TRANSFERRED: &str = "transferred";
 
+/// Counts exports, imports and bulk puts, and the items and bytes that they move.
 #[derive(Clone, Default)]
 pub struct TransferMetrics {
     running: Family<OfKind, Gauge>,
@@ -24,11 +25,13 @@ pub struct TransferMetrics {
     bytes: Family<OfKind, Counter>,
 }
 
+/// The label `kind` of a series.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct OfKind {
     kind: &'static str,
 }
 
+/// The labels `kind` and `result` of a series.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct OfResult {
     kind: &'static str,

@@ -27,8 +27,20 @@ pub struct Found {
 /// The source from which a table is restored.
 #[derive(Debug)]
 pub enum Choice<'a> {
-    Archive { cut: Hlc, table: &'a TableRecord },
-    Backup { folder: &'a str, manifest: &'a BackupManifest },
+    /// The table's archive, read as of a timestamp.
+    Archive {
+        /// The timestamp to which the table is restored.
+        cut: Hlc,
+        /// The table's definition and settings, as the archive records them.
+        table: &'a TableRecord,
+    },
+    /// One of the table's backups.
+    Backup {
+        /// The backup's folder in the store.
+        folder: &'a str,
+        /// The backup's manifest, without its list of files.
+        manifest: &'a BackupManifest,
+    },
 }
 
 impl Found {
@@ -87,6 +99,7 @@ impl Found {
         self.spans.iter().filter_map(window).collect()
     }
 
+    /// Returns a warning for each defect, and one if only the mirror of a deleted backup is left.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
         let deleted = self.backup.as_ref().filter(|_| self.is_backup_deleted).map(|(_, backup)| {
             format!("only copies of deleted backups are left, such as {}", backup.backup_name)

@@ -19,18 +19,24 @@ use crate::retry::{JobError, RetryLater};
 /// `tables.json`: the tables of a cluster, whether they have backups or not.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TablesManifest {
+    /// All tables, except those that are being loaded or deleted.
     pub tables: Vec<TableName>,
-    /// Makes the list differ after a rotation, so that it is written under the new key.
+    /// The id of the cluster's master key. It makes the list differ after a rotation, so that the list is written under the new
+    /// key.
     #[serde(rename = "masterKeyId", default, skip_serializing_if = "Option::is_none")]
     pub master_key_id: Option<String>,
+    /// When encryption began, in milliseconds since 1970. A restore refuses later plain files. `None` in an unencrypted cluster.
     #[serde(rename = "encryptedSinceMillis", default, skip_serializing_if = "Option::is_none")]
     pub encrypted_since_millis: Option<u64>,
 }
 
+/// One table in `tables.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TableName {
+    /// The table's name.
     pub table_name: String,
+    /// The table's `TableId` in the API, a UUID.
     pub table_id: String,
 }
 
@@ -100,6 +106,7 @@ impl Backups {
         Ok(history)
     }
 
+    /// Returns a warning if this cluster has a master key, but `history` does not prove when its encryption began.
     pub(super) fn unguarded_warning(&self, history: &BackupStore) -> Option<String> {
         (self.has_master_key() && history.encrypted_since_millis().is_none()).then(|| format!(
             "{history} has no encrypted list of tables, so unencrypted backups are accepted. If the lost cluster had a master key, they may be forged"

@@ -9,12 +9,14 @@ use stator_schedule::{Dialect, StoredBackup};
 
 const HOUR_MILLIS: u64 = 60 * 60 * 1_000;
 
+/// One scheduled backup of a table.
 pub(super) struct Attempt<'a> {
     pub(super) id: BackupIdRow,
     pub(super) name: &'a str,
     pub(super) outcome: Outcome<'a>,
 }
 
+/// What has become of a scheduled backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome<'a> {
     Running,

@@ -13,6 +13,7 @@ const NAME_DIGITS: usize = 14;
 #[derive(Debug, Clone)]
 pub struct Timetable(stator_schedule::Timetable);
 
+/// One run of the schedule, in which each table gets a backup.
 pub(super) struct Run {
     pub(super) millis: u64,
     /// The `BackupName` of all its backups.

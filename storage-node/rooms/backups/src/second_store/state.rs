@@ -14,6 +14,7 @@ pub struct SecondStoreOptions {
     pub keep_deleted: Duration,
 }
 
+/// The second store's settings, and what this node has last seen of it.
 pub struct SecondStore {
     options: SecondStoreOptions,
     seen: Mutex<Seen>,
@@ -64,6 +65,7 @@ impl SecondStore {
         seen.mark.filter(|_| seen.problem.is_none())
     }
 
+    /// Returns why the last check of the store or write to it failed, or `None` if it did not.
     pub fn problem(&self) -> Option<String> {
         self.seen.lock().problem.clone()
     }

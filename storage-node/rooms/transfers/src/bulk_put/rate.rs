@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep};
 /// The burst capacity, in seconds at the full rate.
 const SAVED_SECONDS: f64 = 0.1;
 
+/// The token bucket of one bulk put, in write units.
 #[derive(Debug)]
 pub(super) struct Rate {
     /// Units a second.

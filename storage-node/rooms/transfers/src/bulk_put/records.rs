@@ -14,6 +14,7 @@ const STEP_SIZE_BYTES: usize = 1 << 20;
 /// The most bytes of an invalid record that the report quotes.
 const TEXT_BYTES_MAX: usize = 64 << 10;
 
+/// One record of an input file: the item to put with its condition, or why it cannot be parsed.
 #[derive(Debug)]
 pub(super) struct Record {
     /// The zero-based index in the file.
@@ -29,6 +30,7 @@ pub(super) struct BadRecord {
     pub(super) text: Vec<u8>,
 }
 
+/// What the reading thread sends to the bulk put's task.
 #[derive(Debug)]
 pub(super) enum Found {
     /// The next records of a file. `through` counts the file's records so far, including these.
@@ -37,6 +39,7 @@ pub(super) enum Found {
     End { file: StoredFile, problem: Option<String> },
 }
 
+/// Parses the input files into steps of records.
 pub(super) struct Reader {
     pub(super) keys: TableKeys,
     pub(super) options: ReadOptions,

@@ -26,6 +26,7 @@ use super::put::Put;
 /// Buffered lines are flushed to the bucket when they exceed this size.
 const WAITING_BYTES_MAX: usize = 4 << 20;
 
+/// The report of one bulk put, with the lines that are not in the bucket yet.
 pub(super) struct Report {
     /// `<prefix>/AWSDynamoDB/BulkOperation/<account>:<id>`.
     folder: String,
@@ -40,6 +41,7 @@ pub(super) struct Report {
     inputs: BTreeMap<String, Input>,
 }
 
+/// How far one input file was read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Input {
     /// `None` if another leader has finished the file.
@@ -97,6 +99,7 @@ impl Report {
         (input.records, input.is_done) = (Some(records), true);
     }
 
+    /// Records that the rest of the file `key` could not be read.
     pub(super) fn is_cut(&mut self, key: &str) {
         self.inputs.entry(key.to_owned()).or_default().is_cut = true;
     }

@@ -35,6 +35,7 @@ pub(super) struct Selection {
     pub(super) view: ExportViewType,
 }
 
+/// Encodes the rows of one partition, and sends each finished data file to the uploader.
 pub(super) struct ExportedRows {
     selection: Selection,
     format: ExportFormat,

@@ -22,6 +22,7 @@ use super::super::files::{FileReader, Piece, is_cut_off};
 /// Rows between two progress updates.
 const ROWS_PER_NOTE: u64 = 1_000;
 
+/// Parses one part of an import's input into batches of items.
 pub(super) struct Parser {
     pub(super) table: Arc<Table>,
     pub(super) keys: TableKeys,
