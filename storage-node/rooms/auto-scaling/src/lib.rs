@@ -28,11 +28,13 @@ use tokio::time::{Instant, sleep};
 
 use self::plan::provisioning;
 
-/// Between two looks for new bounds and due actions.
+/// The pause between two looks for new bounds and due actions.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 const READING_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The room that serves the calls of Application Auto Scaling, and changes the capacity of tables and indexes.
 pub struct AutoScaler {
+    /// The cluster whose tables are scaled.
     pub cluster: Arc<Cluster>,
     measure_every: Duration,
     unsupported_settings: UnsupportedSettings,
@@ -49,6 +51,7 @@ impl Room for AutoScaler {
 }
 
 impl AutoScaler {
+    /// Creates the room. `upkeep` says how often it measures consumption.
     pub fn new(
         cluster: &Arc<Cluster>,
         upkeep: Upkeep,
@@ -62,11 +65,12 @@ impl AutoScaler {
         })
     }
 
+    /// Returns the Region and account id for ARNs.
     pub fn account(&self) -> Account<'_> {
         Account { region: self.cluster.region(), id: self.cluster.account_id() }
     }
 
-    /// Returns the response, or the error of Application Auto Scaling.
+    /// Has the leader of the meta group execute `command`. Returns the response, or the error of Application Auto Scaling.
     ///
     /// # Errors
     /// The format level is too low. After a 500 the outcome is unknown.
@@ -104,7 +108,7 @@ impl AutoScaler {
         describe_replica(&serde_json::json!(described), &targets, self.account())
     }
 
-    /// This node's counters.
+    /// Returns the units that this node has counted so far for each scalable target.
     pub fn reading(&self) -> Reading {
         let state = self.cluster.catalog.current();
         let totals = state.scalable_targets.iter().filter_map(|(id, target)| {
@@ -134,7 +138,7 @@ impl AutoScaler {
         }
     }
 
-    /// Returns when this node does not lead, or no target is left. The measurements end with it.
+    /// Measures and scales until this node does not lead the meta group, or no target is left. The measurements end with it.
     async fn scale_as_leader(&self) {
         let (mut meter, began) = (Meter::default(), Instant::now());
         let mut measure_at = began;
@@ -159,6 +163,7 @@ impl AutoScaler {
         }
     }
 
+    /// Collects the readings of all nodes, and adds them to `meter` at the time `at`.
     async fn measure(&self, meter: &mut Meter, at: Duration, state: &CatalogState) {
         let asked: Vec<_> = state.nodes.keys().map(|node| self.reading_of(*node)).collect();
         let answers = join_all(asked).await;
@@ -185,6 +190,7 @@ impl AutoScaler {
         }
     }
 
+    /// Returns the tables and indexes that need a step: all after a measurement, and otherwise those with pending work.
     fn resources_with_work<'s>(
         &self,
         state: &'s CatalogState,
@@ -199,6 +205,7 @@ impl AutoScaler {
         resources.into_iter().collect()
     }
 
+    /// Takes one scaling step for a table or index. `meter` is `None` between measurements.
     async fn scale(&self, resource: &Resource, meter: Option<&Meter>) -> Result<(), Refusal> {
         let (cluster, sizes) = (&self.cluster, self.cluster.sizes());
         let plan = |state: &CatalogState, counters: &mut CountersRow| {

@@ -21,7 +21,8 @@ pub(super) fn check_level(state: &CatalogState) -> Result<(), ApiError> {
     }
 }
 
-/// The answer is a `Result` in JSON, because DynamoDB lacks the error codes of Application Auto Scaling.
+/// Plans the command in `body`. The answer is a `Result` in JSON, because DynamoDB lacks the error codes of Application Auto
+/// Scaling.
 pub fn command(
     body: &[u8],
     state: &CatalogState,
@@ -51,7 +52,8 @@ pub fn command(
     Ok(Change::of_rows(rows, json!(answer).to_string().into_bytes()))
 }
 
-/// Capacity changes by the plan of UpdateTable, so its quotas and the replicas of a global table apply.
+/// Plans one scaling step for `resource`. Capacity changes by the plan of UpdateTable, so its quotas and the replicas of a global
+/// table apply.
 pub(super) fn step(
     planner: Planner<'_>,
     resource: &Resource,
@@ -76,6 +78,7 @@ pub(super) fn step(
     Change::of_rows(rows, Vec::new())
 }
 
+/// Returns the capacity of a table or index, or why it cannot be scaled now.
 pub(super) fn provisioning(state: &CatalogState, resource: &Resource) -> Provisioning {
     let Some(row) = state.tables.get(resource.table.as_str()).map(|table| &table.row) else {
         return Provisioning::Missing;

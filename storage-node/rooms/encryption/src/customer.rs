@@ -44,7 +44,7 @@ impl Encryption {
         }
     }
 
-    /// Asks the peers first, so that a node can restart while the key service is away.
+    /// Puts the row's data key into the keyring. Asks the peers first, so that a node can restart while the key service is away.
     async fn fetch(&self, row: &DataKeyRow) {
         let key = match self.key_of_peers(row.storage_id).await {
             Some(key) => Ok(key),
@@ -74,6 +74,7 @@ impl Encryption {
         None
     }
 
+    /// Returns a table's data key for another node, wrapped with the cluster's master key.
     pub fn key_for_peer(&self, id: StorageId) -> Result<WrappedKey, Refusal> {
         let (key, wrapped) = self.cluster.catalog.data_key(id)?.ok_or(Refusal::NotExecuted)?;
         self.cluster.catalog.keyring.check_confirmed(&wrapped)?;
@@ -81,7 +82,8 @@ impl Encryption {
         Ok(self.wrap(master, false, &key)?)
     }
 
-    /// Revocations arrive by replication. This loop only detects that the node is cut off. Never returns.
+    /// Periodically confirms that this node's catalog is current. Revocations arrive by replication, so this loop only detects that
+    /// the node is cut off. Never returns.
     pub(super) async fn confirm_customer_keys(&self) {
         let catalog = &self.cluster.catalog;
         loop {
@@ -95,7 +97,7 @@ impl Encryption {
         }
     }
 
-    /// Never returns.
+    /// Periodically checks the customer keys with their key services, as the leader of the meta group. Never returns.
     pub(super) async fn check_customer_keys(&self) {
         loop {
             if !self.cluster.leads_meta() {
@@ -110,6 +112,7 @@ impl Encryption {
         }
     }
 
+    /// Asks the key service to unwrap the row's data key, and records any change of access.
     async fn check(&self, row: Arc<DataKeyRow>) {
         let problem = self.source.unwrap(&row.wrapped, &self.cluster.random).await.err();
         let access = next_access(
@@ -165,10 +168,14 @@ impl Encryption {
     }
 }
 
+/// Whether a node may keep a data key in memory. The key of a closed table stays for some minutes, so that pending work can finish.
 pub fn may_hold(access: &KeyAccess, now_millis: u64) -> bool {
     !matches!(access, KeyAccess::Closed { since_millis, .. } if now_millis.saturating_sub(*since_millis) > DRAIN_MILLIS)
 }
 
+/// Returns the access to a table after a check of its customer key, which has failed with `problem` or succeeded.
+///
+/// A revocation closes the table at once. Other failures close it after they have lasted for `grace`.
 pub fn next_access(
     held: &KeyAccess,
     problem: Option<&KeyError>,

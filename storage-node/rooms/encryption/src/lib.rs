@@ -1,7 +1,7 @@
 //! Manages the data keys of encryption at rest (ADR 0042).
 //!
 //! [`master`] starts encryption and rotates master keys, [`tables`] gives new tables their keys, [`customer`] follows key
-//! services, and [`sweep`] encrypts existing items. Requests take their keys from `catalog/keyring.rs`.
+//! services, and [`sweep`] encrypts existing items. Requests take their keys from the keyring in [`stator_catalog`].
 
 pub mod customer;
 mod master;
@@ -28,6 +28,7 @@ use self::metrics::EncryptionMetrics;
 type Rows = Vec<(Bytes, Option<Bytes>)>;
 type Plan<'a> = dyn Fn(&CatalogState, &CountersRow) -> Result<Rows, ApiError> + Sync + 'a;
 
+/// The room that creates, rewraps and fetches data keys. It runs no task on a node without a master key.
 pub struct Encryption {
     cluster: Arc<Cluster>,
     source: Arc<KeySource>,
@@ -60,12 +61,13 @@ impl Room for Encryption {
 }
 
 impl Encryption {
+    /// Creates the room, which takes its master keys from the catalog's key source.
     pub fn new(cluster: &Arc<Cluster>, metrics: EncryptionMetrics) -> Arc<Self> {
         let source = Arc::clone(cluster.catalog.key_source());
         Arc::new(Self { cluster: Arc::clone(cluster), source, metrics })
     }
 
-    /// For background work, which plans again after a failure.
+    /// Commits the rows that `plan` returns. It only logs a failure, because background work plans again.
     async fn write_rows(&self, plan: &Plan<'_>) {
         let (request_id, deadline) = (self.cluster.request_id(), Instant::now() + REQUEST_TIMEOUT);
         let changed = self.cluster.change_catalog(request_id, deadline, |state, counters| {

@@ -16,13 +16,14 @@ use stator_table::keys::StorageId;
 
 use super::{Encryption, Rows};
 
-/// The first CreateTable of a cluster may wait this long.
+/// How long to wait for the reports of other nodes. The first CreateTable of a cluster may wait this long.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(500);
-/// Keeps a log entry with whole table rows to a few MiB.
+/// The most tables in one change. It keeps a log entry with whole table rows to a few MiB.
 const TABLES_PER_CHANGE: usize = 64;
 const FIRST_POSITION: Bytes = Bytes::from_static(&[0; 8]);
 
 impl Encryption {
+    /// Wraps a data key with a master key. With `is_managed`, the wrapper stands for the AWS managed key.
     pub(super) fn wrap(
         &self,
         master: MasterKeyId,
@@ -62,6 +63,7 @@ impl Encryption {
         .await;
     }
 
+    /// Returns the rows that start encryption with `master`, or that rewrap every data key under a master key with it.
     fn plan_master_key(
         &self,
         state: &CatalogState,
@@ -123,6 +125,7 @@ impl Encryption {
     }
 }
 
+/// Returns the tables that have no data key, except those that are being deleted.
 fn keyless(state: &CatalogState) -> impl Iterator<Item = &TableRow> {
     let rows = state.tables.values().map(|table| &table.row);
     rows.filter(|row| {
@@ -130,6 +133,7 @@ fn keyless(state: &CatalogState) -> impl Iterator<Item = &TableRow> {
     })
 }
 
+/// Returns the ids of the data keys that neither the cluster nor any table uses, including dropped tables.
 fn unused(state: &CatalogState) -> Vec<StorageId> {
     let tables = state.tables.values().map(|table| table.storage_id());
     let used: BTreeSet<_> =

@@ -6,6 +6,7 @@ use prometheus_client::registry::Registry;
 use stator_catalog::CatalogState;
 use stator_catalog::rows::keys::KeyAccess;
 
+/// Shows whether the cluster encrypts, how far the sweep has come, and which keys are unavailable.
 #[derive(Clone, Default)]
 pub struct EncryptionMetrics {
     enabled: Gauge,
@@ -16,6 +17,7 @@ pub struct EncryptionMetrics {
 }
 
 impl EncryptionMetrics {
+    /// Creates the metrics, and adds them to `registry`.
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
         for (name, help, gauge) in [

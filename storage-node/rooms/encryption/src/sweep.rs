@@ -27,7 +27,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Encryption;
 
-/// Writes that share a latch with one of these items wait for the step. Tests need many steps in a small table.
+/// The most items in one step. Writes that share a latch with one of them wait for it. Tests need many steps in a small table.
 const STEP_ITEMS_MAX: usize = if cfg!(test) { 1 } else { 128 };
 const STEP_SIZE_BYTES_MAX: usize = 256 << 10;
 /// After this time the position is saved, and the next table has its turn.
@@ -56,7 +56,8 @@ impl Encryption {
         }
     }
 
-    /// Returns the position that it has reached, or `None` at the end of the table.
+    /// Encrypts the table's items from `from` on, for one turn. Returns the position that it has reached, or `None` at the end of
+    /// the table.
     async fn sweep_turn(&self, table: &Table, mut from: Bytes) -> Option<Bytes> {
         let until = Instant::now() + TURN;
         let is_ready = |newest: &Arc<Table>| {
@@ -92,7 +93,8 @@ impl Encryption {
         Some(from)
     }
 
-    /// Does one step. It may be repeated.
+    /// Encrypts the next items of a partition, as its leader. Returns the next position, or `None` at the end of the table. The
+    /// request is idempotent.
     #[boxed]
     pub async fn sweep_as_leader(&self, message: &SweepMessage) -> Result<Option<Bytes>, Refusal> {
         let (cluster, deadline) = (&self.cluster, deadline_in(message.deadline_millis));
@@ -124,6 +126,7 @@ impl Encryption {
         Ok(next)
     }
 
+    /// Returns the keys of one step's items, and the position at which the next step begins.
     fn next_keys(
         &self,
         table: &Table,
@@ -145,7 +148,9 @@ impl Encryption {
         Ok((keys, partition.end()))
     }
 
-    /// Also for an item that is encrypted already: its last write may have left its index entries as they were.
+    /// Returns the changes that encrypt an item and its index entries.
+    ///
+    /// It rewrites an encrypted item too, because its last write may have left its index entries as they were.
     fn rewritten(&self, led: &LedPartition, key: &Bytes) -> Result<Changes, Refusal> {
         let engine = &*self.cluster.engine;
         let Some(stored) = led.item(engine, key)? else { return Ok(Changes::default()) };

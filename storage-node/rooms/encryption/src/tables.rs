@@ -71,12 +71,13 @@ impl Encryption {
         })
     }
 
+    /// Whether `name` is the alias or the ARN of the AWS managed key, and so names no customer key.
     pub fn is_managed_key(&self, name: &str) -> bool {
         name.ends_with("alias/aws/dynamodb")
             || name == managed_key_arn(self.cluster.region(), self.cluster.account_id())
     }
 
-    /// Returns an empty change if it has put a request into `wrapping`.
+    /// Adds the rows of data keys to `change`. Returns an empty change if it has put a request into `wrapping`.
     fn with_keys(
         &self,
         mut change: Change,
@@ -132,7 +133,7 @@ impl Encryption {
         Ok(change)
     }
 
-    /// A table keeps its data key for ever. Only the wrapping changes.
+    /// Plans the row of a table's data key. A table keeps its data key for ever, and only the wrapping changes.
     fn key_row(
         &self,
         table: &TableRow,
@@ -191,7 +192,7 @@ impl Encryption {
     }
 }
 
-/// The plan has described the key as the request names it, perhaps by an alias.
+/// Returns `answer` with the key's ARN. The plan has described the key as the request names it, perhaps by an alias.
 fn with_key_arn(answer: &[u8], arn: &str) -> Option<Bytes> {
     let mut answer: Value = serde_json::from_slice(answer).ok()?;
     *answer.pointer_mut("/TableDescription/SSEDescription/KMSMasterKeyArn")? = arn.into();

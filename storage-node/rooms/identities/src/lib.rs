@@ -21,24 +21,27 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use self::plan::Order;
 
-/// Changes arrive by replication. The confirmation only tells a current node from one that is cut off.
+/// How often a node confirms its identities. Changes arrive by replication, so this only tells a current node from one that is cut
+/// off.
 pub const CONFIRM_EVERY: Duration = Duration::from_secs(5);
 const CONFLICT_BACKOFF_MAX: Duration = Duration::from_millis(30);
 
 /// Rows with this prefix have no value, and are not part of the directory.
 const MARKERS: &str = "cluster/";
-/// Outlives the last identity, so that backups also record the deletion of that one.
+/// A marker that outlives the last identity, so that backups also record the deletion of that one.
 const IN_USE: &str = "cluster/in-use";
 
+/// The room that keeps the catalog's IAM identities decoded, and commits their changes.
 pub struct Identities {
     cluster: Arc<Cluster>,
     decoded: RwLock<Decoded>,
     /// The catalog has every change from before this moment. `None` after a start.
     confirmed: Mutex<Option<Instant>>,
-    /// Concurrent changes from one node would only conflict.
+    /// Held during a change, because concurrent changes from one node would only conflict.
     changing: tokio::sync::Mutex<()>,
 }
 
+/// The catalog's rows of identities, and the directory that was decoded from them.
 #[derive(Clone)]
 struct Decoded {
     rows: Arc<IdentityRows>,
@@ -67,6 +70,7 @@ impl IssuedKeys for Identities {
 }
 
 impl Identities {
+    /// Creates the room. It trusts no identity until its first confirmation.
     pub fn new(cluster: &Arc<Cluster>) -> Arc<Self> {
         let keys = Arc::new(KeyDirectory::new(Directory::new(cluster.account_id())));
         Arc::new(Self {
@@ -77,6 +81,8 @@ impl Identities {
         })
     }
 
+    /// Returns the identities in this node's catalog, which may be stale.
+    ///
     /// # Errors
     /// A 5xx if a row cannot be decrypted or decoded.
     pub fn current(&self) -> Result<Arc<KeyDirectory>, ApiError> {
@@ -88,10 +94,10 @@ impl Identities {
         Ok(self.decode()?.keys)
     }
 
-    /// [`Self::current`], unless this node has been cut off for too long.
+    /// Returns the identities in this node's catalog, unless this node has been cut off for too long.
     ///
     /// # Errors
-    /// A 5xx.
+    /// A 5xx if the last confirmation is too old, or a row cannot be read.
     pub fn trusted(&self) -> Result<Arc<KeyDirectory>, ApiError> {
         if self.confirmed.lock().is_none_or(|confirmed| confirmed.elapsed() > STALENESS_MAX) {
             return Err(ApiError::unavailable(
@@ -101,7 +107,7 @@ impl Identities {
         self.current()
     }
 
-    /// For new secrets and ids.
+    /// Returns random bytes for new secrets and ids.
     pub fn seed(&self) -> Seed {
         let mut seed = Seed::default();
         self.cluster.random.fill_bytes(&mut seed);
@@ -185,6 +191,7 @@ impl Identities {
         Ok(kept)
     }
 
+    /// Has the leader of the meta group commit `changes`, provided that the identities still equal `basis`.
     async fn commit(
         &self,
         basis: &IdentityRows,
@@ -208,6 +215,7 @@ impl Identities {
         Ok(())
     }
 
+    /// Brings the decoded directory up to date with this node's catalog, and returns it.
     fn decode(&self) -> Result<Decoded, ApiError> {
         let mut held = self.decoded.write();
         let rows = Arc::clone(&self.cluster.catalog.current().identities);
@@ -228,6 +236,7 @@ impl Identities {
         Ok(held.clone())
     }
 
+    /// Returns the row for a value. A secret is encrypted if the cluster encrypts at rest.
     fn seal(&self, name: String, value: Vec<u8>) -> Result<IdentityRow, ApiError> {
         let sealed = if is_secret_row(&name) {
             self.cluster.seal_secret(name.as_bytes(), &value)?
@@ -241,6 +250,7 @@ impl Identities {
         })
     }
 
+    /// Returns the row's value, decrypted if it is sealed.
     fn open(&self, row: &IdentityRow) -> Result<Vec<u8>, ApiError> {
         match row.is_sealed {
             true => Ok(self.cluster.open_secret(row.name.as_bytes(), &row.value)?),
@@ -248,6 +258,7 @@ impl Identities {
         }
     }
 
+    /// Confirms the identities periodically. The leader of the meta group also maintains them. Never returns.
     async fn keep_up(&self) {
         loop {
             if !self.cluster.catalog.current().identities.is_empty() {

@@ -23,12 +23,14 @@ pub(super) struct Order {
     pub(super) delete: Vec<String>,
 }
 
+/// Hashes all rows of identities, so that an order can name the state from which it was made.
 pub(super) fn digest(rows: &IdentityRows) -> u128 {
     let mut hash = Xxh3::new();
     rows.values().for_each(|row| hash.update(&row.encode()));
     hash.digest128()
 }
 
+/// Fails unless the cluster is initialized, and its format level has IAM.
 pub fn check_level(state: &CatalogState) -> Result<(), ApiError> {
     if state.cluster.is_none() {
         return Err(ApiError::unavailable("The cluster is being initialized"));
@@ -40,6 +42,7 @@ pub fn check_level(state: &CatalogState) -> Result<(), ApiError> {
     }
 }
 
+/// Plans the order in `body`. Fails with a conflict if the identities have changed since the order was made.
 pub fn plan(body: &[u8], state: &CatalogState) -> Result<Change, ApiError> {
     check_level(state)?;
     let order: Order = postcard::from_bytes(body)
