@@ -219,7 +219,7 @@ mod tests {
             assert_eq!(new, expected, "{filter}");
         };
         check("info,node=debug,other::module=warn", &[]);
-        check("info, node::cluster::items::read=debug", &["node_items::read=debug"]);
+        check("info,node::cluster::items::read=debug", &["node_items::read=debug"]);
         check("node::cluster::items", &["node_items=trace"]);
         check(
             "node::cluster::items=warn,node::cluster=debug",
