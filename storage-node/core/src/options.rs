@@ -26,6 +26,8 @@ pub struct Upkeep {
     pub archive_waiting_bytes_max: u64,
     /// The limit of an item collection.
     pub item_collection_bytes: u64,
+    /// The most items that the encryption of a table rewrites in one step. Writes that share a latch with one of them wait for it.
+    pub sweep_step_items: usize,
     /// The delays and intervals of work on the backup store.
     pub store: StoreTiming,
     /// The delays and intervals of global tables.
@@ -49,6 +51,7 @@ impl Default for Upkeep {
             // An hour of one megabyte a second.
             archive_waiting_bytes_max: 4 << 30,
             item_collection_bytes: 10 << 30,
+            sweep_step_items: 128,
             store: StoreTiming::default(),
             global: GlobalTiming::default(),
             scrub: ScrubOptions::default(),

@@ -170,7 +170,7 @@ impl Database {
         let health = rooms.add(Health::new(core, metrics.health));
         let scrubber = Scrubber::new(core, &health);
         let rollbacks = Rollbacks::new(core, &health, &scrubber);
-        let encryption = rooms.add(Encryption::new(core, metrics.encryption));
+        let encryption = rooms.add(Encryption::new(core, upkeep, metrics.encryption));
         let control =
             Control::new(core, &archive, &encryption, &global, options.unsupported_settings);
         let status = rooms.add(Arc::new(Status {

@@ -16,6 +16,7 @@ use stator_catalog::CatalogState;
 use stator_catalog::rows::CountersRow;
 use stator_core::Cluster;
 use stator_core::change::Change;
+use stator_core::options::Upkeep;
 use stator_core::room::Room;
 use stator_core::routing::REQUEST_TIMEOUT;
 use stator_keys::KeySource;
@@ -32,6 +33,7 @@ type Plan<'a> = dyn Fn(&CatalogState, &CountersRow) -> Result<Rows, ApiError> + 
 pub struct Encryption {
     cluster: Arc<Cluster>,
     source: Arc<KeySource>,
+    sweep_step_items: usize,
     metrics: EncryptionMetrics,
 }
 
@@ -62,9 +64,14 @@ impl Room for Encryption {
 
 impl Encryption {
     /// Creates the room, which takes its master keys from the catalog's key source.
-    pub fn new(cluster: &Arc<Cluster>, metrics: EncryptionMetrics) -> Arc<Self> {
+    pub fn new(cluster: &Arc<Cluster>, upkeep: Upkeep, metrics: EncryptionMetrics) -> Arc<Self> {
         let source = Arc::clone(cluster.catalog.key_source());
-        Arc::new(Self { cluster: Arc::clone(cluster), source, metrics })
+        Arc::new(Self {
+            cluster: Arc::clone(cluster),
+            source,
+            sweep_step_items: upkeep.sweep_step_items,
+            metrics,
+        })
     }
 
     /// Commits the rows that `plan` returns. It only logs a failure, because background work plans again.

@@ -27,8 +27,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Encryption;
 
-/// The most items in one step. Writes that share a latch with one of them wait for it. Tests need many steps in a small table.
-const STEP_ITEMS_MAX: usize = if cfg!(test) { 1 } else { 128 };
+/// The most bytes of items in one step.
 const STEP_SIZE_BYTES_MAX: usize = 256 << 10;
 /// After this time the position is saved, and the next table has its turn.
 const TURN: Duration = Duration::from_secs(5);
@@ -139,7 +138,7 @@ impl Encryption {
         let (mut keys, mut size_bytes) = (Vec::new(), 0);
         for row in self.cluster.engine.scan(Keyspace::Items, lower, upper, Direction::Forward) {
             let (key, value) = row?;
-            if keys.len() >= STEP_ITEMS_MAX || size_bytes >= STEP_SIZE_BYTES_MAX {
+            if keys.len() >= self.sweep_step_items || size_bytes >= STEP_SIZE_BYTES_MAX {
                 return Ok((keys, Some(key.slice_ref(position_of_key(&key)))));
             }
             size_bytes += value.len();

@@ -367,7 +367,8 @@ impl TestNodes {
             unsupported_settings: UnsupportedSettings::Store,
             index_wait: Duration::ZERO,
             keys: self.key_source(node_id),
-            upkeep: site.upkeep,
+            // The tables of simulations are small, and their encryption must take many steps.
+            upkeep: Upkeep { sweep_step_items: 1, ..site.upkeep },
             newest_level: FormatLevel::NEWEST,
             backup_store: Some(self.store.clone()),
             backup_store_problem: None,
