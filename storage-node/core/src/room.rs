@@ -11,6 +11,7 @@ use stator_catalog::message::{DataAnswer, DataRequest, Refusal};
 use stator_catalog::rows::{FormerRow, ReshapeRow};
 use stator_catalog::{CatalogState, Table};
 use stator_group::LocalGroup;
+use stator_kit::task::boxed;
 use stator_replication::GroupId;
 
 use super::Cluster;
@@ -112,6 +113,7 @@ impl Cluster {
     }
 
     /// Removes `group` from this node's groups and ends its loops. Later requests for it go to other nodes.
+    #[boxed]
     pub async fn stop_serving(&self, group: GroupId) {
         let Some(local) = self.groups.get(group) else { return };
         self.groups.remove(group);
@@ -122,6 +124,7 @@ impl Cluster {
     }
 
     /// Reads the catalog anew whenever the meta group has applied something.
+    #[boxed]
     pub async fn follow_catalog(&self) {
         let token = self.tasks.token();
         let Some(meta) = self.groups.get(GroupId::META) else {

@@ -137,6 +137,7 @@ impl Archive {
     }
 
     /// Writes a file into a span, under a permit of its own.
+    #[boxed]
     pub async fn put_in_span(
         &self,
         span_millis: u64,
@@ -170,6 +171,7 @@ impl Archive {
     }
 
     /// Sends a request to the leader of the meta group, and waits until it is served.
+    #[boxed]
     pub async fn ask_about_store(
         &self,
         request: StoreRequest,

@@ -26,6 +26,7 @@ use stator_catalog::rows::{
 };
 use stator_core::change::Change;
 use stator_formats::FormatLevel;
+use stator_kit::task::boxed;
 use stator_model::operations::JobId;
 use stator_tables::describe::seconds;
 use tokio::time::{Instant, sleep, timeout};
@@ -76,6 +77,7 @@ impl Backups {
     }
 
     /// Checks the second store once, and records the result. Returns the pause before the next check.
+    #[boxed]
     pub async fn look_at_second_store(&self) -> Duration {
         // Different URLs may name the same store. Only a comparison with the first store's token proves that the two differ.
         let first = self.archive.store_state.report().token;
@@ -253,6 +255,7 @@ impl Backups {
     }
 
     /// Updates the table list in the second store, and removes expired mirrors. Then waits until either is due again.
+    #[boxed]
     pub async fn tend_second_store(&self) -> Result<Done, RetryLater> {
         if self.cluster.catalog.current().store_fault().is_some() {
             return Ok(Done::for_now(RETRY_AFTER));
@@ -290,6 +293,7 @@ impl Backups {
     }
 
     /// Records a backup's deletion in the second store. Returns whether the catalog may drop its row.
+    #[boxed]
     pub async fn tombstone_in_second_store(&self, row: &BackupRow, deleted_millis: u64) -> bool {
         let was_made = !matches!(row.state, BackupStateRow::Removed { failure: Some(_), .. });
         if !self.second.is_set() || !was_made {

@@ -20,6 +20,7 @@ use stator_catalog::rows::HistoryCauseRow;
 use stator_catalog::unavailable::{BackupsUnavailable, Outlook, STORE_LACKS_FILES};
 use stator_core::routing::REQUEST_TIMEOUT;
 use stator_formats::FormatLevel;
+use stator_kit::task::boxed;
 use stator_replication::GroupId;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -76,6 +77,7 @@ impl Backups {
     }
 
     /// Checks the store before an answer about backups, unless this node has just done so.
+    #[boxed]
     pub async fn refresh_store_view(&self) {
         let Ok(store) = self.archive.store() else { return };
         let age = if store.is_directory() { DIRECTORY_VIEW_AGE_MAX } else { VIEW_AGE_MAX };
@@ -237,6 +239,7 @@ impl Backups {
     }
 
     /// Returns the state of the backup store, as the leader of the meta group knows it. `None` if no store is configured.
+    #[boxed]
     pub async fn backup_store_status(&self) -> Option<BackupStoreStatus> {
         self.refresh_store_view().await;
         let report =

@@ -83,6 +83,7 @@ impl Formats {
     }
 
     /// Records the demanded level in the catalog (step 1), as the leader of the meta group.
+    #[boxed]
     pub async fn demand_formats_as_leader(
         &self,
         level: FormatLevel,

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use stator_catalog::message::{DataAnswer, DataRequest};
 use stator_group::replica::Replica;
+use stator_kit::task::boxed;
 use stator_replication::{GroupId, NodeId, VoterStatus};
 use tokio::time::{Instant, sleep};
 
@@ -117,6 +118,7 @@ impl Health {
     }
 
     /// Hands the leadership of `group` to `to`, if that node has caught up.
+    #[boxed]
     pub async fn yield_leader(&self, group: GroupId, to: NodeId) {
         let Some(local) = self.cluster.groups.get(group) else {
             return;
@@ -133,6 +135,7 @@ impl Health {
 
     /// Hands every leadership of this node to the voter that follows most closely, and takes none back for two minutes. Returns
     /// how many were handed over.
+    #[boxed]
     pub async fn drain_leaders(&self) -> u32 {
         self.draining.store(true, Ordering::Relaxed);
         *self.drained_at.lock() = Some(Instant::now());
@@ -200,6 +203,7 @@ impl Health {
     }
 
     /// Drains any node of the cluster. Returns how many leaderships were handed over, or `None` if the node did not answer.
+    #[boxed]
     pub async fn drain_leaders_of(self: &Arc<Self>, node: NodeId) -> Option<u32> {
         if node == self.cluster.node_id() {
             return Some(self.drain_leaders().await);

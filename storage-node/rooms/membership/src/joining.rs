@@ -81,6 +81,7 @@ impl Membership {
     ///
     /// # Errors
     /// The reason for the refusal, or a 500 if no leader was reached.
+    #[boxed]
     pub async fn update_own_row(&self, address: &OwnAddress) -> Result<bool, ApiError> {
         let state = self.cluster.catalog.current();
         let Some(held) = state.nodes.get(&self.cluster.node_id()) else { return Ok(false) };

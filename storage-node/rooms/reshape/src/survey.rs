@@ -11,6 +11,7 @@ use stator_catalog::message::reshape::{Measure, ReshapeAnswer, ReshapeAsk};
 use stator_catalog::rows::ReshapeRow;
 use stator_catalog::{CatalogState, Table};
 use stator_formats::FormatLevel;
+use stator_kit::task::boxed;
 use stator_replication::{GroupId, PartitionId};
 use stator_throughput::traffic::look_period;
 use tokio::time::{Instant, timeout};
@@ -160,6 +161,7 @@ impl Reshaper {
     }
 
     /// Notes the reshape that `wish` asks for in the table's row. Returns whether it has begun.
+    #[boxed]
     pub async fn begin_reshape(&self, table: &Table, wish: &Wish) -> Result<bool, Refusal> {
         let plan = |state: &CatalogState, newest: &Table, counters: &mut _| match wish.shape {
             // The group may be forming still, or may have begun to end since the wish.

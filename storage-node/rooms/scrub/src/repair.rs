@@ -142,6 +142,7 @@ impl Scrubber {
     }
 
     /// Whether [`Self::renew_node`] would let `name` give up a volume that was rolled back, or why not.
+    #[boxed]
     pub async fn may_refill(&self, name: &str, since: u64) -> Result<(), String> {
         let is_current = self.cluster.barrier(Instant::now() + REQUEST_TIMEOUT / 2).await.is_ok();
         let status = self.cluster.cluster_status().await;
