@@ -1,7 +1,7 @@
 """Fixtures of the tests of the console.
 
-With STATOR_CONSOLE_ASSETS=libs/console/assets the browser takes scripts and styles from that folder, so that a change needs
-no build. With STATOR_CONSOLE_SCREENSHOTS=FOLDER the tests save what they see.
+With STATOR_CONSOLE_ASSETS=libs/console/assets the browser takes scripts and styles from that folder, so that a change
+needs no build. With STATOR_CONSOLE_SCREENSHOTS=FOLDER the tests save what they see.
 """
 
 import os

@@ -67,6 +67,7 @@ def test_every_call_needs_its_action_and_a_change_also_the_right_to_update_the_t
     rest |= {"UntagResource": target | {"TagKeys": ["a"]}}
     requests = rest | changes
     source = (ROOT / "libs/scaling/src/call.rs").read_text().split("pub enum Operation {")[1].split("}")[0]
+    source = re.sub("//.*", "", source)
     assert set(requests) == set(re.findall(r"\w+", source))
 
     def answers(*statements: Json) -> dict[str, str | None]:

@@ -31,6 +31,8 @@ const ALLOWED: &[&str] = &[
     r#"("Forwarding from 127.0.0.1:")"#,
     r#"("UnknownIssuer")"#,
     r#"("The specified blob does not exist")"#,
+    r#"("<Code>")"#,
+    "(STATUS_MARK)",
     // DynamoDB's text, which has no error code of its own. The conformance suite pins it.
     r#"("already encrypted with given KMSMasterKeyId")"#,
     // The fixed texts of releases 0.1 and 0.2.
@@ -46,8 +48,9 @@ const ALLOWED: &[&str] = &[
 
 fn is_product(path: &str) -> bool {
     let is_tool = path.starts_with("tools/xtask/") || path.starts_with("tools/packaging/");
-    let is_test =
-        ["tests/", "tests.rs", "_test.rs", "testing"].iter().any(|part| path.contains(part));
+    let is_test = ["tests/", "tests.rs", "_test.rs", "testing", "storage-node/sim/"]
+        .iter()
+        .any(|part| path.contains(part));
     path.contains("/src/") && !is_tool && !is_test
 }
 

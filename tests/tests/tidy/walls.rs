@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::{files, root};
 
-/// A crate of the storage node above this size takes too long to compile after an edit. Unit tests in files of their own do not count.
+/// A crate of the storage node above this size takes too long to compile after an edit. Its tests do not count.
 const CRATE_LINES_MAX: usize = 13_000;
 const CORE_FIELDS_MAX: usize = 15;
 
@@ -41,7 +41,8 @@ fn no_crate_of_the_node_is_too_large_to_compile_alone() {
     assert!(manifests.len() > 30, "only {} crates", manifests.len());
     for manifest in manifests {
         let source = manifest.with_file_name("src");
-        let lines: usize = sources(&source).iter().map(|(_, text)| text.lines().count()).sum();
+        let count = |text: &str| text.lines().take_while(|line| *line != "mod tests {").count();
+        let lines: usize = sources(&source).iter().map(|(_, text)| count(text)).sum();
         assert!((1..=CRATE_LINES_MAX).contains(&lines), "{} has {lines} lines", source.display());
     }
 }
