@@ -6,7 +6,6 @@
 //! needs to know which others drain.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -204,7 +203,7 @@ impl Health {
 
     /// Drains any node of the cluster. Returns how many leaderships were handed over, or `None` if the node did not answer.
     #[boxed]
-    pub async fn drain_leaders_of(self: &Arc<Self>, node: NodeId) -> Option<u32> {
+    pub async fn drain_leaders_of(&self, node: NodeId) -> Option<u32> {
         if node == self.cluster.node_id() {
             return Some(self.drain_leaders().await);
         }
