@@ -44,7 +44,7 @@ pub(super) enum Permission {
     ManageReplication,
     Restore,
     ManageBackupStore,
-    /// For requests that match no route.
+    /// For requests that no handler takes.
     Other,
 }
 
@@ -166,6 +166,9 @@ async fn verify(
         return refuse(&ApiError::without_message(ErrorCode::RequestEntityTooLarge));
     };
     let body = body.to_bytes();
+    // Only the handler checks rights on tables, and a request with another method does not reach it.
+    let is_unchecked = permission == Permission::OfTables && parts.method != http::Method::GET;
+    let permission = if is_unchecked { Permission::Other } else { permission };
     let (guard, action) = (Arc::clone(&admin.guard), permission.action());
     let requester = authenticate(&guard, &parts, &body).await;
     let checks_tables = permission == Permission::OfTables;
