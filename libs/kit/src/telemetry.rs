@@ -8,6 +8,7 @@ use std::io::IsTerminal as _;
 use std::sync::Arc;
 
 use clap::{Args, ValueEnum};
+use parking_lot::Mutex;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -60,6 +61,8 @@ pub enum TelemetryError {
 pub struct LogFilterHandle {
     filter: Arc<dyn FilterControl>,
     moved: MovedModules,
+    /// The filter without the directives for moved modules. Otherwise these would outlive an edit of the text.
+    given: Arc<Mutex<String>>,
 }
 
 /// Pairs of the log target that a module had in an earlier release, and the one that it has now.
@@ -85,8 +88,9 @@ impl LogFilterHandle {
     #[must_use]
     pub fn detached(filter: &str) -> Self {
         let filter = EnvFilter::try_new(filter).unwrap_or_default();
+        let given = Arc::new(Mutex::new(filter.to_string()));
         let (layer, handle) = reload::Layer::<EnvFilter, Registry>::new(filter);
-        Self { filter: Arc::new(Detached { handle, _layer: layer }), moved: &[] }
+        Self { filter: Arc::new(Detached { handle, _layer: layer }), moved: &[], given }
     }
 
     /// The present filter.
@@ -94,7 +98,7 @@ impl LogFilterHandle {
     /// # Errors
     /// When the subscriber is gone.
     pub fn get(&self) -> Result<String, TelemetryError> {
-        self.filter.current().ok_or(TelemetryError::Gone)
+        self.filter.current().map(|_| self.given.lock().clone()).ok_or(TelemetryError::Gone)
     }
 
     /// Changes the filter.
@@ -102,8 +106,13 @@ impl LogFilterHandle {
     /// # Errors
     /// When the text is not a log filter. The old filter stays.
     pub fn set(&self, filter: &str) -> Result<(), TelemetryError> {
-        let filter = parse_filter(&with_moved_modules(filter, self.moved))?;
-        if self.filter.replace(filter) { Ok(()) } else { Err(TelemetryError::Gone) }
+        let (plain, extended) = (parse_filter(filter)?, with_moved_modules(filter, self.moved));
+        let mut given = self.given.lock();
+        if !self.filter.replace(parse_filter(&extended)?) {
+            return Err(TelemetryError::Gone);
+        }
+        *given = plain.to_string();
+        Ok(())
     }
 }
 
@@ -146,6 +155,7 @@ pub fn init_with_moved_modules(
     moved: MovedModules,
 ) -> Result<LogFilterHandle, TelemetryError> {
     let TelemetryArgs { log_filter, log_format } = args;
+    let given = Arc::new(Mutex::new(parse_filter(log_filter)?.to_string()));
     let log_filter = &with_moved_modules(log_filter, moved);
     let (filter, handle) = reload::Layer::new(parse_filter(log_filter)?);
     let lines =
@@ -159,7 +169,7 @@ pub fn init_with_moved_modules(
         .with(lines)
         .try_init()
         .map_err(|_| TelemetryError::AlreadyInitialized)?;
-    Ok(LogFilterHandle { filter: Arc::new(handle), moved })
+    Ok(LogFilterHandle { filter: Arc::new(handle), moved, given })
 }
 
 /// Returns `filter` with a directive for the new target of each moved module that one of its directives covers.
@@ -206,6 +216,15 @@ mod tests {
     use clap::Parser;
 
     use super::*;
+
+    #[test]
+    fn the_filter_reads_back_without_the_directives_for_moved_modules() {
+        let moved = &[("node::items", "node_items")];
+        let handle = LogFilterHandle { moved, ..LogFilterHandle::detached("info") };
+        handle.set("node::items=debug").unwrap();
+        assert_eq!(handle.get().unwrap(), "node::items=debug");
+        assert!(handle.filter.current().unwrap().contains("node_items=debug"));
+    }
 
     #[test]
     fn a_filter_for_the_old_target_of_a_module_applies_to_its_new_one() {
