@@ -37,8 +37,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let programs = sources::find(&root, &folder, name)?;
     ensure!(
         !programs.is_empty(),
-        "no Rust test in {} has {name:?} in its name; docs/internals/testing.md says how to run one Python test",
-        folder.display()
+        "{} has no Rust test{}; docs/internals/testing.md says how to select Python tests",
+        folder.display(),
+        if name.is_empty() { String::new() } else { format!(" with {name:?} in its name") }
     );
     dependency_cache::restore("dev", &process::target_directory())?;
     let mut failed = Vec::new();

@@ -130,7 +130,8 @@ pub(crate) fn build_command(profile: &str, programs: &[&str]) -> Command {
         // The dependencies get only the features that these programs need.
         command.args(programs.iter().map(|program| format!("--package=stator-{program}")));
     } else {
-        command.arg("--workspace");
+        // That package would switch the test doubles of `kit` on.
+        command.args(["--workspace", "--exclude=stator-storage-node-frozen"]);
     }
     command.args(programs.iter().map(|program| format!("--bin={program}")));
     command
