@@ -20,7 +20,7 @@ def test_formats_are_raised_only_with_consent(tmp_path: pathlib.Path) -> None:
         stator = Stator("--endpoint", f"http://127.0.0.1:{port}", "--region", "us-east-1")
         assert f"stator --endpoint http://127.0.0.1:{port} raise-formats" in stator("status", code=None).out
         assert "add --yes to raise the format level from 1 to" in stator("raise-formats", code=1).err
-        assert "not level 99" in stator("raise-formats", "--level=99", "--yes", code=1).err
+        assert "not level 99" in stator("raise-formats", "--level=99", code=1).err
         assert stator.json("status", code=None)["cluster"]["formatLevel"] == 1
         assert "writes formats of level 2;" in stator("raise-formats", "--level=2", "--yes").out
         assert "older programs refuse" in stator("raise-formats", "--yes").out

@@ -39,8 +39,8 @@ pub(crate) fn advice(error: &CallError, is_on_kubernetes: bool) -> Option<&'stat
         }
         CallError::Unreachable { outage: Outage::NoConnection, .. } => {
             return Some(
-                "start a node with `storage-node dev`, name another one with --endpoint URL, \
-                 or use --namespace for a cluster on Kubernetes",
+                "name a running node with --endpoint URL, or use --namespace for a cluster on Kubernetes. \
+                 For local use, start one with `storage-node dev`",
             );
         }
         CallError::NotServed { path, .. } if path == "/" => {

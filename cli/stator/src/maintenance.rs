@@ -85,7 +85,8 @@ async fn raise_formats(
         }
         Some(line) => done(&line).await,
         None => {
-            if !yes {
+            // The cluster refuses a level that no node knows, so there is nothing to confirm.
+            if !yes && wanted <= newest {
                 confirm::raise(cluster.format_level, wanted, admin, &target.tasks).await?;
             }
             done(&maintenance::raise_formats(admin, wanted).await?).await

@@ -43,7 +43,7 @@ pub async fn keep<A: AdminApi>(admin: &A, name: &str) -> Result<String, A::Error
 /// Polls until the node `name` has left, and passes each change of its progress to `tell`.
 ///
 /// # Errors
-/// The removal was cancelled, a request was refused, or no answer came for a minute.
+/// The removal was cancelled, the node has joined again, a request was refused, or no answer came for a minute.
 pub async fn wait_until_left<A: AdminApi>(
     admin: &A,
     name: &str,
@@ -51,6 +51,7 @@ pub async fn wait_until_left<A: AdminApi>(
     tell: impl Fn(&Leaving),
 ) -> Result<Departure, A::Error> {
     let (mut told, mut heard_at) = (None, Instant::now());
+    let mut first_id = None;
     loop {
         let answer = status(admin).await;
         let may_restart = heard_at.elapsed() < SILENCE_MAX;
@@ -58,7 +59,16 @@ pub async fn wait_until_left<A: AdminApi>(
             // A node that starts has no cluster yet, and lists only itself.
             Ok(cluster) if !cluster.cluster_id.is_empty() => {
                 heard_at = Instant::now();
+                let id =
+                    cluster.nodes.iter().find(|node| node.name == name).map(|node| node.node_id);
+                let is_another = *first_id.get_or_insert(id) != id;
                 match cluster.removal_of(name) {
+                    Removal::Cancelled if is_another => {
+                        return Err(A::failure(format!(
+                            "{name} has left, but its process has an empty volume and has joined again as a new node. \
+                             Run this command again to remove that one"
+                        )));
+                    }
                     Removal::Left => return Ok(Departure::Left),
                     Removal::Cancelled => {
                         return Err(A::failure(format!("{name} stays: its removal was cancelled")));
@@ -72,9 +82,71 @@ pub async fn wait_until_left<A: AdminApi>(
             }
             Ok(_) if may_restart => {}
             Ok(_) => return Ok(Departure::Unknown),
-            Err(error) if may_restart && A::is_unreachable(&error) => {}
+            Err(error) if A::is_unreachable(&error) && !may_restart => {
+                return Err(A::failure(format!(
+                    "the node that was called has not answered for a minute. The removal of {name} continues; \
+                     call another node to wait for it"
+                )));
+            }
+            Err(error) if A::is_unreachable(&error) => {}
             Err(error) => return Err(error),
         }
         sleep(look_every).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use serde::de::DeserializeOwned;
+    use stator_admin_api::ClusterStatus;
+
+    use super::*;
+
+    /// Answers each poll with the next id of `db4` and whether it leaves. Afterwards it is unreachable.
+    struct Script(RefCell<std::vec::IntoIter<(u64, bool)>>);
+
+    impl AdminApi for Script {
+        type Error = Option<String>;
+
+        async fn request<T: DeserializeOwned>(
+            &self,
+            _: Method,
+            _: &str,
+            _: Vec<u8>,
+        ) -> Result<T, Self::Error> {
+            let (node_id, is_leaving) = self.0.borrow_mut().next().ok_or(None)?;
+            let node =
+                NodeStatus { name: "db4".to_owned(), node_id, is_leaving, ..NodeStatus::default() };
+            let cluster = ClusterStatus {
+                cluster_id: "1".to_owned(),
+                nodes: vec![node],
+                ..ClusterStatus::default()
+            };
+            Ok(serde_json::from_value(serde_json::to_value(cluster).unwrap()).unwrap())
+        }
+
+        fn is_unreachable(error: &Self::Error) -> bool {
+            error.is_none()
+        }
+
+        fn failure(reason: String) -> Self::Error {
+            Some(reason)
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_wait_that_fails_says_what_became_of_the_removal() {
+        for (polls, expected) in [
+            (vec![(6, true), (6, false)], "was cancelled"),
+            (vec![(6, true), (7, false)], "has joined again"),
+            (vec![(6, true)], "removal of db4 continues"),
+        ] {
+            let admin = Script(RefCell::new(polls.into_iter()));
+            let waited = wait_until_left(&admin, "db4", Duration::from_secs(1), |_| {}).await;
+            let reason = waited.unwrap_err().unwrap_or_default();
+            assert!(reason.contains(expected), "{reason:?} lacks {expected:?}");
+        }
     }
 }

@@ -23,7 +23,7 @@ pub async fn scrub<A: AdminApi>(
         match started_at_millis {
             Some(since) => open.push((name, since, Instant::now())),
             None => {
-                let why = "it does not answer, or runs an older release";
+                let why = "it does not answer, is not yet a member, or runs an older release";
                 tell(Line::Finding(format!("{name}: not checked: {why}"))).await;
                 unwell.push(name);
             }

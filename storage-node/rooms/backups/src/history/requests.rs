@@ -136,7 +136,7 @@ impl Backups {
                 let has_left = |state: &CatalogState| state.history_number() > after;
                 let is_missing = matches!(state.store_fault(), Some(StoreFaultRow::Missing { .. }));
                 if !is_missing && !has_left(&state) {
-                    let reason = "The cluster has found no files missing in the backup store, so it needs no new history";
+                    let reason = "The backup store was neither emptied nor rolled back, so the cluster needs no new history. If single files are missing, make new backups";
                     return Err(Refusal::api(&ApiError::validation(reason)));
                 }
                 let is_over =
