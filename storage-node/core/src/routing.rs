@@ -14,6 +14,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use stator_catalog::message::{DataAnswer, DataRequest, Refusal, decode, encode};
+use stator_kit::task::boxed;
 use stator_model::error::ApiError;
 use stator_replication::rpc::{Service, TransportError};
 use stator_replication::{GroupId, NodeId};
@@ -294,6 +295,7 @@ impl Cluster {
     }
 
     /// Sends one message to one node. A lost reply is [`Refusal::Unknown`].
+    #[boxed]
     pub async fn call(
         &self,
         node: NodeId,

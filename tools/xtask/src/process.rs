@@ -121,7 +121,7 @@ pub(crate) fn build_command(profile: &str, programs: &[&str]) -> Command {
     if profile == "demo" {
         // The profile inherits these from the release profile, and cargo has no other way to undo that.
         let unoptimised = |package| format!("--config=profile.demo.package.{package}.opt-level=0");
-        command.args(optimised_for_size().map(unoptimised));
+        command.args(with_own_level().map(unoptimised));
     }
     if profile == "dev" {
         // The dependencies get the features that they have in the tests, so each is compiled once for both.
@@ -137,10 +137,10 @@ pub(crate) fn build_command(profile: &str, programs: &[&str]) -> Command {
     command
 }
 
-/// Returns the packages that the release profile optimises for size.
-fn optimised_for_size() -> impl Iterator<Item = &'static str> {
+/// Returns the packages to which the release profile gives a level of optimisation of their own.
+fn with_own_level() -> impl Iterator<Item = &'static str> {
     let manifest = include_str!("../../../Cargo.toml");
-    manifest.lines().filter_map(|line| line.strip_suffix(".opt-level = \"s\""))
+    manifest.lines().filter_map(|line| Some(line.split_once(".opt-level = ")?.0))
 }
 
 /// The folder of all that cargo builds.
