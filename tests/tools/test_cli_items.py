@@ -116,7 +116,7 @@ def test_an_endpoint_that_does_not_answer_is_named_with_the_next_step():
     (port,) = conformance.free_ports(1)
     said = Stator("--endpoint", f"http://127.0.0.1:{port}")("tables", code=1).err
     assert f"error: http://127.0.0.1:{port} does not answer" in said
-    assert "hint: start a node" in said
+    assert "hint: name a running node" in said
 
 
 def test_a_query_takes_ranges_indexes_and_limits(stator, api, table):
