@@ -4,7 +4,10 @@ use stator_kit::telemetry::MovedModules;
 
 macro_rules! moved {
     ($($old:literal => $new:literal,)*) => {
-        &[$((concat!("stator_storage_node::", $old), concat!("stator_storage_node_", $new))),*]
+        &[
+            ("stator_storage_node_replication::rpc", "stator_storage_node_rpc"),
+            $((concat!("stator_storage_node::", $old), concat!("stator_storage_node_", $new))),*
+        ]
     };
 }
 

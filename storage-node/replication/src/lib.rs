@@ -15,7 +15,6 @@
 //! - A proposal runs to its end even when the caller drops the future.
 //!   [`GroupHandle::propose_holding`] keeps a value, such as a latch, until the outcome is settled.
 
-pub mod rpc;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
@@ -43,6 +42,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use stator_rpc as rpc;
 pub use stator_types::{
     APPEND_SUFFIX_LEN, APPENDS_MAX, Append, Cause, ChangeKind, EngineWrite, SYSTEM_KEY_MIN,
 };

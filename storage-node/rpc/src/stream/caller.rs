@@ -14,10 +14,10 @@ use tokio::sync::oneshot;
 use super::CALLS_MAX;
 use super::frame::{Header, PREFACE, Status};
 use super::pipe::Pipe;
-use crate::rpc::{NodeId, RpcError, Service, Socket};
+use crate::{NodeId, RpcError, Service, Socket};
 
 #[derive(Default)]
-pub(in crate::rpc) struct Caller {
+pub(crate) struct Caller {
     pipe: Pipe,
     calls: Mutex<Calls>,
 }
@@ -30,14 +30,14 @@ struct Calls {
 }
 
 /// Dropping it cancels the call, or frees its parked answer.
-pub(in crate::rpc) struct Call<'a> {
+pub(crate) struct Call<'a> {
     caller: &'a Caller,
     id: u64,
     answer: oneshot::Receiver<(Status, Bytes)>,
     is_settled: bool,
 }
 
-pub(in crate::rpc) enum Reply {
+pub(crate) enum Reply {
     Answer(Bytes),
     Parked { ticket: Bytes },
 }
@@ -46,7 +46,7 @@ pub(in crate::rpc) enum Reply {
 struct CloseOnDrop(Arc<Caller>);
 
 impl Caller {
-    pub(in crate::rpc) async fn start(
+    pub(crate) async fn start(
         mut socket: Socket,
         cluster: u128,
         owner: &TaskOwner,
@@ -65,12 +65,12 @@ impl Caller {
         Ok(caller)
     }
 
-    pub(in crate::rpc) fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.calls.lock().is_closed
     }
 
     /// Returns `None`, and sends nothing, if the stream is congested or closed.
-    pub(in crate::rpc) fn try_call(
+    pub(crate) fn try_call(
         &self,
         to: NodeId,
         service: Service,
@@ -111,7 +111,7 @@ impl Caller {
 }
 
 impl Call<'_> {
-    pub(in crate::rpc) async fn reply(&mut self) -> Result<Reply, RpcError> {
+    pub(crate) async fn reply(&mut self) -> Result<Reply, RpcError> {
         let Ok((status, payload)) = (&mut self.answer).await else {
             return Err(RpcError::Failed("the connection closed".to_owned()));
         };

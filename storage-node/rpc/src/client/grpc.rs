@@ -15,8 +15,8 @@ use tonic::metadata::AsciiMetadataValue;
 use tonic::{Code, Status};
 
 use super::{Inner, UNKNOWN, in_time, lost, not_sent};
-use crate::rpc::codec::RawCodec;
-use crate::rpc::{
+use crate::codec::RawCodec;
+use crate::{
     CLUSTER_HEADER, MESSAGE_SIZE_BYTES_MAX, NODE_HEADER, NodeId, Service, Socket, TransportError,
 };
 

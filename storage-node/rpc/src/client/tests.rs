@@ -9,7 +9,7 @@ use stator_kit::tls::{ALPN_HTTP2, MutualTls, ReloadingServerConfig, TlsFiles};
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::rpc::{RpcHandler, serve};
+use crate::{RpcHandler, serve};
 
 #[derive(Clone, Copy, PartialEq)]
 enum Wire {

@@ -4,7 +4,7 @@ use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 use super::*;
-use crate::rpc::{AddressBook, RpcClient, TransportError};
+use crate::{AddressBook, RpcClient, TransportError};
 
 const MIB: usize = 1 << 20;
 

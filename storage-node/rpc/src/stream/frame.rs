@@ -5,12 +5,12 @@ use std::io;
 use bytes::{Buf as _, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use crate::rpc::{NodeId, Service};
+use crate::{NodeId, Service};
 
 /// The caller sends this first, and then its cluster's id. The first byte differs from that of HTTP/2.
-pub(in crate::rpc) const PREFACE: [u8; 8] = *b"STATOR/3";
+pub(crate) const PREFACE: [u8; 8] = *b"STATOR/3";
 /// About a millisecond at 1 Gbit/s.
-pub(in crate::rpc) const PAYLOAD_BYTES_MAX: usize = 128 << 10;
+pub(crate) const PAYLOAD_BYTES_MAX: usize = 128 << 10;
 const HEADER_BYTES_MAX: usize = 128;
 
 /// The order of variants and fields is the format.

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::frame::{Header, Status, decode, encode};
 use super::*;
-use crate::rpc::{
+use crate::{
     AddressBook, NodeId, RpcClient, RpcError, RpcHandler, Service, Transport as _, TransportError,
     serve,
 };

@@ -15,8 +15,8 @@ use tokio::sync::{Semaphore, oneshot};
 use super::CALLS_MAX;
 use super::frame::{Header, PAYLOAD_BYTES_MAX, PREFACE, Status};
 use super::pipe::Pipe;
-use crate::rpc::server::{HANDSHAKE_TIMEOUT, Meter, Server};
-use crate::rpc::{NodeId, RpcError, Service, Socket};
+use crate::server::{HANDSHAKE_TIMEOUT, Meter, Server};
+use crate::{NodeId, RpcError, Service, Socket};
 
 const PARKED_FOR: Duration = Duration::from_secs(10);
 /// Even a congested stream takes a payload of this size, such as an acknowledgement.
@@ -33,7 +33,7 @@ struct Callee {
 }
 
 /// During a shutdown, running calls finish and new ones are refused.
-pub(in crate::rpc) async fn answer_calls(
+pub(crate) async fn answer_calls(
     mut socket: Socket,
     server: Arc<Server>,
 ) -> io::Result<()> {

@@ -12,14 +12,14 @@ use hyper::body::{Body, Frame, Incoming};
 use stator_kit::memory::{Pace, Reservation};
 use tonic::Status;
 
-use crate::rpc::{RpcError, Service};
+use crate::{RpcError, Service};
 
 /// A forwarded write is in memory as it arrived, decoded, and in two encodings on its way to the log.
 const CALL_COPIES: usize = 4;
 
 /// The memory of one call.
 #[derive(Clone)]
-pub(in crate::rpc) struct Meter {
+pub(crate) struct Meter {
     memory: Reservation,
     /// Raft's messages count, but are never refused. Raft itself bounds how many are in flight.
     is_raft: bool,
@@ -34,7 +34,7 @@ pub(super) struct MeteredBody {
 }
 
 impl Meter {
-    pub(in crate::rpc) fn new(memory: Reservation, service: Option<Service>) -> Self {
+    pub(crate) fn new(memory: Reservation, service: Option<Service>) -> Self {
         Self { memory, is_raft: service == Some(Service::Raft) }
     }
 
@@ -42,7 +42,7 @@ impl Meter {
         MeteredBody { body, meter: self.clone(), arrived_bytes: 0, pace: Pace::default() }
     }
 
-    pub(in crate::rpc) fn admit_call(&self, length: usize) -> Result<(), RpcError> {
+    pub(crate) fn admit_call(&self, length: usize) -> Result<(), RpcError> {
         match self.reserve(length, CALL_COPIES) {
             true => Ok(()),
             false => Err(RpcError::Refused(self.memory.refuse().to_string())),
@@ -53,7 +53,7 @@ impl Meter {
     ///
     /// # Errors
     /// The caller sees a lost answer. It repeats a write under the same request id.
-    pub(in crate::rpc) fn admit_answer(&self, answer: &Bytes) -> Result<(), RpcError> {
+    pub(crate) fn admit_answer(&self, answer: &Bytes) -> Result<(), RpcError> {
         match self.reserve(answer.len(), 1) {
             true => Ok(()),
             false => Err(RpcError::Failed(self.memory.refuse().to_string())),

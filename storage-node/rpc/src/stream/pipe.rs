@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::sync::Notify;
 
 use super::frame::{self, Header};
-use crate::rpc::Socket;
+use crate::Socket;
 
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 const LINGER: Duration = Duration::from_millis(250);

@@ -8,7 +8,7 @@ use stator_kit::rng::{OsRandom, RandomSource as _};
 
 /// Answers by ticket. The task that parked an answer holds its memory reservation.
 #[derive(Default)]
-pub(in crate::rpc) struct Parked(Mutex<BTreeMap<[u8; 16], Bytes>>);
+pub(crate) struct Parked(Mutex<BTreeMap<[u8; 16], Bytes>>);
 
 /// Dropping it frees the answer.
 pub(super) struct Ticket<'a> {
@@ -25,7 +25,7 @@ impl Parked {
         Ticket { parked: self, id }
     }
 
-    pub(in crate::rpc) fn take(&self, ticket: &[u8]) -> Option<Bytes> {
+    pub(crate) fn take(&self, ticket: &[u8]) -> Option<Bytes> {
         self.0.lock().remove(ticket)
     }
 }
