@@ -10,10 +10,11 @@
 //!    new one or dropped the key, or its lease has run out and it gets no other ([`primary`]).
 //! 3. *A replica serves hits only under a lease*, counted from when it asked ([`role`]). A session begins without
 //!    entries: those that the replica held, and its fills in flight, belong to another generation of every table.
-//! 4. *The primary serves hits and acknowledges writes only while it surely is the primary* ([`election`]), and grants
-//!    no lease beyond that. So no node serves hits at the moment when another takes over. The new primary keeps its
+//! 4. *The primary serves hits and acknowledges writes only while no other node can have taken over* ([`election`]), and
+//!    grants no lease beyond that. So no node serves hits at the moment when another takes over. The new primary keeps its
 //!    entries if the lease lists it as in sync, else it drops them. This is safe, because the old primary took a
-//!    replica off that list before it acknowledged any write without it.
+//!    replica off that list before it acknowledged any write without it. A holder of the lease that lacks a promise
+//!    *pauses*: it keeps its sessions and entries for a while, but counts as no primary.
 //! 5. *A node that sees no primary reads from the store*, strongly, and stores nothing. It acknowledges a write only
 //!    when the write is settled: by the primary, if there is one by then, or because every other node has dropped the
 //!    key and says that it is not the primary. A node that can find out neither refuses writes before it sends them. So
@@ -24,8 +25,8 @@
 //! # Cost
 //!
 //! A write takes one more round trip, to all replicas at once, and a write through a replica takes another to the
-//! primary. When a replica dies without a word, writes wait for one second, once. Without the API server no node stays
-//! the primary for long, and every read and write goes to the store.
+//! primary. When a replica dies without a word, writes wait for one second, once. Without the API server the primary
+//! stays for nine seconds at least. After that, every read and write goes to the store.
 
 mod attribute_lists;
 pub mod election;
@@ -41,6 +42,7 @@ mod primary;
 mod replica;
 mod role;
 mod transport;
+mod vouching;
 mod writes;
 
 #[cfg(test)]
@@ -89,6 +91,8 @@ pub(crate) struct Cluster {
     transport: Arc<dyn Transport>,
     random: SharedRandom,
     tasks: TaskOwner,
+    /// Locked before any other field.
+    candidate: Mutex<Candidate>,
     view: Mutex<View>,
     /// By the node's name.
     last_heard: Mutex<BTreeMap<String, LastHeard>>,
@@ -111,7 +115,11 @@ impl Cluster {
     pub(crate) fn new(parts: ClusterParts) -> Arc<Self> {
         let ClusterParts { me, mut peers, sessions, caches, transport, random, tasks } = parts;
         peers.retain(|peer| peer.name != me.name);
+        let names = peers.iter().map(|peer| peer.name.clone()).collect();
+        #[expect(clippy::cast_possible_truncation, reason = "any 64 random bits will do")]
+        let process = random.next_u128() as u64;
         Arc::new(Self {
+            candidate: Mutex::new(Candidate::new(me.name.clone(), names, process)),
             me,
             peers,
             role: Role::none(Instant::now()),
@@ -128,26 +136,35 @@ impl Cluster {
 
     /// Starts to take part, until the owner's token is cancelled.
     pub(crate) fn start(self: &Arc<Self>, electorate: Electorate) {
-        let candidate = Candidate::new(self.me.name.clone(), electorate);
         let cluster = Arc::clone(self);
-        self.tasks.spawn("election", async move { cluster.elect(candidate).await });
+        self.tasks.spawn("election", async move {
+            match electorate {
+                Electorate::Fixed(primary) => cluster.accept_fixed(primary).await,
+                Electorate::Lease(store) => tokio::select! {
+                    biased;
+                    () = cluster.elect(store.as_ref()) => {}
+                    () = cluster.gather_promises() => {}
+                    () = cluster.probe_doubted() => {}
+                },
+            }
+        });
         let cluster = Arc::clone(self);
         self.tasks.spawn("replica", async move { cluster.keep_session().await });
     }
 
     /// Whether this node may serve a hit now. Callers ask before they look into the cache.
     pub(crate) fn may_hit(&self, now: Instant) -> bool {
-        self.role.may_hit(now)
+        self.sessions.may_hit(now) || self.role.may_hit(now)
     }
 
     /// All nodes that clients may use.
     pub(crate) fn members(&self) -> Vec<Member> {
-        let mut members = if self.is_primary() {
+        let mut members = if self.is_holder() {
             self.sessions.members(self.listed())
         } else {
             self.role.members(Instant::now())
         };
-        if !self.is_primary() && self.role.primary().is_none() {
+        if !self.is_holder() && self.role.primary().is_none() {
             // The last known primary may be gone. Clients need one, and any node takes any request: this one will do.
             members.retain(|member| !member.leader && member.name != self.me.name);
             let leader = true;
@@ -172,6 +189,11 @@ impl Cluster {
     /// Whether this node is the primary now.
     pub(crate) fn is_primary(&self) -> bool {
         self.sessions.tenure(Instant::now()).is_some()
+    }
+
+    /// Whether this node is the primary now, or only pauses.
+    pub(crate) fn is_holder(&self) -> bool {
+        self.sessions.is_held(Instant::now())
     }
 
     /// If this node is the primary, it sends the replicas what it holds under a key.

@@ -74,6 +74,10 @@ class ApiServer:
         self.lease = None
         self.away = False
         self.taken = 0.0
+        # Each call takes so many seconds, and none is executed before that moment.
+        self.latency = 0.0
+        self.stalled_until = 0.0
+        self.reads = self.writes = 0
         self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), self.handler())
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
         url = f"http://127.0.0.1:{self.server.server_port}"
@@ -117,10 +121,13 @@ class ApiServer:
         return Handler
 
     def answer(self, method, body):
+        time.sleep(self.latency)
+        time.sleep(max(0.0, self.stalled_until - time.monotonic()))
         with self.lock:
             if self.away:
                 return failure(503, "ServiceUnavailable")
             if method == "GET":
+                self.reads += 1
                 return (200, self.lease) if self.lease else failure(404, "NotFound")
             version = self.lease["metadata"]["resourceVersion"] if self.lease else None
             if body["metadata"].get("resourceVersion") != version:
@@ -129,16 +136,17 @@ class ApiServer:
                 self.taken = time.monotonic()
             body["metadata"]["resourceVersion"] = str(int(version or 0) + 1)
             self.lease = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", **body}
+            self.writes += 1
             return (200 if version else 201), self.lease
 
     def holder(self):
         """The primary; empty where there is none."""
         return self.lease["spec"]["holderIdentity"] if self.lease else ""
 
-    def in_sync(self):
-        """The replicas that may take over with what they hold."""
+    def listed(self, annotation):
+        """The names in a list of the Lease: `in-sync`, `vouchers` or `doubted`."""
         annotations = self.lease["metadata"].get("annotations", {}) if self.lease else {}
-        return [name for name in annotations.get("stator.dev/in-sync", "").split(",") if name]
+        return [entry.partition("=")[0] for entry in annotations.get(f"stator.dev/{annotation}", "").split(",") if entry]
 
 
 def failure(code, reason):
@@ -203,12 +211,21 @@ class Nodes:
             cache.wait_until_ready()
 
     def wait_until_in_sync(self):
-        """Until every cache node but the primary may take its place."""
+        """Until every cache node but the primary may take its place at once, and none is taken for an older release."""
         deadline = time.monotonic() + conformance.START_SECONDS
-        while len(self.api.in_sync()) < len(NODES) - 1:
+        while len(self.api.listed("vouchers")) < len(NODES) - 1 or self.api.listed("doubted"):
             if time.monotonic() > deadline:
-                raise RuntimeError(f"only {self.api.in_sync()} are in sync")
+                raise RuntimeError(f"not all replicas vouch: {self.api.lease}")
             time.sleep(0.02)
+
+    def wait_until_in_sync_again(self):
+        """The same after a fault, when the Lease may still list processes that are gone."""
+        writes, deadline = self.api.writes, time.monotonic() + conformance.START_SECONDS
+        while self.api.writes == writes:
+            if time.monotonic() > deadline:
+                raise RuntimeError(f"nobody writes {self.api.lease}")
+            time.sleep(0.02)
+        self.wait_until_in_sync()
 
     def kill(self):
         for program in [*self.caches.values(), self.store]:

@@ -31,7 +31,7 @@ def get(client):
 def kill(nodes, turn):
     """Kills the primary; the seconds until there is another, and until a write is acknowledged."""
     nodes.wait_until_in_sync()
-    # Anywhere between two renewals.
+    # Anywhere between two promises.
     time.sleep(random.uniform(0, 0.5))
     primary = nodes.api.holder()
     left = [over_json(f"http://{address}", attempts=1) for name, address in nodes.listen.items() if name != primary]

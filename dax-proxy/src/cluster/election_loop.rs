@@ -1,14 +1,23 @@
-//! This node's part in the election: it watches the lease, and becomes the primary when it may.
+//! This node's part in the election: it makes the calls that the candidate decides on, and becomes the primary when it may.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-use tokio::time::Instant;
-use tracing::{info, warn};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tracing::{debug, info, warn};
 
 use super::Cluster;
-use super::election::{Candidate, View, next_round};
+use super::election::{
+    Attempt, CALL_PATIENCE, LEASES_OVER, LeaseError, LeaseRecord, LeaseStore, ROUND, Step, View,
+    Wish,
+};
 use super::message::{CacheChange, Goodbye};
 use super::replica::GIVEN_UP_AFTER;
+
+/// How long giving the lease back may take: enough for a write that loses to an earlier one, a read and a write, at a second each.
+const RELEASE_PATIENCE: Duration = Duration::from_millis(3_500);
+/// The calls that it may make.
+const RELEASE_CALLS: usize = 4;
 
 /// Logs when this node has served no hits for a while, and when it serves them again.
 struct HitsLog {
@@ -17,6 +26,10 @@ struct HitsLog {
 }
 
 impl HitsLog {
+    fn new() -> Self {
+        Self { last_served: Instant::now(), warned: false }
+    }
+
     fn note(&mut self, serves_hits: bool) {
         if serves_hits {
             self.last_served = Instant::now();
@@ -32,95 +45,203 @@ impl HitsLog {
 
 impl Cluster {
     /// Takes part in the election until the owner's token is cancelled, and then leaves the cluster.
-    pub(super) async fn elect(&self, mut candidate: Candidate) {
-        let token = self.tasks.token();
-        let mut leading = false;
-        let mut hits = HitsLog { last_served: Instant::now(), warned: false };
-        loop {
-            hits.note(self.may_hit(Instant::now()));
-            let before = self.view.lock().clone();
-            let (in_sync, removals) = self.sessions.in_sync();
-            let retiring = self.retiring.load(Ordering::Acquire);
-            if leading && retiring && !in_sync.is_empty() && candidate.can_be_succeeded() {
-                // One of the replicas takes over once all leases that this node has granted are over.
-                self.resign(&mut candidate).await;
-                leading = false;
-                info!("this node steps down so that a replica can take over");
+    pub(super) async fn elect(&self, store: &dyn LeaseStore) {
+        let rounds = async {
+            let mut hits = HitsLog::new();
+            loop {
+                let began = Instant::now();
+                hits.note(self.may_hit(began));
+                self.round(store).await;
+                let next = self.candidate.lock().next_round(began, Instant::now());
+                tokio::select! {
+                    biased;
+                    () = self.sessions.wants_listing() => {}
+                    () = sleep_until(next) => {}
+                }
             }
-            let stands = leading || !retiring;
-            self.heard_of(&in_sync);
-            let began = Instant::now();
-            let view = candidate.round(&before, in_sync, stands).await;
-            if view != before {
-                self.heard_of(view.names());
+        };
+        // A write that is dropped here has an unknown outcome, like one that times out.
+        self.tasks.token().run_until_cancelled(rounds).await;
+        let session = self.stop_serving();
+        tokio::join!(self.release(store), self.leave_cluster(session));
+    }
+
+    /// Takes `primary` for the primary until the owner's token is cancelled, and then leaves the cluster.
+    pub(super) async fn accept_fixed(&self, primary: String) {
+        let rounds = async {
+            if primary == self.me.name {
+                // Replicas may have leases of an earlier process.
+                sleep(LEASES_OVER).await;
+                self.lead(None, true, 0);
+            } else {
+                let (read_at, in_sync) = (None, Vec::new());
+                *self.view.lock() =
+                    View::Other { holder: primary, read_at, in_sync, wants_vouchers: false };
             }
-            // Only a node that already held the lease has written the list. Without a lease no replica takes over, and the
-            // list does not matter.
-            let written = leading && matches!(&view, View::Mine { .. });
-            if written && (view != before || matches!(&view, View::Mine { until: None, .. })) {
+            let mut hits = HitsLog::new();
+            loop {
+                hits.note(self.may_hit(Instant::now()));
+                // No replica takes over, so the list need not be written anywhere.
+                let (in_sync, removals) = self.sessions.in_sync();
+                self.heard_of(in_sync.iter().chain(self.view.lock().clone().names()));
+                self.sessions.listed(removals);
+                drop(timeout(ROUND, self.sessions.wants_listing()).await);
+            }
+        };
+        self.tasks.token().run_until_cancelled(rounds).await;
+        self.leave_cluster(self.stop_serving()).await;
+    }
+
+    /// Makes the calls that are due: at most one read, and then one write.
+    async fn round(&self, store: &dyn LeaseStore) {
+        if self.sessions.has_lapsed(Instant::now()) {
+            self.step_down();
+        }
+        let is_retiring = self.retiring.load(Ordering::Acquire);
+        if is_retiring && self.is_holder() && !self.sessions.in_sync().0.is_empty() {
+            // One of the replicas takes over once all leases that this node has granted are over.
+            self.step_down();
+            self.release(store).await;
+        }
+        let stands = self.is_holder() || !is_retiring;
+        let (mut step, mut wish, mut removals) = self.next_step(stands);
+        if step == Step::Read && self.read_lease(store).await {
+            let needs_vacancy = self.candidate.lock().needs_vacancy();
+            if stands && needs_vacancy && self.no_peer_holds().await {
+                self.candidate.lock().found_vacant(Instant::now());
+            }
+            (step, wish, removals) = self.next_step(stands);
+        }
+        match step {
+            Step::Write(attempt) => self.write_lease(store, attempt, removals).await,
+            Step::Create => drop(within_patience(store.write(LeaseRecord::default(), None)).await),
+            Step::Keep => {
+                self.sessions.with_mandate(|mandate| mandate.listed(&wish.roster));
                 self.sessions.listed(removals);
             }
-            if !token.is_cancelled() {
-                self.take_view(view, &mut leading);
-            }
-            tokio::select! {
-                biased;
-                () = token.cancelled() => break,
-                () = self.sessions.wants_listing() => {}
-                () = tokio::time::sleep_until(next_round(began, leading)) => {}
-            }
+            Step::Read | Step::Rest => {}
         }
-        self.leave_cluster(candidate, leading).await;
     }
 
-    /// Stops being the primary and gives the lease back.
-    async fn resign(&self, candidate: &mut Candidate) {
-        self.role.stop_hits();
-        self.sessions.give_up();
-        candidate.release().await;
+    /// The candidate's next step, the wish behind it, and the number of removals that the wish reflects.
+    fn next_step(&self, stands: bool) -> (Step, Wish, u64) {
+        let (in_sync, removals) = self.sessions.in_sync();
+        self.heard_of(&in_sync);
+        let wish = self.sessions.with_mandate(|mandate| mandate.wish(in_sync, Instant::now()));
+        let step = self.candidate.lock().next(&wish, stands, Instant::now());
+        (step, wish, removals)
     }
 
-    async fn leave_cluster(&self, mut candidate: Candidate, leading: bool) {
+    /// Returns whether the lease could be read.
+    async fn read_lease(&self, store: &dyn LeaseStore) -> bool {
+        let sent = Instant::now();
+        let Some(read) = within_patience(store.read()).await else {
+            return false;
+        };
+        let (record, version) = read.unzip();
+        let record = record.unwrap_or_default();
+        let view = View::of(&record, sent);
+        self.abandon_primary(|primary| !record.holder.is_empty() && record.holder != primary);
+        let mut candidate = self.candidate.lock();
+        candidate.read(record, version, sent);
+        if !candidate.holds() {
+            self.step_down();
+            self.heard_of(view.names());
+            *self.view.lock() = view;
+        }
+        true
+    }
+
+    async fn write_lease(&self, store: &dyn LeaseStore, attempt: Attempt, removals: u64) {
+        let Attempt { record, version, is_renewal, is_in_sync } = attempt;
+        // Counted from before the write is sent, because the others count from when they see it.
+        let sent = Instant::now();
+        let Some(Some(version)) = within_patience(store.write(record.clone(), Some(version))).await
+        else {
+            return;
+        };
+        self.sessions.with_mandate(|mandate| {
+            if !is_renewal {
+                record.roster.doubted.iter().for_each(|name| mandate.doubt(name, sent));
+            }
+            mandate.listed(&record.roster);
+            mandate.renewed(sent);
+        });
+        self.sessions.listed(removals);
+        let epoch = record.transitions;
+        let until = self.candidate.lock().written(record, version, sent);
+        self.lead(Some(until), is_in_sync, epoch);
+    }
+
+    /// This node holds the lease until `until`; `None`: for ever.
+    pub(super) fn lead(&self, until: Option<Instant>, is_in_sync: bool, epoch: u64) {
+        let now = Instant::now();
+        *self.view.lock() = View::Mine;
+        if !self.is_holder() {
+            self.role.stop_hits();
+            // Entries may be older than writes that this node was not sent.
+            let warm = is_in_sync && self.role.is_clean();
+            if !warm {
+                self.caches.apply(&CacheChange::DropAll, now);
+            }
+            info!(epoch, warm, "this node is the primary");
+        }
+        self.role.become_primary();
+        self.sessions.hold(until, now);
+    }
+
+    /// Stops being the primary, if this node is.
+    pub(super) fn step_down(&self) {
+        if self.sessions.give_up() {
+            info!("this node is not the primary any more");
+        }
+    }
+
+    /// Ends all hits. Returns the session with the primary, if there was one.
+    pub(super) fn stop_serving(&self) -> Option<(u64, usize)> {
         // Writes that still run on this node are settled by the next primary.
-        let ended = self.role.stop_hits();
-        self.sessions.give_up();
-        if leading {
-            candidate.release().await;
+        self.step_down();
+        self.role.stop_hits()
+    }
+
+    /// Gives the lease back, so that the next primary waits only for the leases of the replicas. If this fails, it waits longer.
+    async fn release(&self, store: &dyn LeaseStore) {
+        let calls = async {
+            for _ in 0..RELEASE_CALLS {
+                let step = self.candidate.lock().release();
+                match step {
+                    Step::Rest | Step::Keep | Step::Create => return true,
+                    Step::Read => drop(self.read_lease(store).await),
+                    Step::Write(Attempt { record, version, .. }) => {
+                        if let Some(Some(_)) =
+                            within_patience(store.write(record, Some(version))).await
+                        {
+                            return true;
+                        }
+                    }
+                }
+            }
+            false
+        };
+        if timeout(RELEASE_PATIENCE, calls).await != Ok(true) {
+            warn!("cannot release the lease");
         }
-        if let Some((session, primary)) = ended {
+    }
+
+    /// Tells the primary of `session`, and then all peers, that this node stops.
+    pub(super) async fn leave_cluster(&self, session: Option<(u64, usize)>) {
+        if let Some((session, primary)) = session {
             self.leave(session, primary).await;
         }
         // Without the lease, the others could not know that they need not ask this node any more.
         let name = self.me.name.clone();
         self.ask_all(&Goodbye { name }).await;
     }
+}
 
-    /// Acts on what this node has learned of the lease.
-    fn take_view(&self, view: View, leading: &mut bool) {
-        let now = Instant::now();
-        match &view {
-            View::Mine { until, epoch, in_sync } if until.is_none_or(|until| now < until) => {
-                if self.sessions.tenure(now).is_none() {
-                    self.role.stop_hits();
-                    // Entries may be older than writes that this node was not sent.
-                    let warm = *in_sync && self.role.is_clean();
-                    if !warm {
-                        self.caches.apply(&CacheChange::DropAll, now);
-                    }
-                    info!(epoch, warm, "this node is the primary");
-                }
-                self.sessions.hold(*until, now);
-                self.role.become_primary(*until);
-                *leading = true;
-            }
-            _ if *leading => {
-                info!("this node is not the primary any more");
-                self.role.stop_hits();
-                self.sessions.give_up();
-                *leading = false;
-            }
-            _ => {}
-        }
-        *self.view.lock() = view;
-    }
+/// The result of a call to the API server; `None` if it fails or takes too long.
+async fn within_patience<T>(call: impl Future<Output = Result<T, LeaseError>>) -> Option<T> {
+    let result = timeout(CALL_PATIENCE, call).await;
+    let result = result.unwrap_or_else(|_| Err(LeaseError("the call timed out".to_owned())));
+    result.inspect_err(|error| debug!(%error, "the lease cannot be reached")).ok()
 }

@@ -1,5 +1,5 @@
 //! The lease in Kubernetes: a `coordination.k8s.io` Lease in the pod's namespace. A write names the resourceVersion
-//! that was read.
+//! that was last read or written (docs/internals/formats.md, "Messages between cache nodes").
 
 use futures::future::BoxFuture;
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
@@ -10,21 +10,28 @@ use kube::{Api, Client};
 use parking_lot::Mutex;
 use stator_kit::clock::SharedClock;
 
-use super::election::{LeaseError, LeaseRecord, LeaseStore};
+use super::election::{LeaseError, LeaseRecord, LeaseStore, Roster, Term, Voucher};
 
 /// Annotation of the Lease: the names of the replicas that may take over with their entries, separated by commas.
 const IN_SYNC: &str = "stator.dev/in-sync";
+/// Annotation: the vouchers as `NAME=TOKEN`, separated by commas.
+const VOUCHERS: &str = "stator.dev/vouchers";
+/// Annotation: the names of the peers that may run release 0.3, separated by commas.
+const DOUBTED: &str = "stator.dev/doubted";
+/// Annotation: the number of the holder's process.
+const PROCESS: &str = "stator.dev/process";
 
-/// `leaseDurationSeconds` has whole seconds, so this stands for [`super::election::DURATION`]. Every holder overwrites the field.
+/// `leaseDurationSeconds` stands for the [`Term`], because every release overwrites that field.
 const BRIEF_SECONDS: i32 = 1;
 const FORMER_SECONDS: i32 = 2;
+const LONG_SECONDS: i32 = 15;
 
 /// [`LeaseStore`] in the API server.
 pub struct KubernetesLease {
     api: Api<Lease>,
     name: String,
     clock: SharedClock,
-    /// The Lease as it was last read. Its labels and owners belong to others and are written back.
+    /// The Lease as it was last read or written. Its labels and owners belong to others and are written back.
     read: Mutex<Lease>,
 }
 
@@ -43,6 +50,13 @@ impl KubernetesLease {
         })
     }
 
+    /// Keeps the Lease for the next write, and returns its version.
+    fn remember(&self, lease: Lease) -> String {
+        let version = lease.metadata.resource_version.clone().unwrap_or_default();
+        *self.read.lock() = lease;
+        version
+    }
+
     /// The Lease with this record, at the version that was read.
     fn with(&self, record: &LeaseRecord, version: Option<String>) -> Lease {
         let now = MicroTime(Timestamp::try_from(self.clock.now()).unwrap_or(Timestamp::UNIX_EPOCH));
@@ -54,17 +68,18 @@ impl KubernetesLease {
         lease.metadata.resource_version = version;
         lease.metadata.managed_fields = None;
         let annotations = lease.metadata.annotations.get_or_insert_default();
-        annotations.insert(IN_SYNC.to_owned(), record.in_sync.join(","));
+        annotations.extend(annotations_of(record).map(|(key, value)| (key.to_owned(), value)));
         let before = lease.spec.take();
         let ours = before
             .filter(|before| before.holder_identity.as_deref() == Some(record.holder.as_str()));
         lease.spec = Some(LeaseSpec {
             holder_identity: Some(record.holder.clone()),
-            lease_duration_seconds: Some(if record.is_brief {
-                BRIEF_SECONDS
-            } else {
-                FORMER_SECONDS
-            }),
+            lease_duration_seconds: match record.term {
+                Term::Blank => None,
+                Term::Former => Some(FORMER_SECONDS),
+                Term::Brief => Some(BRIEF_SECONDS),
+                Term::Long => Some(LONG_SECONDS),
+            },
             acquire_time: ours.and_then(|before| before.acquire_time).or_else(|| Some(now.clone())),
             renew_time: Some(now),
             lease_transitions: i32::try_from(record.transitions).ok(),
@@ -80,23 +95,7 @@ impl LeaseStore for KubernetesLease {
             let Some(lease) = self.api.get_opt(&self.name).await.map_err(error)? else {
                 return Ok(None);
             };
-            *self.read.lock() = lease.clone();
-            let spec = lease.spec.clone().unwrap_or_default();
-            let in_sync = lease.metadata.annotations.as_ref();
-            let in_sync = in_sync.and_then(|annotations| annotations.get(IN_SYNC));
-            let in_sync = in_sync.map(|names| {
-                let names = names.split(',').filter(|name| !name.is_empty());
-                names.map(ToOwned::to_owned).collect()
-            });
-            let record = LeaseRecord {
-                holder: spec.holder_identity.unwrap_or_default(),
-                transitions: u64::try_from(spec.lease_transitions.unwrap_or_default())
-                    .unwrap_or_default(),
-                in_sync: in_sync.unwrap_or_default(),
-                is_brief: spec.lease_duration_seconds == Some(BRIEF_SECONDS),
-            };
-            let version = lease.metadata.resource_version.unwrap_or_default();
-            Ok(Some((record, version)))
+            Ok(Some((record_of(&lease), self.remember(lease))))
         })
     }
 
@@ -104,7 +103,7 @@ impl LeaseStore for KubernetesLease {
         &self,
         record: LeaseRecord,
         version: Option<String>,
-    ) -> BoxFuture<'_, Result<bool, LeaseError>> {
+    ) -> BoxFuture<'_, Result<Option<String>, LeaseError>> {
         Box::pin(async move {
             let parameters = PostParams::default();
             let exists = version.is_some();
@@ -115,12 +114,54 @@ impl LeaseStore for KubernetesLease {
                 self.api.create(&parameters, &lease).await
             };
             match written {
-                Ok(_) => Ok(true),
+                Ok(lease) => Ok(Some(self.remember(lease))),
                 // Another node was faster.
-                Err(kube::Error::Api(status)) if status.code == 409 => Ok(false),
+                Err(kube::Error::Api(status)) if status.code == 409 => Ok(None),
                 Err(failed) => Err(error(failed)),
             }
         })
+    }
+}
+
+fn annotations_of(record: &LeaseRecord) -> [(&'static str, String); 4] {
+    let Roster { in_sync, vouchers, doubted } = &record.roster;
+    let vouchers = vouchers.iter().map(|Voucher { name, token }| format!("{name}={token}"));
+    [
+        (IN_SYNC, in_sync.join(",")),
+        (VOUCHERS, vouchers.collect::<Vec<_>>().join(",")),
+        (DOUBTED, doubted.iter().cloned().collect::<Vec<_>>().join(",")),
+        (PROCESS, record.process.map(|process| process.to_string()).unwrap_or_default()),
+    ]
+}
+
+/// A voucher that cannot be read is left out, so its node waits out the Lease.
+fn record_of(lease: &Lease) -> LeaseRecord {
+    let annotation = |key: &str| {
+        let annotations = lease.metadata.annotations.as_ref();
+        annotations.and_then(|annotations| annotations.get(key)).map_or("", String::as_str)
+    };
+    let list = |key| annotation(key).split(',').filter(|part| !part.is_empty());
+    let voucher = |text: &str| {
+        let (name, token) = text.split_once('=')?;
+        Some(Voucher { name: name.to_owned(), token: token.parse().ok()? })
+    };
+    let spec = lease.spec.clone().unwrap_or_default();
+    let holder = spec.holder_identity.unwrap_or_default();
+    LeaseRecord {
+        term: match spec.lease_duration_seconds {
+            Some(BRIEF_SECONDS) => Term::Brief,
+            Some(FORMER_SECONDS) => Term::Former,
+            None if holder.is_empty() => Term::Blank,
+            _ => Term::Long,
+        },
+        holder,
+        process: annotation(PROCESS).parse().ok(),
+        transitions: u64::try_from(spec.lease_transitions.unwrap_or_default()).unwrap_or_default(),
+        roster: Roster {
+            in_sync: list(IN_SYNC).map(ToOwned::to_owned).collect(),
+            vouchers: list(VOUCHERS).filter_map(voucher).collect(),
+            doubted: list(DOUBTED).map(ToOwned::to_owned).collect(),
+        },
     }
 }
 

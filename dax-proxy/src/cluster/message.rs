@@ -99,6 +99,48 @@ impl Call for Join {
     type Answer = Admission;
 }
 
+/// A [`Join`] by a replica that follows the rules of [`super::election`]. A plain one makes the holder of a lease cautious.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Enlist(pub(crate) Join);
+
+impl Call for Enlist {
+    const PATH: &'static str = "/v1/enlist";
+    type Answer = Admission;
+}
+
+/// The holder of the lease asks a replica to promise that it does not take over for a while.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Vouch {
+    /// Name among the peers.
+    pub(crate) holder: String,
+}
+
+impl Call for Vouch {
+    const PATH: &'static str = "/v1/vouch";
+    /// The token of the promise. `None`: the replica knows another holder.
+    type Answer = Option<u64>;
+}
+
+/// Asks a node for its part in the election. Release 0.3 does not know the call.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Hello;
+
+/// Answers [`Hello`].
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Greeting {
+    /// Whether the node stops, so that its answer says nothing about the next process of its name.
+    pub(crate) is_stopping: bool,
+    /// Whether it admits replicas now.
+    pub(crate) is_holder: bool,
+    /// Whether it may take itself for the holder of the lease, now or when the answer to a write arrives.
+    pub(crate) may_hold: bool,
+}
+
+impl Call for Hello {
+    const PATH: &'static str = "/v1/hello";
+    type Answer = Greeting;
+}
+
 /// A replica ends its session. Writes need not wait for it any more.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Leave {
@@ -283,6 +325,9 @@ mod tests {
             crate::frozen::hold::<C::Answer>(&format!("{} answer", C::PATH));
         }
         hold::<Join>();
+        hold::<Enlist>();
+        hold::<Vouch>();
+        hold::<Hello>();
         hold::<Leave>();
         hold::<Goodbye>();
         hold::<Renew>();

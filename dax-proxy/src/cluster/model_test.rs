@@ -2,7 +2,8 @@
 //!
 //! Three nodes run all code of a process but its sockets ([`node`]): the caches with their fences, the sessions, leases
 //! and election of [`super`], the operations and the client of the store. The connections between them are simulated.
-//! Messages are late, overtake each other and get lost, links are cut, and the lease cannot be reached ([`network`]).
+//! Messages are late, overtake each other and get lost, and links are cut ([`network`]). The API server is slow, stalls or
+//! cannot be reached, and the lease is deleted ([`api_server`]). In every third run, processes may be of release 0.3 ([`former`]).
 //! The store executes requests that were given up ([`store`]). Processes die and come back, and entries are evicted.
 //! Time stands still while any task can run, so that minutes take a moment, and a run depends only on its seed.
 //!
@@ -11,13 +12,16 @@
 //! entry expires.
 //!
 //! The checker itself is tested: each [`Mistake`] breaks one of the rules, and `every_mistake_is_caught` asserts that
-//! the checker finds it. [`scenarios`] plays what chance seldom brings about.
+//! the checker finds it. [`scenarios`] and [`elections`] play what chance seldom brings about.
 
 #[cfg(not(tokio_unstable))]
 compile_error!(
     "this test needs --cfg tokio_unstable, which .cargo/config.toml sets; a RUSTFLAGS variable overrides it"
 );
 
+mod api_server;
+mod elections;
+mod former;
 mod network;
 mod node;
 mod scenarios;
@@ -36,8 +40,9 @@ use stator_kit::task::TaskOwner;
 use stator_kit::testing::assert_caught;
 use stator_model::Operation;
 use tokio::runtime::{Builder, RngSeed};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
+use self::former::Release;
 use self::network::{Cut, Fault, Network};
 use self::node::Node;
 use self::store::{Store, Version, item};
@@ -59,6 +64,8 @@ const TTL: Duration = Duration::from_secs(6);
 const UNSEEN: Duration = Duration::from_secs(3);
 /// Simulated duration of one run.
 const LASTS: Duration = Duration::from_secs(30);
+/// A scene that takes this long in simulated time waits for something that never happens.
+const ENDLESS: Duration = Duration::from_secs(600);
 
 /// Breaks one rule of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,6 +82,18 @@ enum Mistake {
     SessionsBeginWithWhatWasHeld,
     /// Fills do not read consistently.
     FillsReadAnyReplica,
+    /// If a replica does not answer, the primary assumes that it has promised again.
+    SilenceVouches,
+    /// A restarted node takes the place in the lease that its name has, although it has forgotten its promises.
+    NamesAreProcesses,
+    /// Nodes that the lease does not list wait no longer for it than in release 0.3.
+    NobodyWaitsOutTheLease,
+    /// A write of the lease whose outcome is unknown counts as done.
+    UnknownWritesSucceed,
+    /// The primary takes a node of release 0.3 for one of its own.
+    EveryPeerIsCurrent,
+    /// A node takes a blank lease, although a peer still serves under the deleted one.
+    BlankLeasesAreFree,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -97,17 +116,24 @@ struct World {
     floors: Mutex<BTreeMap<&'static str, usize>>,
     next_version: Mutex<u64>,
     counts: Mutex<Counts>,
+    /// Each process is of one of these.
+    releases: &'static [Release],
     end: Instant,
 }
 
 impl World {
-    fn new(seed: u64, mistake: Option<Mistake>, tasks: &TaskOwner) -> Self {
+    fn new(
+        seed: u64,
+        mistake: Option<Mistake>,
+        releases: &'static [Release],
+        tasks: &TaskOwner,
+    ) -> Self {
         let random = Arc::new(SeededRandom::new(seed));
         let network = Network::new(Arc::clone(&random), tasks.clone(), mistake);
         let store = Store::new(Arc::clone(&random), tasks.clone());
-        let start = |name| (name, Node::start(name, &network, &store));
-        Self {
-            nodes: Mutex::new(NAMES.into_iter().map(start).collect()),
+        let world = Self {
+            nodes: Mutex::default(),
+            releases,
             random,
             network,
             store,
@@ -115,7 +141,16 @@ impl World {
             next_version: Mutex::default(),
             counts: Mutex::default(),
             end: Instant::now() + LASTS,
+        };
+        for name in NAMES {
+            world.start(name, world.one_of(releases));
         }
+        world
+    }
+
+    fn start(&self, name: &'static str, release: Release) {
+        let node = Node::start(name, release, &self.network, &self.store);
+        self.nodes.lock().insert(name, node);
     }
 
     fn one_of<T: Copy>(&self, all: &[T]) -> T {
@@ -324,8 +359,20 @@ impl World {
             _ => self.node(name).stop().await,
         }
         sleep(after).await;
-        let again = Node::start(name, &self.network, &self.store);
-        self.nodes.lock().insert(name, again);
+        self.start(name, self.one_of(self.releases));
+    }
+
+    /// Begins a fault of the API server, or none. It overlaps with the next fault of the nodes.
+    fn disturb_the_api_server(&self) {
+        let api = &self.network.api;
+        api.set_latency(Duration::ZERO);
+        match self.random.below(10) {
+            0 | 1 => api.set_latency(self.random.jitter(Duration::from_millis(1_200))),
+            2 | 3 => api.stall(self.random.jitter(Duration::from_secs(6))),
+            // Release 0.3 does not wait long enough for the holder of a deleted lease.
+            4 if self.releases == Release::CURRENT => api.delete(self.random.below(2) == 0),
+            _ => {}
+        }
     }
 
     /// Plays one fault after another, and heals each before the next.
@@ -333,6 +380,7 @@ impl World {
         let mut holder = String::new();
         while Instant::now() < self.end {
             sleep(self.random.jitter(Duration::from_millis(2_500))).await;
+            self.disturb_the_api_server();
             let now = self.network.holder().unwrap_or_default();
             if now != holder {
                 self.counts.lock().successions += 1;
@@ -396,6 +444,16 @@ fn play<T>(
     mistake: Option<Mistake>,
     scene: impl AsyncFnOnce(&World) -> Result<T, String>,
 ) -> Result<T, String> {
+    play_with(seed, mistake, Release::CURRENT, scene)
+}
+
+/// As [`play`], with processes of these releases.
+fn play_with<T>(
+    seed: u64,
+    mistake: Option<Mistake>,
+    releases: &'static [Release],
+    scene: impl AsyncFnOnce(&World) -> Result<T, String>,
+) -> Result<T, String> {
     let runtime = Builder::new_current_thread()
         .enable_time()
         .start_paused(true)
@@ -405,8 +463,9 @@ fn play<T>(
         .unwrap();
     runtime.block_on(async {
         let tasks = TaskOwner::new("world");
-        let world = World::new(seed, mistake, &tasks);
-        let played = scene(&world).await;
+        let world = World::new(seed, mistake, releases, &tasks);
+        let played = timeout(ENDLESS, scene(&world)).await;
+        let played = played.unwrap_or_else(|_| panic!("seed {seed} does not end"));
         let played = played.map_err(|error| format!("seed {seed}: {error}"))?;
         match tasks.failed().now_or_never() {
             Some(failure) => Err(format!("seed {seed}: {failure}")),
@@ -416,7 +475,8 @@ fn play<T>(
 }
 
 fn run(seed: u64, mistake: Option<Mistake>) -> Result<Counts, String> {
-    play(seed, mistake, async |world| {
+    let releases = if seed % 3 == 2 { Release::BOTH } else { Release::CURRENT };
+    play_with(seed, mistake, releases, async |world| {
         let clients = try_join_all((0..CLIENTS).map(|_| world.client()));
         tokio::try_join!(clients, world.surroundings(), world.faults())?;
         Ok(world.counts.lock().clone())
@@ -451,8 +511,8 @@ fn every_mistake_is_caught() {
     for (mistake, pinned) in [
         (Mistake::ChangesAreNotCarriedOut, 0),
         (Mistake::LeasesLastTooLong, 0),
-        (Mistake::SilenceIsConsent, 5),
-        (Mistake::SessionsBeginWithWhatWasHeld, 14),
+        (Mistake::SilenceIsConsent, 4),
+        (Mistake::SessionsBeginWithWhatWasHeld, 0),
         (Mistake::FillsReadAnyReplica, 0),
     ] {
         println!("{mistake:?}");

@@ -21,8 +21,8 @@ use tracing::{info, warn};
 use super::Cluster;
 use super::forward::{Forward, to_http};
 use super::message::{
-    Admission, Applied, Apply, Call, FindList, Goodbye, Identify, Join, KeepLists, Leave, Renew,
-    Renewal, Settle, TableIdentity,
+    Admission, Applied, Apply, Call, Enlist, FindList, Goodbye, Hello, Identify, Join, KeepLists,
+    Leave, Renew, Renewal, Settle, TableIdentity, Vouch,
 };
 use super::transport::call;
 use crate::answer::Answer;
@@ -143,7 +143,10 @@ impl PeerServer {
     ) -> Option<Vec<u8>> {
         let cluster = &self.cluster;
         Some(match path {
-            Join::PATH => encode(&cluster.answer_join(read(body)?).await),
+            Join::PATH => encode(&cluster.answer_plain_join(read(body)?).await),
+            Enlist::PATH => encode(&cluster.answer_join(read::<Enlist>(body)?.0).await),
+            Vouch::PATH => encode(&cluster.answer_vouch(&read(body)?)),
+            Hello::PATH => encode(&read::<Hello>(body).map(|Hello| cluster.answer_hello())?),
             Leave::PATH => encode(&cluster.answer_leave(read(body)?)),
             Goodbye::PATH => encode(&cluster.answer_goodbye(&read(body)?)),
             Renew::PATH => encode(&cluster.answer_renew(read(body)?, received)),
@@ -170,12 +173,20 @@ impl PeerServer {
 }
 
 impl Cluster {
+    /// The sender may be of release 0.3. That counts even if it is not admitted, because it watches the lease anyway.
+    async fn answer_plain_join(self: &Arc<Self>, join: Join) -> Admission {
+        if self.is_peer(&join.member.name) {
+            self.sessions.with_mandate(|mandate| mandate.doubt(&join.member.name, Instant::now()));
+        }
+        self.answer_join(join).await
+    }
+
     async fn answer_join(self: &Arc<Self>, join: Join) -> Admission {
         let Some(peer) = self.peers.iter().find(|peer| peer.name == join.member.name) else {
             warn!(name = join.member.name, "refused a node that is not a peer");
             return Admission::NotPrimary;
         };
-        if !self.is_primary() {
+        if !self.is_holder() {
             return Admission::NotPrimary;
         }
         let number = join.session;

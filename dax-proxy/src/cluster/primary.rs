@@ -10,6 +10,9 @@
 //! answer. In the last case the replica is *expelled*, and begins a new session without entries.
 //!
 //! A replica that was expelled must not take over with what it holds. So the primary first writes the lease without it.
+//!
+//! When its [`Mandate`] runs out, the primary pauses: it serves no hits, and grants leases of no length. Its sessions go on, so
+//! all nodes still have their entries when the mandate is extended.
 
 mod replica_session;
 #[cfg(test)]
@@ -21,15 +24,22 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use self::replica_session::ReplicaSession;
+use super::election::Mandate;
 use super::message::{CacheChange, Join, Member, Renew, Renewal};
 use super::peer::Peer;
 use super::transport::Transport;
+use crate::hits_until::HitsUntil;
 
 /// How long a replica may serve hits without asking again.
 pub(super) const LEASE: Duration = Duration::from_secs(1);
+/// A pause that lasts this long ends the tenure. The holder then asks for no more promises, so a replica may take over.
+const PAUSE_MAX: Duration = Duration::from_secs(3);
+
+/// How long a write waits for the sessions. Each ends much sooner if it makes no progress, unless the node is stopping.
+const SESSIONS_PATIENCE: Duration = Duration::from_secs(20);
 
 /// All sessions while this node is the primary.
 pub(crate) struct ReplicaSessions {
@@ -38,6 +48,8 @@ pub(crate) struct ReplicaSessions {
     unlist: Notify,
     /// Whether there may be a session: every change of the caches asks this first.
     any: AtomicBool,
+    /// Until when this node serves hits as the primary. It follows the state.
+    hits: HitsUntil,
     state: Mutex<State>,
 }
 
@@ -55,6 +67,8 @@ struct State {
     /// Replicas taken off the list since the process started.
     removals: u64,
     tenure: Option<Tenure>,
+    /// It outlives a tenure, as the list in the lease does.
+    mandate: Mandate,
     /// Number of the last tenure: what began in one is not acknowledged in another.
     number: u64,
     open: Vec<Arc<ReplicaSession>>,
@@ -68,35 +82,32 @@ struct Tenure {
     until: Option<Instant>,
 }
 
-impl Tenure {
-    fn holds(&self, now: Instant) -> bool {
-        self.until.is_none_or(|until| now < until)
-    }
-}
-
 impl Default for ReplicaSessions {
     fn default() -> Self {
         Self {
             listing: watch::Sender::new(Listing::default()),
             unlist: Notify::new(),
             any: AtomicBool::new(false),
+            hits: HitsUntil::never(Instant::now()),
             state: Mutex::default(),
         }
     }
 }
 
 impl ReplicaSessions {
-    /// This node is the primary until `until`.
+    /// This node holds the lease until `until`.
     pub(crate) fn hold(&self, until: Option<Instant>, now: Instant) {
         let mut state = self.state.lock();
-        if let Some(tenure) = state.tenure.as_mut().filter(|tenure| tenure.holds(now)) {
-            tenure.until = until;
+        if let Some(tenure) = state.held(now) {
+            state.tenure = Some(Tenure { until, ..tenure });
+            self.follow(&state);
             return;
         }
         state.end_all();
         state.number += 1;
         let number = state.number;
         state.tenure = Some(Tenure { number, until });
+        self.follow(&state);
         // The list may still name replicas of an earlier tenure.
         let listed = state.removals;
         state.removals += 1;
@@ -104,12 +115,52 @@ impl ReplicaSessions {
         self.unlist.notify_one();
     }
 
-    /// This node is not the primary any more.
-    pub(crate) fn give_up(&self) {
+    /// This node is not the primary any more. Returns whether it had a tenure.
+    pub(crate) fn give_up(&self) -> bool {
         let mut state = self.state.lock();
-        state.tenure = None;
+        let had_tenure = state.tenure.take().is_some();
+        self.follow(&state);
         self.listing.send_replace(Listing::default());
         state.end_all();
+        had_tenure
+    }
+
+    /// Reads or changes the mandate. Hits and leases keep to it as soon as this returns.
+    pub(super) fn with_mandate<T>(&self, change: impl FnOnce(&mut Mandate) -> T) -> T {
+        let mut state = self.state.lock();
+        let result = change(&mut state.mandate);
+        self.follow(&state);
+        result
+    }
+
+    fn follow(&self, state: &State) {
+        match state.tenure {
+            Some(_) => self.hits.set(state.serves_until()),
+            None => self.hits.end(),
+        }
+    }
+
+    /// Whether this node may serve a hit as the primary.
+    pub(crate) fn may_hit(&self, now: Instant) -> bool {
+        self.hits.allows(now)
+    }
+
+    /// Whether this node is the primary, or only pauses.
+    pub(crate) fn is_held(&self, now: Instant) -> bool {
+        self.state.lock().held(now).is_some()
+    }
+
+    /// Whether a tenure has run out, and was not given up yet.
+    pub(crate) fn has_lapsed(&self, now: Instant) -> bool {
+        let state = self.state.lock();
+        state.tenure.is_some() && state.held(now).is_none()
+    }
+
+    /// Whether this node holds the lease, and that peer is its replica or may be listed as a voucher.
+    pub(crate) fn wants_promise(&self, name: &str, now: Instant) -> bool {
+        let state = self.state.lock();
+        let has_session = state.open.iter().any(|session| session.member.name == name);
+        state.held(now).is_some() && (has_session || state.mandate.is_bound_to(name))
     }
 
     /// The replicas in sync, for the list in the lease, and the number for [`Self::listed`] once that list is written.
@@ -143,11 +194,11 @@ impl ReplicaSessions {
         self.unlist.notify_one();
     }
 
-    /// The tenure in force; `None` if this node is not the primary.
+    /// The tenure in force; `None` if this node is not the primary, or pauses.
     pub(crate) fn tenure(&self, now: Instant) -> Option<u64> {
         let state = self.state.lock();
-        let tenure = state.tenure.filter(|tenure| tenure.holds(now))?;
-        Some(tenure.number)
+        let tenure = state.tenure?;
+        state.serves_until().is_none_or(|until| now < until).then_some(tenure.number)
     }
 
     /// Queues a change for every replica. The caller is in the critical section that has decided about the change, so that
@@ -169,25 +220,45 @@ impl ReplicaSessions {
     /// Waits until every node that serves hits has carried out all changes published in the tenure, and no other node could
     /// take over without them. `false`: this node is not the primary any more, and others may serve hits without them.
     pub(crate) async fn settled(&self, tenure: u64) -> bool {
+        if !self.carried_out().await {
+            return false;
+        }
+        let removals = self.state.lock().removals;
+        let mut listing = self.listing.subscribe();
+        loop {
+            let until = self.state.lock().serves_until();
+            // The result borrows the listing. It must be gone before `tenure` locks the state, or `give_up` could deadlock with this.
+            let written = async {
+                let is_over =
+                    |listing: &Listing| listing.tenure != tenure || listing.removals >= removals;
+                listing.wait_for(is_over).await.is_ok()
+            };
+            let is_written = match until {
+                Some(until) => timeout_at(until, written).await.unwrap_or(false),
+                None => written.await,
+            };
+            let is_primary = self.tenure(Instant::now()) == Some(tenure);
+            if is_written || !is_primary {
+                return is_primary;
+            }
+        }
+    }
+
+    /// Waits until every session has carried out all changes published so far, or has ended. `false`: it has given up.
+    pub(crate) async fn carried_out(&self) -> bool {
         let waits: Vec<(Arc<ReplicaSession>, u64)> = {
             let state = self.state.lock();
             state.open.iter().map(|session| (Arc::clone(session), session.last_change())).collect()
         };
+        let deadline = Instant::now() + SESSIONS_PATIENCE;
         for (session, last) in waits {
             let mut done = session.done.subscribe();
-            // This ends: the task of the session either sends the changes or ends the session.
-            if done.wait_for(|done| *done >= last).await.is_err() {
+            if !matches!(timeout_at(deadline, done.wait_for(|done| *done >= last)).await, Ok(Ok(_)))
+            {
                 return false;
             }
         }
-        let removals = self.state.lock().removals;
-        let mut listing = self.listing.subscribe();
-        // The result borrows the listing. It must be gone before `tenure` locks the state, or `give_up` could deadlock with this.
-        let is_written = listing
-            .wait_for(|listing| listing.tenure != tenure || listing.removals >= removals)
-            .await
-            .is_ok();
-        is_written && self.tenure(Instant::now()) == Some(tenure)
+        true
     }
 
     /// A replica joins. `None`: this node is not the primary.
@@ -196,7 +267,7 @@ impl ReplicaSessions {
     /// other session may be the one in force. It ends when the replica says so, or when its lease has run out.
     pub(crate) fn join(&self, join: Join, now: Instant) -> Option<Arc<ReplicaSession>> {
         let mut state = self.state.lock();
-        state.tenure.filter(|tenure| tenure.holds(now))?;
+        state.held(now)?;
         for session in &state.open {
             if session.member.name == join.member.name {
                 session.condemn();
@@ -223,14 +294,14 @@ impl ReplicaSessions {
     /// of it.
     pub(crate) fn renew(&self, renew: Renew, me: Option<&Member>, received: Instant) -> Renewal {
         let state = self.state.lock();
-        let Some(tenure) = state.tenure.filter(|tenure| tenure.holds(received)) else {
+        if state.held(received).is_none() {
             return Renewal::Ended;
-        };
+        }
         let session = state.open.iter().find(|session| session.id == renew.session);
         if let Some(session) = session {
             session.listed.store(renew.listed, Ordering::Relaxed);
         }
-        match session.and_then(|session| session.grant(received, tenure.until)) {
+        match session.and_then(|session| session.grant(received, state.serves_until())) {
             None => Renewal::Ended,
             Some(granted) => Renewal::Granted {
                 millis: u32::try_from(granted.as_millis()).unwrap_or(0),
@@ -270,6 +341,18 @@ impl ReplicaSessions {
 }
 
 impl State {
+    /// The tenure, also during a pause.
+    fn held(&self, now: Instant) -> Option<Tenure> {
+        let tenure = self.tenure.filter(|tenure| tenure.until.is_none_or(|until| now < until))?;
+        self.mandate.limit().is_none_or(|limit| now < limit + PAUSE_MAX).then_some(tenure)
+    }
+
+    /// Until when the tenure and the mandate both last; `None`: neither has an end.
+    fn serves_until(&self) -> Option<Instant> {
+        let until = self.tenure.and_then(|tenure| tenure.until);
+        until.into_iter().chain(self.mandate.limit()).min()
+    }
+
     fn end_all(&mut self) {
         for session in self.open.drain(..) {
             session.end();

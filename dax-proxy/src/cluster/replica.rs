@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::election::View;
-use super::message::{Admission, CacheChange, Join, Leave, Renew, Renewal};
+use super::message::{Admission, CacheChange, Enlist, Hello, Join, Leave, Renew, Renewal};
 use super::transport::call;
 use super::{Cluster, PATIENCE};
 
@@ -29,11 +29,11 @@ impl Cluster {
         let mut heard = Instant::now();
         let mut unreachable = false;
         loop {
-            let holder = match &*self.view.lock() {
-                View::Other { holder, .. } => {
-                    self.peers.iter().position(|peer| peer.name == *holder)
+            let (holder, enlists) = match &*self.view.lock() {
+                View::Other { holder, wants_vouchers, .. } => {
+                    (self.peers.iter().position(|peer| peer.name == *holder), *wants_vouchers)
                 }
-                View::Mine { .. } | View::Unknown => None,
+                View::Mine | View::Unknown => (None, false),
             };
             let pause = match (holder, self.role.primary()) {
                 (None, _) => RENEW_EVERY / 3,
@@ -49,7 +49,7 @@ impl Cluster {
                     RENEW_EVERY
                 }
                 (Some(holder), _) => {
-                    let admission = self.join(holder).await;
+                    let admission = self.join(holder, enlists).await;
                     // Logged once: the node tries many times in a second.
                     let was_unreachable = unreachable;
                     unreachable = admission == Some(Admission::Unreachable);
@@ -74,9 +74,20 @@ impl Cluster {
         }
     }
 
-    /// Begins a session with the primary. Returns its answer, if there is one.
-    async fn join(&self, primary: usize) -> Option<Admission> {
+    /// Begins a session with the primary. Returns its answer, if there is one. `enlists`: the primary knows [`Enlist`].
+    async fn join(&self, primary: usize, enlists: bool) -> Option<Admission> {
         let peer = self.peers.get(primary)?;
+        // The lease may still name a primary that has stepped down or restarted. Then this node takes over with its entries.
+        if enlists && self.role.is_clean() {
+            let greeting = call(self.transport.as_ref(), peer, &Hello, PATIENCE).await.ok()?;
+            if !greeting.is_holder {
+                return Some(Admission::NotPrimary);
+            }
+        }
+        // This node may have taken over meanwhile, and must not drop its entries then.
+        if self.is_holder() {
+            return None;
+        }
         #[expect(clippy::cast_possible_truncation, reason = "any 64 random bits will do")]
         let session = self.random.next_u128() as u64;
         if self.role.begin_session(session, primary) {
@@ -84,7 +95,10 @@ impl Cluster {
             self.caches.apply(&CacheChange::DropAll, Instant::now());
         }
         let join = Join { session, member: self.me.clone(), listed: self.listed().is_some() };
-        let admission = call(self.transport.as_ref(), peer, &join, PATIENCE).await.ok();
+        let admission = match enlists {
+            true => call(self.transport.as_ref(), peer, &Enlist(join), PATIENCE).await.ok(),
+            false => call(self.transport.as_ref(), peer, &join, PATIENCE).await.ok(),
+        };
         if admission == Some(Admission::Granted) {
             // By joining, the node has promised that no entry is older than the join. Fills in flight are not stored either,
             // because this node was not sent the changes since they began.
@@ -112,6 +126,15 @@ impl Cluster {
             }
             Ok(Renewal::Ended) => Renewed::Ended,
             Err(_) => Renewed::NoAnswer,
+        }
+    }
+
+    /// Ends the session if its primary has a name for which `is_gone` holds, so that no request waits for that node.
+    pub(super) fn abandon_primary(&self, is_gone: impl FnOnce(&str) -> bool) {
+        if let Some((session, primary)) = self.role.primary()
+            && self.peers.get(primary).is_some_and(|peer| is_gone(&peer.name))
+        {
+            self.role.end_session(session);
         }
     }
 

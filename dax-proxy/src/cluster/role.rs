@@ -14,6 +14,10 @@ use crate::hits_until::HitsUntil;
 /// and on Kubernetes a node serves for ten seconds after it leaves the list. An older list could name a node that has stopped.
 const MEMBERS_VALID_FOR: Duration = Duration::from_secs(3);
 
+/// After a change that came past the primary, a replica stores nothing from the primary for this long. It is twice the time that
+/// the sender waits for all nodes, and the primary answers only when its replicas have carried out what it had queued.
+const OVERTAKEN_FOR: Duration = Duration::from_secs(2);
+
 /// The caches of this node, as the cluster uses them.
 pub(crate) trait Caches: Send + Sync + 'static {
     /// Carries a change out.
@@ -27,7 +31,7 @@ pub(crate) trait Caches: Send + Sync + 'static {
     fn tell(&self, key: &CacheKey, now: Instant, tell: &dyn Fn(&CacheChange));
 }
 
-/// This node's role, and until when it may serve hits in it.
+/// This node's role, and until when it may serve hits as a replica.
 pub(crate) struct Role {
     hits: HitsUntil,
     /// Whether every entry was stored under a session that the primary knew, or by this node as the primary.
@@ -47,6 +51,8 @@ struct PrimarySession {
     applied: u64,
     /// Whether the primary has answered the join.
     joined: bool,
+    /// Until when an item from the primary may be older than a change that another node has sent.
+    overtaken_until: Option<Instant>,
 }
 
 impl Role {
@@ -64,12 +70,12 @@ impl Role {
         self.hits.allows(now)
     }
 
-    /// This node is the primary and serves hits until `until`; `None`: for ever.
-    pub(crate) fn become_primary(&self, until: Option<Instant>) {
+    /// This node is the primary, and no replica any more.
+    pub(crate) fn become_primary(&self) {
         let mut session = self.session.lock();
         *session = None;
         self.clean.store(true, Ordering::Release);
-        self.hits.set(until);
+        self.hits.end();
     }
 
     /// Whether no entry is older than a session that the primary knew.
@@ -85,8 +91,8 @@ impl Role {
         Some((ended.id, ended.primary))
     }
 
-    /// Ends this session and its hits. If it is not in force any more, nothing happens: this node may be the primary by now,
-    /// and serve hits as that.
+    /// Ends this session and its hits. If it is not in force any more, nothing happens: this node may serve hits in
+    /// another one by now.
     pub(crate) fn end_session(&self, id: u64) {
         let mut session = self.session.lock();
         if session.as_ref().is_some_and(|session| session.id == id) {
@@ -101,7 +107,8 @@ impl Role {
         let mut session = self.session.lock();
         self.hits.end();
         let was_clean = self.clean.swap(false, Ordering::AcqRel);
-        *session = Some(PrimarySession { id, primary, applied: 0, joined: false });
+        *session =
+            Some(PrimarySession { id, primary, applied: 0, joined: false, overtaken_until: None });
         was_clean
     }
 
@@ -137,6 +144,14 @@ impl Role {
         if now < *expires { members.clone() } else { Vec::new() }
     }
 
+    /// Another node sends changes past the primary, whose queue may still have older items for their keys. If this node stored
+    /// one of those and then took over, it would serve it.
+    pub(crate) fn overtaken(&self, now: Instant) {
+        if let Some(session) = self.session.lock().as_mut() {
+            session.overtaken_until = Some(now + OVERTAKEN_FOR);
+        }
+    }
+
     /// Carries out the changes that the primary sends, each once: the primary repeats a message that it has no answer to, and
     /// the first copy may arrive last.
     pub(crate) fn apply(&self, sent: &Apply, caches: &dyn Caches, now: Instant) -> Applied {
@@ -154,7 +169,10 @@ impl Role {
                 *current = None;
                 return Applied::Ended;
             }
-            caches.apply(change, now);
+            match session.overtaken_until {
+                Some(until) if now < until => caches.apply(&change.clone().dropping(), now),
+                _ => caches.apply(change, now),
+            }
             session.applied = number;
         }
         Applied::UpTo(session.applied)
@@ -221,21 +239,31 @@ mod tests {
         assert!(!role.may_hit(at(1_100)), "another session's");
         role.begin_session(8, 1);
         assert!(!role.may_hit(at(101)));
-        role.become_primary(None);
-        assert!(role.may_hit(at(1_000_000)));
+        role.joined(8);
+        role.granted(8, at(100), lease, Vec::new());
         role.stop_hits();
         assert!(!role.may_hit(at(0)));
     }
 
-    /// A call to the old primary can fail after this node has taken over.
     #[test]
-    fn the_end_of_an_old_session_does_not_end_the_hits_of_a_new_primary() {
+    fn an_item_that_a_change_past_the_primary_may_have_overtaken_is_not_stored() {
+        let (log, now) = (Log::default(), Instant::now());
+        let role = Role::none(now);
+        let store = CacheChange::Store { key: vec![1], item: None, age_millis: 0 };
+        let sent = |first| Apply { session: 7, first, changes: vec![store.clone()] };
+        role.begin_session(7, 0);
+        role.overtaken(now);
+        role.apply(&sent(1), &log, now);
+        role.apply(&sent(2), &log, now + OVERTAKEN_FOR);
+        assert_eq!(*log.0.lock(), [drop_of(1), store]);
+    }
+
+    /// A call to the old primary can fail after this node has joined the next.
+    #[test]
+    fn the_end_of_an_old_session_does_not_end_the_hits_of_a_new_one() {
         let start = Instant::now();
         let role = Role::none(start);
         role.begin_session(7, 0);
-        role.become_primary(None);
-        role.end_session(7);
-        assert!(role.may_hit(start), "this node is the primary");
         role.begin_session(8, 0);
         role.joined(8);
         role.granted(8, start, Duration::from_secs(1), Vec::new());

@@ -18,7 +18,7 @@ use super::transport::{PeerError, call};
 /// How long this node waits for all others to settle. The primary may take longer, because it waits for a lease to run out:
 /// then it is asked again, and so are the others, one of which may have become the primary meanwhile.
 const SETTLE_PATIENCE: Duration = Duration::from_secs(1);
-/// How long a write waits for a primary, or for certainty that there is none: a promotion takes up to 2.6 seconds.
+/// How long a write waits for a primary, or for certainty that there is none: a promotion takes up to three seconds.
 const ROLE_PATIENCE: Duration = Duration::from_secs(6);
 /// Pause between two attempts of either.
 const ROLE_PAUSE: Duration = Duration::from_millis(50);
@@ -69,6 +69,16 @@ impl Cluster {
             }
             tokio::time::sleep(ROLE_PAUSE).await;
         }
+    }
+
+    /// Whether this node executes a write that a replica has forwarded. It does so in a pause too, if it could settle the write.
+    /// Otherwise the replica would end its session and lose its entries.
+    pub(crate) async fn takes_forwarded(&self) -> bool {
+        self.is_holder()
+            && matches!(
+                self.write_target().await,
+                Some(WriteTarget::ThisNode | WriteTarget::NoPrimary)
+            )
     }
 
     /// `peer` was taken for the primary and has not executed a write. Pauses before the caller asks for the target again.
@@ -182,15 +192,19 @@ impl Cluster {
     pub(super) async fn settle_here(&self, changes: &[CacheChange]) -> Settled {
         let now = Instant::now();
         let tenure = self.sessions.tenure(now);
+        if !changes.is_empty() {
+            self.role.overtaken(now);
+        }
         for change in changes {
             self.caches.apply(change, now);
             // The caches publish what they do, but only for tables that they know.
             self.sessions.publish(change, now);
         }
         match tenure {
-            None => Settled::Here,
+            // A primary that pauses has replicas, and grants them leases again without asking what they have carried out.
+            None if self.sessions.carried_out().await => Settled::Here,
             Some(tenure) if self.sessions.settled(tenure).await => Settled::Everywhere,
-            Some(_) => Settled::Unknown,
+            _ => Settled::Unknown,
         }
     }
 
@@ -208,12 +222,16 @@ impl Cluster {
     }
 
     pub(super) fn answer_goodbye(&self, goodbye: &Goodbye) {
-        let heard = LastHeard::SaidGoodbye(Instant::now());
-        self.last_heard.lock().insert(goodbye.name.clone(), heard);
+        let (name, now) = (&goodbye.name, Instant::now());
+        if self.is_peer(name) {
+            self.last_heard.lock().insert(name.clone(), LastHeard::SaidGoodbye(now));
+            self.sessions.with_mandate(|mandate| mandate.doubt_successor(name, now));
+            self.abandon_primary(|primary| primary == name);
+        }
     }
 
     /// Whether a node of that name was heard of not long ago, and has not said goodbye.
-    fn may_run(&self, name: &str) -> bool {
+    pub(super) fn may_run(&self, name: &str) -> bool {
         match self.last_heard.lock().get(name) {
             Some(LastHeard::Alive(heard)) => heard.elapsed() < KNOWN_FOR,
             Some(LastHeard::SaidGoodbye(_)) | None => false,

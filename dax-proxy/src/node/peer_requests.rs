@@ -33,13 +33,16 @@ impl PeerHandler for PeerRequests {
     ) -> BoxFuture<'static, Option<Answer>> {
         let (proxy, permits) = (Arc::clone(&self.proxy), Arc::clone(&self.permits));
         Box::pin(async move {
-            if !proxy.is_primary() {
+            if !proxy.is_holder() {
                 return None;
             }
             let Ok(_permit) = permits.try_acquire() else {
                 proxy.metrics.throttled.inc();
                 return Some(throttled().into());
             };
+            if !proxy.cluster.as_ref()?.takes_forwarded().await {
+                return None;
+            }
             let identity = request.principal.map_or(Identity::Unverified, |principal| {
                 Identity::Administrator(Arc::new(principal))
             });
@@ -80,7 +83,7 @@ impl PeerHandler for PeerRequests {
     fn identify(&self, name: String) -> BoxFuture<'static, TableIdentity> {
         let proxy = Arc::clone(&self.proxy);
         Box::pin(async move {
-            if !proxy.is_primary() {
+            if !proxy.is_holder() {
                 return TableIdentity::Unknown;
             }
             match proxy.tables.get(&name, Instant::now()).await {

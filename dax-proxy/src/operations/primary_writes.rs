@@ -102,9 +102,9 @@ impl Proxy {
         })
     }
 
-    /// Whether this node is the primary of its cluster.
-    pub(crate) fn is_primary(&self) -> bool {
-        self.cluster.as_ref().is_some_and(|cluster| cluster.is_primary())
+    /// Whether this node is the primary of its cluster, or only pauses.
+    pub(crate) fn is_holder(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.is_holder())
     }
 
     /// This node's current time as the primary. Writes read it when they change the caches, and pass it to

@@ -157,6 +157,7 @@ async fn a_replica_is_promoted_when_the_primary_is_cut_off() {
         cluster.ready(&[0, 1, 2]).await;
         let (old, other) = (cluster.primary(), cluster.replica());
         cluster.put(old, "a", "1").await;
+        cluster.all_vouch().await;
         cluster.set_links(old, mode);
         cluster.nodes[old].lease.set_reachable(false);
         let started = Instant::now();
@@ -183,7 +184,7 @@ async fn a_replica_is_promoted_when_the_primary_is_cut_off() {
     }
 }
 
-/// Without the API server there are no hits, but every request is answered.
+/// When the lease has run out there are no hits, but every request is answered.
 #[tokio::test]
 async fn without_the_lease_every_node_serves_from_the_store() {
     let cluster = Nodes::start(3, Election::Lease).await;
@@ -296,8 +297,7 @@ async fn a_promoted_replica_is_warm_and_warms_the_others() {
     for pk in ["a", "b", "c"] {
         cluster.put(old, pk, "1").await;
     }
-    // Wait until the list of replicas in sync has been written.
-    until("a list", || cluster.nodes[0].lease.in_sync().len() == 2).await;
+    cluster.all_vouch().await;
     cluster.set_links(old, Mode::Closed);
     cluster.nodes[old].lease.set_reachable(false);
     cluster.promoted(old).await;

@@ -1,10 +1,8 @@
-//! The connections between the nodes, and between them and the lease. Messages come late, in another order, or not at
-//! all.
+//! The connections between the nodes. Messages come late, in another order, or not at all.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -15,10 +13,13 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::Mistake;
+use super::api_server::ApiServer;
+use super::former::Release;
 use super::store::way;
-use crate::cluster::election::{LeaseError, LeaseRecord, LeaseStore};
 use crate::cluster::forward::{Forward, ForwardError, Forwarded};
-use crate::cluster::message::{Applied, Apply, Call as _, Renew, Renewal, Settle, Settled};
+use crate::cluster::message::{
+    Applied, Apply, Call as _, Enlist, Greeting, Hello, Renew, Renewal, Settle, Settled, Vouch,
+};
 use crate::cluster::peer::Peer;
 use crate::cluster::peer_server::PeerServer;
 use crate::cluster::transport::{PeerError, Transport};
@@ -29,6 +30,7 @@ pub(super) struct Network {
     /// Runs messages under way, which outlive their senders.
     pub(super) tasks: TaskOwner,
     pub(super) mistake: Option<Mistake>,
+    pub(super) api: ApiServer,
     state: Mutex<State>,
 }
 
@@ -37,13 +39,15 @@ struct State {
     /// The process that answers under each name.
     processes: BTreeMap<String, Process>,
     faults: BTreeMap<String, Fault>,
-    lease: Option<(LeaseRecord, u64)>,
+    /// The last promise of each node, for [`Mistake::SilenceVouches`].
+    promises: BTreeMap<String, Bytes>,
 }
 
 /// A process that answers peers.
 #[derive(Clone)]
 pub(super) struct Process {
     pub(super) peers: Arc<PeerServer>,
+    pub(super) release: Release,
     pub(super) lives: Arc<AtomicBool>,
 }
 
@@ -83,7 +87,13 @@ impl Network {
         tasks: TaskOwner,
         mistake: Option<Mistake>,
     ) -> Arc<Self> {
-        Arc::new(Self { random, tasks, mistake, state: Mutex::default() })
+        Arc::new(Self {
+            random,
+            tasks,
+            mistake,
+            api: ApiServer::default(),
+            state: Mutex::default(),
+        })
     }
 
     /// From now on, this process answers under that name.
@@ -97,13 +107,17 @@ impl Network {
 
     /// The holder of the lease.
     pub(super) fn holder(&self) -> Option<String> {
-        let state = self.state.lock();
-        Some(state.lease.as_ref()?.0.holder.clone())
+        Some(self.api.record()?.holder)
     }
 
-    fn fault(&self, name: &str) -> Fault {
+    pub(super) fn fault(&self, name: &str) -> Fault {
         let state = self.state.lock();
         state.faults.get(name).copied().unwrap_or_default()
+    }
+
+    fn runs_former_release(&self, name: &str) -> bool {
+        let state = self.state.lock();
+        state.processes.get(name).is_some_and(|process| process.release == Release::Former)
     }
 
     fn is_cut(&self, from: &str, to: &str) -> Option<Cut> {
@@ -159,7 +173,7 @@ impl Link {
         self.network.tasks.spawn_background("message", async move {
             sleep(there).await;
             let cut = || link.network.is_cut(&link.name, &to).is_some();
-            let Process { peers, lives } = process;
+            let Process { peers, lives, .. } = process;
             if lost || cut() || !lives.load(Ordering::Relaxed) {
                 return;
             }
@@ -193,12 +207,42 @@ impl Transport for Link {
                 let last = told.first + told.changes.len() as u64 - 1;
                 return Ok(encode(&Applied::UpTo(last)).into());
             }
+            let is_new = [Enlist::PATH, Vouch::PATH, Hello::PATH].contains(&path);
+            let greeting =
+                encode(&Greeting { is_stopping: false, is_holder: true, may_hold: false });
+            if is_new && link.network.runs_former_release(&to) {
+                if mistake == Some(Mistake::EveryPeerIsCurrent) && path == Hello::PATH {
+                    return Ok(greeting.into());
+                }
+                link.ask(&to, deadline, |_| Box::pin(async {})).await?;
+                return Err(PeerError::Silent);
+            }
+            if mistake == Some(Mistake::BlankLeasesAreFree) && path == Hello::PATH {
+                return Ok(greeting.into());
+            }
+            if mistake == Some(Mistake::SilenceVouches)
+                && path == Vouch::PATH
+                && link.process(&to).is_err()
+            {
+                return link
+                    .network
+                    .state
+                    .lock()
+                    .promises
+                    .get(&to)
+                    .cloned()
+                    .ok_or(PeerError::Silent);
+            }
             let answered = link.ask(&to, deadline, move |peers| {
                 Box::pin(async move { peers.answer(path, &body, Instant::now()).await.unwrap() })
             });
             match (answered.await, mistake) {
                 (Ok(answer), Some(Mistake::LeasesLastTooLong)) if path == Renew::PATH => {
                     Ok(longer(&answer).into())
+                }
+                (Ok(answer), Some(Mistake::SilenceVouches)) if path == Vouch::PATH => {
+                    link.network.state.lock().promises.insert(to, answer.clone().into());
+                    Ok(answer.into())
                 }
                 (Err(_), Some(Mistake::SilenceIsConsent)) if path == Settle::PATH => {
                     Ok(encode(&Settled::Here).into())
@@ -237,56 +281,5 @@ fn longer(answer: &[u8]) -> Vec<u8> {
     match decode(answer).unwrap() {
         Renewal::Granted { members, .. } => encode(&Renewal::Granted { millis: 20_000, members }),
         Renewal::Ended => encode(&Renewal::Ended),
-    }
-}
-
-impl Link {
-    /// Delays a message to the lease or back. An error: it is lost.
-    async fn to_lease(&self) -> Result<(), LeaseError> {
-        let random = &self.network.random;
-        sleep(way(random)).await;
-        let reachable = self.lives.load(Ordering::Relaxed) && !self.network.fault(&self.name).lease;
-        if reachable && random.below(50) != 0 {
-            return Ok(());
-        }
-        sleep(random.jitter(Duration::from_secs(2))).await;
-        Err(LeaseError("lost".to_owned()))
-    }
-}
-
-impl LeaseStore for Link {
-    fn read(&self) -> BoxFuture<'_, Result<Option<(LeaseRecord, String)>, LeaseError>> {
-        Box::pin(async move {
-            self.to_lease().await?;
-            let read = self.network.state.lock().lease.clone();
-            self.to_lease().await?;
-            Ok(read.map(|(mut record, version)| {
-                if self.network.mistake == Some(Mistake::EverybodyIsInSync) {
-                    record.in_sync = super::NAMES.map(str::to_owned).to_vec();
-                }
-                (record, version.to_string())
-            }))
-        })
-    }
-
-    fn write(
-        &self,
-        record: LeaseRecord,
-        version: Option<String>,
-    ) -> BoxFuture<'_, Result<bool, LeaseError>> {
-        Box::pin(async move {
-            self.to_lease().await?;
-            let written = {
-                let lease = &mut self.network.state.lock().lease;
-                let held = lease.as_ref().map(|(_, version)| *version);
-                let same = held.map(|held| held.to_string()) == version;
-                if same {
-                    *lease = Some((record, held.unwrap_or(0) + 1));
-                }
-                same
-            };
-            self.to_lease().await?;
-            Ok(written)
-        })
     }
 }

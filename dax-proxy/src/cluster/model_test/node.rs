@@ -10,6 +10,7 @@ use stator_kit::task::TaskOwner;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use super::former::{self, Release};
 use super::network::{Link, Network, Process};
 use super::store::{Store, StoreLink};
 use super::{Mistake, NAMES, NOBODY, TTL};
@@ -37,7 +38,12 @@ pub(super) struct Node {
 
 impl Node {
     /// Starts a process of that name, with empty caches.
-    pub(super) fn start(name: &str, network: &Arc<Network>, store: &Arc<Store>) -> Arc<Self> {
+    pub(super) fn start(
+        name: &str,
+        release: Release,
+        network: &Arc<Network>,
+        store: &Arc<Store>,
+    ) -> Arc<Self> {
         let tasks = TaskOwner::new("node");
         let (lives, held) = (Arc::new(AtomicBool::new(true)), Arc::<DrivenStore>::default());
         let link =
@@ -57,6 +63,10 @@ impl Node {
             Some(Mistake::SessionsBeginWithWhatWasHeld) => Arc::new(NothingDropped(caches)),
             _ => Arc::new(caches),
         };
+        let seed = match network.mistake {
+            Some(Mistake::NamesAreProcesses) => name.bytes().map(u64::from).sum(),
+            _ => network.random.next_u64(),
+        };
         let cluster = Cluster::new(ClusterParts {
             me: Member {
                 name: name.to_owned(),
@@ -69,7 +79,7 @@ impl Node {
             sessions: publisher.sessions(),
             caches,
             transport: Arc::new(link.clone()),
-            random: Arc::new(SeededRandom::new(network.random.next_u64())),
+            random: Arc::new(SeededRandom::new(seed)),
             tasks: tasks.clone(),
         });
         publisher.set_cluster(&cluster);
@@ -96,9 +106,12 @@ impl Node {
         };
         let peers =
             Arc::new(PeerServer { cluster: Arc::clone(&cluster), handler: Arc::new(handler) });
-        let process = Process { peers, lives: Arc::clone(&lives) };
+        let process = Process { peers, release, lives: Arc::clone(&lives) };
         network.attach(name, process);
-        cluster.start(Electorate::Lease(Box::new(link)));
+        match release {
+            Release::Current => cluster.start(Electorate::Lease(Box::new(link))),
+            Release::Former => former::start(&cluster, link),
+        }
         Arc::new(Self { proxy, held, lives, tasks })
     }
 

@@ -11,21 +11,22 @@ use super::store::{Version, item};
 use super::{KEYS, Mistake, NAMES, World, play, version};
 use crate::answer::CacheOutcome;
 use crate::attribute_lists::tests::SAME;
+use crate::cluster::election::{LeaseRecord, Term};
 use crate::native::AttributeList;
 
 const KEY: &str = KEYS[0];
-const SEEDS: std::ops::Range<u64> = 0..20;
+pub(super) const SEEDS: std::ops::Range<u64> = 0..20;
 
 impl World {
     /// Writes a version of [`KEY`]. Returns whether the write was acknowledged.
-    async fn puts(&self, through: &str, number: u64) -> bool {
+    pub(super) async fn puts(&self, through: &str, number: u64) -> bool {
         let body = json!({"TableName": "orders", "Item": item(KEY, number)});
         let answered = self.call(&self.node(through), Operation::PutItem, body).await;
         answered.is_some_and(|(answer, _)| answer.status.is_success())
     }
 
     /// Reads [`KEY`]; an error if there is no answer.
-    async fn reads(&self, through: &str) -> Result<(Version, CacheOutcome), ()> {
+    pub(super) async fn reads(&self, through: &str) -> Result<(Version, CacheOutcome), ()> {
         let body = json!({"TableName": "orders", "Key": {"pk": {"S": KEY}}});
         match self.call(&self.node(through), Operation::GetItem, body).await {
             Some((answer, body)) if answer.status.is_success() => {
@@ -35,8 +36,11 @@ impl World {
         }
     }
 
-    /// Waits until all nodes serve the first version of [`KEY`] from their caches. Returns the primary and the others.
-    async fn all_hold_the_first(&self) -> Result<(&'static str, [&'static str; 2]), String> {
+    /// Waits until all nodes serve the first version of [`KEY`] from their caches, and the lease lists both replicas.
+    /// Returns the primary and the others.
+    pub(super) async fn all_hold_the_first(
+        &self,
+    ) -> Result<(&'static str, [&'static str; 2]), String> {
         while !self.puts(NAMES[0], 1).await {
             sleep(Duration::from_millis(100)).await;
         }
@@ -44,6 +48,13 @@ impl World {
             while self.reads(name).await != Ok((Some(1), CacheOutcome::Hit)) {
                 sleep(Duration::from_millis(100)).await;
             }
+        }
+        let is_listed = |record: LeaseRecord| match record.term {
+            Term::Long if record.roster.doubted.is_empty() => record.roster.vouchers.len() == 2,
+            _ => record.roster.in_sync.len() == 2,
+        };
+        while !self.network.api.record().is_some_and(is_listed) {
+            sleep(Duration::from_millis(100)).await;
         }
         let holder = self.network.holder();
         match NAMES.map(|name| holder.as_deref() == Some(name)) {
@@ -118,7 +129,8 @@ async fn a_replica_that_was_cut_off_takes_over(world: &World) -> Result<(), Stri
     sleep(Duration::from_millis(700)).await;
     world.node(other).kill().await;
     world.node(primary).kill().await;
-    for _ in 0..50 {
+    // Longer than the lease lasts.
+    for _ in 0..200 {
         let read = world.reads(cut).await;
         if read.is_ok_and(|(version, _)| version != Some(2)) {
             return Err(format!("{cut} answers {read:?} and has missed 2"));
@@ -191,7 +203,7 @@ async fn a_replica_is_removed(world: &World) -> Result<usize, String> {
     for name in [primary, other] {
         world.network.set_fault(name, NO_LEASE);
     }
-    sleep(Duration::from_secs(4)).await;
+    sleep(Duration::from_secs(16)).await;
     let mut refused = 0;
     for number in 2..22 {
         let through = world.one_of(&[primary, other]);

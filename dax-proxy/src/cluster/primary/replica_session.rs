@@ -156,7 +156,8 @@ impl ReplicaSession {
             return None;
         }
         let granted = until.map_or(LEASE, |until| LEASE.min(until.saturating_duration_since(now)));
-        lease.end = lease.end.max(now + granted);
+        // However short the lease is: otherwise the first change in a pause of the primary would expel every replica.
+        lease.end = lease.end.max(now + LEASE);
         Some(granted)
     }
 

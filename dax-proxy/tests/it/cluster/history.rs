@@ -56,6 +56,7 @@ async fn no_read_is_older_than_the_last_acknowledged_write() {
     println!("seed {seed}");
     let nodes = Nodes::start(NODES, Election::Lease).await;
     nodes.ready(&[0, 1, 2]).await;
+    nodes.all_vouch().await;
     // A write with an unknown outcome may be executed after the next one was acknowledged. The store of this test
     // refuses it then.
     nodes.store.refuse_older_numbers();
@@ -173,9 +174,11 @@ impl Run {
     /// Plays one fault after another, and heals each before the next.
     async fn faults(&self, mut rng: StdRng) {
         let end = Instant::now() + duration();
+        // Hits outlast most faults. The first one is a failover, so that some reads surely go past the cache.
+        let mut is_first = true;
         while Instant::now() < end {
             sleep(Duration::from_millis(rng.random_range(100..900))).await;
-            let node = match rng.random_ratio(1, 2) {
+            let node = match is_first || rng.random_ratio(1, 2) {
                 true => self.nodes.primary(),
                 false => rng.random_range(0..NODES),
             };
@@ -183,8 +186,12 @@ impl Run {
                 true => Mode::Closed,
                 false => Mode::Hanging,
             };
-            let lasts = Duration::from_millis(rng.random_range(50..3_500));
-            match rng.random_range(0..4) {
+            let (millis, fault) = match std::mem::take(&mut is_first) {
+                true => (3_500, 1),
+                false => (rng.random_range(50..3_500), rng.random_range(0..4)),
+            };
+            let lasts = Duration::from_millis(millis);
+            match fault {
                 // A node that cannot reach its peers.
                 0 => self.nodes.set_links(node, mode),
                 // It cannot reach its peers and the API server.

@@ -121,7 +121,12 @@ impl TestLease {
     /// The replicas that may take over with their entries.
     pub(crate) fn in_sync(&self) -> Vec<String> {
         let shared = self.shared.lock();
-        shared.as_ref().map(|(record, _)| record.in_sync.clone()).unwrap_or_default()
+        shared.as_ref().map(|(record, _)| record.roster.in_sync.clone()).unwrap_or_default()
+    }
+
+    /// Number of replicas that may take over as soon as their promise has expired.
+    pub(crate) fn vouchers(&self) -> usize {
+        self.shared.lock().as_ref().map_or(0, |(record, _)| record.roster.vouchers.len())
     }
 
     fn reached(&self) -> Result<(), LeaseError> {
@@ -145,16 +150,17 @@ impl LeaseStore for TestLease {
         &self,
         record: LeaseRecord,
         version: Option<String>,
-    ) -> BoxFuture<'_, Result<bool, LeaseError>> {
+    ) -> BoxFuture<'_, Result<Option<String>, LeaseError>> {
         Box::pin(async move {
             self.reached()?;
             let mut shared = self.shared.lock();
             let present = shared.as_ref().map(|(_, version)| version.to_string());
             if present != version {
-                return Ok(false);
+                return Ok(None);
             }
-            *shared = Some((record, self.next.fetch_add(1, Ordering::SeqCst)));
-            Ok(true)
+            let version = self.next.fetch_add(1, Ordering::SeqCst);
+            *shared = Some((record, version));
+            Ok(Some(version.to_string()))
         })
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::Request;
 use serde_json::{Value, json};
+use stator_dax_proxy::cluster::election::DURATION;
 use stator_dax_proxy::cluster::peer::Peer;
 use stator_dax_proxy::run::{AccessOptions, ClusterOptions, Options, PrimaryOptions, Running};
 use stator_kit::http::{ClientOptions, HttpClient};
@@ -256,9 +257,14 @@ impl Nodes {
         }
     }
 
-    /// Waits until the node reads from the store.
+    /// Waits until every replica may take over without waiting out the lease.
+    pub(crate) async fn all_vouch(&self) {
+        until("vouchers", || self.nodes[0].lease.vouchers() == self.nodes.len() - 1).await;
+    }
+
+    /// Waits until the node reads from the store. Without the API server, that takes as long as the lease lasts.
     pub(crate) async fn outside(&self, node: usize) {
-        let deadline = Instant::now() + Duration::from_secs(5);
+        let deadline = Instant::now() + DURATION * 2;
         while self.serves_hits(node).await {
             assert!(Instant::now() < deadline, "node {node} still serves hits");
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -1,0 +1,279 @@
+//! When a node reads the lease, and when it may write it.
+//!
+//! A write names the version that the node knows, so a decision on old knowledge is safe: its write fails.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use stator_lease::{Decision, Election, Lease, Rules};
+use tokio::time::Instant;
+
+use super::promise::Promise;
+use super::{
+    BRIEF_DURATION, DURATION, FORMER_DURATION, LEASES_OVER, LeaseRecord, PROMISE, RENEW_EVERY,
+    ROUND, Roster, TENURE, Term, Wish,
+};
+
+/// A replica that the holder has not asked for this long reads the lease, so that it knows the version when its promise expires.
+const OVERDUE_AFTER: Duration = Duration::from_millis(500);
+
+/// Replicas serve hits under leases that outlive the primary's process, so every new primary waits. The name in the election
+/// contains the number of the process, so a restarted node does not take the lease for its own.
+const RULES: Rules = Rules {
+    tenure: TENURE,
+    wait_if_released: LEASES_OVER,
+    wait_if_missing: DURATION,
+    trusts_own_name: true,
+};
+
+/// What a node does next about the lease.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    /// Nothing: another node holds it.
+    Rest,
+    /// Nothing: this node holds it, and it has the roster of the wish.
+    Keep,
+    Read,
+    /// Create a blank lease. A missing one has no version, so nobody could tell whether it was held and deleted again meanwhile.
+    Create,
+    Write(Attempt),
+}
+
+/// A write of the lease.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Attempt {
+    pub(crate) record: LeaseRecord,
+    /// The version that it replaces.
+    pub(crate) version: String,
+    /// Whether no other node has held the lease since this one did.
+    pub(crate) is_renewal: bool,
+    /// Whether this node has carried out every acknowledged write.
+    pub(crate) is_in_sync: bool,
+}
+
+/// One process in the election.
+#[derive(Debug)]
+pub(crate) struct Candidate {
+    me: String,
+    process: u64,
+    /// Names of the other nodes.
+    peers: BTreeSet<String>,
+    election: Election,
+    promise: Promise,
+    /// The lease and its version, as last read or written. `None`: it must be read first.
+    known: Option<(LeaseRecord, String)>,
+    /// Whether the last call was a read that found no lease.
+    is_missing: bool,
+    /// When the last read was sent.
+    read_at: Option<Instant>,
+    /// When the last write was sent, if it is known to have succeeded.
+    renewed: Option<Instant>,
+    /// Whether a write has succeeded, and no read has shown another holder since.
+    holds: bool,
+    /// The same for a write that was sent.
+    may_hold: bool,
+    /// The version of a blank lease, and when all peers had said that they hold no earlier one.
+    vacancy: Option<(String, Instant)>,
+}
+
+impl Candidate {
+    /// `process` must be random.
+    pub(crate) fn new(me: String, peers: BTreeSet<String>, process: u64) -> Self {
+        Self {
+            election: Election::new(identity(&me, Some(process)), RULES),
+            promise: Promise::new(process),
+            me,
+            process,
+            peers,
+            known: None,
+            read_at: None,
+            renewed: None,
+            holds: false,
+            may_hold: false,
+            is_missing: false,
+            vacancy: None,
+        }
+    }
+
+    /// Decides the next step. Without `stands` the node only reads.
+    ///
+    /// The caller reports a successful call by [`Self::read`] or [`Self::written`]. After any other outcome the next step is a read.
+    pub(crate) fn next(&mut self, wish: &Wish, stands: bool, now: Instant) -> Step {
+        let Some((record, version)) = self.known.take() else {
+            let creates = std::mem::take(&mut self.is_missing) && stands;
+            return if creates { Step::Create } else { Step::Read };
+        };
+        let decision = self.decide(&record, &version, now);
+        let step = match decision {
+            Decision::Renew if stands => {
+                let is_recent = self.renewed.is_some_and(|sent| now < sent + wish.renew_every);
+                if !is_recent || record.roster != wish.roster {
+                    return Step::Write(self.attempt(&record, version, wish, decision));
+                }
+                Step::Keep
+            }
+            _ if stands && (decision == Decision::Take || self.may_take_early(&record, now)) => {
+                return Step::Write(self.attempt(&record, version, wish, Decision::Take));
+            }
+            _ if self.is_read_due(now) => return Step::Read,
+            _ => Step::Rest,
+        };
+        self.known = Some((record, version));
+        step
+    }
+
+    /// Records a read that was sent at `sent`. A missing lease is a blank record without a version.
+    pub(crate) fn read(&mut self, record: LeaseRecord, version: Option<String>, sent: Instant) {
+        if !self.is_mine(&record) {
+            // This goes for a deleted lease too: a replica may have taken it over just before.
+            self.election.resign();
+            (self.holds, self.may_hold) = (false, false);
+        }
+        self.vacancy.take_if(|(vacant, _)| version.as_ref() != Some(vacant));
+        self.is_missing = version.is_none();
+        (self.known, self.read_at) = (version.map(|version| (record, version)), Some(sent));
+    }
+
+    /// Records that a write, which was sent at `sent`, has made `version`. Returns until when this node holds the lease.
+    pub(crate) fn written(
+        &mut self,
+        record: LeaseRecord,
+        version: String,
+        sent: Instant,
+    ) -> Instant {
+        self.known = Some((record, version));
+        (self.renewed, self.holds) = (Some(sent), true);
+        self.election.written(sent)
+    }
+
+    /// The next step towards giving the lease back; [`Step::Rest`] when nothing is left to do. The node must not serve any more.
+    pub(crate) fn release(&mut self) -> Step {
+        (self.holds, self.renewed) = (false, None);
+        if !self.may_hold {
+            return Step::Rest;
+        }
+        let Some((mut record, version)) = self.known.take() else {
+            return Step::Read;
+        };
+        (record.holder, record.process) = (String::new(), None);
+        // The next process of this name may be of another release.
+        record.roster.doubted.insert(self.me.clone());
+        Step::Write(Attempt { record, version, is_renewal: false, is_in_sync: false })
+    }
+
+    /// Promises not to take over for a while, and returns the token of the promise.
+    pub(crate) fn vouch(&mut self, now: Instant) -> u64 {
+        self.promise.give(now)
+    }
+
+    /// Whether the last write or read has shown this process as the holder.
+    pub(crate) fn holds(&self) -> bool {
+        self.holds
+    }
+
+    /// Whether this process may serve as the primary, now or when the answer to a write arrives.
+    pub(crate) fn may_hold(&self) -> bool {
+        self.may_hold
+    }
+
+    /// Whether the lease is blank, and the peers have not all said yet that they do not hold it.
+    pub(crate) fn needs_vacancy(&self) -> bool {
+        let is_blank = self.known.as_ref().is_some_and(|(record, _)| record.term == Term::Blank);
+        is_blank && self.vacancy.is_none()
+    }
+
+    /// Records that no peer holds a lease, as they have said after the last read.
+    pub(crate) fn found_vacant(&mut self, now: Instant) {
+        self.vacancy = self.known.as_ref().map(|(_, version)| (version.clone(), now));
+    }
+
+    /// When the round after the one that `began` is due. The holder does not pause after a slow round.
+    pub(crate) fn next_round(&self, began: Instant, now: Instant) -> Instant {
+        let due = if self.holds { began + ROUND } else { now + ROUND };
+        self.promise.running_since(now).map_or(due, |given| due.min(given + PROMISE))
+    }
+
+    fn is_mine(&self, record: &LeaseRecord) -> bool {
+        record.term == Term::Long
+            && record.holder == self.me
+            && record.process == Some(self.process)
+    }
+
+    fn decide(&mut self, record: &LeaseRecord, version: &str, now: Instant) -> Decision {
+        let (duration, holder) = match record.term {
+            // Some node may still hold the lease that this one replaces.
+            Term::Blank => (DURATION, "an unknown holder".to_owned()),
+            Term::Former => (FORMER_DURATION, record.holder.clone()),
+            Term::Brief => (BRIEF_DURATION, record.holder.clone()),
+            Term::Long => (DURATION, identity(&record.holder, record.process)),
+        };
+        self.election.decide(Some(Lease { version, holder: &holder, duration }), now)
+    }
+
+    /// Whether nobody serves under the lease, although it has not run out.
+    fn may_take_early(&mut self, record: &LeaseRecord, now: Instant) -> bool {
+        match record.term {
+            Term::Blank => {
+                self.vacancy.as_ref().is_some_and(|(_, since)| now >= *since + LEASES_OVER)
+            }
+            Term::Former | Term::Brief => false,
+            Term::Long => {
+                let mut vouchers = record.roster.vouchers.iter();
+                let listed = vouchers.find(|voucher| voucher.name == self.me);
+                listed.is_some_and(|voucher| self.promise.redeem(voucher.token, now))
+            }
+        }
+    }
+
+    /// A replica reads once when the holder falls silent. With a slow API server, a second read would delay its takeover.
+    fn is_read_due(&self, now: Instant) -> bool {
+        let (Some(given), Some(read_at)) = (self.promise.running_since(now), self.read_at) else {
+            return true;
+        };
+        now >= read_at + RENEW_EVERY || (now >= given + OVERDUE_AFTER && read_at <= given)
+    }
+
+    fn attempt(
+        &mut self,
+        before: &LeaseRecord,
+        version: String,
+        wish: &Wish,
+        decision: Decision,
+    ) -> Attempt {
+        // If the answer to a takeover was lost, the lease is this node's, but the node begins like any new primary.
+        let is_renewal = decision == Decision::Renew && self.holds;
+        let roster = if is_renewal {
+            wish.roster.clone()
+        } else {
+            let doubted = &self.inherited_doubts(before) | &wish.roster.doubted;
+            Roster { doubted, ..Roster::default() }
+        };
+        (self.renewed, self.may_hold) = (None, true);
+        Attempt {
+            record: LeaseRecord {
+                holder: self.me.clone(),
+                process: Some(self.process),
+                transitions: before.transitions + u64::from(decision == Decision::Take),
+                term: Term::Long,
+                roster,
+            },
+            version,
+            is_renewal,
+            is_in_sync: is_renewal || before.roster.in_sync.contains(&self.me),
+        }
+    }
+
+    /// An earlier release does not say which nodes run, so after it every peer is doubted.
+    fn inherited_doubts(&self, before: &LeaseRecord) -> BTreeSet<String> {
+        match before.term {
+            Term::Blank => BTreeSet::new(),
+            Term::Former | Term::Brief => self.peers.clone(),
+            Term::Long => &self.peers & &before.roster.doubted,
+        }
+    }
+}
+
+/// The name of a process in the election. Names of peers have no spaces.
+fn identity(name: &str, process: Option<u64>) -> String {
+    process.map_or_else(|| name.to_owned(), |process| format!("{name} {process}"))
+}

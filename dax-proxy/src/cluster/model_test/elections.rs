@@ -1,0 +1,322 @@
+//! The election with a slow API server, with faults at its worst moments, and beside release 0.3.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::former::Release;
+use super::network::{Cut, Fault};
+use super::scenarios::SEEDS;
+use super::{Mistake, NAMES, World, play, play_with};
+use crate::answer::CacheOutcome;
+
+const SECOND: Duration = Duration::from_secs(1);
+const STEP: Duration = Duration::from_millis(100);
+/// To the others this is also a process that is paused. But its clients still reach it, which is harder.
+const ALONE: Fault = Fault { peers: Some(Cut::Hangs), lease: true };
+
+impl World {
+    fn serves_hits(&self, name: &str) -> bool {
+        let node = self.node(name);
+        node.lives() && node.proxy.may_hit(Instant::now())
+    }
+
+    /// Counts the steps until one of these nodes serves hits as the primary, up to 300.
+    async fn steps_to_a_primary(&self, names: &[&str]) -> usize {
+        let leads = |name: &&str| self.node(name).proxy.is_holder() && self.serves_hits(name);
+        let mut steps = 0;
+        while steps < 300 && !names.iter().any(leads) {
+            sleep(STEP).await;
+            steps += 1;
+        }
+        steps
+    }
+
+    /// Counts the steps, of so many, at which some node serves no hits.
+    async fn steps_without_hits(&self, steps: usize) -> usize {
+        let mut without = 0;
+        for _ in 0..steps {
+            sleep(STEP).await;
+            without += usize::from(!NAMES.iter().all(|name| self.serves_hits(name)));
+        }
+        without
+    }
+
+    /// Writes through `writer` for 20 s. Fails if a hit of `reader` is older than an acknowledged write.
+    async fn writes_past(&self, writer: &str, reader: &str) -> Result<(), String> {
+        let end = Instant::now() + SECOND * 20;
+        let mut number = 1;
+        while Instant::now() < end {
+            number += 1;
+            if self.node(writer).proxy.is_holder()
+                && self.puts(writer, number).await
+                && let Ok((seen, CacheOutcome::Hit)) = self.reads(reader).await
+                && seen < Some(number)
+            {
+                return Err(format!("{reader} answers {seen:?} after {number} through {writer}"));
+            }
+            sleep(STEP * 2).await;
+        }
+        Ok(())
+    }
+}
+
+/// Plays a scene that keeps invariant 6, and breaks it with each of the mistakes.
+fn check(
+    releases: &'static [Release],
+    mistakes: &[Mistake],
+    scene: impl AsyncFn(&World) -> Result<(), String>,
+) {
+    for seed in 0..8 {
+        play_with(seed, None, releases, &scene).unwrap();
+    }
+    for mistake in mistakes {
+        let mut seeds = SEEDS;
+        let caught = seeds.find_map(|seed| play_with(seed, Some(*mistake), releases, &scene).err());
+        println!("{mistake:?}: {caught:?}");
+        assert!(caught.is_some(), "{mistake:?} was not caught");
+    }
+}
+
+/// The median of a count over the seeds. Messages are lost in every run, and some runs have bad luck.
+fn median(scene: impl AsyncFn(&World) -> Result<usize, String>) -> usize {
+    let mut counts: Vec<_> = SEEDS.map(|seed| play(seed, None, &scene).unwrap()).collect();
+    counts.sort_unstable();
+    println!("{counts:?}");
+    counts[counts.len() / 2]
+}
+
+#[test]
+fn hits_go_on_with_a_second_for_each_call_and_through_a_stall_of_five() {
+    let without = median(async |world| {
+        world.all_hold_the_first().await?;
+        world.network.api.set_latency(SECOND);
+        let slow = world.steps_without_hits(100).await;
+        sleep(world.one_of(&[0, 1, 2, 3, 4]) * SECOND).await;
+        world.network.api.stall(SECOND * 5);
+        Ok(slow + world.steps_without_hits(100).await)
+    });
+    // A replica's request for its lease is lost now and then.
+    assert!(without < 20, "{without} of 200");
+}
+
+#[test]
+fn an_idle_cluster_writes_the_lease_every_five_seconds() {
+    let writes = median(async |world| {
+        world.all_hold_the_first().await?;
+        let before = world.network.api.writes();
+        sleep(SECOND * 20).await;
+        Ok(usize::try_from(world.network.api.writes() - before).unwrap())
+    });
+    assert!((3..=4).contains(&writes), "{writes}");
+}
+
+#[test]
+fn a_replica_takes_over_within_three_seconds_also_with_a_second_for_each_call() {
+    for (latency, most) in [(Duration::ZERO, 20), (SECOND, 30)] {
+        let steps = median(async |world| {
+            let (primary, others) = world.all_hold_the_first().await?;
+            world.network.api.set_latency(latency);
+            sleep(SECOND * 2).await;
+            world.node(primary).kill().await;
+            Ok(world.steps_to_a_primary(&others).await)
+        });
+        assert!(steps <= most, "{steps} with {latency:?}");
+    }
+}
+
+#[test]
+fn a_single_node_does_not_wait_out_its_lease_after_a_clean_stop() {
+    let steps = median(async |world| {
+        let (single, others) = world.all_hold_the_first().await?;
+        for name in others {
+            world.node(name).stop().await;
+        }
+        sleep(SECOND).await;
+        world.node(single).stop().await;
+        world.start(single, Release::Current);
+        Ok(world.steps_to_a_primary(&[single]).await)
+    });
+    assert!(steps <= 20, "{steps}");
+}
+
+/// The lease still names the old primary when that ends the sessions. A replica that tried to join it again would drop its entries.
+#[test]
+fn a_replica_keeps_its_entries_when_the_primary_hands_over() {
+    for latency in [Duration::ZERO, SECOND] {
+        let warm = SEEDS.filter(|seed| {
+            let scene = async |world: &World| {
+                let (primary, others) = world.all_hold_the_first().await?;
+                world.network.api.set_latency(latency);
+                world.node(primary).retire();
+                world.steps_to_a_primary(&others).await;
+                let next = others.into_iter().find(|name| world.node(name).proxy.is_holder());
+                Ok(world.reads(next.unwrap()).await == Ok((Some(1), CacheOutcome::Hit)))
+            };
+            play(*seed, None, scene).unwrap()
+        });
+        let warm = warm.count();
+        assert!(warm >= 17, "{warm} of 20 with {latency:?}");
+    }
+}
+
+/// The primary cannot take the replica off the list in time, so it pauses.
+#[test]
+fn entries_outlast_the_death_of_a_replica_while_the_api_server_is_slow() {
+    let hits = median(async |world| {
+        let (_, [dead, other]) = world.all_hold_the_first().await?;
+        world.network.api.set_latency(SECOND);
+        world.node(dead).kill().await;
+        let mut outcomes = Vec::new();
+        for _ in 0..50 {
+            outcomes.extend(world.reads(other).await.map(|(_, outcome)| outcome));
+            sleep(STEP).await;
+        }
+        let hits = outcomes.iter().filter(|outcome| **outcome == CacheOutcome::Hit).count();
+        Ok(if outcomes.contains(&CacheOutcome::Miss) { 0 } else { hits })
+    });
+    assert!(hits >= 35, "{hits} of 50");
+}
+
+#[test]
+fn a_primary_that_is_cut_off_stops_before_a_replica_takes_over() {
+    let mistakes = [Mistake::SilenceVouches, Mistake::UnknownWritesSucceed];
+    check(Release::CURRENT, &mistakes, async |world| {
+        let (primary, [one, other]) = world.all_hold_the_first().await?;
+        world.network.set_fault(primary, ALONE);
+        world.steps_to_a_primary(&[one, other]).await;
+        let next = if world.node(one).proxy.is_holder() { one } else { other };
+        world.writes_past(next, primary).await
+    });
+}
+
+/// Both write the lease during the stall, and give up. Either write may land first when it ends.
+#[test]
+fn a_replica_that_is_cut_off_in_a_stall_and_its_primary_never_both_serve() {
+    check(Release::CURRENT, &[Mistake::SilenceVouches], async |world| {
+        let (primary, [cut, _]) = world.all_hold_the_first().await?;
+        world.network.set_fault(cut, Fault { peers: Some(Cut::Hangs), lease: false });
+        sleep(STEP * world.one_of(&[0, 3, 6, 7])).await;
+        world.network.api.stall(SECOND * world.one_of(&[2, 5]));
+        if world.one_of(&[true, false]) {
+            world.network.set_fault(primary, Fault { peers: None, lease: true });
+        }
+        match world.one_of(&[true, false]) {
+            true => world.writes_past(cut, primary).await,
+            false => world.writes_past(primary, cut).await,
+        }
+    });
+}
+
+#[test]
+fn a_restarted_replica_does_not_take_over_on_the_promise_that_it_has_forgotten() {
+    check(Release::CURRENT, &[Mistake::NamesAreProcesses], async |world| {
+        let (primary, [restarted, _]) = world.all_hold_the_first().await?;
+        world.network.set_fault(primary, ALONE);
+        world.node(restarted).kill().await;
+        world.start(restarted, Release::Current);
+        world.writes_past(restarted, primary).await
+    });
+}
+
+#[test]
+fn a_node_that_is_not_listed_waits_out_the_lease() {
+    check(Release::CURRENT, &[Mistake::NobodyWaitsOutTheLease], async |world| {
+        let (primary, [cut, _]) = world.all_hold_the_first().await?;
+        world.network.set_fault(cut, Fault { peers: Some(Cut::Hangs), lease: false });
+        sleep(SECOND).await;
+        world.network.set_fault(primary, Fault { peers: None, lease: true });
+        world.writes_past(cut, primary).await
+    });
+}
+
+#[test]
+fn a_deleted_lease_is_not_taken_while_its_holder_may_serve() {
+    check(Release::CURRENT, &[Mistake::BlankLeasesAreFree], async |world| {
+        let (primary, [cut, other]) = world.all_hold_the_first().await?;
+        world.node(other).kill().await;
+        world.network.set_fault(cut, Fault { peers: Some(Cut::Refuses), lease: false });
+        sleep(SECOND * 2).await;
+        world.network.set_fault(primary, Fault { peers: None, lease: true });
+        world.network.api.delete(world.one_of(&[true, false]));
+        world.writes_past(cut, primary).await
+    });
+}
+
+/// An upgrade that has stopped halfway. The old node takes any lease that is two seconds old.
+#[test]
+fn a_node_of_release_0_3_that_is_cut_off_does_not_take_over_from_a_primary_that_serves() {
+    check(Release::FORMER, &[Mistake::EveryPeerIsCurrent], async |world| {
+        let (upgraded, [old, other]) = world.all_hold_the_first().await?;
+        world.network.set_fault(old, Fault { peers: None, lease: true });
+        for name in [other, upgraded] {
+            world.node(name).kill().await;
+        }
+        world.start(upgraded, Release::Current);
+        world.steps_to_a_primary(&[upgraded]).await;
+        world.start(other, Release::Current);
+        // The doubt about the peer that was never started ends.
+        sleep(SECOND * 65).await;
+        world.puts(upgraded, 1).await;
+        let cut = world.one_of(&[Cut::Hangs, Cut::Refuses]);
+        world.network.set_fault(old, Fault { peers: Some(cut), lease: false });
+        sleep(SECOND * world.one_of(&[0, 3])).await;
+        world.network.set_fault(upgraded, Fault { peers: None, lease: true });
+        world.writes_past(old, upgraded).await
+    });
+}
+
+/// A rollback: the network does not let the new pod through yet.
+#[test]
+fn a_node_that_comes_back_as_release_0_3_does_not_take_over_from_a_primary_that_serves() {
+    check(Release::CURRENT, &[Mistake::EveryPeerIsCurrent], async |world| {
+        let (primary, [replaced, _]) = world.all_hold_the_first().await?;
+        world.node(replaced).stop().await;
+        // If the goodbye was lost, the primary cannot know.
+        let cluster = world.node(primary).proxy.cluster.clone().unwrap();
+        if cluster.may_run(replaced) {
+            return Ok(());
+        }
+        world.network.set_fault(replaced, Fault { peers: Some(Cut::Hangs), lease: false });
+        world.start(replaced, Release::Former);
+        sleep(SECOND * world.one_of(&[1, 5])).await;
+        world.network.set_fault(primary, Fault { peers: None, lease: true });
+        world.writes_past(replaced, primary).await
+    });
+}
+
+#[test]
+fn a_minute_after_an_upgrade_the_lease_is_written_seldom() {
+    let writes = (0..5).map(|seed| {
+        play_with(seed, None, Release::FORMER, async |world| {
+            world.all_hold_the_first().await?;
+            for name in NAMES {
+                world.node(name).stop().await;
+                world.start(name, Release::Current);
+                sleep(SECOND * 3).await;
+            }
+            sleep(SECOND * 70).await;
+            let before = world.network.api.writes();
+            sleep(SECOND * 10).await;
+            Ok(world.network.api.writes() - before)
+        })
+    });
+    let seldom = writes.filter(|writes| *writes.as_ref().unwrap() <= 4).count();
+    assert!(seldom >= 4, "{seldom} of 5");
+}
+
+#[test]
+fn a_fixed_primary_waits_for_the_leases_of_the_process_before_it() {
+    let steps = play(0, None, async |world| {
+        for name in NAMES {
+            world.network.set_fault(name, ALONE);
+        }
+        let cluster = world.node("a").proxy.cluster.clone().unwrap();
+        tokio::select! {
+            biased;
+            () = cluster.accept_fixed("a".to_owned()) => Err("it has stopped".to_owned()),
+            steps = world.steps_to_a_primary(&["a"]) => Ok(steps),
+        }
+    });
+    assert!(matches!(steps, Ok(11 | 12)), "{steps:?}");
+}

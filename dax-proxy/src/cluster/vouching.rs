@@ -1,0 +1,118 @@
+//! What nodes ask each other for the election: whether a replica vouches, which release a peer runs, and who holds a blank lease.
+
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::future::join_all;
+use futures::stream::FuturesUnordered;
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+use tracing::info;
+
+use super::election::{Probe, ROUND, View, Voucher};
+use super::message::{Greeting, Hello, Vouch};
+use super::peer::Peer;
+use super::transport::{PeerError, call};
+use super::{Cluster, PATIENCE};
+
+/// How long the holder waits for a promise. So at most four questions to a replica are under way.
+const VOUCH_PATIENCE: Duration = Duration::from_secs(1);
+/// Pause between two questions to a doubted peer.
+const PROBE_PAUSE: Duration = Duration::from_millis(500);
+
+impl Cluster {
+    /// Asks the replicas for their promises while this node holds the lease. It never ends.
+    ///
+    /// A question does not wait for the one before it, so one lost message costs no hits.
+    pub(super) async fn gather_promises(&self) {
+        let mut questions = FuturesUnordered::new();
+        let mut rounds = interval(ROUND);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                biased;
+                Some(()) = questions.next() => {}
+                now = rounds.tick() => {
+                    let peers = self.peers.iter();
+                    let asked = peers.filter(|peer| self.sessions.wants_promise(&peer.name, now));
+                    questions.extend(asked.map(|peer| self.ask_to_vouch(peer)));
+                }
+            }
+        }
+    }
+
+    /// Asks the doubted peers for their release. It never ends. Replicas ask too, because each may become the primary.
+    pub(super) async fn probe_doubted(&self) {
+        let mut before = Default::default();
+        loop {
+            let doubted = self.sessions.with_mandate(|mandate| mandate.doubted());
+            if doubted != before && self.is_holder() {
+                match doubted.is_empty() {
+                    true => info!("no peer can run release 0.3: hits outlast a slow API server"),
+                    false => {
+                        info!(?doubted, "peers may run release 0.3: hits need a fast API server")
+                    }
+                }
+                before = doubted.clone();
+            }
+            let peers = self.peers.iter().filter(|peer| doubted.contains(&peer.name));
+            join_all(peers.map(|peer| self.probe(peer))).await;
+            sleep(PROBE_PAUSE).await;
+        }
+    }
+
+    /// Whether every peer says that it does not hold the lease, or does not exist.
+    pub(super) async fn no_peer_holds(&self) -> bool {
+        let answers = self.ask_all(&Hello).await;
+        // One of them may be the next holder, and its name may not resolve by then.
+        let answered = self.peers.iter().zip(&answers).filter(|(_, answer)| answer.is_ok());
+        self.heard_of(answered.map(|(peer, _)| &peer.name));
+        self.peers.iter().zip(answers).all(|(peer, answer)| match answer {
+            Ok(greeting) => !greeting.may_hold,
+            Err(PeerError::Absent) => !self.may_run(&peer.name),
+            Err(PeerError::Refused | PeerError::Silent) => false,
+        })
+    }
+
+    /// A replica vouches only for the holder that it knows. Otherwise a deposed one could keep it from taking over.
+    pub(super) fn answer_vouch(&self, vouch: &Vouch) -> Option<u64> {
+        let is_known =
+            matches!(&*self.view.lock(), View::Other { holder, .. } if *holder == vouch.holder);
+        is_known.then(|| self.candidate.lock().vouch(Instant::now()))
+    }
+
+    pub(super) fn answer_hello(&self) -> Greeting {
+        let may_hold = self.candidate.lock().may_hold();
+        Greeting {
+            is_stopping: self.tasks.token().is_cancelled(),
+            is_holder: self.is_holder(),
+            may_hold,
+        }
+    }
+
+    /// Whether a node of that name may belong to the cluster.
+    pub(super) fn is_peer(&self, name: &str) -> bool {
+        self.peers.iter().any(|peer| peer.name == name)
+    }
+
+    async fn ask_to_vouch(&self, peer: &Peer) {
+        let (vouch, asked) = (Vouch { holder: self.me.name.clone() }, Instant::now());
+        if let Ok(Some(token)) = call(self.transport.as_ref(), peer, &vouch, VOUCH_PATIENCE).await {
+            let voucher = Voucher { name: peer.name.clone(), token };
+            self.sessions.with_mandate(|mandate| mandate.vouched(voucher, asked));
+        }
+    }
+
+    async fn probe(&self, peer: &Peer) {
+        let asked = Instant::now();
+        let probe = match call(self.transport.as_ref(), peer, &Hello, PATIENCE).await {
+            Ok(Greeting { is_stopping: false, .. }) => Probe::Current,
+            // A name server may have forgotten a replica that runs.
+            Err(PeerError::Absent) if !self.sessions.in_sync().0.contains(&peer.name) => {
+                Probe::Absent
+            }
+            Ok(_) | Err(_) => Probe::Unclear,
+        };
+        let now = Instant::now();
+        self.sessions.with_mandate(|mandate| mandate.probed(&peer.name, probe, asked, now));
+    }
+}
