@@ -3,11 +3,12 @@
 import base64
 import json
 import os
+import signal
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from copy import deepcopy
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
@@ -15,7 +16,20 @@ from urllib.parse import urlencode
 import botocore.session
 import pytest
 from access_requests import SECRET, every_operation, filled_table, limited_requests, limited_rights
-from access_support import ACCOUNT, DENIED, REGION, Caller, Json, allow, code, eventually, policy, strings, unique
+from access_support import (
+    ACCOUNT,
+    DENIED,
+    REGION,
+    Caller,
+    Json,
+    allow,
+    code,
+    definition,
+    eventually,
+    policy,
+    strings,
+    unique,
+)
 from amazondax import AmazonDaxClient
 from botocore import xform_name
 from botocore.exceptions import ClientError
@@ -26,6 +40,7 @@ from test_api_tls import issue
 from test_encryption import started, under, with_vault
 
 ONLY_MINE = {"ForAllValues:StringEquals": {"dynamodb:LeadingKeys": "mine"}}
+MISSING = "ResourceNotFoundException"
 CACHED_READS = ("GetItem", "BatchGetItem", "Query", "Scan")
 WRITES = ("PutItem", "UpdateItem", "DeleteItem", "BatchWriteItem", "TransactWriteItems")
 NATIVE_OPERATIONS = (*CACHED_READS, *WRITES, "TransactGetItems")
@@ -37,6 +52,7 @@ class Site:
 
     folder: Path
     stack: ExitStack
+    running: dict[str, Any] = field(default_factory=dict)
 
     def start(self, program: str, name: str, *flags: str, port: int | None = None) -> str:
         free, ops = conformance.free_ports(2)
@@ -44,8 +60,17 @@ class Site:
         home.mkdir(exist_ok=True)
         command = [os.environ[program], *flags, f"--listen={address}", f"--ops-listen=127.0.0.1:{ops}"]
         command += [f"--data-dir={home / 'data'}"]
-        self.stack.callback(conformance.Running(["env", "-i", *command], ops, home / "log").stop)
+        self.running[name] = conformance.Running(["env", "-i", *command], ops, home / "log")
+        self.stack.callback(self.running[name].stop)
         return f"http://{address}"
+
+    @contextmanager
+    def paused(self, *names: str) -> Iterator[None]:
+        with ExitStack() as stack:
+            for name in names:
+                self.running[name].process.send_signal(signal.SIGSTOP)
+                stack.callback(self.running[name].process.send_signal, signal.SIGCONT)
+            yield
 
     def cache(self, name: str, store: Caller, *flags: str, port: int | None = None) -> str:
         own = [f"--upstream={store.url}", f"--credentials-file={self.folder / 'keys.json'}", *key_flags(store)]
@@ -230,6 +255,64 @@ def test_withdrawn_rights_end_hits_pages_and_writes(site: Site, admin: Caller, t
     for operation in ("GetItem", "DeleteItem"):
         assert code(user.call(operation, requests[operation], {"x-amz-stator-caller": "self"})), operation
     assert admin.must("GetItem", **item(table, "theirs"))["Item"]["shown"] == {"S": SECRET}
+
+
+@pytest.mark.parametrize("door", ["node", "replica", "sidecar", "filled sidecar"])
+@pytest.mark.parametrize("deletion", ["seen", "missed"])
+def test_a_table_that_is_made_again_shows_nothing_of_the_one_before(
+    site: Site, admin: Caller, door: str, deletion: str
+) -> None:
+    """Rules are found by name. Those of blue's new table once opened the entries of red's deleted one."""
+
+    def create(team: str) -> None:
+        admin.must("CreateTable", **definition(name), Tags=[{"Key": "team", "Value": team}])
+        eventually(lambda: admin.must("DescribeTable", TableName=name)["Table"]["TableStatus"] == "ACTIVE")
+        put(admin, table, "mine", f"of {team}")
+
+    name, first, second = unique("table"), unique("cache"), unique("cache")
+    table, key = {"TableName": name}, strings(pk="mine")
+    peers = [f"127.0.0.1:{port}" for port in conformance.free_ports(2)]
+    flags = [f"--peers=a={peers[0]},b={peers[1]}", "--insecure-peers"]
+    url = site.cache(first, admin, "--node-name=a", f"--peer-listen={peers[0]}", *flags)
+    other = site.cache(second, admin, "--node-name=b", f"--peer-listen={peers[1]}", *flags)
+    create("red")
+    blue = admin.new_user(allow("dynamodb:*", Condition={"StringEquals": {"aws:ResourceTag/team": "blue"}}))
+    red = admin.at(other if door == "replica" else url)
+    blue = blue.at(red.url)
+    if door == "sidecar":
+        blue = blue.at(site.sidecar(unique("pod"), url, *key_flags(blue)))
+    elif door == "filled sidecar":
+        # The sidecar itself holds the old items, and a permit for their table.
+        user = admin.new_user(allow("dynamodb:*"))
+        red = blue = user.at(site.sidecar(unique("pod"), url, *key_flags(user)))
+    query = {"KeyConditionExpression": "pk = :k", "ExpressionAttributeValues": {":k": key["pk"]}}
+    requests: dict[str, Json] = {
+        "get_item": item(table),
+        "batch_get_item": {"RequestItems": {name: {"Keys": [key]}}},
+        "query": table | query,
+        "scan": table,
+    }
+    for method, request in requests.items():
+        becomes_hit(getattr(red.client("dynamodb"), method), request, "of red")
+
+    with site.paused(*([first, second] if deletion == "missed" else [])):
+        # This change answers the polls that are under way, so no snapshot lacks the table.
+        admin.new_user()
+        admin.must("DeleteTable", TableName=name)
+        eventually(lambda: code(admin.call("DescribeTable", table)))
+        create("blue")
+    # A cache that knows this user has a snapshot with the new table.
+    witness = admin.new_user(allow("dynamodb:GetItem"))
+    absent = {"TableName": "none", "Key": key}
+    eventually(lambda: all(code(witness.at(node).call("GetItem", absent)) == MISSING for node in (url, other)))
+    if red is blue:
+        eventually(lambda: "of blue" in json.dumps(blue.call("GetItem", item(table))), seconds=10)
+    with native(blue) as dax:
+        for client in (dax, blue.client("dynamodb")):
+            for method, request in requests.items():
+                assert "of blue" in json.dumps(getattr(client, method)(**deepcopy(request))), method
+    for method, request in requests.items():
+        becomes_hit(getattr(blue.client("dynamodb"), method), request, "of blue")
 
 
 def test_iam_and_sts_calls_never_get_the_rights_of_the_cache(site: Site, admin: Caller, tmp_path: Path) -> None:

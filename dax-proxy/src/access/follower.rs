@@ -135,9 +135,10 @@ impl SnapshotFollower {
         if json.is_empty() {
             return known.ok_or(FeedError::NoAnswer);
         }
-        let region = self.region.clone();
-        let parsed =
-            self.tasks.spawn_blocking("parse snapshot", move || View::parse(&json, &region));
+        let (region, received) = (self.region.clone(), Instant::now());
+        let parsed = self
+            .tasks
+            .spawn_blocking("parse snapshot", move || View::parse(&json, &region, received));
         parsed.await.ok().flatten().map(Arc::new).ok_or(FeedError::NoAnswer)
     }
 
@@ -151,10 +152,7 @@ impl SnapshotFollower {
         if before.is_none() {
             info!("the cache enforces the store's policies");
         }
-        let was_open = |name: &&String| {
-            before.as_ref().is_none_or(|before| !before.closed_tables.contains(*name))
-        };
-        for name in view.closed_tables.iter().filter(was_open) {
+        for name in view.outdated_tables(before.as_deref()) {
             self.tables.forget(name);
             self.tables.forget(&format!("{}{name}", view.arn_prefix));
         }

@@ -154,7 +154,9 @@ mod tests {
         snapshot.tables =
             ["open", "closed"].map(|name| (name.to_owned(), TableRules::default())).into();
         snapshot.closed_tables.insert("closed".to_owned());
-        let view = Arc::new(View::parse(&serde_json::to_vec(&snapshot).unwrap(), "here").unwrap());
+        let view = Arc::new(
+            View::parse(&serde_json::to_vec(&snapshot).unwrap(), "here", Instant::now()).unwrap(),
+        );
         Policies::new(
             State::Enforced { view, confirmed: Instant::now() },
             Arc::new(SystemWallClock),

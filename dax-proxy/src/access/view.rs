@@ -14,6 +14,7 @@ use stator_model::operations::{
 };
 use stator_model::{ApiError, Operation, PrimaryKey};
 use stator_policy::KeyKind;
+use tokio::time::Instant;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::sidecar::Scope;
@@ -47,11 +48,13 @@ const REQUEST_KEYS: [KeyKind; 7] = [
 
 pub(crate) struct View {
     pub(crate) digest: String,
+    /// When it arrived. Its rules apply only to a table that has had its name since: see [`crate::upstream::Tables::confirm`].
+    pub(crate) received: Instant,
     /// Whether any table is closed or has a resource policy.
     pub(crate) limits_administrators: bool,
     pub(crate) is_encrypted: bool,
     pub(super) keys: KeyDirectory,
-    pub(super) closed_tables: BTreeSet<String>,
+    closed_tables: BTreeSet<String>,
     pub(super) arn_prefix: String,
     tables: BTreeMap<String, TableRules>,
     region: String,
@@ -69,7 +72,7 @@ pub(crate) struct Decider {
 }
 
 impl View {
-    pub(super) fn parse(json: &[u8], region: &str) -> Option<Self> {
+    pub(super) fn parse(json: &[u8], region: &str, received: Instant) -> Option<Self> {
         let snapshot: Snapshot = serde_json::from_slice(json).ok()?;
         let keys = KeyDirectory::new(snapshot.directory()?);
         let Snapshot { account_id, tables, closed_tables, is_encrypted, .. } = snapshot;
@@ -88,6 +91,7 @@ impl View {
             region: region.to_owned(),
             policies_hash: hash(false)?,
             tags_hash: hash(true)?,
+            received,
             is_encrypted,
             keys,
             closed_tables,
@@ -97,6 +101,19 @@ impl View {
 
     pub(super) fn has_policies(&self) -> bool {
         self.limits_administrators || self.keys.directory.rows().next().is_some()
+    }
+
+    /// The names whose entries must go when this view follows `before`: the table is newly closed, or is gone.
+    ///
+    /// A table that has lost its resource policy counts too. It may be another one, and administrators now read it unchecked.
+    pub(super) fn outdated_tables<'v>(&'v self, before: Option<&'v Self>) -> Vec<&'v String> {
+        let Some(before) = before else { return self.closed_tables.iter().collect() };
+        let gone = before.tables.iter().filter(|(name, old)| {
+            let new = self.tables.get(*name);
+            new.is_none_or(|new| old.own.policy.is_some() && new.own.policy.is_none())
+        });
+        let closed = self.closed_tables.difference(&before.closed_tables);
+        closed.chain(gone.map(|(name, _)| name)).collect()
     }
 
     /// `given` is a table's name or ARN.

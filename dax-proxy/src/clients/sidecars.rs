@@ -18,6 +18,7 @@ use stator_model::{ApiError, Item, KeySchema, Operation, PrimaryKey, memcomparab
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 use tracing::debug;
+use uuid::Uuid;
 
 use super::Clients;
 use crate::access::Decider;
@@ -139,15 +140,7 @@ pub(super) async fn answer_question(
     call: Call,
 ) -> Result<Answer, Answer> {
     let json = match question {
-        Question::Permit => {
-            let decider = proxy
-                .decider(&call.sender)
-                .ok_or_else(|| ApiError::unavailable("This node has no policies."))?;
-            json!(Permit {
-                snapshot: decider.view.digest.clone(),
-                scope: decider.permit(call.operation, &call.body)
-            })
-        }
+        Question::Permit => json!(permit(proxy, &call).await?),
         Question::Schema => {
             let name = table_name(&Members::parse(&call.body).map_err(malformed)?)?;
             proxy.authorize_schema(&call.sender, Operation::DescribeTable, &name).await?;
@@ -159,11 +152,36 @@ pub(super) async fn answer_question(
                     json!({"AttributeName": key.name, "AttributeType": key.scalar_type.as_str()}),
                 );
             }
-            let id = uuid::Uuid::from_bytes(*table.handle.id().as_bytes());
+            let id = Uuid::from_bytes(*table.handle.id().as_bytes());
             json!({"Table": {"TableId": id, "KeySchema": schema, "AttributeDefinitions": definitions}})
         }
     };
     Ok(Answer::ok(json.to_string(), CacheOutcome::Bypass))
+}
+
+/// Decides a read for a sidecar, and names the tables for which the decision holds.
+async fn permit(proxy: &Proxy, call: &Call) -> Result<Permit, Answer> {
+    let decider = proxy.decider(&call.sender);
+    let decider = decider.ok_or_else(|| ApiError::unavailable("This node has no policies."))?;
+    let scope = decider.permit(call.operation, &call.body);
+    let mut permit =
+        Permit { snapshot: decider.view.digest.clone(), scope, tables: BTreeMap::new() };
+    if scope.is_none() {
+        return Ok(permit);
+    }
+    let members = Members::parse(&call.body).map_err(malformed)?;
+    let names: Vec<String> = match members.get("RequestItems") {
+        Some(by_table) if call.operation == Operation::BatchGetItem => {
+            let by_table = Members::parse(by_table.as_bytes()).map_err(malformed)?;
+            by_table.iter().map(|(name, _)| name.to_owned()).collect()
+        }
+        _ => vec![table_name(&members)?.into_owned()],
+    };
+    let given: Vec<&str> = names.iter().map(String::as_str).collect();
+    let ids = proxy.confirm_tables(&decider.view, &given).await?;
+    let ids = ids.iter().map(|id| Uuid::from_bytes(*id.as_bytes()));
+    permit.tables = names.into_iter().zip(ids).collect();
+    Ok(permit)
 }
 
 /// Removes the changes of items that the sidecar may not read whole. If the node cannot tell, it reports the table instead.
@@ -176,7 +194,8 @@ async fn visible(
     let mut tables = BTreeMap::new();
     for name in names {
         if decider.view.table(name).is_some()
-            && let Ok(table) = proxy.known_table(name, Instant::now()).await
+            && proxy.known_table(name, Instant::now()).await.is_ok()
+            && let Some(table) = proxy.tables.confirm(name, decider.view.received).await
         {
             tables.insert(*table.handle.id().as_bytes(), (name, table));
         }

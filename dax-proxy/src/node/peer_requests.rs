@@ -86,6 +86,10 @@ impl PeerHandler for PeerRequests {
             if !proxy.is_holder() {
                 return TableIdentity::Unknown;
             }
+            if let Some(view) = proxy.policies.view() {
+                // Otherwise a replica that has found the name to mean another table would be told the old one again.
+                proxy.tables.confirm(&name, view.received).await;
+            }
             match proxy.tables.get(&name, Instant::now()).await {
                 Ok(table) => {
                     let schema = &table.key_schema;

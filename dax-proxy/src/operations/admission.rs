@@ -5,8 +5,9 @@ use stator_policy::KeyKind;
 use tokio::time::Instant;
 
 use super::{Call, Proxy, handling};
-use crate::access::{Decider, Sender};
+use crate::access::{Decider, Sender, View};
 use crate::answer::Answer;
+use crate::cache::TableId;
 use crate::sidecar::Read;
 use crate::wire::Members;
 
@@ -21,15 +22,14 @@ impl Proxy {
         let operation = Operation::GetItem;
         self.exempts(sender, &[table])
             || match (sender, &self.feed_reader) {
-                (Sender::Pod { key, .. }, Some(feed)) => feed.permits.cover_tables(&Read {
-                    key,
-                    operation,
-                    tables: &[table],
-                    index: None,
+                (Sender::Pod { key, .. }, Some(feed)) => feed.permits.cover_tables(
+                    &Read { key, operation, tables: &[table], index: None },
+                    &self.tables,
+                ),
+                _ => self.decider(sender).is_some_and(|decider| {
+                    decider.allows_item(operation, table, item)
+                        && self.tables.is_confirmed(table, decider.view.received)
                 }),
-                _ => self
-                    .decider(sender)
-                    .is_some_and(|decider| decider.allows_item(operation, table, item)),
             }
     }
 
@@ -69,8 +69,32 @@ impl Proxy {
         let decision = self
             .decider(sender)
             .ok_or_else(no_rights)
-            .and_then(|decider| decider.check_schema(operation, table));
-        decision.map_err(|refusal| self.auditor.refuse(sender, operation.as_str(), &refusal))
+            .and_then(|decider| decider.check_schema(operation, table).map(|()| decider.view));
+        let view = decision
+            .map_err(|refusal| self.auditor.refuse(sender, operation.as_str(), &refusal))?;
+        // Without a known table, the caller gets the store's own answer.
+        let confirmed = Box::pin(self.tables.confirm(table, view.received)).await;
+        if confirmed.is_none() && self.tables.id_of(table).is_some() {
+            return Err(unconfirmed().into());
+        }
+        Ok(())
+    }
+
+    /// The ids of the tables to which the rules of `view` apply, by name.
+    ///
+    /// # Errors
+    /// A table does not exist, or the store does not say which one has its name.
+    pub(crate) async fn confirm_tables(
+        &self,
+        view: &View,
+        names: &[&str],
+    ) -> Result<Vec<TableId>, ApiError> {
+        let mut ids = Vec::new();
+        for name in names {
+            let table = self.tables.confirm(name, view.received).await;
+            ids.push(table.ok_or_else(unconfirmed)?.handle.id());
+        }
+        Ok(ids)
     }
 
     /// Calls about attribute lists name no table, so a right to any table is enough.
@@ -118,11 +142,16 @@ impl Proxy {
         if let (Sender::Pod { key, .. }, Some(feed)) = (sender, &self.feed_reader) {
             let read = Read { key, operation: *operation, tables, index };
             return feed.may_hit(Instant::now())
-                && feed.permits.cover(&read, body, sender, &self.upstream).await;
+                && feed.permits.cover(&read, body, sender, &self.upstream, &self.tables).await;
         }
         self.wait_for_rules(tables).await;
-        self.exempts(sender, tables)
-            || self.decider(sender).is_some_and(|decider| decider.allows_read(*operation, body))
+        if self.exempts(sender, tables) {
+            return true;
+        }
+        match self.decider(sender).filter(|decider| decider.allows_read(*operation, body)) {
+            Some(decider) => self.confirm_tables(&decider.view, tables).await.is_ok(),
+            None => false,
+        }
     }
 
     /// The snapshot may lack a table that was created a moment ago.
@@ -137,6 +166,10 @@ impl Proxy {
             self.policies.catch_up(|view| view.table(name).is_some()).await;
         }
     }
+}
+
+fn unconfirmed() -> ApiError {
+    ApiError::unavailable("The cache cannot find out which table has that name.")
 }
 
 fn no_rights() -> ApiError {

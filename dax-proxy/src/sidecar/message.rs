@@ -3,8 +3,11 @@
 //!
 //! The bodies have the same form as the messages between cache nodes ([`crate::message`], `docs/internals/formats.md`).
 
+use std::collections::BTreeMap;
+
 use http::{HeaderMap, HeaderName, HeaderValue};
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::cache::{CachedItem, TableId};
@@ -35,6 +38,9 @@ pub(crate) struct Permit {
     pub(crate) snapshot: String,
     /// `None`: the sidecar must pass this request on.
     pub(crate) scope: Option<Scope>,
+    /// The tables for which it holds, by the names in the request. A node of release 0.3 names none.
+    #[serde(default)]
+    pub(crate) tables: BTreeMap<String, Uuid>,
 }
 
 /// The reads with the same key that a sidecar may serve.

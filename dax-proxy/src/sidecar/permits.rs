@@ -1,6 +1,9 @@
 //! A sidecar's cache of the nodes' decisions about reads. It is cleared when the feed reports another snapshot.
+//!
+//! A decision is about the tables whose ids the node has named, and not about earlier or later ones of the same names.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
@@ -9,7 +12,8 @@ use stator_model::Operation;
 
 use super::message::{Permit, Question, Scope};
 use crate::access::Sender;
-use crate::upstream::{SigningKey, Upstream};
+use crate::cache::TableId;
+use crate::upstream::{SigningKey, Tables, Upstream};
 
 /// About 4 MB. A full map is emptied.
 const DECISIONS_MAX: usize = 131_072;
@@ -24,6 +28,18 @@ struct Decisions {
     /// `None` if the feed reports no policy that could limit this sidecar.
     snapshot: Option<String>,
     is_allowed: BTreeMap<Fingerprint, bool>,
+    /// The tables of the reads that are allowed, by name.
+    ids: BTreeMap<String, TableId>,
+}
+
+impl Decisions {
+    /// The decision with that fingerprint. `None`: there is none for the tables that the sidecar knows under the read's names.
+    fn get(&self, fingerprint: Fingerprint, read: &Read<'_>, tables: &Tables) -> Option<bool> {
+        let is_same =
+            |name: &&str| self.ids.get(*name).is_none_or(|id| tables.id_of(name) == Some(*id));
+        let is_allowed = *self.is_allowed.get(&fingerprint)?;
+        (!is_allowed || read.tables.iter().all(is_same)).then_some(is_allowed)
+    }
 }
 
 /// What a read addresses, and with which key.
@@ -46,8 +62,8 @@ impl Permits {
         !key.is_issued && self.0.read().snapshot.is_none()
     }
 
-    pub(crate) fn cover_tables(&self, read: &Read<'_>) -> bool {
-        self.0.read().is_allowed.get(&read.fingerprint(&[])) == Some(&true)
+    pub(crate) fn cover_tables(&self, read: &Read<'_>, tables: &Tables) -> bool {
+        self.0.read().get(read.fingerprint(&[]), read, tables) == Some(true)
     }
 
     /// Asks a node, unless the decision is known.
@@ -57,15 +73,16 @@ impl Permits {
         body: &Bytes,
         sender: &Sender,
         upstream: &Upstream,
+        tables: &Arc<Tables>,
     ) -> bool {
-        if self.cover_tables(read) {
+        if self.cover_tables(read, tables) {
             return true;
         }
         let request = read.fingerprint(body);
         let snapshot = {
             let decisions = self.0.read();
-            match (decisions.is_allowed.get(&request), &decisions.snapshot) {
-                (Some(is_allowed), _) => return *is_allowed,
+            match (decisions.get(request, read, tables), &decisions.snapshot) {
+                (Some(is_allowed), _) => return is_allowed,
                 (None, Some(snapshot)) => snapshot.clone(),
                 (None, None) => return false,
             }
@@ -79,12 +96,24 @@ impl Permits {
         for sender in senders {
             questions.push(upstream.ask(sender, Question::Permit, read.operation, body.clone()));
         }
-        let mut scope = Some(Scope::Tables);
+        let (mut scope, mut ids) = (Some(Scope::Tables), BTreeMap::new());
         for answer in futures::future::join_all(questions).await {
             match answer.ok().and_then(|answer| serde_json::from_slice::<Permit>(&answer.body).ok())
             {
-                Some(permit) if permit.snapshot == snapshot => scope = scope.min(permit.scope),
+                Some(permit) if permit.snapshot == snapshot => {
+                    scope = scope.min(permit.scope);
+                    let named = permit.tables.into_iter();
+                    ids.extend(
+                        named.map(|(name, id)| (name, TableId::from_bytes(id.into_bytes()))),
+                    );
+                }
                 _ => return false,
+            }
+        }
+        ids.retain(|name, _| scope.is_some() && read.tables.contains(&name.as_str()));
+        for (name, id) in &ids {
+            if tables.get_with_id(name, *id).await.is_none() {
+                return false;
             }
         }
         let mut decisions = self.0.write();
@@ -93,7 +122,9 @@ impl Permits {
         }
         if decisions.is_allowed.len() >= DECISIONS_MAX {
             decisions.is_allowed.clear();
+            decisions.ids.clear();
         }
+        decisions.ids.extend(ids);
         let covered = if scope == Some(Scope::Tables) { read.fingerprint(&[]) } else { request };
         decisions.is_allowed.insert(covered, scope.is_some());
         scope.is_some()

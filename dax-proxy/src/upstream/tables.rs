@@ -6,7 +6,10 @@
 //!
 //! **Two identities under one name.** While requests that use the old identity are in flight, their fences are on other
 //! keys than those of the new one. Until they have ended, nothing of the new table is stored: [`Table::may_store`].
+//!
+//! **Rules name tables, and entries belong to ids.** [`confirmation`] ties the two together.
 
+mod confirmation;
 mod describe;
 #[cfg(test)]
 mod tests;
@@ -133,6 +136,8 @@ struct SlotState {
     previous: Vec<Weak<Table>>,
     /// The table that the store has last named.
     last: Option<TableId>,
+    /// The table that the store itself has last named, and when it was asked. A primary's answer may be older.
+    confirmed: Option<(TableId, Instant)>,
     /// How often the name was forgotten. An answer to an earlier question is not kept.
     forgotten: u64,
 }
@@ -348,7 +353,7 @@ impl Tables {
         let mut attempts = DESCRIBE_ATTEMPTS;
         let (described, mut state, keeps) = loop {
             let before = slot.state.lock().forgotten;
-            let described = self.describe(name).await;
+            let described = self.describe(&slot, name).await;
             attempts -= 1;
             let state = slot.state.lock();
             // If the name was forgotten since the question was sent, the answer may be the table that was to be
@@ -438,12 +443,18 @@ impl Tables {
         Arc::clone(self.names.write().entry(name.to_owned()).or_default())
     }
 
-    async fn describe(&self, name: &str) -> Result<Described, TableError> {
+    async fn describe(&self, slot: &Slot, name: &str) -> Result<Described, TableError> {
         if let Some(peers) = &self.peers
             && let Some(described) = peers.identify(name.to_owned()).await
         {
             return described;
         }
+        self.describe_at_store(slot, name).await
+    }
+
+    /// The caller holds [`Slot::asking`].
+    async fn describe_at_store(&self, slot: &Slot, name: &str) -> Result<Described, TableError> {
+        let asked = Instant::now();
         let mut body = b"{\"TableName\":".to_vec();
         crate::wire::write_string(&mut body, name);
         body.push(b'}');
@@ -452,10 +463,10 @@ impl Tables {
             true => self.upstream.ask(&Sender::Itself, Question::Schema, operation, body).await,
             false => self.upstream.call_for_itself(operation, body).await,
         };
-        match answered {
-            Ok(answer) => Described::parse(&answer).ok_or(TableError::Refused(answer)),
-            Err(error) => Err(TableError::Unreachable(error)),
-        }
+        let answer = answered.map_err(TableError::Unreachable)?;
+        let described = Described::parse(&answer).ok_or(TableError::Refused(answer))?;
+        slot.state.lock().confirmed = Some((described.id, asked));
+        Ok(described)
     }
 }
 
