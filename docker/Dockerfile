@@ -1,9 +1,9 @@
 # syntax=docker/dockerfile:1
 # One image per program, built with Docker. `cargo xtask images` builds the same images without Docker.
-#   docker build -f docker/Dockerfile --target storage-node -t local/stator-storage-node:0.3.0 .
-#   docker build -f docker/Dockerfile --target dax-proxy    -t local/stator-dax-proxy:0.3.0 .
-#   docker build -f docker/Dockerfile --target operator     -t local/stator-operator:0.3.0 .
-#   docker build -f docker/Dockerfile --target dev          -t local/stator-dev:0.3.0 .
+#   docker build -f docker/Dockerfile --target storage-node -t local/stator-storage-node:0.4.0 .
+#   docker build -f docker/Dockerfile --target dax-proxy    -t local/stator-dax-proxy:0.4.0 .
+#   docker build -f docker/Dockerfile --target operator     -t local/stator-operator:0.4.0 .
+#   docker build -f docker/Dockerfile --target dev          -t local/stator-dev:0.4.0 .
 FROM rust:1.95-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends cmake && rm -rf /var/lib/apt/lists/*
 WORKDIR /source

@@ -113,6 +113,9 @@ pub struct RaiseFormatsArgs {
 pub struct ReplaceNodeArgs {
     /// Name of the node that has lost its volume, as in `--peers`.
     pub name: String,
+    /// Where the process with the empty volume runs, if that is a new machine. The node has this address from then on.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub address: Option<String>,
     /// The node to ask, and the key to sign with.
     #[command(flatten)]
     pub admin: AdminArgs,

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use clap::Parser;
 use stator_catalog::groups::{GROUPS_MAX, GROUPS_PER_NODE};
+use stator_core::options::{AfterClockJump, Upkeep};
 use stator_formats as formats;
 use stator_formats::FormatLevel;
 use stator_kit::clock::SystemWallClock;
@@ -202,7 +203,7 @@ fn dev(args: DevArgs) -> anyhow::Result<NodeOptions> {
         unsupported_settings: UnsupportedSettings::Store,
         index_wait: DEV_INDEX_WAIT,
         keys: Arc::new(keys.open()?),
-        upkeep: upkeep.upkeep(),
+        upkeep: Upkeep { after_clock_jump: AfterClockJump::Warn, ..upkeep.upkeep() },
         backups: backup_place,
         recovery_days: backups.recovery_days,
         backup_schedule: backups.schedule(),

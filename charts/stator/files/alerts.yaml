@@ -134,6 +134,23 @@ groups:
           description: >-
             The node hands its leaderships away, and deletes nothing because of its age.
             Set the clock right, and keep it so with NTP. stator_clock_ahead_seconds says by how much it is off.
+      - alert: StatorClockJumped
+        expr: stator_clock_jumped == 1
+        for: 70m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of storage node {{ $labels.instance }} has jumped forward by more than a day"
+          description: >-
+            Expiry and retention wait. Correct the clock if it is wrong. If it is right, run `stator trust-clock`.
+      - alert: StatorTimestampsInTheFuture
+        expr: stator_timestamps_ahead_seconds > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Storage node {{ $labels.instance }} leads groups whose timestamps lie in the future"
+          description: >-
+            A clock was ahead, or is behind now. Until the real time has caught up, tables can be restored only to the latest time
+            or to an earlier window. Check the clocks. `stator status` says how long it takes.
       # No node is left to report that groups have no leader.
       - alert: StatorAllNodesDown
         expr: max by (namespace, stator_cluster) (up{job="stator-storage"}) == 0

@@ -40,7 +40,7 @@ pub(crate) fn advice(error: &CallError, is_on_kubernetes: bool) -> Option<&'stat
         CallError::Unreachable { outage: Outage::NoConnection, .. } => {
             return Some(
                 "name a running node with --endpoint URL, or use --namespace for a cluster on Kubernetes. \
-                 For local use, start one with `storage-node dev`",
+                 In a cluster, ask another node. For local use, start one with `storage-node dev`",
             );
         }
         CallError::NotServed { path, .. } if path == "/" => {

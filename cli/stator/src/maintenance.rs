@@ -1,4 +1,4 @@
-//! `stator replace-node`, `remove-node`, `keep-node`, `scrub`, `raise-formats` and `backup-store`.
+//! `stator replace-node`, `remove-node`, `keep-node`, `scrub`, `trust-clock`, `raise-formats` and `backup-store`.
 
 use std::process::ExitCode;
 
@@ -19,14 +19,20 @@ pub(crate) async fn run(target: &Target, command: MaintenanceCommand) -> Result<
     let link = || Box::pin(target.link(Patience::Short));
     let stator = target.commands().stator;
     match command {
-        MaintenanceCommand::ReplaceNode { node } => {
+        MaintenanceCommand::ReplaceNode { node, address } => {
             let link = link().await?;
             require_node(&cluster_of(&link.admin).await?, &node)?;
-            let replaced = nodes::replace(&link.admin, &node).await?;
+            let replaced = nodes::replace(&link.admin, &node, address).await?;
             done(&format!(
                 "{replaced}. Stop no other node until `{stator} status` reports nothing wrong"
             ))
             .await
+        }
+        MaintenanceCommand::TrustClock => {
+            let now_millis = stator_client::maintenance::trust_clock(&link().await?.admin).await?;
+            let now = stator_model::operations::stream_label(now_millis);
+            done(&format!("the cluster trusts its time, {now} UTC; expiry and retention go on"))
+                .await
         }
         MaintenanceCommand::RemoveNode { node, no_wait } => {
             drain::run(target, DrainOptions { node, replicas: true, no_wait, cancel: false }).await

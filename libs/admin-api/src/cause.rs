@@ -15,6 +15,14 @@ pub enum NodeCause {
     ClockSkew,
     /// The node's storage has failed.
     StorageFailure,
+    /// The node hears leaders that it cannot call.
+    CutOff,
+    /// The node is a member, and has not opened its volume yet.
+    Starting,
+    /// The node does not open its volume, and asks for a repair.
+    Damaged,
+    /// The process at the node's address has the volume of another cluster.
+    OtherCluster,
     /// Any other cause, including those of later releases.
     #[serde(other)]
     Other,

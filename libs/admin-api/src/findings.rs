@@ -1,9 +1,16 @@
 //! What is wrong with a cluster, and what to do about it. The remedies are those of docs/how-to/troubleshoot.md.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod action;
+mod backups;
+mod groups;
+mod world;
+
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::action::Action;
+use self::groups::{needs_way_out, of_groups};
 use super::text::{counted, shell_word, size};
 use super::{ClusterStatus, NodeCause, NodeState, NodeStatus, Rollback};
 
@@ -29,12 +36,23 @@ pub struct Finding {
     pub what: String,
     /// What to do about it.
     pub remedy: String,
+    /// The remedy as a type. It is [`Action::Other`] from a release that does not report it.
+    #[serde(default)]
+    pub action: Action,
+}
+
+impl Finding {
+    /// The same finding with this action.
+    #[must_use]
+    pub fn with(self, action: Action) -> Self {
+        Self { action, ..self }
+    }
 }
 
 impl Severity {
     /// A finding of this severity.
     pub fn finding(self, what: impl Into<String>, remedy: impl Into<String>) -> Finding {
-        Finding { severity: self, what: what.into(), remedy: remedy.into() }
+        Finding { severity: self, what: what.into(), remedy: remedy.into(), action: Action::Other }
     }
 }
 
@@ -68,7 +86,7 @@ pub fn diagnose(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
     if cluster.cluster_id.is_empty() {
         return cluster.nodes.iter().map(outside).collect();
     }
-    if let Some(finding) = of_wrong_authority(cluster) {
+    if let Some(finding) = of_wrong_authority(cluster).or_else(|| world::of_cut_off(cluster)) {
         return vec![finding];
     }
     let mut found = Vec::new();
@@ -76,7 +94,7 @@ pub fn diagnose(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
         found.push(Severity::Error.finding(
             "volumes were rolled back, and the nodes cannot tell which state to continue from; nothing was erased",
             format!("start all nodes, and run: {} choose-state", commands.stator),
-        ));
+        ).with(Action::ChooseState { discard: false }));
     }
     found.extend(of_groups(cluster, commands));
     for node in &cluster.nodes {
@@ -86,15 +104,22 @@ pub fn diagnose(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
         found.extend(of_disk(node, commands));
         found.extend(of_data(node, commands));
     }
+    found.extend(world::of_strangers(cluster, commands));
+    found.extend(world::of_clocks(cluster, commands));
     found.extend(of_the_whole(cluster, commands));
     found.extend(cluster.encryption.iter().flat_map(super::EncryptionStatus::findings));
     found.sort_by_key(|finding| finding.severity);
     found
 }
 
-/// The node that was asked knows no cluster.
+/// The node that was asked has not opened its volume, or is in no cluster.
 fn outside(node: &NodeStatus) -> Finding {
     let reason = node.reason.as_deref().unwrap_or("it starts");
+    if node.cause == Some(NodeCause::Starting) {
+        let what = format!("{} is a member, but does not serve yet: {reason}", node.name);
+        let remedy = "wait, or ask another node for the state of the cluster";
+        return Severity::Error.finding(what, remedy).with(Action::Wait);
+    }
     let remedy = match node.state {
         NodeState::NotVoting => "ask another node: it knows the state of the cluster",
         _ if names_unknown_authority(reason) => {
@@ -130,98 +155,29 @@ fn names_unknown_authority(reason: &str) -> bool {
     reason.contains("UnknownIssuer") || reason.contains("BadSignature")
 }
 
-fn of_groups(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
-    let is_away = |name: &str| {
-        cluster.nodes.iter().filter(|node| node.name == name).any(|node| {
-            node.rollback.is_some()
-                || matches!(node.state, NodeState::Unreachable | NodeState::NotVoting)
-        })
-    };
-    let (led, leaderless): (Vec<_>, Vec<_>) =
-        cluster.groups.iter().partition(|group| group.leader.is_some());
-    let mut found = Vec::new();
-    if !leaderless.is_empty() {
-        let (mut needed, mut has_lost_majority) = (BTreeSet::new(), false);
-        for group in &leaderless {
-            let away = group.voters.iter().filter(|voter| is_away(&voter.name));
-            if away.clone().count() * 2 >= group.voters.len().max(1) {
-                has_lost_majority = true;
-                needed.extend(away.map(|voter| voter.name.as_str()));
-            }
-        }
-        let ids: Vec<String> = leaderless.iter().map(|group| group.group_id.to_string()).collect();
-        let what = format!(
-            "{} without a leader ({}): writes and strongly consistent reads fail there",
-            counted(ids.len(), "replica group"),
-            ids.join(", ")
-        );
-        let remedy = if cluster.needs_state_choice {
-            "choose a state first".to_owned()
-        } else if cluster.nodes.iter().any(|node| node.lacks_chosen_state) {
-            format!(
-                "only a node with the chosen state can lead; start all nodes. If a volume is lost, give up the writes that only it had: {} choose-state --discard",
-                commands.stator
-            )
-        } else if cluster.nodes.iter().any(|node| node.rollback == Some(Rollback::Unconfirmed)) {
-            "copied volumes wait for the other nodes; start them".to_owned()
-        } else if has_lost_majority {
-            let needed = Vec::from_iter(needed).join(" or ");
-            format!("a majority is missing: bring back {needed} with its volume")
-        } else {
-            "an election takes a few seconds. If this persists, check the network between the nodes"
-                .to_owned()
-        };
-        found.push(Severity::Error.finding(what, remedy));
-    }
-    let mut behind = BTreeMap::<&str, usize>::new();
-    for voter in led.iter().flat_map(|group| &group.voters) {
-        if !voter.caught_up && !is_away(&voter.name) {
-            *behind.entry(&voter.name).or_default() += 1;
-        }
-    }
-    found.extend(behind.into_iter().map(|(node, groups)| {
-        Severity::Warning.finding(
-            format!("{node} is behind in {}", counted(groups, "replica group")),
-            "it catches up automatically; stop no other node until then. If this persists, its disk or network is too slow",
-        )
-    }));
-    let changing = led
-        .iter()
-        .filter(|group| group.under_replicated && group.voters.iter().all(|voter| voter.caught_up));
-    let changing = changing.count();
-    if changing > 0 {
-        found.push(Severity::Warning.finding(
-            format!(
-                "replicas of {} are being created or moved",
-                counted(changing, "replica group")
-            ),
-            "wait, and stop no node until then",
-        ));
-    }
-    found
-}
-
 fn of_rollback(node: &NodeStatus, cluster: &ClusterStatus, commands: &Commands) -> Option<Finding> {
-    let remedy = match node.rollback? {
-        _ if cluster.needs_state_choice => "keep its volume, and choose a state".to_owned(),
-        Rollback::Outdated => {
-            "it is refilled once the other nodes are ready; stop none of them".to_owned()
+    let (action, remedy) = match node.rollback? {
+        _ if needs_way_out(cluster) => {
+            (Action::Wait, "keep its volume, and choose a state".to_owned())
         }
-        Rollback::Unconfirmed => {
+        Rollback::Outdated => (
+            Action::Wait,
+            "it is refilled once the other nodes are ready; stop none of them".to_owned(),
+        ),
+        Rollback::Unconfirmed => (
+            Action::Wait,
             format!(
                 "start the other nodes. If one is permanently lost, give up the writes that only it had: {} choose-state --discard",
                 commands.stator
-            )
-        }
+            ),
+        ),
         Rollback::Diverged | Rollback::Paused | Rollback::Other => {
-            "keep its volume, and read its log".to_owned()
+            (Action::Other, "keep its volume, and read its log".to_owned())
         }
     };
     let reason = node.reason.as_deref().unwrap_or("a volume was rolled back");
-    Some(
-        Severity::Warning
-            .finding(format!("{} neither votes nor serves: {reason}", node.name), remedy),
-    )
+    let what = format!("{} neither votes nor serves: {reason}", node.name);
+    Some(Severity::Warning.finding(what, remedy).with(action))
 }
 
 fn of_state(node: &NodeStatus, cluster: &ClusterStatus, commands: &Commands) -> Option<Finding> {
@@ -252,6 +208,10 @@ fn of_state(node: &NodeStatus, cluster: &ClusterStatus, commands: &Commands) -> 
                 "start it with its volume, and it catches up. If it is permanently lost: {stator} drain {word} --replicas"
             ),
         ),
+        (NodeState::NotVoting, _) if needs_way_out(cluster) => (
+            format!("{name} does not vote, because its volume is empty or retired"),
+            "start it with its volume if that still exists. It cannot be replaced without a majority".to_owned(),
+        ),
         (NodeState::NotVoting, Some(_)) => (
             format!("{name} does not vote: {reason}"),
             "the operator replaces it as soon as all other nodes are ready".to_owned(),
@@ -271,12 +231,35 @@ fn of_state(node: &NodeStatus, cluster: &ClusterStatus, commands: &Commands) -> 
             format!("{name}: {reason}"),
             "check or replace its disk, and start it again".to_owned(),
         ),
+        _ if cause == Some(NodeCause::CutOff) => (
+            format!("{name}: {reason}"),
+            "check the firewall, the DNS and the --peers of that node".to_owned(),
+        ),
+        _ if cause == Some(NodeCause::OtherCluster) => (
+            format!("{name}: {reason}"),
+            "stop it, and start it with its own volume; check --data-dir and the mount".to_owned(),
+        ),
         (_, Some(_)) => {
             (format!("{name}: {reason}"), format!("if this persists: {stator} logs {word}"))
         }
         (_, None) => (format!("{name}: {reason}"), "if this persists, read its log".to_owned()),
     };
-    Some(Severity::Warning.finding(what, remedy))
+    Some(Severity::Warning.finding(what, remedy).with(action_for(node, cluster)))
+}
+
+/// Returns the action that goes with the remedy of [`of_state`].
+fn action_for(node: &NodeStatus, cluster: &ClusterStatus) -> Action {
+    let start = || Action::Start { nodes: vec![node.name.clone()] };
+    match (node.state, node.effective_cause()) {
+        (_, Some(NodeCause::TlsHandshake | NodeCause::StorageFailure)) => Action::Other,
+        (NodeState::Unreachable, _) | (_, Some(NodeCause::OtherCluster)) => start(),
+        (NodeState::NotVoting, _) if needs_way_out(cluster) => Action::Wait,
+        (NodeState::NotVoting, _) => Action::ReplaceNode { node: node.name.clone(), address: None },
+        (_, Some(NodeCause::ClockSkew)) => Action::SynchronizeClocks,
+        (_, Some(NodeCause::CutOff)) => Action::RepairNetwork,
+        (_, Some(NodeCause::NoLeader | NodeCause::Starting | NodeCause::Damaged)) => Action::Wait,
+        (_, Some(NodeCause::Other) | None) => Action::Other,
+    }
 }
 
 fn of_disk(node: &NodeStatus, commands: &Commands) -> Option<Finding> {
@@ -300,19 +283,20 @@ fn of_disk(node: &NodeStatus, commands: &Commands) -> Option<Finding> {
 fn of_data(node: &NodeStatus, commands: &Commands) -> Vec<Finding> {
     let name = &node.name;
     let mut found = Vec::new();
-    if let Some(damage) = node.scrub.as_ref().and_then(|scrub| scrub.damage.as_ref()) {
+    // The refill of a volume that was rolled back is recorded as damage, although its disk is healthy.
+    let damage = node.scrub.as_ref().and_then(|scrub| scrub.damage.as_ref());
+    if let Some(damage) = damage.filter(|_| node.rollback.is_none()) {
         let remedy = match &damage.repair_waits_for {
             Some(obstacle) => format!("the repair waits: {obstacle}"),
             None => "its replicas are rebuilt from the other nodes; check its disk".to_owned(),
         };
         let what = format!("{name} has damaged data: {}", damage.description);
-        found.push(Severity::Warning.finding(what, remedy));
+        found.push(Severity::Warning.finding(what, remedy).with(Action::Wait));
     }
     if let Some(reason) = &node.unfit_to_lead {
         let what = format!("{name} lets other nodes lead: {reason}");
-        found.push(
-            Severity::Warning.finding(what, "if this persists, check its disk and its network"),
-        );
+        let remedy = "if this persists, check its disk and its network";
+        found.push(Severity::Warning.finding(what, remedy).with(Action::Wait));
     }
     if node.is_leaving {
         let what =
@@ -323,9 +307,18 @@ fn of_data(node: &NodeStatus, commands: &Commands) -> Vec<Finding> {
                 format!("wait, or keep it: {} drain {} --cancel", commands.stator, shell_word(name))
             }
         };
-        found.push(Severity::Note.finding(what, remedy));
+        found.push(Severity::Note.finding(what, remedy).with(Action::Wait));
     }
     found
+}
+
+/// Returns the command that raises the format level. On Kubernetes the program finds the Region itself.
+fn raise_formats(cluster: &ClusterStatus, commands: &Commands) -> String {
+    let region = match commands.kubectl {
+        Some(_) => String::new(),
+        None => format!(" --region {}", shell_word(&cluster.region)),
+    };
+    format!("{} raise-formats{region}", commands.stator)
 }
 
 fn of_the_whole(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
@@ -333,23 +326,28 @@ fn of_the_whole(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
     if let Some(store) = &cluster.backup_store
         && let Some(problem) = &store.problem
     {
-        let remedy = if store.lacks_master_key {
-            "put that key back into the master key file of all nodes; they reload it"
+        let (action, remedy) = if store.lacks_master_key {
+            let remedy = "put that key back into the master key file of all nodes; they reload it";
+            (Action::Other, remedy.to_owned())
+        } else if cluster.format_level == 1 {
+            (Action::RaiseFormats, raise_formats(cluster, commands))
         } else {
-            "repair the store or its credentials; the nodes notice within a minute"
+            let remedy = "repair the store or its credentials; the nodes notice within a minute";
+            (Action::Other, remedy.to_owned())
         };
-        found
-            .push(Severity::Warning.finding(format!("backups are unavailable: {problem}"), remedy));
+        let what = format!("backups are unavailable: {problem}");
+        found.push(Severity::Warning.finding(what, remedy).with(action));
     }
-    for warning in cluster.backup_store.iter().flat_map(|store| &store.warnings) {
-        found.push(Severity::Warning.finding(
-            warning,
-            format!("to check all backups now, run `{} backup-store check`", commands.stator),
-        ));
-    }
+    found.extend(
+        cluster.backup_store.iter().flat_map(|store| backups::of_warnings(store, commands)),
+    );
     if cluster.backup_store.as_ref().is_some_and(|store| store.is_unknown) {
         let what = "the state of the backups is unknown";
-        found.push(Severity::Warning.finding(what, "wait until the meta group has a leader"));
+        found.push(
+            Severity::Warning
+                .finding(what, "wait until the meta group has a leader")
+                .with(Action::Wait),
+        );
     }
     if cluster.nodes.len() == 2 {
         let what = "with two nodes each item still has only one replica";
@@ -365,7 +363,7 @@ fn of_the_whole(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
         let features = match cluster.format_level {
             1 => "backups, imports, exports, changes of nodes, splits and repairs",
             2 => {
-                "backups after a rollback or copy of the volumes, and the immediate reuse of a deleted table's name"
+                "access control, encryption at rest, global tables, auto scaling, and backups after a rollback or copy of the volumes"
             }
             _ => "its new features",
         };
@@ -373,15 +371,9 @@ fn of_the_whole(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
             "the cluster writes formats of level {}; it needs level {known_to_all} for {features}",
             cluster.format_level
         );
-        // On Kubernetes the program finds the Region itself.
-        let region = match commands.kubectl {
-            Some(_) => String::new(),
-            None => format!(" --region {}", shell_word(&cluster.region)),
-        };
-        let stator = &commands.stator;
         let remedy =
-            format!("once you no longer need to downgrade: {stator} raise-formats{region}");
-        found.push(Severity::Note.finding(what, remedy));
+            format!("once you no longer need to downgrade: {}", raise_formats(cluster, commands));
+        found.push(Severity::Note.finding(what, remedy).with(Action::RaiseFormats));
     }
     found
 }

@@ -7,10 +7,10 @@
 //! /v1/restore-cluster` takes [`RestoreClusterRequest`] and answers [`RestoreClusterResponse`].
 //! `GET /v1/restored?table=NAME` answers [`RestoredResponse`]. With `compare=true` it has the table compared with its files.
 //!
-//! `POST /v1/nodes/{name}/replace` answers [`ReplaceNodeResponse`]. `POST /v1/nodes/{name}/remove` and `POST
+//! `POST /v1/nodes/{name}/replace` takes [`ReplaceNodeRequest`] and answers [`ReplaceNodeResponse`]. `POST /v1/nodes/{name}/remove` and `POST
 //! /v1/nodes/{name}/keep` answer [`RemoveNodeResponse`]. `GET /v1/metrics` answers [`MetricsResponse`].
 //! `POST /v1/scrub` answers [`ScrubResponse`]. `POST /v1/choose-state` takes [`ChooseStateRequest`] and answers
-//! [`ChooseStateResponse`].
+//! [`ChooseStateResponse`]. `POST /v1/trust-clock` answers [`TrustClockResponse`].
 //!
 //! Requests are signed with SigV4 for the service `stator-admin`. New releases only add members, and readers ignore
 //! members that they do not know.
@@ -29,11 +29,12 @@ mod restored;
 mod rollback;
 mod scrub;
 pub mod text;
+mod world;
 
 pub use backup_copy::BackupCopyResponse;
 pub use cause::NodeCause;
 pub use encryption::{EncryptionState, EncryptionStatus};
-pub use findings::{Commands, Finding, Severity, diagnose};
+pub use findings::{Action, Commands, Finding, Severity, diagnose};
 pub use maintenance::{Leaving, NotReady, Removal};
 pub use metrics::{MetricsResponse, ProcessMetrics};
 pub use replication::{
@@ -48,6 +49,7 @@ pub use restore::{
 pub use restored::{RestoreState, RestoredResponse, TableContents};
 pub use rollback::{ChooseStateRequest, ChooseStateResponse, Rollback};
 pub use scrub::{Damage, DamageKind, ScrubBegun, ScrubPass, ScrubResponse, ScrubStatus};
+pub use world::{ClockJump, ReplaceNodeRequest, Stranger, TrustClockResponse};
 
 /// The service name in the signature of an admin request.
 pub const ADMIN_SERVICE_NAME: &str = "stator-admin";
@@ -107,6 +109,25 @@ pub struct BackupStoreStatus {
     /// What cannot be restored any more, and what else needs attention, in words.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// The kind of each of the `warnings`, in their order. Absent from a release that does not report it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warning_kinds: Vec<BackupWarning>,
+}
+
+/// What a warning about backups is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BackupWarning {
+    /// The cluster has begun a new history, which has no earlier backups.
+    NewHistory,
+    /// Files of a backup are missing or damaged.
+    Backup,
+    /// Missing or damaged files have shortened a recovery window.
+    Window,
+    /// A scheduled backup, or the last one of a deleted table, has not succeeded yet.
+    Waiting,
+    /// Any other kind, including those of later releases.
+    #[serde(other)]
+    Other,
 }
 
 /// The answer to `POST /v1/backup-store/check`.
@@ -136,7 +157,7 @@ pub struct NodeStatus {
     /// The reason for the state, in words. A node that is ready has one if something is wrong nevertheless.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// The reason as a type. Absent from a node outside a cluster, and from a release that does not report it.
+    /// The reason as a type. Absent from a node that is in no cluster, and from a release that does not report it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cause: Option<NodeCause>,
     /// Why the node lets other nodes lead for now, in words.
@@ -163,6 +184,19 @@ pub struct NodeStatus {
     /// Whether one of its groups has no leader, and only a node with the state that `choose-state` chose can become one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_chosen_state: bool,
+    /// Present while expiry and retention wait, because the node's clock has jumped.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub clock_jump: Option<ClockJump>,
+    /// How far the timestamps of the groups that it leads lie in the future; 0 if they are within the tolerated skew of clocks.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub timestamps_ahead_seconds: u64,
+    /// The processes that keep calling it under a member's name.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub strangers: Vec<Stranger>,
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 /// The disk of a storage node.

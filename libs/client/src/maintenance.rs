@@ -12,6 +12,7 @@ use http::Method;
 use serde::de::DeserializeOwned;
 use stator_admin_api::{
     ChooseStateRequest, ChooseStateResponse, ClusterStatus, RaiseFormatsResponse,
+    TrustClockResponse,
 };
 
 pub use self::scrub::scrub;
@@ -105,4 +106,10 @@ pub async fn choose_state<A: AdminApi>(
 /// Sends a command that has no body, and returns its answer.
 async fn post<A: AdminApi, T: DeserializeOwned>(admin: &A, path: &str) -> Result<T, A::Error> {
     admin.request(Method::POST, path, Vec::new()).await
+}
+
+/// Ends the wait of expiry and retention after a jump of the clock. Returns the time that the cluster trusts, in milliseconds since 1970.
+pub async fn trust_clock<A: AdminApi>(admin: &A) -> Result<u64, A::Error> {
+    let trusted: TrustClockResponse = post(admin, "/v1/trust-clock").await?;
+    Ok(trusted.now_millis)
 }

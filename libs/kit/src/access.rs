@@ -6,7 +6,7 @@
 //! {"credentials": [{"accessKeyId": "...", "secretAccessKey": "...", "principal": "root"}]}
 //! ```
 //!
-//! `sessionToken` and `expiration` (RFC 3339) are optional, and unknown members are ignored. The process follows changes of the
+//! `sessionToken` and `expiration` (RFC 3339) are optional, and unknown members get a warning. The process follows changes of the
 //! file. While it cannot read the file, the last credentials stay valid.
 
 mod store;

@@ -18,8 +18,8 @@ const CA_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// The time for opening a connection.
 const CONNECT_TIME: Duration = Duration::from_secs(5);
-/// The time for sending a request with its body, and for each read of the answer: a part of 8 MiB at two megabits a second.
-const STEP_TIME: Duration = Duration::from_secs(35);
+/// The usual time for sending a request with its body, and for each read of the answer.
+pub const STEP_TIME: Duration = Duration::from_secs(35);
 /// How often a failed request is repeated.
 const RETRIES: usize = 6;
 /// After this time a failed request is not repeated.
@@ -112,6 +112,19 @@ pub fn connect(
     settings: &StoreSettings,
     secret: Option<&Secret>,
 ) -> Result<Client, String> {
+    connect_with_step_time(place, settings, secret, STEP_TIME)
+}
+
+/// Like [`connect`], with another [`STEP_TIME`]. The HTTP client cannot see the progress of an upload, so a slow line needs a longer one.
+///
+/// # Errors
+/// As [`connect`].
+pub fn connect_with_step_time(
+    place: &StoreUrl,
+    settings: &StoreSettings,
+    secret: Option<&Secret>,
+    step_time: Duration,
+) -> Result<Client, String> {
     let given = secret.zip(settings.secret.as_deref());
     let given = given.map(|(secret, folder)| with_key_files(place.service, secret, folder));
     let mut options =
@@ -126,7 +139,7 @@ pub fn connect(
     options::check_values(&options)?;
     let of_secret = secret.into_iter().flatten().map(|(_, value)| value.as_str());
     let redaction = Redaction::of_store(place.service, &options, of_secret);
-    let http = http_client(settings)?;
+    let http = http_client(settings)?.with_read_timeout(step_time);
     match place.service {
         Service::Google => allow_plain(&mut options, "google_base_url"),
         Service::Azure => allow_plain(&mut options, "azure_storage_endpoint"),
@@ -178,7 +191,6 @@ fn http_client(settings: &StoreSettings) -> Result<ClientOptions, String> {
         .with_content_type_for_suffix("json", "application/json")
         .with_content_type_for_suffix("gz", "application/gzip")
         .with_connect_timeout(CONNECT_TIME)
-        .with_read_timeout(STEP_TIME)
         // By default a request ends after 30 s, however much it still has to read. Calls have deadlines by their size.
         .with_timeout_disabled();
     if let Some(path) = &settings.ca {

@@ -14,7 +14,8 @@ mod sink;
 
 pub use self::client::Client;
 pub use self::connect::{
-    Secret, StoreSettings, connect, missing_directory, parse_option, read_secret,
+    STEP_TIME, Secret, StoreSettings, connect, connect_with_step_time, missing_directory,
+    parse_option, read_secret,
 };
 pub use self::place::{Service, StoreUrl, joined};
 pub use self::refusal::{RefusalKind, StoreError, is_missing};

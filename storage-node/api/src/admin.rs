@@ -26,7 +26,8 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use serde::Serialize;
 use stator_admin_api::{
-    ChooseStateRequest, ClusterStatus, DrainLeadersResponse, NodeState, NodeStatus,
+    ChooseStateRequest, ClusterStatus, DrainLeadersResponse, NodeCause, NodeState, NodeStatus,
+    ReplaceNodeRequest,
 };
 use stator_database::Database;
 use stator_formats::FormatLevel;
@@ -85,6 +86,7 @@ impl Admin {
             .route("/v1/nodes/{name}/keep", RemoveNode, post(keep_node))
             .route("/v1/format-level/{level}", RaiseFormats, post(raise_formats))
             .route("/v1/choose-state", ChooseState, post(choose_state))
+            .route("/v1/trust-clock", TrustClock, post(trust_clock))
             .route("/v1/scrub", Scrub, post(scrub))
             .route("/v1/tables/{name}/partitions", Read, get(partitions))
             .route("/v1/tables/{name}/hot-keys", OfTables, get(figures::hot_keys))
@@ -126,6 +128,8 @@ impl Admin {
             name: self.bootstrap.name().to_owned(),
             rack: self.bootstrap.rack().to_owned(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            cause: (state != NodeState::NotVoting && self.bootstrap.is_member())
+                .then_some(NodeCause::Starting),
             state,
             reason: Some(reason),
             ..NodeStatus::default()
@@ -188,9 +192,29 @@ async fn partitions(admin: Permitted, Path(name): Path<String>) -> Response {
     }
 }
 
-async fn replace_node(admin: Permitted, Path(name): Path<String>) -> Response {
+async fn replace_node(admin: Permitted, Path(name): Path<String>, body: Bytes) -> Response {
     let Some(database) = admin.database.get() else { return ask_another() };
-    answer_with(database.membership.replace_node(&name, Instant::now() + NODES_TIMEOUT).await)
+    let deadline = Instant::now() + NODES_TIMEOUT;
+    match optional_body(&body) {
+        Ok(ReplaceNodeRequest { address }) => {
+            answer_with(database.membership.replace_node(&name, address.as_deref(), deadline).await)
+        }
+        Err(refused) => refuse(&refused),
+    }
+}
+
+async fn trust_clock(admin: Permitted) -> Response {
+    let Some(database) = admin.database.get() else { return ask_another() };
+    answer_with(database.health.trust_clock().await)
+}
+
+/// Reads a body that may be left out.
+fn optional_body<T: Default + serde::de::DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
+    if body.is_empty() {
+        return Ok(T::default());
+    }
+    serde_json::from_slice(body)
+        .map_err(|problem| ApiError::validation(format!("The body cannot be read: {problem}")))
 }
 
 async fn remove_node(admin: Permitted, Path(name): Path<String>) -> Response {
@@ -205,16 +229,9 @@ async fn keep_node(admin: Permitted, Path(name): Path<String>) -> Response {
 
 async fn choose_state(admin: Permitted, body: Bytes) -> Response {
     let Some(database) = admin.database.get() else { return ask_another() };
-    let request = if body.is_empty() {
-        Ok(ChooseStateRequest::default())
-    } else {
-        serde_json::from_slice(&body)
-    };
-    match request {
+    match optional_body::<ChooseStateRequest>(&body) {
         Ok(request) => answer_with(database.rollbacks.choose_state(&request).await),
-        Err(problem) => {
-            refuse(&ApiError::validation(format!("The body cannot be read: {problem}")))
-        }
+        Err(refused) => refuse(&refused),
     }
 }
 

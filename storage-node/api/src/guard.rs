@@ -14,7 +14,6 @@ use stator_kit::clock::SharedClock;
 use stator_kit::sigv4::SigV4Error;
 use stator_kit::task::TaskOwner;
 use stator_model::error::ApiError;
-use tokio::time::Instant;
 
 /// How long a request that is about to be refused waits for the newest catalog.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(1);
@@ -86,7 +85,9 @@ impl Guard {
     /// Fetches the newest catalog, for a second at most. Returns whether that has succeeded.
     pub(super) async fn catch_up(&self) -> bool {
         let Some(database) = self.database.get() else { return false };
-        Box::pin(database.identities.confirm(Instant::now() + CATCH_UP_WITHIN)).await.is_ok()
+        Box::pin(database.identities.confirm(database.cluster.deadline_after(CATCH_UP_WITHIN, 3)))
+            .await
+            .is_ok()
     }
 
     /// Returns a guard that records `event` as cancelled, unless the request finishes or discards it.

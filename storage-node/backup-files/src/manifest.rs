@@ -178,6 +178,28 @@ pub struct TableManifest {
     pub partitions: Vec<PartitionMark>,
 }
 
+/// `clock.json`: the periods in which the cluster's timestamps lay in the future. Most histories have no such file.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClockManifest {
+    /// The periods, oldest first.
+    pub blurs: Vec<Blur>,
+}
+
+/// A period whose timestamps do not tell when the writes were made. Both ends are milliseconds since 1970.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Blur {
+    /// The first time that cannot be restored.
+    pub from_millis: u64,
+    /// The first time that can be restored again.
+    pub until_millis: u64,
+}
+
+impl Manifest for ClockManifest {
+    const FORMAT: &'static str = "stator-clock";
+    const IS_PLAIN: bool = true;
+}
+
 /// `groups/<id>.json`: until when the changes of a group's partitions are in the store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -276,3 +276,18 @@ fn denied() -> Response {
 fn no_such_key() -> Response {
     error(StatusCode::NOT_FOUND, "NoSuchKey", "The specified key does not exist.")
 }
+
+thread_local! {
+    static DELAY: std::cell::Cell<std::time::Duration> = const { std::cell::Cell::new(std::time::Duration::ZERO) };
+}
+
+/// Makes every call to a store on this thread take so much longer. For simulations.
+pub fn delay_calls(delay: std::time::Duration) {
+    DELAY.set(delay);
+}
+
+pub(crate) async fn delay() {
+    if !DELAY.get().is_zero() {
+        tokio::time::sleep(DELAY.get()).await;
+    }
+}

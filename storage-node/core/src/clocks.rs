@@ -1,20 +1,26 @@
 //! Whether this node's clock can be believed, as last judged ([`mod@judge`]). `rooms/health/src/clocks.rs` compares the clocks.
 
 pub mod judge;
+pub mod watch;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use stator_replication::NodeId;
+use stator_types::Hlc;
 use stator_volume::checked_clock::APART_MAX;
 
 use self::judge::{Judgement, Offset, Verdict, judge};
+use self::watch::ClockWatch;
 use super::Cluster;
 use super::obstacle::{Extent, Obstacle};
 
 /// What this node knows of the clocks.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Clocks {
+    /// Whether this node's time has jumped.
+    pub watch: ClockWatch,
     state: Mutex<State>,
 }
 
@@ -30,6 +36,11 @@ struct State {
 }
 
 impl Clocks {
+    /// Begins before the first comparison.
+    pub fn new(watch: ClockWatch) -> Self {
+        Self { watch, state: Mutex::default() }
+    }
+
     /// Judges the clocks of one comparison. Returns the judgement if it comes into force, and whether its verdict is new.
     pub fn take(&self, heard: BTreeMap<NodeId, Offset>) -> (Option<Judgement>, bool) {
         let mut state = self.state.lock();
@@ -115,9 +126,15 @@ impl Cluster {
         self.clocks.may_lead()
     }
 
-    /// Whether this node may delete what is too old. It must agree with other nodes on the time, unless it is alone.
+    /// Whether this node may delete what is too old. Its clock must not have jumped, and must agree with those of other nodes.
     pub fn may_delete_by_time(&self) -> bool {
-        self.is_alone() || self.clocks.may_delete_by_time()
+        (self.is_alone() || self.clocks.may_delete_by_time()) && self.awaited_clock_jump().is_none()
+    }
+
+    /// Returns how far `timestamp` lies in the future; `None` if tolerated differences between clocks explain it.
+    pub fn lead_of(&self, timestamp: Hlc) -> Option<Duration> {
+        let lead = Duration::from_millis(timestamp.millis().saturating_sub(self.now_millis()));
+        (lead > APART_MAX * 2).then_some(lead)
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! [`Cluster`] holds them all. It knows no room, and calls the rooms only through the hooks in [`room`].
 
+pub mod addresses;
 pub mod change;
 pub mod clocks;
 pub mod disks;
@@ -11,13 +12,15 @@ pub mod metrics;
 mod nodes;
 pub mod obstacle;
 pub mod options;
-mod reach;
+pub mod reach;
 pub mod reports;
 pub mod room;
 pub mod routing;
+mod strangers;
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use stator_catalog::Catalog;
 use stator_catalog::sizes::Sizes;
@@ -30,6 +33,7 @@ use stator_replication::rpc::Transport;
 use stator_replication::{NodeId, Replication, RequestId};
 use stator_volume::checked_clock::CheckedClock;
 use stator_volume::identity::VolumeIdentity;
+use tokio::time::Instant;
 
 use self::clocks::Clocks;
 use self::disks::Disks;
@@ -56,11 +60,11 @@ pub struct Cluster {
     pub groups: Groups,
     /// Sends messages to other nodes.
     pub transport: Arc<dyn Transport>,
-    /// Which nodes answer, and which node led each group last.
+    /// Where the other nodes are, which of them answer, and which node led each group last.
     pub reach: Reach,
     /// The wall clock, as far as other nodes confirm it.
     pub clock: Arc<CheckedClock>,
-    /// How this node's clock compares with those of other nodes.
+    /// How this node's clock compares with those of other nodes, and whether it has jumped.
     pub clocks: Clocks,
     /// The source of request ids and jitter. Simulations seed it.
     pub random: Arc<dyn RandomSource>,
@@ -102,8 +106,25 @@ impl Cluster {
     }
 
     /// The pause of a periodic task. It may be shorter than `period`, so that the tasks of this node wake together.
-    pub fn tick(&self, period: std::time::Duration) -> tokio::time::Sleep {
+    pub fn tick(&self, period: Duration) -> tokio::time::Sleep {
         self.replication.ticker().tick(period)
+    }
+
+    /// Returns how many bytes a batch of background work may have, so that it crosses this node's links in time. At most `bytes_max`.
+    pub fn batch_bytes(&self, bytes_max: usize) -> usize {
+        self.replication.links().batch_bytes(bytes_max)
+    }
+
+    /// Returns `limit` and two round trips to `node`: the time for an answer that takes `limit` on a fast network.
+    pub fn time_for(&self, node: NodeId, limit: Duration) -> Duration {
+        limit + self.replication.links().round_trip(node) * 2
+    }
+
+    /// Returns the deadline for work that takes `limit` on a fast network, and needs so many round trips between any nodes that answer.
+    pub fn deadline_after(&self, limit: Duration, round_trips: u32) -> Instant {
+        let heard = self.other_nodes().filter(|node| !self.reach.is_silent(*node));
+        let slowest = heard.map(|node| self.replication.links().round_trip(node)).max();
+        Instant::now() + limit + slowest.unwrap_or_default() * round_trips
     }
 
     /// Returns the node's source of random numbers. Simulations seed it.

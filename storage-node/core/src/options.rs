@@ -36,6 +36,17 @@ pub struct Upkeep {
     pub scrub: ScrubOptions,
     /// When partitions split, move and merge.
     pub partitions: PartitionLimits,
+    /// What expiry and retention do after the clock has jumped forward.
+    pub after_clock_jump: AfterClockJump,
+}
+
+/// What a node does after its clock has jumped forward.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AfterClockJump {
+    /// Expiry and retention wait until the new time is trusted.
+    Wait,
+    /// The node logs a warning and goes by the new time. This is for `dev`, where tests move clocks and laptops sleep.
+    Warn,
 }
 
 impl Default for Upkeep {
@@ -56,6 +67,7 @@ impl Default for Upkeep {
             global: GlobalTiming::default(),
             scrub: ScrubOptions::default(),
             partitions: PartitionLimits::default(),
+            after_clock_jump: AfterClockJump::Wait,
         }
     }
 }

@@ -10,9 +10,16 @@ use parking_lot::Mutex;
 use stator_replication::{GroupId, NodeId};
 use tokio::time::Instant;
 
+use crate::addresses::Addresses;
+use crate::strangers::Strangers;
+
 /// What a router has learned from its calls: who leads each group, and which nodes do not answer.
 #[derive(Debug, Default)]
 pub struct Reach {
+    /// Where the transport reaches other nodes, and what the flags say about that.
+    pub addresses: Addresses,
+    /// The processes that call under a member's name from elsewhere.
+    pub strangers: Strangers,
     /// The last node that answered as the leader of a group.
     leaders: Mutex<BTreeMap<GroupId, NodeId>>,
     /// Nodes that did not answer the last call, and since when they have answered none.
@@ -22,6 +29,11 @@ pub struct Reach {
 }
 
 impl Reach {
+    /// Begins with these addresses, and knows nothing else.
+    pub fn new(addresses: Addresses) -> Self {
+        Self { addresses, ..Self::default() }
+    }
+
     /// Notes whether `node` answered a call. A refusal is an answer, too.
     pub(crate) fn note(&self, node: NodeId, has_answered: bool) {
         let mut silent = self.silent.lock();

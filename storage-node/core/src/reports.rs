@@ -10,7 +10,9 @@ use stator_catalog::message::report::NodeReport;
 use stator_catalog::message::{DataAnswer, DataRequest};
 use stator_kit::task::boxed;
 use stator_replication::{GroupId, NodeId};
-use stator_volume::identity::bootstrap::{Standing, hex_id, standing_or_problem};
+use stator_volume::identity::bootstrap::{
+    Details, DetailsAnswer, Standing, details_of, hex_id, standing_or_problem,
+};
 use tokio::time::Instant;
 
 use super::Cluster;
@@ -21,7 +23,7 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 const REPLICAS: usize = 3;
 
 /// What a node without a report says of itself. If it does not answer at all: what is wrong with TLS, if anything.
-type Unreported = Result<Standing, Option<String>>;
+type Unreported = Result<(Standing, Details), Option<String>>;
 
 impl Cluster {
     /// A group with fewer voters is under-replicated. A growing cluster adds replicas to one group at a time.
@@ -68,7 +70,7 @@ impl Cluster {
                         rack: node.rack.clone(),
                         ..NodeStatus::default()
                     };
-                    nodes.push(without_report(status, standing));
+                    nodes.push(without_report(status, standing, founding.cluster_id));
                 }
             }
         }
@@ -130,11 +132,19 @@ impl Cluster {
 
     /// The report of a node. One that is no member now has at least a [`Standing`], if it runs.
     async fn report_or_standing(&self, node: NodeId) -> Result<NodeReport, Unreported> {
-        let deadline = Instant::now() + ASK_TIMEOUT;
-        match self.report_of(node).await {
-            Some(report) => Ok(report),
-            None => Err(standing_or_problem(&*self.transport, node, deadline).await),
+        let deadline = Instant::now() + self.time_for(node, ASK_TIMEOUT);
+        if let Some(report) = self.report_of(node).await {
+            return Ok(report);
         }
+        let (standing, details) = tokio::join!(
+            standing_or_problem(&*self.transport, node, deadline),
+            details_of(&*self.transport, node, deadline)
+        );
+        let details = match details {
+            DetailsAnswer::Said(details) => details,
+            DetailsAnswer::OlderRelease | DetailsAnswer::Silent => Details::default(),
+        };
+        Err(standing.map(|standing| (standing, details)))
     }
 
     /// Returns the report of any node, this one included. `None` if the node does not report within two seconds.
@@ -146,12 +156,15 @@ impl Cluster {
         self.report_within(node, ASK_TIMEOUT).await
     }
 
-    /// The report of another node, if it comes in time.
+    /// The report of another node, if it comes within `limit` and two round trips. Also measures the round trip.
     #[boxed]
     pub async fn report_within(&self, node: NodeId, limit: Duration) -> Option<NodeReport> {
-        let deadline = Instant::now() + limit;
-        match self.call(node, &DataRequest::NodeInfo, deadline).await {
-            Ok(DataAnswer::NodeInfo(json)) => serde_json::from_slice(&json).ok(),
+        let sent = Instant::now();
+        match self.call(node, &DataRequest::NodeInfo, sent + self.time_for(node, limit)).await {
+            Ok(DataAnswer::NodeInfo(json)) => {
+                self.replication.links().to(node).note_round_trip(sent.elapsed());
+                serde_json::from_slice(&json).ok()
+            }
             _ => None,
         }
     }
@@ -187,9 +200,9 @@ fn needs_state_choice(nodes: &[NodeStatus], groups: &[GroupStatus]) -> bool {
 }
 
 /// Completes the status of a node that sent no report, from its standing or from the reason for its silence.
-fn without_report(status: NodeStatus, unreported: Unreported) -> NodeStatus {
-    let Standing { is_out, reason, version, newest_level, .. } = match unreported {
-        Ok(standing) => standing,
+fn without_report(status: NodeStatus, unreported: Unreported, cluster_id: u128) -> NodeStatus {
+    let (Standing { is_out, reason, version, newest_level, .. }, details) = match unreported {
+        Ok(answers) => answers,
         Err(problem) => {
             let cause =
                 Some(problem.as_ref().map_or(NodeCause::Other, |_| NodeCause::TlsHandshake));
@@ -197,10 +210,22 @@ fn without_report(status: NodeStatus, unreported: Unreported) -> NodeStatus {
             return NodeStatus { state: NodeState::Unreachable, reason, cause, ..status };
         }
     };
+    if let Some(other) = details.cluster_id.filter(|id| *id != cluster_id) {
+        let reason =
+            format!("the process at its address has a volume of cluster {}", hex_id(other));
+        let (state, cause) = (NodeState::Bootstrapping, Some(NodeCause::OtherCluster));
+        return NodeStatus { state, reason: Some(reason), cause, ..status };
+    }
+    let cause = match details {
+        Details { renewal_token: Some(_), .. } => NodeCause::Damaged,
+        Details { cluster_id: Some(_), .. } if !is_out => NodeCause::Starting,
+        _ => NodeCause::Other,
+    };
     NodeStatus {
         state: if is_out { NodeState::NotVoting } else { NodeState::Bootstrapping },
         reason: Some(reason.unwrap_or_else(|| "starting".to_owned())),
-        cause: Some(NodeCause::Other),
+        cause: Some(cause),
+        format_level: details.level.map_or(0, stator_formats::FormatLevel::number),
         version,
         newest_format_level: newest_level.number(),
         ..status

@@ -27,9 +27,9 @@ use super::Cluster;
 /// answered.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// After this time another replica is asked. A leader that is cut off does not answer at all, and its successor is elected
-/// meanwhile.
-const ATTEMPT_MAX: Duration = Duration::from_millis(1_500);
+/// After this time, and some round trips, the request is sent again. A leader that is cut off does not answer at all, and its
+/// successor is elected meanwhile. The time doubles for each attempt that has used it up, because a large message may need more.
+const ATTEMPT_FIRST: Duration = Duration::from_millis(1_500);
 /// How often a router that waits for an answer looks whether the group has another leader by now.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 const BACK_OFF_FIRST: Duration = Duration::from_millis(5);
@@ -129,9 +129,14 @@ impl Cluster {
         let mut hint = None;
         let mut back_off = BACK_OFF_FIRST;
         let mut tried = 0_usize;
+        let mut attempt_time = ATTEMPT_FIRST;
         loop {
-            let attempt_deadline = deadline.min(Instant::now() + ATTEMPT_MAX);
             let target = self.target(routed, hint.take(), tried);
+            let remote = target.filter(|node| *node != self.node_id());
+            // To the leader, and from there to a majority.
+            let on_the_way = remote.map(|node| self.replication.links().round_trip(node) * 3);
+            let attempt_deadline =
+                deadline.min(Instant::now() + attempt_time + on_the_way.unwrap_or_default());
             let refusal = match target {
                 Some(node) if node == self.node_id() => {
                     match routed.local(self, attempt_deadline).await {
@@ -151,6 +156,9 @@ impl Cluster {
                 None => Refusal::NotLeader { hint: None },
             };
             tried += 1;
+            if Instant::now() >= attempt_deadline {
+                attempt_time = attempt_time.saturating_mul(2);
+            }
             if let Refusal::NotLeader { hint } = &refusal {
                 self.reach.note_leader(routed.group(), *hint);
             }
@@ -302,7 +310,10 @@ impl Cluster {
         request: &DataRequest,
         deadline: Instant,
     ) -> Result<DataAnswer, Refusal> {
-        let answer = self.transport.call(node, Service::Data, encode(request), deadline).await;
+        let (message, sent) = (encode(request), Instant::now());
+        let size_bytes = message.len();
+        let answer = self.transport.call(node, Service::Data, message, deadline).await;
+        self.replication.links().note_batch(size_bytes, sent.elapsed(), answer.is_ok());
         // An older node refuses these questions, and answers all others.
         if answer.is_ok()
             || !matches!(

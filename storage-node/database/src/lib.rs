@@ -16,7 +16,10 @@ use stator_catalog::keyring::Keyring;
 use stator_catalog::message::report::NodeReport;
 use stator_catalog::message::{DataAnswer, DataRequest, Refusal};
 use stator_catalog::{Catalog, CatalogError};
+use stator_core::clocks::Clocks;
+use stator_core::clocks::watch::ClockWatch;
 use stator_core::disks::Disks;
+use stator_core::reach::Reach;
 use stator_core::room::{Room, Rooms};
 use stator_core::{Cluster, Levels};
 use stator_encryption::Encryption;
@@ -169,7 +172,7 @@ impl Database {
         let membership = rooms.add(Membership::new(core, &reshape, options.rack, upkeep));
         let health = rooms.add(Health::new(core, metrics.health));
         let scrubber = Scrubber::new(core, &health);
-        let rollbacks = Rollbacks::new(core, &health, &scrubber);
+        let rollbacks = Rollbacks::new(core, &health, &scrubber, &membership);
         let encryption = rooms.add(Encryption::new(core, upkeep, metrics.encryption));
         let control =
             Control::new(core, &archive, &encryption, &global, options.unsupported_settings);
@@ -252,9 +255,13 @@ fn open_core(options: &DatabaseOptions, catalog: Catalog, rooms: Weak<dyn Rooms>
         replication: options.replication.clone(),
         groups: Default::default(),
         transport: Arc::clone(&options.transport),
-        reach: Default::default(),
+        reach: Reach::new(options.addresses.clone()),
         clock: Arc::clone(&options.clock),
-        clocks: Default::default(),
+        clocks: Clocks::new(ClockWatch::start(
+            options.clock.wall_millis(),
+            options.clock_file.clone(),
+            options.upkeep.after_clock_jump,
+        )),
         random: Arc::clone(&options.random),
         tasks: options.tasks.clone(),
         metrics: options.metrics.tables.clone(),

@@ -10,6 +10,7 @@ use stator_backup_files::BackupStore;
 use stator_backups::metrics::BackupMetrics;
 use stator_backups::schedule::BackupSchedule;
 use stator_backups::second_store::state::SecondStoreOptions;
+use stator_core::addresses::Addresses;
 use stator_core::metrics::TableMetrics;
 use stator_core::options::Upkeep;
 use stator_encryption::metrics::EncryptionMetrics;
@@ -28,6 +29,7 @@ use stator_status::metrics::Surveyed;
 use stator_tables::unsupported::UnsupportedSettings;
 use stator_throttle::Throttling;
 use stator_volume::checked_clock::CheckedClock;
+use stator_volume::clock_file::ClockFile;
 use stator_volume::disk::Disk;
 use stator_volume::identity::VolumeIdentity;
 
@@ -45,6 +47,10 @@ pub struct DatabaseOptions {
     pub replication: Replication,
     /// Sends messages to other nodes.
     pub transport: Arc<dyn Transport>,
+    /// Where `transport` reaches other nodes, and what the flags say about that.
+    pub addresses: Addresses,
+    /// Keeps the node's steady time across restarts.
+    pub clock_file: ClockFile,
     /// The clock that the groups take their timestamps from.
     pub clock: Arc<CheckedClock>,
     /// For ids and jitter.

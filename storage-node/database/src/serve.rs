@@ -144,10 +144,11 @@ impl Database {
                 self.tables.set_readers_as_leader(&message, deadline).await?;
                 Ok(ArchiveAnswer::ReadersSet)
             }
-            ArchiveRequest::Progress(message) => {
+            ArchiveRequest::Progress(message) | ArchiveRequest::Advance(message) => {
+                let follows_group = matches!(request, ArchiveRequest::Advance(_));
                 let deadline = deadline_in(message.deadline_millis);
                 self.archive
-                    .progress_as_leader(message, deadline)
+                    .progress_as_leader(message, follows_group, deadline)
                     .await
                     .map(ArchiveAnswer::Progress)
             }

@@ -3,6 +3,12 @@
 /// A bug that a test can switch on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
+    /// A node believes whoever calls with the cluster's id.
+    StrangersBelieved,
+    /// Backups and recovery go by the wall clock, although timestamps lie in the future.
+    FutureIgnored,
+    /// Expiry and retention follow every jump of the clock.
+    JumpsTrusted,
     /// The leader closes a timestamp without waiting for the writes in flight.
     LatchesIgnored,
     /// The leader closes a timestamp although a transaction has an older lock.

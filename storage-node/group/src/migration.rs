@@ -15,7 +15,8 @@ use stator_table::keys::{KeyRange, borrowed};
 
 /// Keys and bytes of one parcel. Its entry is applied within milliseconds, so the writes of clients need not wait for it.
 const PARCEL_KEYS_MAX: usize = 1_024;
-const PARCEL_SIZE_BYTES_MAX: usize = 512 << 10;
+/// The most bytes of one parcel, on a fast network.
+pub const PARCEL_SIZE_BYTES_MAX: usize = 512 << 10;
 /// Bytes of the keys that wait to be sent again. Beyond it, clients write faster than the migration can follow.
 const WRITTEN_SIZE_BYTES_MAX: usize = 32 << 20;
 
@@ -139,11 +140,15 @@ impl Unsent {
     }
 
     /// Reads the next parcel. Unless [`Unsent::arrived`] is called, its keys are sent again.
-    pub fn next(&mut self, engine: &dyn Engine) -> Result<Entries, EngineError> {
+    pub fn next(
+        &mut self,
+        engine: &dyn Engine,
+        size_bytes_max: usize,
+    ) -> Result<Entries, EngineError> {
         self.written.keys.lock().extend(self.in_flight.drain(..));
         let (mut entries, mut size_bytes) = (Entries::new(), 0_usize);
         let has_room = |entries: &Entries, size_bytes: usize| {
-            entries.len() < PARCEL_KEYS_MAX && size_bytes < PARCEL_SIZE_BYTES_MAX
+            entries.len() < PARCEL_KEYS_MAX && size_bytes < size_bytes_max
         };
         while has_room(&entries, size_bytes) {
             let Some(key) = self.written.keys.lock().pop() else { break };
@@ -218,7 +223,12 @@ mod tests {
             let mut target = BTreeMap::new();
             for round in 1.. {
                 let fate = random.below(4);
-                for (key, value) in unsent.next(&engine).unwrap().into_iter().filter(|_| fate > 0) {
+                for (key, value) in unsent
+                    .next(&engine, PARCEL_SIZE_BYTES_MAX)
+                    .unwrap()
+                    .into_iter()
+                    .filter(|_| fate > 0)
+                {
                     target.insert(key, value);
                 }
                 if fate > 1 {

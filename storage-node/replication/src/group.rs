@@ -6,6 +6,7 @@
 mod compare;
 mod confirm;
 pub(crate) mod learners;
+mod majority;
 pub(crate) mod member_plan;
 mod members;
 mod propose;
@@ -32,6 +33,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use self::read_index::ReadIndex;
+use crate::backing::Backing;
 use crate::entry::LogPosition;
 use crate::gate::Gate;
 use crate::ids::{GroupId, NodeId, RequestId};
@@ -41,6 +43,7 @@ use crate::peers::prober::Prober;
 use crate::raft::from_log_id;
 use crate::read_lease::Lease;
 use crate::resources::Resources;
+use crate::rpc::Links;
 use crate::snapshot::outbox::Outbox;
 use crate::state::index_snapshots::Meetings;
 use crate::state::progress::Progress;
@@ -74,6 +77,8 @@ struct Inner {
     read_index: ReadIndex,
     prober: Arc<Prober>,
     lease: Arc<Lease>,
+    backing: Arc<Backing>,
+    links: Arc<Links>,
     gate: Arc<Gate>,
     clock: Arc<dyn WallClock>,
     owner: TaskOwner,
@@ -98,7 +103,7 @@ impl GroupHandle {
         log: GroupLogStorage,
         progress: Arc<Progress>,
         (outbox, meetings): (Arc<Outbox>, Arc<Meetings>),
-        lease: Arc<Lease>,
+        (lease, backing): (Arc<Lease>, Arc<Backing>),
         resources: &Resources,
     ) -> Self {
         let owner = resources.owner.clone();
@@ -115,6 +120,8 @@ impl GroupHandle {
             log,
             outbox,
             lease,
+            backing,
+            links: resources.links.clone(),
             gate: resources.gate.clone(),
             clock: resources.clock.clone(),
             owner,
@@ -166,15 +173,8 @@ impl GroupHandle {
         match self.leader() {
             None => false,
             Some(leader) if leader != self.inner.node => true,
-            Some(_) => self.leads_alone() || self.is_followed(),
+            Some(_) => self.leads_alone() || self.is_followed_within(self.inner.silence_max),
         }
-    }
-
-    fn is_followed(&self) -> bool {
-        let metrics = self.inner.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let followed = metrics.last_quorum_acked.as_ref();
-        followed.is_some_and(|at| at.elapsed() <= self.inner.silence_max)
     }
 
     /// Whether this node's storage of the group or a task of Raft has failed, so that it serves nothing until restarted. A replica that has ended has
@@ -319,13 +319,7 @@ impl GroupHandle {
     /// old. The first change that has other voters also needs a majority of the old ones: whoever is elected after it has the vote of
     /// this node, and that was given up before. The second change follows only when everybody here sees the first.
     fn leads_alone(&self) -> bool {
-        let metrics = self.inner.raft.server_metrics();
-        let alone = metrics
-            .borrow_watched()
-            .membership_config
-            .voter_ids()
-            .all(|voter| voter == self.inner.node.0);
-        alone
+        self.is_only_voter()
             && self
                 .leadership()
                 .is_some_and(|Leadership { term }| !self.inner.lease.is_given_up(term))
@@ -352,6 +346,12 @@ impl GroupHandle {
     #[must_use]
     pub fn next_hlc(&self) -> Hlc {
         self.inner.progress.next_hlc(Hlc::at(self.inner.clock.now()))
+    }
+
+    /// The greatest time applied or issued in this group. It lies in the future if a clock was ahead.
+    #[must_use]
+    pub fn last_hlc(&self) -> Hlc {
+        self.inner.progress.last_hlc()
     }
 
     /// Makes all times of this group later than `hlc`, which another group gave. Several groups agree on the time of one
@@ -418,14 +418,10 @@ impl GroupHandle {
     /// [`ReadError::StorageFailed`] when the group has stopped.
     #[boxed]
     pub async fn elect(&self) -> Result<(), ReadError> {
-        let (promise, now) = (&self.inner.lease.promise, Instant::now());
-        if !promise.may_stand(now)
-            || promise.keeps_leader(self.inner.progress.leader_heard(), now)
-            || !self.has_all_entries()
-        {
+        if !self.inner.lease.promise.may_stand(Instant::now()) || !self.has_all_entries() {
             return Ok(());
         }
-        self.inner.raft.trigger().elect(true).await.map_err(|_| ReadError::StorageFailed)
+        self.stand().await.map_err(|_| ReadError::StorageFailed)
     }
 
     /// Whether this node led the group when it stopped, as far as it knew. The others may vote for it at once.
@@ -460,7 +456,11 @@ impl GroupHandle {
                 };
                 let heard = metrics.heartbeat.as_ref().and_then(|heard| *heard.get(&voter)?);
                 let is_heard = voter == self.inner.node.0
-                    || heard.is_some_and(|heard| heard.elapsed() <= self.inner.silence_max);
+                    || heard.is_some_and(|heard| {
+                        heard.elapsed()
+                            <= self.inner.silence_max
+                                + self.inner.links.round_trip(NodeId(voter)) * 2
+                    });
                 VoterStatus { node: NodeId(voter), matched, lag_entries, is_heard }
             })
             .collect();

@@ -15,9 +15,11 @@
 //! - A proposal runs to its end even when the caller drops the future.
 //!   [`GroupHandle::propose_holding`] keeps a value, such as a latch, until the outcome is settled.
 
+pub mod planted;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
+mod backing;
 mod blocking;
 mod command;
 mod directory;
@@ -184,13 +186,13 @@ pub struct ReplicationOptions {
 pub struct Timing {
     /// Between two heartbeats of a leader. From format level 3 on, it skips every second one while all members answer.
     pub heartbeat_interval: Duration,
-    /// The shortest time without a leader before a follower stands for election.
+    /// The shortest time between two candidacies of a node. It grows with the round trip to the other voters.
     pub election_timeout_min: Duration,
-    /// The longest such time, and how long a follower keeps its leader. Writes resume soon after this time when a leader fails.
+    /// How long a follower keeps a silent leader. Writes resume soon after this time when a leader fails.
     /// All nodes of a cluster need the same.
     pub election_timeout_max: Duration,
     /// How long a follower keeps a leader whose port refuses connections. It applies from format level 3 on, and must outlast `lease`.
-    /// At every level, a leader refuses proposals after this time without a majority.
+    /// At every level, a leader refuses proposals after this time and two round trips without a majority.
     pub election_timeout_if_refused: Duration,
     /// How long after a message that a majority answered a leader still knows that it leads. It answers strongly consistent reads
     /// without a round meanwhile. Zero: never.
@@ -214,7 +216,6 @@ pub struct Timing {
 impl Default for Timing {
     fn default() -> Self {
         Self {
-            // A heartbeat that takes longer than its interval counts as lost, and a busy machine is not a dead one.
             heartbeat_interval: Duration::from_millis(150),
             election_timeout_min: Duration::from_millis(750),
             election_timeout_max: Duration::from_millis(1400),

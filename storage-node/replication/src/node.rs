@@ -135,6 +135,12 @@ impl Replication {
         self.starter.resources.ticker
     }
 
+    /// Returns the measured speed of the links to other nodes.
+    #[must_use]
+    pub fn links(&self) -> &crate::rpc::Links {
+        &self.starter.resources.links
+    }
+
     /// Returns the measurements of how long this node's log waits for its disk.
     #[must_use]
     pub fn sync_times(&self) -> &crate::SyncTimes {

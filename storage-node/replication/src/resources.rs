@@ -11,7 +11,7 @@ use crate::gate::Gate;
 use crate::ids::NodeId;
 use crate::metrics::ReplicationMetrics;
 use crate::peers::prober::Prober;
-use crate::rpc::Transport;
+use crate::rpc::{Links, Transport};
 use crate::state::checkpoint::Checkpoint;
 use crate::state::engine_writer::EngineWriter;
 use crate::{Execution, GroupConfig, GroupData, ReplicationOptions, Ticker, Timing};
@@ -28,6 +28,7 @@ pub(crate) struct Resources {
     /// Holds the log, and the snapshots that the node receives.
     pub(crate) directory: Arc<dyn LogDirectory>,
     pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) links: Arc<Links>,
     pub(crate) prober: Arc<Prober>,
     pub(crate) gate: Arc<Gate>,
     pub(crate) clock: Arc<dyn WallClock>,
@@ -59,7 +60,9 @@ impl Resources {
             execution,
         } = options;
         let timeout = timing.heartbeat_interval;
-        let prober = Prober::new(node_id, transport.clone(), gate.clone(), owner.clone(), timeout);
+        let links = Arc::new(Links::default());
+        let way = (transport.clone(), links.clone());
+        let prober = Prober::new(node_id, way, gate.clone(), owner.clone(), timeout);
         let resources = Self {
             node: node_id,
             prober: Arc::new(prober),
@@ -70,6 +73,7 @@ impl Resources {
             directory: log,
             gate,
             transport,
+            links,
             clock,
             owner,
             metrics,

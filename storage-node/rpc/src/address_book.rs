@@ -1,6 +1,7 @@
 //! The addresses of nodes by their ids. Raft's membership knows ids only.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -8,13 +9,32 @@ use parking_lot::RwLock;
 
 use super::NodeId;
 
+/// The ids that [`AddressBook::contact`] gives out. No node has one of them.
+const CONTACTS: Range<u64> = (1 << 62)..(1 << 63);
+/// More than the addresses that a node tries at once.
+const CONTACTS_MAX: usize = 256;
+
 /// The addresses of nodes as `host:port`. Clones share the entries. Each connect resolves the name again, so that a pod
 /// that has moved is found under its old name.
 #[derive(Clone, Debug, Default)]
 pub struct AddressBook {
-    addresses: Arc<RwLock<BTreeMap<NodeId, String>>>,
+    addresses: Arc<RwLock<BTreeMap<NodeId, Entry>>>,
     cluster: Arc<OnceLock<u128>>,
     has_streams: Arc<AtomicBool>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    /// The address according to the catalog or the flags.
+    registered: String,
+    /// Where the node has been found instead.
+    found: Option<String>,
+}
+
+impl Entry {
+    fn address(&self) -> String {
+        self.found.as_ref().unwrap_or(&self.registered).clone()
+    }
 }
 
 impl AddressBook {
@@ -44,20 +64,52 @@ impl AddressBook {
         self.has_streams.load(Ordering::Relaxed)
     }
 
-    /// Adds or replaces the address of a node.
+    /// Registers the address of a node. A new one also replaces that of [`Self::note_found`].
     pub fn set(&self, node: NodeId, address: impl Into<String>) {
-        self.addresses.write().insert(node, address.into());
+        let (registered, mut addresses) = (address.into(), self.addresses.write());
+        if addresses.get(&node).is_none_or(|entry| entry.registered != registered) {
+            addresses.insert(node, Entry { registered, found: None });
+        }
     }
 
-    /// Returns the address of `node`. `None` if the book has none.
+    /// Calls `node` at `address` from now on, until another address is registered for it.
+    pub fn note_found(&self, node: NodeId, address: &str) {
+        let new = || Entry { registered: address.to_owned(), found: None };
+        self.addresses.write().entry(node).or_insert_with(new).found = Some(address.to_owned());
+    }
+
+    /// Returns the address at which `node` is called. `None` if the book has none.
     #[must_use]
     pub fn get(&self, node: NodeId) -> Option<String> {
-        self.addresses.read().get(&node).cloned()
+        self.addresses.read().get(&node).map(Entry::address)
+    }
+
+    /// Returns the address of `node` that [`Self::set`] has registered.
+    #[must_use]
+    pub fn registered(&self, node: NodeId) -> Option<String> {
+        self.addresses.read().get(&node).map(|entry| entry.registered.clone())
+    }
+
+    /// Returns an id under which whoever is at `address` can be asked questions of [`super::Service::Bootstrap`].
+    #[must_use]
+    pub fn contact(&self, address: &str) -> NodeId {
+        let mut addresses = self.addresses.write();
+        let contacts = || addresses.range(NodeId(CONTACTS.start)..NodeId(CONTACTS.end));
+        if let Some((known, _)) = contacts().find(|(_, entry)| entry.registered == address) {
+            return *known;
+        }
+        let next = contacts().next_back().map_or(CONTACTS.start, |(last, _)| last.0 + 1);
+        let oldest = contacts().next().map(|(oldest, _)| *oldest);
+        if let Some(oldest) = oldest.filter(|_| contacts().count() >= CONTACTS_MAX) {
+            addresses.remove(&oldest);
+        }
+        addresses.insert(NodeId(next), Entry { registered: address.to_owned(), found: None });
+        NodeId(next)
     }
 
     /// All entries, by id.
     #[must_use]
     pub fn all(&self) -> Vec<(NodeId, String)> {
-        self.addresses.read().iter().map(|(node, address)| (*node, address.clone())).collect()
+        self.addresses.read().iter().map(|(node, entry)| (*node, entry.address())).collect()
     }
 }

@@ -4,6 +4,7 @@
 //! after a break makes a new one. Connecting is a separate step: when it fails, the call was surely not sent.
 
 mod grpc;
+mod watched;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -25,8 +26,8 @@ use super::{
     AddressBook, FETCH_PATH, NodeId, RpcError, Service, Socket, Transport, TransportError,
 };
 
-/// The longest time to resolve a name, connect and shake hands.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The longest time to resolve a name, connect and shake hands. That takes three round trips.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Stands for a node whose id is not known. No node has it.
 const UNKNOWN: NodeId = NodeId(0);

@@ -7,7 +7,9 @@
 mod address_book;
 mod client;
 mod codec;
+mod links;
 mod server;
+mod sizer;
 mod stream;
 
 use std::fmt;
@@ -19,7 +21,9 @@ use tokio::time::Instant;
 
 pub use self::address_book::AddressBook;
 pub use self::client::RpcClient;
+pub use self::links::{Flight, Link, Links, SMALL_BYTES_MAX, transfer_time};
 pub use self::server::serve;
+pub use self::sizer::Sizer;
 
 /// A storage node in one incarnation. The catalog binds the id to a name; an id is never used again.
 #[derive(

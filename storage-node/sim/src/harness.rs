@@ -6,7 +6,9 @@
 
 pub(crate) mod churn;
 mod clones;
+mod lines;
 mod machines;
+mod places;
 mod rollbacks;
 mod simulation;
 mod wires;
@@ -33,7 +35,9 @@ use stator_table::{ReturnValues, WriteAction, WriteOperation};
 use stator_volume::identity::volume::{Founding, FoundingNode};
 use tokio::time::{Instant, sleep};
 
+pub(crate) use self::lines::Line;
 use self::machines::Site;
+pub(crate) use self::places::{Deployment, EmptyProcess};
 pub(crate) use self::rollbacks::Guarding;
 pub(crate) use self::simulation::{assert_repeats, simulate};
 use self::wires::Wires;
@@ -55,6 +59,8 @@ pub(crate) struct Surroundings {
     pub(crate) has_spare: bool,
     /// Whether heartbeats and elections take as long as in production, whatever `heartbeat` says.
     pub(crate) has_real_timing: bool,
+    /// Whether nodes call addresses, as real ones do. Otherwise a call goes straight to the node with its id.
+    pub(crate) has_addresses: bool,
     pub(crate) guarding: Guarding,
     pub(crate) region: &'static str,
     /// Of all clocks of the cluster.
@@ -70,6 +76,7 @@ impl Default for Surroundings {
             clocks_differ: true,
             has_spare: false,
             has_real_timing: false,
+            has_addresses: false,
             guarding: Guarding::Off,
             region: "us-east-1",
             clock_ahead: Duration::ZERO,

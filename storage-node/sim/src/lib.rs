@@ -18,3 +18,4 @@ mod reshape;
 mod rollback;
 mod transfers;
 mod usage;
+mod world;

@@ -12,10 +12,10 @@ use crate::config::ReplaceNodeArgs;
 /// # Errors
 /// [`AdminError`].
 pub async fn run(args: ReplaceNodeArgs, clock: &dyn WallClock) -> Result<String, AdminError> {
-    let ReplaceNodeArgs { admin, name } = args;
+    let ReplaceNodeArgs { admin, name, address } = args;
     check_name(&name)?;
     let tasks = TaskOwner::new("replace node");
     let admin = AdminClient::new(admin, &tasks, clock)?;
-    let replaced = nodes::replace(&admin, &name).await?;
+    let replaced = nodes::replace(&admin, &name, address).await?;
     Ok(format!("{replaced}; `GET /v1/cluster` shows `underReplicatedGroups: 0` when it has them"))
 }

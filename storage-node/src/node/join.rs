@@ -18,6 +18,7 @@ use stator_replication::{
 use stator_rollback::guard::RollbackGuard;
 use stator_scrub::startup::Repair;
 use stator_volume::checked_clock::CheckedClock;
+use stator_volume::clock_file::ClockFile;
 use stator_volume::disk::Disk;
 use stator_volume::identity::volume::record_start;
 use stator_volume::identity::{
@@ -224,7 +225,6 @@ impl Joining {
             database: Arc::clone(database),
             bootstrap: Arc::clone(&self.bootstrap),
             addresses: self.addresses.clone(),
-            peers: self.options.peers.clone(),
             transport: Arc::clone(&self.transport),
         };
         follower.begin(&self.tasks);
@@ -288,6 +288,8 @@ impl Joining {
             disk: self.disk.clone(),
             replication: replication.clone(),
             transport: Arc::clone(&self.transport),
+            addresses: self.options.addresses(self.addresses.clone()),
+            clock_file: ClockFile::of(self.volume.path()),
             clock: Arc::clone(&self.clock),
             random: Arc::clone(&self.seams.random),
             tasks: self.tasks.clone(),

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use stator_backups::schedule::BackupSchedule;
+use stator_core::addresses::{Addresses, OwnAddress};
 use stator_core::options::Upkeep;
 use stator_formats::FormatLevel;
 use stator_kit::clock::WallClock;
 use stator_kit::rng::RandomSource;
 use stator_kit::telemetry::LogFilterHandle;
-use stator_membership::joining::OwnAddress;
+use stator_replication::rpc::AddressBook;
 use stator_tables::unsupported::UnsupportedSettings;
 use stator_throttle::Throttling;
 
@@ -107,6 +108,14 @@ impl NodeOptions {
     /// Whether it was told of no other node. It can have others nevertheless, which have joined it.
     pub(super) fn is_alone(&self) -> bool {
         self.peers.iter().all(|peer| peer.name == self.name)
+    }
+
+    /// What the flags say about the addresses of nodes, with the `book` of the transport.
+    pub(super) fn addresses(&self, book: AddressBook) -> Addresses {
+        let listed = self.peers.iter().map(|peer| (peer.name.clone(), peer.address.clone()));
+        let host = std::fs::read_to_string("/proc/sys/kernel/hostname").ok();
+        let host = host.map(|host| host.trim().to_owned());
+        Addresses { book, listed: listed.collect(), own: self.own_address(), host }
     }
 
     /// Where other nodes reach this one.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -55,6 +55,8 @@ struct Paired {
     row: PeerRow,
     tls: Pairing,
     issued: Instant,
+    /// The time from which the certificate is valid.
+    dated: SystemTime,
     client: HttpClient,
     /// Selects the address. It advances when a call fails.
     turn: AtomicUsize,
@@ -139,7 +141,8 @@ impl ReplicationPort {
         Some((caller.tls.clone(), caller))
     }
 
-    /// Returns the pairing with `region`. Issues a new certificate when the peer's row has changed, and once a day.
+    /// Returns the pairing with `region`. Issues a new certificate when the peer's row has changed, once a day, and when the clock
+    /// has been corrected.
     fn paired(&self, region: &str) -> Result<Arc<Paired>, RegionError> {
         let database = self
             .database()
@@ -147,7 +150,9 @@ impl ReplicationPort {
         let own = database.global.peers().ok_or(RegionError::NotPaired)?;
         let mut all = self.paired.lock();
         all.retain(|region, held| {
-            own.peers.get(region) == Some(&held.row) && held.issued.elapsed() < RENEW_AFTER
+            let age = self.clock.now().duration_since(held.dated);
+            own.peers.get(region) == Some(&held.row)
+                && age.is_ok_and(|age| age.max(held.issued.elapsed()) < RENEW_AFTER)
         });
         if let Some(held) = all.get(region) {
             return Ok(Arc::clone(held));
@@ -176,6 +181,7 @@ impl ReplicationPort {
             row,
             tls,
             issued: Instant::now(),
+            dated: self.clock.now(),
             client,
             turn: AtomicUsize::new(0),
         });
@@ -200,10 +206,12 @@ impl RegionTransport for ReplicationPort {
             let (turn, addresses) = (paired.turn.load(Ordering::Relaxed), &paired.row.addresses);
             let address =
                 addresses.get(turn % addresses.len().max(1)).ok_or(RegionError::NotPaired)?;
-            paired.send(address, request, deadline).await.map_err(|reason| {
+            let answer = paired.send(address, request, deadline).await;
+            // A node that is cut off from its own cluster still answers here.
+            if answer.as_ref().map_or(true, stator_global::protocol::is_failure) {
                 paired.turn.store(turn.wrapping_add(1), Ordering::Relaxed);
-                RegionError::Unreachable(format!("{address}: {reason}"))
-            })
+            }
+            answer.map_err(|reason| RegionError::Unreachable(format!("{address}: {reason}")))
         })
     }
 }

@@ -60,7 +60,7 @@ impl RpcHandler for NodeRpc {
                 && let Some(renewal) = renewal_in(&payload)
             {
                 return Box::pin(async move {
-                    Ok(database.scrubber.renew_node(&renewal).await.into_bytes())
+                    Ok(database.scrubber.answer_renewal(&renewal).await.into_bytes())
                 });
             }
             if let Some(Serving { database, .. }) = serving.clone()

@@ -14,7 +14,6 @@ use stator_volume::identity::bootstrap::{Retirement, Seat, Seats, Tenure};
 use tokio::time::sleep;
 
 use super::Node;
-use crate::config::Peer;
 
 /// The pause before other nodes are asked again whether this one still has its place. Right after a start of all nodes, none knows.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(5);
@@ -34,7 +33,6 @@ pub(super) struct Follower {
     pub(super) database: Arc<Database>,
     pub(super) bootstrap: Arc<Bootstrap>,
     pub(super) addresses: AddressBook,
-    pub(super) peers: Vec<Peer>,
     pub(super) transport: Arc<dyn Transport>,
 }
 
@@ -137,16 +135,8 @@ impl Follower {
             self.addresses.enable_streams();
         }
         let identity = self.database.cluster.identity();
-        for node in state.nodes.values() {
-            let id = node.node_id;
-            let listed = || self.peers.iter().find(|peer| peer.name == node.name);
-            let address = node.extras.address.clone();
-            match address.or_else(|| listed().map(|peer| peer.address.clone())) {
-                Some(address) => self.addresses.set(id, address),
-                None if id == identity.node_id || self.addresses.get(id).is_some() => {}
-                None => taken.not_found.push(id),
-            }
-        }
+        taken.not_found = self.database.cluster.reach.addresses.follow(state);
+        taken.not_found.retain(|node| *node != identity.node_id);
         let seats = seats(state);
         let mine = seats.by_name.get(&identity.name);
         taken.is_out = mine.and_then(|seat| seat.is_over_for(identity));

@@ -11,7 +11,7 @@ use crate::process::{on_path, path_with, program_path, run, workspace_root};
 use crate::setup::{self, Needed};
 use crate::{conda, python};
 
-const NEEDED: [Needed; 7] = [
+const NEEDED: [Needed; 8] = [
     Needed {
         what: "Chromium",
         package: "chromium fonts-dejavu-core",
@@ -26,6 +26,7 @@ const NEEDED: [Needed; 7] = [
     Needed { what: "systemd-analyze", package: "systemd", found: || on_path("systemd-analyze") },
     Needed { what: "ShellCheck", package: "shellcheck", found: || on_path("shellcheck") },
     Needed { what: "ip", package: "iproute2", found: || on_path("ip") },
+    Needed { what: "libfaketime", package: "faketime", found: || on_path("faketime") },
     setup::NODE_JS,
 ];
 

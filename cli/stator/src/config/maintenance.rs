@@ -2,14 +2,19 @@
 
 use clap::Subcommand;
 
-/// The commands that `storage-node` has under the same names.
+/// The commands that repair, check and upgrade a cluster. `storage-node` has most of them under the same names.
 #[derive(Debug, Subcommand)]
 pub enum MaintenanceCommand {
     /// Replace a node that has lost its volume. The node must be running with an empty volume.
     ReplaceNode {
         /// The storage node, as `status` lists it. On Kubernetes: its pod.
         node: String,
+        /// Where the process with the empty volume runs, if that is a new machine. The node has this address from then on.
+        #[arg(long, value_name = "HOST:PORT")]
+        address: Option<String>,
     },
+    /// Confirm the time of the cluster after its clocks have jumped forward. Expiry and retention then go by that time.
+    TrustClock,
     /// Remove a node from its cluster, after its replicas have moved. The same as `drain --replicas`.
     RemoveNode {
         /// The storage node, as `status` lists it.

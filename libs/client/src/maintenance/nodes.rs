@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use http::Method;
-use stator_admin_api::{Leaving, NodeStatus, Removal, RemoveNodeResponse, ReplaceNodeResponse};
+use stator_admin_api::{
+    Leaving, NodeStatus, Removal, RemoveNodeResponse, ReplaceNodeRequest, ReplaceNodeResponse,
+};
 use tokio::time::{Instant, sleep};
 
 use super::{AdminApi, SILENCE_MAX, post, status};
@@ -18,8 +20,14 @@ pub enum Departure {
 }
 
 /// Makes the node `name`, which runs with an empty volume, a new member. Returns [`ReplaceNodeResponse::summary`].
-pub async fn replace<A: AdminApi>(admin: &A, name: &str) -> Result<String, A::Error> {
-    let new: ReplaceNodeResponse = post(admin, &format!("/v1/nodes/{name}/replace")).await?;
+pub async fn replace<A: AdminApi>(
+    admin: &A,
+    name: &str,
+    address: Option<String>,
+) -> Result<String, A::Error> {
+    let body = serde_json::to_vec(&ReplaceNodeRequest { address }).unwrap_or_default();
+    let new: ReplaceNodeResponse =
+        admin.request(Method::POST, &format!("/v1/nodes/{name}/replace"), body).await?;
     Ok(new.summary(name))
 }
 

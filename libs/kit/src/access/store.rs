@@ -79,7 +79,28 @@ pub enum CredentialsError {
 #[derive(Deserialize)]
 struct File {
     credentials: Vec<Entry>,
+    #[serde(flatten)]
+    unknown: Unknown,
 }
+
+/// The members of an object that the format does not have.
+type Unknown = std::collections::BTreeMap<String, serde::de::IgnoredAny>;
+
+/// Parts of a member's name, in lower case, which suggest that its author wanted to end the key.
+const ENDINGS: [&str; 12] = [
+    "expir",
+    "until",
+    "notafter",
+    "not_after",
+    "valid",
+    "status",
+    "state",
+    "activ",
+    "abled",
+    "revoke",
+    "delet",
+    "ttl",
+];
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -91,6 +112,32 @@ struct Entry {
     #[serde(default)]
     expiration: Option<String>,
     principal: String,
+    #[serde(flatten)]
+    unknown: Unknown,
+}
+
+impl Entry {
+    /// Warns of each unknown member. Returns `false` if one of them looks like an end or a status: the key is disabled then.
+    fn is_understood(&self) -> bool {
+        let mut is_understood = true;
+        for member in self.unknown.keys() {
+            let (access_key_id, lower) = (&self.access_key_id, member.to_lowercase());
+            if ENDINGS.iter().any(|ending| lower.contains(ending)) {
+                is_understood = false;
+                warn!(
+                    access_key_id,
+                    member,
+                    "a key of the credentials file is disabled, because an unknown member looks like an end or a status; remove it, or name it `expiration`"
+                );
+            } else {
+                warn!(
+                    access_key_id,
+                    member, "an unknown member of the credentials file is ignored"
+                );
+            }
+        }
+        is_understood
+    }
 }
 
 /// The credentials that a process accepts. Clones share them and see reloads.
@@ -235,7 +282,14 @@ fn parse(text: &str) -> Result<ById, CredentialsError> {
         column: error.column(),
         cause: text::likely_cause(text, Syntax::Json).unwrap_or_else(|| harmless_part(&error)),
     })?;
-    checked(file.credentials)
+    for member in file.unknown.keys() {
+        warn!(member, "an unknown member of the credentials file is ignored");
+    }
+    let disabled = file.credentials.iter().filter(|entry| !entry.is_understood());
+    let disabled: Vec<String> = disabled.map(|entry| entry.access_key_id.clone()).collect();
+    let mut by_id = checked(file.credentials)?;
+    by_id.retain(|id, _| !disabled.iter().any(|disabled| **disabled == **id));
+    Ok(by_id)
 }
 
 /// The parser's message, unless it may quote the file.
@@ -253,8 +307,14 @@ fn checked(entries: Vec<Entry>) -> Result<ById, CredentialsError> {
     let mut by_id = ById::new();
     for (index, entry) in entries.into_iter().enumerate() {
         let invalid = |reason| CredentialsError::Invalid { index, reason };
-        let Entry { access_key_id, secret_access_key, session_token, expiration, principal } =
-            entry;
+        let Entry {
+            access_key_id,
+            secret_access_key,
+            session_token,
+            expiration,
+            principal,
+            unknown: _,
+        } = entry;
         // Keys never have spaces around them, and keys that are copied by hand often do.
         let access_key_id = text::trimmed(&access_key_id).to_owned();
         let secret_access_key = Secret::new(text::trimmed(secret_access_key.expose()));
@@ -308,6 +368,19 @@ mod tests {
     fn check_refused(text: &str, expected: &str) {
         let error = CredentialsStore::from_json(text.as_bytes()).unwrap_err();
         assert!(error.to_string().contains(expected), "{error}");
+    }
+
+    #[test]
+    fn a_member_that_looks_like_an_end_disables_its_key_and_no_other() {
+        for member in ["Expiration", "expires_at", "validUntil", "Status", "disabled"] {
+            let file = format!(
+                r#"{{"comment": 1, "credentials": [
+                    {{"accessKeyId": "OLD", "secretAccessKey": "s", "principal": "old", "{member}": "2020"}},
+                    {{"accessKeyId": "NEW", "secretAccessKey": "s", "principal": "new", "owner": "Ada"}}]}}"#
+            );
+            let store = CredentialsStore::from_json(file.as_bytes()).unwrap();
+            assert!(store.lookup("OLD").is_none() && store.lookup("NEW").is_some(), "{member}");
+        }
     }
 
     #[test]

@@ -25,8 +25,10 @@ const FILES_AT_ONCE: usize = 10_000;
 const CALL_TIME: Duration = Duration::from_secs(90);
 /// For going through a folder.
 pub(super) const LIST_TIME: Duration = Duration::from_secs(600);
-/// Slower connections count as broken.
-const BYTES_PER_SECOND_MIN: u64 = 1024 * 1024;
+/// Only a bound: all transfers of a node may share a slow line, and the HTTP client ends those that stall.
+const BYTES_PER_SECOND_MIN: u64 = 16 * 1024;
+/// A smaller upload that times out says nothing about the speed of the line.
+const SLOW_UPLOAD_BYTES_MIN: usize = 256 * 1024;
 
 impl BackupStore {
     /// Writes a file, which appears whole or not at all. An older one is replaced.
@@ -52,7 +54,8 @@ impl BackupStore {
         let at = self.path(path)?;
         let time = time_for(body.len() as u64);
         let is_in_parts = is_multipart && self.bucket.place.service != Service::Directory;
-        self.call(time + ABORT_TIME, move |client| {
+        let (size_bytes, began) = (body.len(), tokio::time::Instant::now());
+        let uploaded = self.call(time + ABORT_TIME, move |client| {
             let (at, body) = (at.clone(), body.clone());
             async move {
                 if is_in_parts {
@@ -61,8 +64,12 @@ impl BackupStore {
                 client.store.put(&at, body.into()).await.map(|_| ())
             }
             .boxed()
+        });
+        uploaded.await.inspect_err(|_| {
+            if size_bytes >= SLOW_UPLOAD_BYTES_MIN {
+                self.bucket.connection.note_failed_upload(began.elapsed());
+            }
         })
-        .await
     }
 
     /// Writes a small file unless there is one. Returns whether it did.
@@ -242,6 +249,8 @@ impl BackupStore {
         time: Duration,
         work: impl Fn(Arc<Client>) -> BoxFuture<'static, object_store::Result<T>>,
     ) -> Result<T, StoreError> {
+        #[cfg(any(test, feature = "testing"))]
+        crate::testing::delay().await;
         let connection = &self.bucket.connection;
         let client = connection.client(false).await;
         let client = client.map_err(|reason| refused(&self.bucket.place.to_string(), reason))?;

@@ -5,11 +5,16 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use stator_kit::task::blocking;
-use stator_object_store::{Client, Secret, StoreSettings, StoreUrl, connect, read_secret};
+use stator_object_store::{
+    Client, STEP_TIME, Secret, Service, StoreSettings, StoreUrl, connect_with_step_time,
+    read_secret,
+};
 use tokio::time::Instant;
 
 /// How often the folder of a Secret is read again. Kubernetes itself needs up to a minute or two to renew it.
 const SECRET_INTERVAL: Duration = Duration::from_secs(15);
+/// Enough for several files of 16 MiB that share two megabits a second.
+const STEP_TIME_MAX: Duration = Duration::from_secs(1_200);
 
 pub(super) struct Connection {
     settings: StoreSettings,
@@ -23,12 +28,21 @@ struct State {
     /// The secret with which the client was built.
     secret: Option<Secret>,
     read_at: Instant,
+    /// The step time with which the client was built, and the one that it should have.
+    step_time: Duration,
+    wanted_step_time: Duration,
 }
 
 impl Connection {
     /// Blocks while it reads the Secret and the CA roots.
     pub(super) fn new(settings: &StoreSettings, place: &StoreUrl) -> Self {
-        let state = State { client: Err(String::new()), secret: None, read_at: Instant::now() };
+        let state = State {
+            client: Err(String::new()),
+            secret: None,
+            read_at: Instant::now(),
+            step_time: STEP_TIME,
+            wanted_step_time: STEP_TIME,
+        };
         let connection =
             Self { settings: settings.clone(), place: place.clone(), state: Mutex::new(state) };
         connection.renew();
@@ -44,7 +58,10 @@ impl Connection {
         {
             let mut state = self.state.lock();
             let is_fresh = state.read_at.elapsed() < SECRET_INTERVAL && !was_refused;
-            if state.client.is_ok() && (state.secret.is_none() || is_fresh) {
+            if state.client.is_ok()
+                && state.step_time == state.wanted_step_time
+                && (state.secret.is_none() || is_fresh)
+            {
                 return state.client.clone();
             }
             state.read_at = Instant::now();
@@ -52,6 +69,15 @@ impl Connection {
         let connection = Arc::clone(self);
         blocking::spawn(move || connection.renew()).await.map_err(|error| error.to_string())?;
         self.current()
+    }
+
+    /// Notes that a large upload has failed after `took`. If it may have run out of time, later calls get twice as long.
+    pub(super) fn note_failed_upload(&self, took: Duration) {
+        let mut state = self.state.lock();
+        let is_remote = !matches!(self.place.service, Service::Memory | Service::Directory);
+        if is_remote && took >= state.step_time {
+            state.wanted_step_time = (state.step_time * 2).min(STEP_TIME_MAX);
+        }
     }
 
     fn renew(&self) {
@@ -66,12 +92,21 @@ impl Connection {
 
     fn rebuild(&self) -> Result<(), String> {
         let secret = self.settings.secret.as_deref().map(read_secret).transpose()?;
-        if secret.is_some() && self.state.lock().secret == secret {
-            return Ok(());
-        }
-        let client = connect(&self.place, &self.settings, secret.as_ref())?;
+        let step_time = {
+            let state = self.state.lock();
+            if secret.is_some()
+                && state.secret == secret
+                && state.step_time == state.wanted_step_time
+            {
+                return Ok(());
+            }
+            state.wanted_step_time
+        };
+        let client =
+            connect_with_step_time(&self.place, &self.settings, secret.as_ref(), step_time)?;
         let mut state = self.state.lock();
-        if state.secret.is_some() {
+        state.step_time = step_time;
+        if state.secret.is_some() && state.secret != secret {
             tracing::info!(store = %self.place, "the Secret of the backup store has changed");
         }
         (state.client, state.secret) = (Ok(Arc::new(client)), secret);

@@ -23,6 +23,8 @@ pub enum ArchiveRequest {
     Clock(ClockMessage),
     /// [`DataRequest::Load`](super::DataRequest::Load) with the origin of each item. Since format level 3.
     Load(LoadMessage, Vec<Option<Version>>),
+    /// Like `Progress`, for a timestamp in the future that another group has reached. Since release 0.4.
+    Advance(ProgressMessage),
 }
 
 /// The answer to an [`ArchiveRequest`].

@@ -26,6 +26,8 @@ pub struct NodeReport {
     pub stalled: BTreeSet<GroupId>,
     /// The node's clock in milliseconds since 1970. Older versions do not report it.
     pub clock_millis: Option<u64>,
+    /// The time by which the node goes, unless that has jumped. Older versions do not report it.
+    pub steady_millis: Option<u64>,
     /// The node's view of its own health and of its peers. Older versions do not report it.
     pub vitals: Option<Vitals>,
     /// The ids of its master keys, the current one first.
@@ -49,6 +51,12 @@ pub struct Vitals {
     pub rounds: u32,
     /// Whether the node judges itself unfit to lead groups.
     pub is_unfit: bool,
+    /// Whether it is unfit only because of trouble that has ended.
+    pub is_recovering: bool,
+    /// Rounds since it last had trouble with the network, or was paused.
+    pub calm_rounds: Option<u32>,
+    /// The round trip to its nearest peer.
+    pub round_trip_millis: Option<u64>,
 }
 
 /// What a node has found out about the object store. Nodes tell each other in their reports.

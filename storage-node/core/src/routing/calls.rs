@@ -53,6 +53,9 @@ pub struct Purge {
     pub keep_streams: bool,
 }
 
+/// Asks a leader to advance its group's clock to a timestamp that lies in the future, and to archive through it.
+pub struct Advance(pub ProgressMessage);
+
 /// A question for the members of a group.
 pub struct Members(pub GroupId);
 
@@ -190,6 +193,11 @@ calls! { |call, deadline_millis|
     ProgressMessage -> GroupProgress {
         to: call.group,
         send: DataRequest::Archive(ArchiveRequest::Progress(Self { deadline_millis, ..*call })),
+        take: DataAnswer::Archive(ArchiveAnswer::Progress(progress)) => progress,
+    }
+    Advance -> GroupProgress {
+        to: call.0.group,
+        send: DataRequest::Archive(ArchiveRequest::Advance(ProgressMessage { deadline_millis, ..call.0 })),
         take: DataAnswer::Archive(ArchiveAnswer::Progress(progress)) => progress,
     }
     ClockMessage -> u64 {

@@ -85,6 +85,7 @@ impl Inner {
         let term = command.evaluation_term;
         let bytes = command.encode();
         loop {
+            let began = Instant::now();
             if self.log.has_failed() {
                 return Err(ProposeError::StorageFailed);
             }
@@ -92,7 +93,10 @@ impl Inner {
                 return Err(ProposeError::NotLeader { hint: None });
             }
             match self.attempt(term, bytes.clone()).await {
-                Attempt::Settled(outcome) => return outcome,
+                Attempt::Settled(outcome) => {
+                    self.links.note_batch(bytes.len(), began.elapsed(), outcome.is_ok());
+                    return outcome;
+                }
                 Attempt::Refused if Instant::now() + RETRY_PAUSE < deadline => {
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
@@ -102,6 +106,10 @@ impl Inner {
     }
 
     async fn attempt(&self, term: u64, command: Bytes) -> Attempt {
+        // A command that is refused here was surely not executed. One that waits in the log has an unknown outcome.
+        if self.backing.is_lacking() {
+            return Attempt::Refused;
+        }
         let (responder, outcome) = ProgressResponder::complete_only();
         let submitted = self
             .raft

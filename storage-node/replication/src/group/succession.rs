@@ -1,7 +1,7 @@
-//! Stands for election as soon as the others may vote, when the leader has fallen silent.
+//! Decides when this node stands for election. Raft's own timer is off, because it cannot follow the round trips (ADR 0049).
 //!
-//! A follower keeps its leader for `election_timeout_max`. Raft waits for a longer, random time, so that two
-//! followers seldom stand at once. Here they take turns instead. If that elects nobody, Raft's own timer still runs.
+//! A follower keeps a silent leader for `election_timeout_max`. Then the followers take turns, so that two seldom stand at once.
+//! If that elects nobody, or if there was no leader, each voter tries again after a random time.
 //!
 //! If the leader's port refuses connections, its process has probably ended, and the turns begin after `election_timeout_if_refused`.
 //! A firewall can refuse connections too, so that time still outlasts a lease.
@@ -13,14 +13,21 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver as _;
-use tokio::time::{Instant, sleep_until};
+use openraft::errors::Fatal;
+use openraft::raft::TransferLeaderRequest;
+use rand::Rng as _;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{GroupHandle, Inner};
 use crate::Timing;
 use crate::ids::NodeId;
+use crate::raft::Types;
+use crate::runtime::ThreadRandom;
 
 /// Turns of each follower. The first fails if another follower has heard the leader a little later.
 const TURNS: u32 = 2;
+/// No node has this id.
+const NOBODY: u64 = 0;
 
 impl GroupHandle {
     /// Whether this node tries to be the first when the leader is gone. It does until this is called.
@@ -30,10 +37,47 @@ impl GroupHandle {
 
     pub(crate) fn watch_for_succession(&self, timing: &Timing) {
         let (group, token) = (Arc::downgrade(&self.inner), self.inner.owner.token());
-        let watch = watch(group, timing.election_timeout_if_refused, timing.heartbeat_interval);
+        let turns = take_turns(
+            group.clone(),
+            timing.election_timeout_if_refused,
+            timing.heartbeat_interval,
+        );
+        let watch = futures::future::join(turns, retry(group, timing.clone()));
         self.inner.owner.spawn("watch for succession", async move {
             token.run_until_cancelled(watch).await;
         });
+    }
+
+    /// Asks for pre-votes, unless this node keeps a leader.
+    pub(super) async fn stand(&self) -> Result<(), Fatal<Types>> {
+        let Inner { raft, lease, progress, .. } = &*self.inner;
+        let keeps_leader = || lease.promise.keeps_leader(progress.leader_heard(), Instant::now());
+        if keeps_leader() || self.leading_term().is_some() {
+            return Ok(());
+        }
+        // Raft keeps a leader for much longer than this node has promised. A handover to nobody ends that, and does nothing else.
+        let vote = raft.server_metrics().borrow_watched().vote;
+        drop(raft.handle_transfer_leader(TransferLeaderRequest::new(vote, NOBODY, None)).await?);
+        // If Raft has accepted a message before the handover, this check sees it. One after it renews Raft's own lease.
+        if keeps_leader() {
+            return Ok(());
+        }
+        raft.trigger().elect(true).await
+    }
+
+    /// Returns when this node stands next without a turn, if nothing happens until then. `wait` is its random time.
+    fn retry_at(&self, tried_at: Option<Instant>, wait: Duration, timing: &Timing) -> Instant {
+        let progress = &self.inner.progress;
+        let kept =
+            progress.leader_heard().map(|heard| heard.at + timing.election_timeout_if_refused);
+        let since =
+            progress.voted_at().max(kept.max(tried_at).unwrap_or_else(|| progress.voted_at()));
+        if tried_at.is_none() && kept.is_none() && self.is_voter() && self.is_only_voter() {
+            return since;
+        }
+        // A pre-vote, a vote and the first heartbeat have to pass before the next attempt.
+        let round_trips = self.round_trip() * 3;
+        (since + wait + round_trips).max(self.inner.lease.promise.stands_from())
     }
 
     /// When this node's turn of this number begins, if it follows a leader and may succeed it.
@@ -49,7 +93,9 @@ impl GroupHandle {
         let (place, count) = (u32::try_from(place).ok()?, u32::try_from(followers.len()).ok()?);
         // Another node is the first in each group, so that the leaderships spread.
         let place = (place + self.inner.group.0 % count) % count;
-        Some(free + step / 8 + step * (number * count + place))
+        drop(metrics);
+        // On a slow network, the election of the first must end before the turn of the second.
+        Some(free + step / 8 + (step + self.round_trip() * 2) * (number * count + place))
     }
 
     /// Notes whether the leader, which has been silent since `heard`, refuses connections. The future holds no handle to the group.
@@ -67,8 +113,29 @@ impl GroupHandle {
     }
 }
 
+/// Stands after a random time without a leader, again and again. Holds the group only for moments.
+async fn retry(group: Weak<Inner>, timing: Timing) {
+    let spread = timing.election_timeout_if_refused.saturating_sub(timing.election_timeout_min);
+    let draw = || timing.election_timeout_min + spread * (ThreadRandom.next_u32() % 256) / 256;
+    let (mut tried_at, mut wait) = (None, draw());
+    while let Some(group) = group.upgrade().map(|inner| GroupHandle { inner }) {
+        let (due, now) = (group.retry_at(tried_at, wait, &timing), Instant::now());
+        if due > now {
+            drop(group);
+            // The round trips may get shorter meanwhile.
+            sleep((due - now).min(timing.election_timeout_max)).await;
+            continue;
+        }
+        (tried_at, wait) = (Some(now), draw());
+        if group.is_free() {
+            // A group that has stopped elects nobody.
+            drop(group.stand().await);
+        }
+    }
+}
+
 /// Holds the group only for moments, so that it ends with its last handle.
-async fn watch(group: Weak<Inner>, kept_min: Duration, step: Duration) {
+async fn take_turns(group: Weak<Inner>, kept_min: Duration, step: Duration) {
     let check_after = kept_min.saturating_sub(step);
     // The last word of the leader, and how many turns this node has had since.
     let (mut heard, mut turns, mut is_checked) = (None, 0, false);
@@ -96,7 +163,7 @@ async fn watch(group: Weak<Inner>, kept_min: Duration, step: Duration) {
                 let is_in_time = now < turn + step;
                 if is_in_time && group.inner.is_eager.load(Ordering::Relaxed) && group.is_free() {
                     // A group that has stopped elects nobody.
-                    drop(group.inner.raft.trigger().elect(true).await);
+                    drop(group.stand().await);
                 }
             }
             turn => {

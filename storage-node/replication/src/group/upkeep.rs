@@ -5,7 +5,7 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::{Instant as _, ServerState};
 use stator_kit::task::boxed;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 use super::{GroupHandle, last_in};
 use crate::gate::LogEnd;
@@ -62,10 +62,6 @@ impl GroupHandle {
         &self.inner.outbox
     }
 
-    pub(crate) fn stand_for_election_if_free(&self) {
-        self.inner.raft.runtime_config().elect(self.is_free());
-    }
-
     /// This node may stand for election, unless
     /// - it has promised its vote to somebody else,
     /// - it lacks entries that a leader must have, or
@@ -98,23 +94,6 @@ impl GroupHandle {
     #[boxed]
     pub async fn sync_log(&self) -> std::io::Result<()> {
         self.inner.log.sync().await
-    }
-
-    /// Keeps this node from standing for election until the promise from before its start is over.
-    pub(crate) fn keep_promise(&self) {
-        self.stand_for_election_if_free();
-        let from = self.inner.lease.promise.stands_from();
-        if from <= Instant::now() {
-            return;
-        }
-        let (group, token) = (self.clone(), self.inner.owner.token());
-        self.inner.owner.spawn("keep promise", async move {
-            tokio::select! {
-                biased;
-                () = token.cancelled() => {}
-                () = sleep_until(from) => group.stand_for_election_if_free(),
-            }
-        });
     }
 
     /// Asks Raft to purge the log up to `upto`, which the engine has persisted. Raft takes a while, and the caller may have

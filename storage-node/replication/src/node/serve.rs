@@ -2,15 +2,17 @@
 
 use std::sync::Arc;
 
-use openraft::EntryPayload;
+use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::Fatal;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
     VoteRequest, VoteResponse,
 };
+use openraft::{EntryPayload, ServerState};
 use tokio::time::Instant;
 
 use super::inbox::Inbox;
+use crate::backing::Backing;
 use crate::command::LogCommand;
 use crate::entry::{LogEntry, LogPosition, Vote};
 use crate::gate::{Gate, LogFinding};
@@ -36,6 +38,7 @@ pub(crate) struct GroupServer {
     pub(crate) inbox: Inbox,
     pub(crate) progress: Arc<Progress>,
     pub(crate) lease: Arc<Lease>,
+    pub(crate) backing: Arc<Backing>,
     pub(crate) log: GroupLogStorage,
 }
 
@@ -136,6 +139,10 @@ impl GroupServer {
             Err(Rejected::Deposed(higher)) => return Ok(Answer::HigherVote(higher.into())),
             Err(Rejected::Invalid(reason)) => return Err(reason.to_owned()),
         }
+        // Before Raft accepts the message, so that a vote that Raft handles after it sees this contact.
+        if self.log.vote().is_none_or(|own| own.term <= vote.term) {
+            self.progress.heard_leader();
+        }
         // A message without entries names the last entry that this node has acknowledged. A replica that has ended here and come back
         // may lack that entry until it reaches its floor.
         let is_acknowledged = entries.is_empty() && self.log.may_stand();
@@ -165,27 +172,44 @@ impl GroupServer {
         if !is_candidacy(from_vote(&request.vote), self.node()) {
             return Err("no candidate sends such a vote".to_owned());
         }
-        // The leader itself has asked for a handover, and has given up its lease before.
-        let (promise, now) = (&self.lease.promise, Instant::now());
-        let is_free = request.leadership_transfer
-            || promise.allows(candidate, now)
-                && !promise.keeps_leader(self.progress.leader_heard(), now);
-        let last = request.last_log_id.as_ref().map(from_log_id);
-        let is_free =
-            is_free && self.log.allows_vote(last) && self.gate.allows_candidate(self.group, last);
-        let response = if is_free && !is_pre {
-            self.raft.vote(request).await
+        self.backing.speak_up();
+        let (is_handover, last) =
+            (request.leadership_transfer, request.last_log_id.as_ref().map(from_log_id));
+        // In a handover the leader itself has asked for the election, and has given up its lease before.
+        let is_free = || is_handover || !self.is_bound(candidate);
+        let may_grant =
+            is_free() && self.log.allows_vote(last) && self.gate.allows_candidate(self.group, last);
+        let response = if may_grant && !is_pre {
+            // This flag makes Raft skip its own, much longer lease of the leader.
+            self.raft.vote(VoteRequest { leadership_transfer: true, ..request }).await
         } else {
             // This changes nothing, and tells the candidate how far this node is.
             self.raft.pre_vote(request).await
         };
         let mut response = response.map_err(|error| error.to_string())?;
-        response.vote_granted &= is_free;
-        if response.vote_granted && !is_pre {
+        if is_pre {
+            let (own, own_last) = (from_vote(&response.vote), response.last_log_id.as_ref());
+            response.vote_granted |= own.term < term && last >= own_last.map(from_log_id);
+        } else if may_grant && response.vote_granted {
             // If this node led until now, some thread may not know yet that this is over.
             self.lease.give_up(term.saturating_sub(1));
         }
+        // A leader may have spoken since the first check, and taken a lease from the answer.
+        response.vote_granted &= may_grant && is_free();
         Ok(vote_answer(response))
+    }
+
+    /// Whether this node must not vote for `candidate`, because it keeps a leader or is one with a majority.
+    fn is_bound(&self, candidate: NodeId) -> bool {
+        let (promise, now) = (&self.lease.promise, Instant::now());
+        let led_term = {
+            let metrics = self.raft.server_metrics();
+            let metrics = metrics.borrow_watched();
+            (metrics.state == ServerState::Leader).then_some(metrics.vote.leader_id.term)
+        };
+        led_term.is_some_and(|term| !self.backing.is_lacking() && !self.lease.is_given_up(term))
+            || !promise.allows(candidate, now)
+            || promise.keeps_leader(self.progress.leader_heard(), now)
     }
 
     /// Installs a received snapshot.

@@ -15,11 +15,12 @@ use super::inbox::Inbox;
 use super::serve::GroupServer;
 use super::upkeep::Upkeep;
 use super::{Replication, StartError, heartbeats, watch};
+use crate::backing::Backing;
 use crate::gate::Gate;
 use crate::group::{GroupHandle, learners};
 use crate::ids::GroupId;
 use crate::log::{Keeper, LogOptions, open_log};
-use crate::peers::network::Network;
+use crate::peers::network::{LATE_ANSWER_MAX, Network};
 use crate::peers::screen::Screen;
 use crate::read_lease::{Lease, Promise};
 use crate::resources::Resources;
@@ -84,8 +85,8 @@ impl Replication {
         let (resources, keeper) = (&starter.resources, starter.keeper.clone());
         let upkeep = Upkeep::new(groups.clone(), keeper, resources);
         resources.owner.spawn("upkeep", upkeep.run());
-        let (prober, interval) = (resources.prober.clone(), resources.timing.heartbeat_interval);
-        let heartbeats = heartbeats::run(groups.clone(), prober, interval);
+        let (prober, timing) = (resources.prober.clone(), resources.timing.clone());
+        let heartbeats = heartbeats::run(groups.clone(), prober, timing);
         let token = resources.owner.token();
         resources.owner.spawn("heartbeats", async move {
             token.run_until_cancelled(heartbeats).await;
@@ -158,6 +159,7 @@ impl Starter {
         let log = self.keeper.group(id);
         let promise = Promise::new(resources.node, log.vote(), started, &resources.timing);
         let lease = Arc::new(Lease::new(&resources.timing, resources.execution, promise));
+        let backing = Arc::new(Backing::new(&resources.timing));
         let raft_metrics = Arc::new(OnceLock::new());
         let network = Network {
             group: id,
@@ -165,6 +167,9 @@ impl Starter {
             progress: progress.clone(),
             prober: resources.prober.clone(),
             transport: resources.transport.clone(),
+            links: resources.links.clone(),
+            backing: backing.clone(),
+            heartbeat_interval: resources.timing.heartbeat_interval,
             gate: resources.gate.clone(),
             snapshot_ids: self.snapshot_ids.clone(),
             outbox: outbox.clone(),
@@ -187,7 +192,7 @@ impl Starter {
             .await
             .map_err(|error| StartError::Raft { group: id, reason: error.to_string() })?;
         raft_metrics.get_or_init(|| raft.metrics());
-        watch::watch_group(id, &raft, &log, resources);
+        watch::watch_group(id, &raft, &log, &progress, resources);
         watch::watch_start(&raft, &progress, &resources.owner);
         learners::admit(id, &raft, config.learners.clone(), &resources.owner);
         let screen = Screen::new(id, raft.clone(), log.clone(), resources.gate.clone());
@@ -199,11 +204,18 @@ impl Starter {
             raft: raft.clone(),
             progress: progress.clone(),
             lease: lease.clone(),
+            backing: backing.clone(),
             log: log.clone(),
         };
-        let handle =
-            GroupHandle::new(id, raft, log, progress, (outbox, meetings), lease, resources);
-        handle.keep_promise();
+        let handle = GroupHandle::new(
+            id,
+            raft,
+            log,
+            progress,
+            (outbox, meetings),
+            (lease, backing),
+            resources,
+        );
         handle.watch_for_succession(&resources.timing);
         Ok(Group { config, handle, server })
     }
@@ -233,19 +245,19 @@ fn raft_config(timing: &Timing) -> Result<Config, StartError> {
     if timing.election_timeout_if_refused + timing.election_timeout_min
         < timing.election_timeout_max
     {
-        return Err(StartError::Timing("Raft would elect while a leader is kept".to_owned()));
+        return Err(StartError::Timing("a follower would stand while a leader is kept".to_owned()));
     }
     let config = Config {
         cluster_name: "stator".to_owned(),
-        heartbeat_interval: millis(timing.heartbeat_interval),
-        election_timeout_min: millis(timing.election_timeout_min),
-        // Raft keeps a leader for this time. `Promise::keeps_leader` adds the rest of `Timing::election_timeout_max`.
-        election_timeout_max: millis(timing.election_timeout_if_refused),
-        // `heartbeats.rs` sends them.
+        // Raft's timers cannot follow the round trips, so `heartbeats.rs` and `succession.rs` replace them. These three values only
+        // limit how long Raft waits for the answer to a heartbeat, to a candidate, and for a majority before it refuses proposals.
+        heartbeat_interval: millis(LATE_ANSWER_MAX),
+        election_timeout_min: millis(LATE_ANSWER_MAX * 4 / 3),
+        election_timeout_max: millis(LATE_ANSWER_MAX * 5 / 3),
+        enable_tick: false,
         enable_heartbeat: false,
-        enable_pre_vote: Some(true),
-        // `GroupHandle::keep_promise` allows it at once, unless the node is not free to stand for election.
         enable_elect: false,
+        enable_pre_vote: Some(true),
         // A leader that restarts and goes on in its old term has entries that it has not applied: it must not evaluate.
         enable_leader_restore: Some(false),
         // Otherwise a leader keeps counting a follower that has lost entries as caught up, or panics.

@@ -98,7 +98,6 @@ impl Upkeep {
             for group in self.groups.handles() {
                 debug_assert!(group.has_places_in_order(), "{}: {:?}", group.id(), group.status());
                 group.outbox().expire();
-                group.stand_for_election_if_free();
             }
             self.cut().await;
         }

@@ -42,22 +42,29 @@ pub(crate) fn watch_start(raft: &Raft, progress: &Arc<Progress>, owner: &TaskOwn
     });
 }
 
-/// Counts changes of the leader. When the group fails, the node fails, too.
+/// Counts changes of the leader, and notes those of the vote. When the group fails, the node fails, too.
 pub(crate) fn watch_group(
     group: GroupId,
     raft: &Raft,
     log: &GroupLogStorage,
+    progress: &Arc<Progress>,
     resources: &Resources,
 ) {
     // These metrics change only with leaders; the others change with every entry.
     let (mut servers, state) = (raft.server_metrics(), raft.metrics());
     let owner = &resources.owner;
     let (metrics, log, token) = (resources.metrics.clone(), log.clone(), owner.token());
-    let failures = owner.clone();
+    let (failures, progress) = (owner.clone(), progress.clone());
     owner.spawn("watch group", async move {
-        let mut leader = None;
+        let (mut leader, mut vote) = (None, None);
         loop {
-            let now = servers.borrow_and_update().current_leader;
+            let (now, voted) = {
+                let servers = servers.borrow_and_update();
+                (servers.current_leader, servers.vote)
+            };
+            if vote.replace(voted) != Some(voted) {
+                progress.note_vote();
+            }
             if now.is_some() && now != leader {
                 metrics.leader_changes.inc();
                 tracing::info!(%group, leader = now, "new leader");

@@ -1,13 +1,15 @@
 //! Raft's calls to other nodes, over the node's transport.
 
 use std::future::Future;
+use std::ops::Range;
+use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures::Stream;
 use futures::future::BoxFuture;
-use futures::stream::BoxStream;
+use futures::stream::{BoxStream, FuturesOrdered};
+use futures::{FutureExt as _, Stream, StreamExt as _};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{
     ErrorSource as _, NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable,
@@ -18,34 +20,40 @@ use openraft::raft::{
     TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::WatchReceiverOf;
-use openraft::{EmptyNode, OptionalSend, RaftMetrics, RaftNetworkFactory, RaftNetworkV2};
+use openraft::{
+    EmptyNode, EntryPayload, OptionalSend, RaftMetrics, RaftNetworkFactory, RaftNetworkV2,
+};
 use stator_kit::task::TaskOwner;
 use tokio::time::Instant;
 
+use super::patience;
 use super::pipeline::{self, Follower};
 use super::prober::Prober;
 use super::screen::answered_vote;
 use super::wire::{self, Answer, Ask, Request, WireEntry, WirePosition, WireVote};
 use crate::Execution;
+use crate::backing::Backing;
 use crate::entry::{LogPosition, Vote};
 use crate::gate::Gate;
 use crate::ids::{GroupId, NodeId};
 use crate::metrics::ReplicationMetrics;
+use crate::planted::{self, Bug};
 use crate::raft::{
-    RaftLogId, RaftSnapshot, RaftVote, Types, from_entry, from_log_id, from_vote, to_log_id,
-    to_vote,
+    RaftEntry, RaftLogId, RaftSnapshot, RaftVote, Types, from_entry, from_log_id, from_vote,
+    to_log_id, to_vote,
 };
 use crate::read_lease::Lease;
-use crate::rpc::{Service, Transport, TransportError};
+use crate::rpc::{
+    Flight, Link, Links, SMALL_BYTES_MAX, Service, Transport, TransportError, transfer_time,
+};
 use crate::snapshot::outbox::Outbox;
 use crate::snapshot::{SnapshotData, SnapshotView};
 use crate::state::progress::Progress;
 
-/// How long a follower may take to write and sync entries. Openraft would allow the heartbeat interval, which is too short
-/// for a slow disk. A second is still less than it takes to notice that a follower is gone.
-const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long one block of a snapshot may take before it is sent again.
-const BLOCK_TIMEOUT: Duration = Duration::from_secs(5);
+/// How late the answer to a heartbeat or to a candidate may be, and still count.
+pub(crate) const LATE_ANSWER_MAX: Duration = Duration::from_secs(3);
+/// How long a member may take to write one block of a snapshot, beyond the time on the link.
+const BLOCK_TIME: Duration = Duration::from_secs(5);
 /// How long a member may take to make a received snapshot durable before the sender asks again.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -60,6 +68,9 @@ pub(crate) struct Network {
     pub(crate) progress: Arc<Progress>,
     pub(crate) prober: Arc<Prober>,
     pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) links: Arc<Links>,
+    pub(crate) backing: Arc<Backing>,
+    pub(crate) heartbeat_interval: Duration,
     pub(crate) gate: Arc<Gate>,
     /// Numbers the transfers of snapshots from this process, from a random number on.
     pub(crate) snapshot_ids: Arc<AtomicU64>,
@@ -74,7 +85,8 @@ impl RaftNetworkFactory<Types> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, _node: &EmptyNode) -> Peer {
-        Peer { network: self.clone(), target: NodeId(target) }
+        let target = NodeId(target);
+        Peer { network: self.clone(), target, link: self.links.to(target) }
     }
 }
 
@@ -82,6 +94,7 @@ impl RaftNetworkFactory<Types> for Network {
 pub(crate) struct Peer {
     network: Network,
     target: NodeId,
+    link: Arc<Link>,
 }
 
 fn wire_position(log_id: Option<&RaftLogId>) -> Option<WirePosition> {
@@ -98,6 +111,28 @@ pub(crate) fn raft_log_id(position: Option<WirePosition>) -> Option<RaftLogId> {
 
 pub(crate) fn raft_vote(vote: WireVote) -> RaftVote {
     to_vote(vote.into())
+}
+
+/// Returns the message with these entries of `request`.
+fn append_of(request: &AppendEntriesRequest<Types>, entries: Range<usize>) -> Ask {
+    let before = request.entries.iter().take(entries.start).next_back().map(|entry| &entry.log_id);
+    Ask::Append {
+        vote: wire_vote(&request.vote),
+        previous: wire_position(before.or(request.prev_log_id.as_ref())),
+        committed: wire_position(request.leader_commit.as_ref()),
+        entries: (request.entries.iter().take(entries.end).skip(entries.start))
+            .map(|entry| WireEntry::from(from_entry(entry.clone())))
+            .collect(),
+    }
+}
+
+/// Returns about how many bytes an entry adds to a message.
+fn size_bytes(entry: &RaftEntry) -> usize {
+    const FRAMING_BYTES: usize = 16;
+    match &entry.payload {
+        EntryPayload::Normal(command) => FRAMING_BYTES + command.0.len(),
+        EntryPayload::Blank | EntryPayload::Membership(_) => FRAMING_BYTES,
+    }
 }
 
 fn unexpected(answer: &Answer) -> RPCError<Types> {
@@ -152,11 +187,96 @@ impl Peer {
         }
     }
 
+    /// Makes a small call that the peer answers at once, and measures its round trip.
+    async fn ask_and_measure(&self, ask: Ask) -> Result<Answer, RPCError<Types>> {
+        let sent = Instant::now();
+        let answer = self.ask(ask, LATE_ANSWER_MAX).await?;
+        self.link.note_round_trip(sent.elapsed());
+        Ok(answer)
+    }
+
+    /// Sends bulk data. It may take as long as the slowest link needs, but not while the peer is silent.
+    async fn ask_in_bulk(
+        &self,
+        ask: Ask,
+        flight: Flight<'_>,
+        work_time: Duration,
+    ) -> Result<Answer, RPCError<Types>> {
+        let answer = tokio::select! {
+            biased;
+            answer = self.ask(ask, work_time + flight.time_max()) => answer?,
+            () = patience::silence(&self.link) => {
+                return Err(RPCError::Network(NetworkError::from_string("the member is silent")));
+            }
+        };
+        flight.arrived();
+        Ok(answer)
+    }
+
+    /// Sends the entries of `request`. Returns the answer, and how many entries it acknowledges if it is a success.
+    async fn send_append(
+        &self,
+        request: &AppendEntriesRequest<Types>,
+    ) -> Result<(Answer, usize), RPCError<Types>> {
+        let (count, bytes) = (request.entries.len(), request.entries.iter().map(size_bytes).sum());
+        let ask = || append_of(request, 0..count);
+        let answer = if count == 0 && planted::has(Bug::LateAnswersDropped) {
+            self.ask(ask(), self.network.heartbeat_interval).await
+        } else if count > 0 && planted::has(Bug::FixedDeadline) {
+            self.ask(ask(), Duration::from_secs(1)).await
+        } else if count == 0 {
+            let call = || self.ask_and_measure(ask());
+            patience::first_of_repeats(self.network.heartbeat_interval, call).await
+        } else if bytes <= SMALL_BYTES_MAX {
+            self.ask(ask(), patience::answer_time(&self.link) + transfer_time(bytes)).await
+        } else {
+            return self.send_in_pieces(request).boxed().await;
+        };
+        Ok((answer?, count))
+    }
+
+    /// Sends a large append in pieces that fit the link's window. The next one leaves while the last is on its way, so the link stays
+    /// full. If a later piece fails, the earlier ones count.
+    async fn send_in_pieces(
+        &self,
+        request: &AppendEntriesRequest<Types>,
+    ) -> Result<(Answer, usize), RPCError<Types>> {
+        let (mut sent, mut acknowledged, mut in_flight) = (0, 0, FuturesOrdered::new());
+        let admit = |from: usize| async move {
+            let mut count = 0;
+            let size = |limit| {
+                let sizes = request.entries.iter().skip(from).map(size_bytes);
+                let (fitting, bytes) = patience::fitting(sizes, limit);
+                count = fitting;
+                bytes
+            };
+            let flight = self.link.admit(size).await;
+            (flight, from..from + count)
+        };
+        let mut admitted = pin!(admit(0));
+        while acknowledged < request.entries.len() {
+            tokio::select! {
+                biased;
+                Some((answer, end)) = in_flight.next() => match answer {
+                    Ok(Answer::Appended) => acknowledged = end,
+                    answer if acknowledged == 0 => return Ok((answer?, 0)),
+                    _ => break,
+                },
+                (flight, piece) = &mut admitted, if sent < request.entries.len() => {
+                    sent = piece.end;
+                    let (ask, time) = (append_of(request, piece), patience::answer_time(&self.link));
+                    in_flight.push_back(self.ask_in_bulk(ask, flight, time).map(move |answer| (answer, sent)));
+                    admitted.set(admit(sent));
+                }
+            }
+        }
+        Ok((Answer::Appended, acknowledged))
+    }
+
     async fn vote_with(
         &self,
         request: VoteRequest<Types>,
         pre: bool,
-        timeout: Duration,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let vote = wire_vote(&request.vote);
         let last = wire_position(request.last_log_id.as_ref());
@@ -166,7 +286,7 @@ impl Peer {
         } else {
             Ask::Vote { vote, last, is_handover }
         };
-        match self.ask(ask, timeout).await? {
+        match self.ask_and_measure(ask).await? {
             Answer::Vote { vote, granted, last } => {
                 // A pre-vote names the term after this node's.
                 let sent = from_vote(&request.vote);
@@ -203,8 +323,9 @@ impl Peer {
             })?;
             let Some(block) = block else { break };
             let (offset, length) = (outgoing.offset, block.len() as u64);
+            let flight = self.link.admit(|_| block.len()).await;
             let ask = Ask::SnapshotBlock { snapshot_id, offset, block };
-            match self.ask(ask, BLOCK_TIMEOUT).await? {
+            match self.ask_in_bulk(ask, flight, BLOCK_TIME).await? {
                 Answer::BlockTaken => outgoing.taken(next, length),
                 other => {
                     // The member has lost the blocks before, for example by a restart.
@@ -234,8 +355,11 @@ impl Follower for Peer {
     async fn append(
         &self,
         request: &AppendEntriesRequest<Types>,
-        heartbeat_timeout: Duration,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+        if self.network.backing.is_silent() && !planted::has(Bug::LateAnswersDropped) {
+            let reason = "the leader has no majority, and lets the others elect";
+            return Err(RPCError::Unreachable(Unreachable::from_string(reason)));
+        }
         let has = request.prev_log_id.as_ref().map_or(0, |last| last.index);
         if !request.entries.is_empty() && !self.network.outbox.reaches(has) {
             // Raft purges no entries that it is sending to a member. After this error it does, and sends a snapshot.
@@ -245,19 +369,13 @@ impl Follower for Peer {
         if let Some(committed) = &request.leader_commit {
             self.network.lease.tell(committed.index);
         }
-        let timeout = if request.entries.is_empty() { heartbeat_timeout } else { APPEND_TIMEOUT };
         let (sent, previous) = (from_vote(&request.vote), request.prev_log_id);
-        let ask = Ask::Append {
-            vote: wire_vote(&request.vote),
-            previous: wire_position(request.prev_log_id.as_ref()),
-            committed: wire_position(request.leader_commit.as_ref()),
-            entries: request
-                .entries
-                .iter()
-                .map(|entry| WireEntry::from(from_entry(entry.clone())))
-                .collect(),
-        };
-        match self.ask(ask, timeout).await? {
+        let (answer, count) = self.send_append(request).await?;
+        match answer {
+            Answer::Appended if count < request.entries.len() => {
+                let last = request.entries.iter().take(count).next_back();
+                Ok(AppendEntriesResponse::PartialSuccess(last.map(|entry| entry.log_id)))
+            }
             Answer::Appended => Ok(AppendEntriesResponse::Success),
             // No log conflicts with the empty one. `AppendedUpTo` is refused, because no release takes only a part of the entries.
             Answer::Conflict if previous.is_some() => Ok(AppendEntriesResponse::Conflict),
@@ -297,37 +415,37 @@ impl RaftNetworkV2<Types> for Peer {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        self.append(&request, option.soft_ttl()).await
+        self.append(&request).await
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         appends: S,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> BoxFuture<'s, Result<Acknowledgements<'s>, RPCError<Types>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
-        let acknowledgements = pipeline::send(&*self, appends, option.soft_ttl());
+        let acknowledgements = pipeline::send(&*self, appends);
         Box::pin(async { Ok(Box::pin(acknowledgements) as Acknowledgements<'s>) })
     }
 
     async fn vote(
         &mut self,
         request: VoteRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.vote_with(request, false, option.soft_ttl()).await
+        self.vote_with(request, false).await
     }
 
     async fn pre_vote(
         &mut self,
         request: VoteRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.vote_with(request, true, option.soft_ttl()).await
+        self.vote_with(request, true).await
     }
 
     async fn full_snapshot(
@@ -352,7 +470,7 @@ impl RaftNetworkV2<Types> for Peer {
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
         // Who gets this message votes at once for the node that takes over.
         self.network.lease.give_up(request.from_leader().leader_id.term);
@@ -361,7 +479,7 @@ impl RaftNetworkV2<Types> for Peer {
             to: *request.to_node_id(),
             last: wire_position(request.last_log_id()),
         };
-        match self.ask(ask, option.soft_ttl()).await? {
+        match self.ask(ask, LATE_ANSWER_MAX).await? {
             Answer::TransferAccepted => Ok(Ok(())),
             Answer::TransferVoteChanged { expected, actual } => {
                 let (expected, actual) = (raft_vote(expected), raft_vote(actual));

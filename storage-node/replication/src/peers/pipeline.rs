@@ -26,11 +26,8 @@ type Answer = Result<AppendEntriesResponse<Types>, RPCError<Types>>;
 type Acknowledgement = Result<StreamAppendResult<Types>, RPCError<Types>>;
 
 pub(super) trait Follower: Sync {
-    fn append(
-        &self,
-        append: &Append,
-        heartbeat_timeout: Duration,
-    ) -> impl Future<Output = Answer> + Send;
+    /// Returns a partial success if only the first entries have arrived.
+    fn append(&self, append: &Append) -> impl Future<Output = Answer> + Send;
 
     fn is_pipelined(&self) -> bool;
 
@@ -41,15 +38,13 @@ pub(super) trait Follower: Sync {
     fn probed(&self) -> impl Future<Output = ()> + Send;
 }
 
-/// Ends after the first acknowledgement that is no success.
+/// Ends after the first acknowledgement that is no complete success. Raft then continues from what was acknowledged.
 pub(super) fn send<'f>(
     follower: &'f impl Follower,
     appends: impl Stream<Item = Append> + Send + Unpin + 'f,
-    heartbeat_timeout: Duration,
 ) -> impl Stream<Item = Acknowledgement> + Send + 'f {
     let pipeline = Pipeline {
         follower,
-        heartbeat_timeout,
         appends: appends.fuse(),
         in_flight: FuturesOrdered::new(),
         entries_in_flight: 0,
@@ -57,18 +52,18 @@ pub(super) fn send<'f>(
         notice: None,
         load: Load::Light,
         noticed_at: None,
+        is_cut_short: false,
     };
     stream::unfold(Some(Box::new(pipeline)), |pipeline| async {
         let mut pipeline = pipeline?;
         let acknowledgement = pipeline.next().await?;
-        let goes_on = matches!(acknowledgement, Ok(Ok(_)));
+        let goes_on = matches!(acknowledgement, Ok(Ok(_))) && !pipeline.is_cut_short;
         Some((acknowledgement, goes_on.then_some(pipeline)))
     })
 }
 
 struct Pipeline<'f, F, S> {
     follower: &'f F,
-    heartbeat_timeout: Duration,
     appends: Fuse<S>,
     in_flight: FuturesOrdered<BoxFuture<'f, Answered>>,
     entries_in_flight: usize,
@@ -79,6 +74,8 @@ struct Pipeline<'f, F, S> {
     load: Load,
     /// When Raft produced the last notice, if no append has followed.
     noticed_at: Option<Instant>,
+    /// Only a part of an append has arrived, so Raft's next one would leave a gap.
+    is_cut_short: bool,
 }
 
 struct Answered {
@@ -185,9 +182,9 @@ impl<'f, F: Follower, S: Stream<Item = Append> + Unpin> Pipeline<'f, F, S> {
     }
 
     fn call(&self, append: Append, was_pipelined: bool) -> BoxFuture<'f, Answered> {
-        let (follower, timeout) = (self.follower, self.heartbeat_timeout);
+        let follower = self.follower;
         Box::pin(async move {
-            let answer = follower.append(&append, timeout).await;
+            let answer = follower.append(&append).await;
             Answered { append, answer, was_pipelined }
         })
     }
@@ -203,6 +200,7 @@ impl<'f, F: Follower, S: Stream<Item = Append> + Unpin> Pipeline<'f, F, S> {
             return None;
         }
         self.entries_in_flight -= append.entries.len();
+        self.is_cut_short = matches!(answer, Ok(AppendEntriesResponse::PartialSuccess(_)));
         // Raft would take this success for an answer to the notice, which it has produced later, and would confirm its leadership for
         // that later time. The success of the next message covers both.
         if self.notice.is_some()

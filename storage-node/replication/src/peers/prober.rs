@@ -16,13 +16,15 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::wire::{self, Answer, Ask, Request, Standing};
 use crate::gate::Gate;
 use crate::ids::{GroupId, NodeId};
-use crate::rpc::{Service, Transport};
+use crate::rpc::{Links, Service, Transport};
 
 pub(crate) struct Prober {
     node: NodeId,
     transport: Arc<dyn Transport>,
+    links: Arc<Links>,
     gate: Arc<Gate>,
     owner: TaskOwner,
+    /// How long a probe may take, beyond two round trips.
     timeout: Duration,
     /// All nodes speak the protocol of format level 3, which has probes.
     has_level_3: AtomicBool,
@@ -38,13 +40,13 @@ struct Question {
 impl Prober {
     pub(crate) fn new(
         node: NodeId,
-        transport: Arc<dyn Transport>,
+        (transport, links): (Arc<dyn Transport>, Arc<Links>),
         gate: Arc<Gate>,
         owner: TaskOwner,
         timeout: Duration,
     ) -> Self {
         let (has_level_3, waiting) = Default::default();
-        Self { node, transport, gate, owner, timeout, has_level_3, waiting }
+        Self { node, transport, links, gate, owner, timeout, has_level_3, waiting }
     }
 
     pub(crate) fn enable_level_3(&self) {
@@ -123,7 +125,7 @@ impl Prober {
             return None;
         }
         let request = Request { group: 0, ask: Ask::Probe { from: self.node.0, groups } };
-        let deadline = Instant::now() + self.timeout;
+        let deadline = Instant::now() + self.timeout + self.links.round_trip(peer) * 2;
         let call = self.transport.call(peer, Service::Raft, wire::encode(&request).ok()?, deadline);
         match wire::decode(timeout_at(deadline, call).await.ok()?.ok()?) {
             Ok(Answer::Standings(standings)) if self.gate.admits(peer) => Some(standings),

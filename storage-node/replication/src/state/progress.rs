@@ -34,6 +34,8 @@ pub(crate) struct Progress {
     appended_some: Notify,
     /// When this node last heard from the leader, while it follows.
     leader_heard: Mutex<Option<Contact>>,
+    /// When this replica last voted or stood for election, or else when it started.
+    voted_at: Mutex<Instant>,
     probed: Notify,
     /// Whether the replica ends. Nobody may read its data any more.
     ended: AtomicBool,
@@ -64,6 +66,7 @@ impl Progress {
             appended: Mutex::default(),
             appended_some: Notify::new(),
             leader_heard: Mutex::new(None),
+            voted_at: Mutex::new(Instant::now()),
             probed: Notify::new(),
             ended: AtomicBool::new(false),
             panicked: AtomicBool::new(false),
@@ -101,6 +104,14 @@ impl Progress {
     /// Call this when a leader of the newest known term has spoken.
     pub(crate) fn heard_leader(&self) {
         *self.leader_heard.lock() = Some(Contact { at: Instant::now(), has_refused: false });
+    }
+
+    pub(crate) fn note_vote(&self) {
+        *self.voted_at.lock() = Instant::now();
+    }
+
+    pub(crate) fn voted_at(&self) -> Instant {
+        *self.voted_at.lock()
     }
 
     /// Changes nothing if a leader has spoken since `heard`.
@@ -193,6 +204,11 @@ impl Progress {
     /// Makes all later times come after `hlc`, which another group gave.
     pub(crate) fn observe(&self, hlc: Hlc) {
         self.clock.fetch_max(hlc.0, Ordering::AcqRel);
+    }
+
+    /// The greatest time applied or issued.
+    pub(crate) fn last_hlc(&self) -> Hlc {
+        Hlc(self.clock.load(Ordering::Acquire))
     }
 
     /// A time after everything applied or issued, and not before `now`.

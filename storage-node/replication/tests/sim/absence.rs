@@ -21,7 +21,7 @@ use crate::world::World;
 const CLIENTS: u64 = 12;
 /// When the node crashes.
 const GONE: Duration = Duration::from_secs(2);
-/// How long the node may take to catch up after its return. The leader waits five seconds for the answer to a block that was
+/// How long the node may take to catch up after its return. The leader waits six seconds for the answer to a block that was
 /// lost.
 const CATCH_UP_MAX: Duration = Duration::from_secs(20);
 /// More than clients write while the node is away for a moment, and less than while it is away for long.

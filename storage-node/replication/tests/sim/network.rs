@@ -45,6 +45,8 @@ impl Transport for SimTransport {
                 write_frame(&mut stream, service_code(service), &payload).await?;
                 read_frame(&mut stream).await
             };
+            // The real transport ends a connection that is silent for this long. Turmoil sends no lost packet again.
+            let deadline = deadline.min(Instant::now() + std::time::Duration::from_secs(6));
             match tokio::time::timeout_at(deadline, exchange).await {
                 Ok(Ok((_, answer))) => Ok(answer),
                 Ok(Err(error)) => Err(TransportError::Lost { to, reason: error.to_string() }),

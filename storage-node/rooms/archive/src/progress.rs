@@ -8,7 +8,9 @@ use stator_catalog::Table;
 use stator_catalog::message::Refusal;
 use stator_catalog::message::archive::{GroupProgress, ProgressMessage};
 use stator_catalog::rows::FormerStateRow;
+use stator_core::routing::calls::Advance;
 use stator_group::archive::Reached;
+use stator_group::faults::{self, Fault};
 use stator_kit::task::boxed;
 use stator_model::error::ApiError;
 use stator_replication::{GroupId, PartitionId};
@@ -69,7 +71,9 @@ impl Archive {
             let asked = newer.as_deref().unwrap_or(table);
             let archived = self.partitions_archived_through(asked, through, deadline).await?;
             // A partition may have moved to a group that was not asked. What moves after this has later timestamps than all answers.
-            self.cluster.catch_up(deadline.max(Instant::now() + CATCH_UP_WITHIN)).await?;
+            self.cluster
+                .catch_up(deadline.max(self.cluster.deadline_after(CATCH_UP_WITHIN, 3)))
+                .await?;
             let newest = self.cluster.catalog.table(&table.row.name);
             let newest = newest.filter(|newest| newest.row.storage_id == table.row.storage_id);
             let ids = |table: &Table| -> BTreeSet<PartitionId> {
@@ -124,7 +128,13 @@ impl Archive {
         let message = ProgressMessage { group, through: through.0, deadline_millis: 0 };
         let mut known = None;
         loop {
-            match (self.cluster.route(&message, deadline).await, known.take()) {
+            // Only another group's clock gives such a timestamp. Release 0.3 refuses the request, and waits for the real time.
+            let is_future = self.is_far_ahead(through) && !faults::has(Fault::FutureIgnored);
+            let answer = match is_future {
+                true => self.cluster.route(&Advance(message), deadline).await,
+                false => self.cluster.route(&message, deadline).await,
+            };
+            match (answer, known.take()) {
                 (Ok(progress), _) if progress.through >= through.0 => return Ok(progress),
                 (Ok(progress), _) => known = Some(progress),
                 // The deadline has passed.
@@ -137,11 +147,17 @@ impl Archive {
         }
     }
 
-    /// Answers as the leader of the group.
+    fn is_far_ahead(&self, timestamp: Hlc) -> bool {
+        Duration::from_millis(timestamp.millis().saturating_sub(self.cluster.now_millis()))
+            > APART_MAX
+    }
+
+    /// Answers as the leader of the group. `follows_group` says that the timestamp comes from another group's clock.
     #[boxed]
     pub async fn progress_as_leader(
         &self,
         message: ProgressMessage,
+        follows_group: bool,
         deadline: Instant,
     ) -> Result<GroupProgress, Refusal> {
         let local = self.cluster.local_group(message.group)?;
@@ -154,9 +170,8 @@ impl Archive {
         let archive = &local.archive;
         let through = Hlc(message.through);
         // Advance the group's clock, or a requester whose clock is ahead would wait out the skew. A
-        // timestamp in the far future is an error and must not propagate.
-        let ahead = through.millis().saturating_sub(self.cluster.now_millis());
-        if Duration::from_millis(ahead) <= APART_MAX {
+        // wrong wall clock of the requester must not propagate.
+        if follows_group || !self.is_far_ahead(through) {
             local.replica.observe_hlc(through);
             // A nonzero timestamp triggers a round even in a group that archives nothing.
             let wanted = through.max(Hlc(1));

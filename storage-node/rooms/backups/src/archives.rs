@@ -150,7 +150,7 @@ impl Backups {
         Ok(Done::default())
     }
 
-    /// Ends the spans that have lost changes.
+    /// Ends the spans that have lost changes, and follows groups whose timestamps lie in the future.
     pub(super) async fn find_gaps(&self) -> Result<Done, RetryLater> {
         let state = self.cluster.catalog.current();
         let mut gaps = Vec::new();
@@ -177,6 +177,7 @@ impl Backups {
                 "the archive of a table has lost changes; the table cannot be restored to times between the gap and the next snapshot"
             );
         }
+        self.follow_future_groups().await?;
         Ok(Done::for_now(GAPS_EVERY))
     }
 

@@ -101,7 +101,7 @@ impl Backups {
             let leads = self.cluster.leads_meta()
                 && self.archive.has_store()
                 && self.cluster.format_level() >= FormatLevel::BACKUPS;
-            let (state, now) = (self.cluster.catalog.current(), self.cluster.now_millis());
+            let (state, now) = (self.cluster.catalog.current(), self.cluster.retention_millis());
             let mut wanted = BTreeSet::new();
             // Work that began in an earlier history has to end before any begins in this one.
             if driver.works.is_empty() {

@@ -35,6 +35,7 @@ mod comparison;
 pub mod describe;
 pub mod driver;
 pub mod due;
+mod future;
 pub mod history;
 mod identities;
 pub mod lineage;

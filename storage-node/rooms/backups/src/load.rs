@@ -195,16 +195,31 @@ impl Backups {
     ) -> Result<(u64, u64), Failure> {
         let Batch { partition, items, .. } = batch;
         let (id, count) = (partition.partition_id, items.len() as u64);
-        let message = LoadMessage {
-            table: table.row.name.clone(),
-            route: table.route(&partition),
-            job,
-            items,
-            deadline_millis: 0,
-        };
-        let mut retry_budget = RetryBudget::new();
-        while !self.ask_to_load(&message, &mut retry_budget).await?.taken {
-            sleep(PAUSE).await;
+        let (mut left, mut retry_budget) = (items.as_slice(), RetryBudget::new());
+        while !left.is_empty() {
+            // Each attempt takes only what the links have lately carried in time.
+            let (limit, mut size_bytes) = (self.cluster.batch_bytes(usize::MAX), 0);
+            let fits = |item: &&LoadedItem| {
+                size_bytes += item.key.len() + item.attributes.len();
+                size_bytes <= limit
+            };
+            let fitting = left.iter().take_while(fits).count().max(1);
+            let (piece, rest) = left.split_at(fitting);
+            let message = LoadMessage {
+                table: table.row.name.clone(),
+                route: table.route(&partition),
+                job,
+                items: piece.to_vec(),
+                deadline_millis: 0,
+            };
+            match self.try_to_load(&message).await {
+                Ok(answer) if answer.taken => {
+                    left = rest;
+                    retry_budget.renew();
+                }
+                Ok(_) => sleep(PAUSE).await,
+                Err(obstacle) => retry_budget.wait(obstacle).await?,
+            }
         }
         Ok((id.0, count))
     }
@@ -242,15 +257,20 @@ impl Backups {
         retry_budget: &mut RetryBudget,
     ) -> Result<LoadAnswer, Failure> {
         loop {
-            let obstacle = match self.cluster.route(message, Instant::now() + REQUEST_TIMEOUT).await
-            {
+            match self.try_to_load(message).await {
                 Ok(answer) => return Ok(answer),
-                Err(RouteError::Stale) => JobError::Permanent("the table is gone".to_owned()),
-                // This includes a lack of disk space.
-                Err(RouteError::Api(error)) => JobError::Transient(error.to_string()),
-            };
-            retry_budget.wait(obstacle).await?;
+                Err(obstacle) => retry_budget.wait(obstacle).await?,
+            }
         }
+    }
+
+    async fn try_to_load(&self, message: &LoadMessage) -> Result<LoadAnswer, JobError> {
+        let answer = self.cluster.route(message, Instant::now() + REQUEST_TIMEOUT).await;
+        answer.map_err(|error| match error {
+            RouteError::Stale => JobError::Permanent("the table is gone".to_owned()),
+            // This includes a lack of disk space.
+            RouteError::Api(error) => JobError::Transient(error.to_string()),
+        })
     }
 
     /// Puts a batch, as the leader of the partition's group.

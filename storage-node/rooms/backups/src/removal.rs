@@ -114,7 +114,7 @@ impl Backups {
         }
         let (path, delay) = (names::within(folder, DELETED), self.timing.deletion_delay);
         let note = DeletionNote::find(&self.archive.history_store(state)?, &path).await?;
-        let rest = note.map(|note| note.remaining(delay, self.cluster.now_millis()));
+        let rest = note.map(|note| note.remaining(delay, self.cluster.retention_millis()));
         if rest.is_some_and(|rest| !rest.is_zero()) {
             return Ok(rest);
         }
@@ -136,7 +136,7 @@ impl Backups {
         table_id: TableId,
         began_millis: u64,
     ) -> Result<(), JobError> {
-        let (state, now) = (self.cluster.catalog.current(), self.cluster.now_millis());
+        let (state, now) = (self.cluster.catalog.current(), self.cluster.retention_millis());
         let subject = SubjectRow::Span { table_id, began_millis };
         let (Some(span), Some(oldest)) =
             (state.span(table_id, began_millis), oldest_needed(&state, table_id, now))

@@ -31,6 +31,7 @@ use self::inventory::{Inventory, continued_in, find_cluster, find_tables};
 pub(super) use self::table_list::TablesManifest;
 use super::Backups;
 use super::describe::uuid_text;
+use super::future::{blurs_in, refuse_within};
 use super::identities::RestoredRights;
 use super::request::into_api_error;
 use super::retry::JobError;
@@ -112,6 +113,10 @@ impl Backups {
             )));
         }
         let mut warnings = self.other_histories(&store, &continued_in).await;
+        if let Some(wanted) = wanted {
+            let blurs = blurs_in(&store).await.map_err(|problem| into_api_error(problem.into()))?;
+            refuse_within(&blurs, wanted.millis())?;
+        }
         let limit = wanted.unwrap_or(LATEST);
         let Inventory { tables: found, unreadable } =
             find_tables(&store, limit).await.map_err(into_api_error)?;

@@ -120,7 +120,12 @@ impl Backups {
         }
         let expired =
             by_table.values().flat_map(|attempts| policy::expired(keep, attempts, now_millis));
-        plan.expired = expired.filter(|id| !restores_from(state, *id)).take(BATCH_MAX).collect();
+        let may_expire = self.cluster.awaited_clock_jump().is_none();
+        plan.expired = expired
+            .filter(|_| may_expire)
+            .filter(|id| !restores_from(state, *id))
+            .take(BATCH_MAX)
+            .collect();
         plan
     }
 

@@ -263,7 +263,7 @@ impl Backups {
         let store = &self.second_history().map_err(JobError::from)?;
         let keep = self.second.keep_deleted().max(self.timing.deletion_delay).as_millis();
         let until =
-            self.cluster.now_millis().saturating_sub(u64::try_from(keep).unwrap_or(u64::MAX));
+            self.cluster.retention_millis().saturating_sub(u64::try_from(keep).unwrap_or(u64::MAX));
         let mut versions = self.cluster.catalog.paced_versions();
         let (tables, mut pause) = (TablesManifest::of(&self.cluster.catalog.current()), TEND_EVERY);
         // Another leader may have overwritten the list that this node wrote.

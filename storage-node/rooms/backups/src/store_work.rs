@@ -70,7 +70,10 @@ pub(crate) struct StoreWork {
     pub(crate) checks: Inbox<CheckRequests>,
     pub(crate) checked: Mutex<CheckTimes>,
     /// The current warnings, for the status.
-    pub(crate) warnings: Mutex<Vec<String>>,
+    pub(crate) warnings: Mutex<Vec<(stator_admin_api::BackupWarning, String)>>,
+    /// The blurred periods of the history, and when the store was last asked for them.
+    pub(super) blurs:
+        Mutex<Option<(Vec<stator_backup_files::manifest::Blur>, tokio::time::Instant)>>,
     /// The schedule's contribution to `warnings`.
     pub(crate) schedule_warnings: Mutex<Vec<String>>,
     /// Why the last check could not decrypt these backups and spans. It is no defect, so the catalog does not record it.
@@ -85,6 +88,7 @@ impl Default for StoreWork {
             demands: Inbox::default(),
             outcomes: watch::Sender::new(Ok(())),
             checks: Inbox::default(),
+            blurs: Mutex::default(),
             checked: Mutex::default(),
             warnings: Mutex::default(),
             schedule_warnings: Mutex::default(),

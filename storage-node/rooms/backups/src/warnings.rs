@@ -1,6 +1,6 @@
 //! Warnings about backups and recovery windows, for the status and the metrics.
 
-use stator_admin_api::BackupStoreStatus;
+use stator_admin_api::{BackupStoreStatus, BackupWarning};
 use stator_archive::metrics::WarningKind;
 use stator_archive::store_state::NO_STORE;
 use stator_catalog::CatalogState;
@@ -26,6 +26,16 @@ const SHOWN_MAX: usize = 10;
 struct Warning {
     kind: WarningKind,
     text: String,
+}
+
+fn for_status(kind: WarningKind) -> BackupWarning {
+    match kind {
+        WarningKind::NewHistory => BackupWarning::NewHistory,
+        WarningKind::Backup => BackupWarning::Backup,
+        WarningKind::Window => BackupWarning::Window,
+        WarningKind::LastBackup | WarningKind::Schedule => BackupWarning::Waiting,
+        WarningKind::Stopped | WarningKind::Check => BackupWarning::Other,
+    }
 }
 
 impl Backups {
@@ -57,16 +67,24 @@ impl Backups {
         kinds.extend(found.iter().map(|warning| warning.kind));
         self.archive.metrics.warned(&kinds);
         let more = found.len().checked_sub(SHOWN_MAX).filter(|more| *more > 0);
-        let told = found.into_iter().take(SHOWN_MAX).map(|warning| warning.text);
-        let more = more
-            .map(|more| format!("There are {more} more warnings about backups; the log has them"));
+        let told = found
+            .into_iter()
+            .take(SHOWN_MAX)
+            .map(|warning| (for_status(warning.kind), warning.text));
+        let more = more.map(|more| {
+            (
+                BackupWarning::Other,
+                format!("There are {more} more warnings about backups; the log has them"),
+            )
+        });
         *self.store_work.warnings.lock() = told.chain(more).collect();
     }
 
     /// The status of the backup store, which only the leader of the meta group knows. `None` if the nodes were given no store.
     pub fn backups_as_leader(&self) -> Option<BackupStoreStatus> {
         let (state, work) = (self.cluster.catalog.current(), &self.store_work);
-        let warnings = work.warnings.lock().clone();
+        let (warning_kinds, warnings): (Vec<_>, Vec<_>) =
+            work.warnings.lock().iter().cloned().unzip();
         let seen = self.archive.store_state.status(state.formats.level);
         // A deleted table may wait for a store that the nodes no longer have.
         let seen = seen.or_else(|| {
@@ -88,6 +106,7 @@ impl Backups {
             location: store.map(|store| store.with_suffix(state.history_suffix()).to_string()),
             checked_at_millis: work.checked.lock().complete,
             warnings,
+            warning_kinds,
         })
     }
 }

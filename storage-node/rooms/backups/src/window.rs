@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use stator_backup_files::manifest::Blur;
 use stator_catalog::rows::{ArchiveRow, SpanRow, StoreFaultRow, SubjectRow};
 use stator_catalog::store::Files;
 use stator_catalog::unavailable::BackupsUnavailable;
@@ -38,6 +39,14 @@ impl Window {
     fn seconds(self) -> (u64, u64) {
         let over = self.through.millis() / 1_000;
         (self.earliest.millis().div_ceil(1_000), over.saturating_sub(1))
+    }
+
+    /// Returns the part of the window after the `blurs` that it reaches. Its last second stays, because that has all archived writes.
+    fn after(self, blurs: &[Blur]) -> Self {
+        let reached = blurs.iter().filter(|blur| blur.from_millis <= self.through.millis());
+        let clear = reached.map(|blur| blur.until_millis).max().unwrap_or(0);
+        let (_, last) = self.seconds();
+        Self { earliest: self.earliest.max(Hlc::of_millis(clear.min(last * 1_000))), ..self }
     }
 
     /// The first and the last millisecond that a request may name.
@@ -134,7 +143,9 @@ impl Backups {
                         self.archived(table, Hlc(u64::from(!is_usable))).await.unwrap_or_default()
                     }
                 };
-                known.until(through).recovery(days, true)
+                let mut blurs = if is_usable { self.recent_blurs().await } else { Vec::new() };
+                blurs.extend(self.present_blur(through));
+                known.until(through).after(&blurs).recovery(days, true)
             }
             None => unknown,
         };
@@ -209,7 +220,8 @@ impl Backups {
         }
         let known = self.windows_of(&state, table, days, since);
         // Wait at most for the current second to end.
-        let now = second_at(seconds(self.cluster.now_millis()));
+        let newest_millis = self.newest_millis(table).await;
+        let now = second_at(seconds(newest_millis));
         let cut = wanted.map_or(now, |wanted| second_at(wanted).min(now));
         // Times before a gap are restorable too, although DescribeContinuousBackups shows only the newest window.
         let older = known
@@ -241,6 +253,13 @@ impl Backups {
                 }));
             }
         };
+        let (first, last) = window.millis();
+        // The last second is the latest restorable time, which a description has offered.
+        if let Some(wanted) = wanted.map(|wanted| cut_at(wanted).millis())
+            && (first..last.saturating_sub(999)).contains(&wanted)
+        {
+            self.refuse_blurred(wanted, newest_millis).await?;
+        }
         Ok(Some(window.recovery(days, wanted.is_none())))
     }
 }

@@ -58,7 +58,8 @@ impl Encryption {
     }
 
     async fn key_of_peers(&self, id: StorageId) -> Option<DataKey> {
-        let (request, deadline) = (DataRequest::DataKey(id), Instant::now() + PEER_TIMEOUT);
+        let (request, deadline) =
+            (DataRequest::DataKey(id), self.cluster.deadline_after(PEER_TIMEOUT, 2));
         let mut answers: FuturesUnordered<_> = self
             .cluster
             .other_nodes()

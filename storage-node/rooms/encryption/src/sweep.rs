@@ -138,7 +138,9 @@ impl Encryption {
         let (mut keys, mut size_bytes) = (Vec::new(), 0);
         for row in self.cluster.engine.scan(Keyspace::Items, lower, upper, Direction::Forward) {
             let (key, value) = row?;
-            if keys.len() >= self.sweep_step_items || size_bytes >= STEP_SIZE_BYTES_MAX {
+            if keys.len() >= self.sweep_step_items
+                || size_bytes >= self.cluster.batch_bytes(STEP_SIZE_BYTES_MAX)
+            {
                 return Ok((keys, Some(key.slice_ref(position_of_key(&key)))));
             }
             size_bytes += value.len();

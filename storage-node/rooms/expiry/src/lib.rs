@@ -189,7 +189,7 @@ impl Expiry {
     }
 
     fn now_seconds(&self) -> i64 {
-        i64::try_from(self.cluster.now_millis() / 1_000).unwrap_or(i64::MAX)
+        i64::try_from(self.cluster.retention_millis() / 1_000).unwrap_or(i64::MAX)
     }
 }
 

@@ -93,7 +93,7 @@ impl GlobalTables {
             let mut size_bytes = 0;
             let fitting = rest.iter().take(BATCH_ITEMS_MAX).take_while(|item| {
                 size_bytes += item.size_bytes();
-                size_bytes <= BATCH_SIZE_BYTES_MAX
+                size_bytes <= self.cluster.batch_bytes(BATCH_SIZE_BYTES_MAX)
             });
             let (batch, later) = rest.split_at(fitting.count().max(1));
             match self
@@ -153,7 +153,7 @@ impl GlobalTables {
         let mut written: BTreeMap<&Bytes, Held> = BTreeMap::new();
         for (at, (item, key)) in items.iter().zip(&keys).enumerate() {
             if at >= BATCH_ITEMS_MAX
-                || size_bytes >= ENTRY_SIZE_BYTES_MAX
+                || size_bytes >= self.cluster.batch_bytes(ENTRY_SIZE_BYTES_MAX)
                 || leader.holder(key)?.is_some()
             {
                 deferred.push(at);

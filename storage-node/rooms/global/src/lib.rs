@@ -48,6 +48,7 @@
 mod adopt;
 mod apply;
 mod compare;
+mod line;
 mod link;
 mod log;
 pub mod metrics;

@@ -21,13 +21,13 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::adopt::{Verdict, judge, must_rejoin};
 use super::plan::Order;
-use super::protocol::{Answer, Ask, LONG_POLL, Problem, ReplicaState, Reply, Request, to_json};
+use super::protocol::{Answer, Ask, Problem, ReplicaState, Reply, Request, to_json};
 use super::report::LinkHealth;
 use super::upkeep::millis;
 use super::{GlobalTables, compare, settings, soon};
 use crate::adopt::{admit, adopt, has_rejoined, note_missing};
+use crate::line::Line;
 
-const CALL_TIMEOUT: Duration = LONG_POLL.saturating_add(Duration::from_secs(10));
 const BACK_OFF_FIRST: Duration = Duration::from_millis(20);
 const BACK_OFF_MAX: Duration = Duration::from_secs(2);
 /// The interval between two requests of a link that has caught up. Each request costs the source a confirmation of each leader.
@@ -48,6 +48,7 @@ pub(super) struct Link {
     pub(super) progress: Mutex<ProgressRow>,
     /// The time up to which this task has applied the change log.
     caught_up_millis: Mutex<Option<u64>>,
+    line: Mutex<Line>,
     /// Wakes [`Self::tend`] after progress that should be saved at once.
     pub(super) advanced: Notify,
 }
@@ -76,6 +77,7 @@ impl Link {
             region,
             progress: Mutex::new(progress.unwrap_or_default()),
             caught_up_millis: Mutex::default(),
+            line: Mutex::default(),
             advanced: Notify::new(),
         }
     }
@@ -279,7 +281,8 @@ impl Link {
         // Until the link has caught up, it asks for this Region's own writes too: the cluster may have just started from a
         // snapshot.
         let echoes = !waits && self.caught_up_millis.lock().is_none();
-        self.ask(other.digest, Ask::Changes { cursors, echoes, waits }).await
+        let size_bytes_max = Some(self.line.lock().page_bytes());
+        self.ask(other.digest, Ask::Changes { cursors, echoes, waits, size_bytes_max }).await
     }
 
     /// Applies a page of fetched items, and records that the source is not silent.
@@ -368,9 +371,19 @@ impl Link {
     /// Refuses an answer whose timestamps are far ahead, because its items would beat all local writes until that time.
     pub(super) async fn ask(&self, state_digest: u64, ask: Ask) -> Result<Answer, Interrupt> {
         let incarnation = self.table.row.global().map_or(0, GlobalRow::incarnation);
+        let has_items = matches!(ask, Ask::Changes { .. } | Ask::Compare { .. });
         let request =
             Request { table: self.table.row.name.clone(), incarnation, state_digest, ask };
-        let answer = self.room.call(&self.region, &request, CALL_TIMEOUT).await?;
+        let (within, sent) = (self.line.lock().timeout(has_items), Instant::now());
+        let answer = self.room.call(&self.region, &request, within).await;
+        if has_items {
+            let size = |item: &VersionedItem| {
+                item.attributes.as_ref().map_or(0, |bytes| bytes.len()) + item.position.len()
+            };
+            let bytes = answer.as_ref().ok().map(|answer| answer.items.iter().map(size).sum());
+            self.line.lock().note(bytes, sent.elapsed());
+        }
+        let answer = answer?;
         self.note(LinkHealth::answered);
         let now_millis = self.room.cluster.now_millis();
         let of_state = match &answer.reply {

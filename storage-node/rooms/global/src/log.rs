@@ -135,6 +135,7 @@ impl GlobalTables {
         table: &Table,
         mut cursors: Vec<Cursor>,
         echo: Option<RegionId>,
+        size_bytes_max: usize,
     ) -> Result<(Reply, Vec<VersionedItem>), ApiError> {
         let newest = table.row.partitions.iter().map(|row| row.partition_id).max();
         if cursors.iter().any(|cursor| Some(cursor.partition_id) > newest) {
@@ -146,8 +147,9 @@ impl GlobalTables {
         let Some(by_group) = by_group(table, &cursors) else {
             return Ok((Reply::Trimmed, Vec::new()));
         };
+        let size_bytes_max = self.cluster.batch_bytes(size_bytes_max.min(READ_SIZE_BYTES_MAX));
         let (size_bytes_max, deadline) =
-            (READ_SIZE_BYTES_MAX / by_group.len().max(1), Instant::now() + GROUP_TIMEOUT);
+            (size_bytes_max / by_group.len().max(1), self.cluster.deadline_after(GROUP_TIMEOUT, 3));
         let answers = join_all(by_group.iter().map(|(group, cursors)| {
             self.ask_group(
                 *group,

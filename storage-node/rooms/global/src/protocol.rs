@@ -52,6 +52,9 @@ pub enum Ask {
         echoes: bool,
         /// Whether the source holds the request for some seconds while it has no changes.
         waits: bool,
+        /// About how many bytes the caller's link carries in time. Release 0.3 neither sends nor reads it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        size_bytes_max: Option<usize>,
     },
     /// Return a page of items and tombstones, unless it equals the caller's.
     Compare {
@@ -313,4 +316,12 @@ pub fn to_json(value: &impl Serialize) -> Bytes {
     let json = serde_json::to_vec(value);
     assert!(json.is_ok(), "all maps of the protocol have text keys");
     json.unwrap_or_default().into()
+}
+
+/// Whether `answer` says that the node which sent it cannot answer, so that the caller should try another one.
+#[must_use]
+pub fn is_failure(answer: &Bytes) -> bool {
+    const FAILURE_BYTES_MAX: usize = 4 << 10;
+    answer.len() <= FAILURE_BYTES_MAX
+        && Answer::decode(answer).is_some_and(|answer| matches!(answer.reply, Reply::Failed(_)))
 }

@@ -64,8 +64,9 @@ impl GlobalTables {
             Err(reply) => return Ok((reply, Vec::new())),
         };
         match request.ask {
-            Ask::Changes { cursors, echoes, .. } => {
-                self.changes(&table, cursors, echoes.then(|| RegionId::of(caller))).await
+            Ask::Changes { cursors, echoes, size_bytes_max, .. } => {
+                let echo = echoes.then(|| RegionId::of(caller));
+                self.changes(&table, cursors, echo, size_bytes_max.unwrap_or(usize::MAX)).await
             }
             // A partition may still make changes without a version.
             _ if !table.row.stream_and_indexes_are_settled() => {

@@ -14,7 +14,7 @@ use futures::future::join_all;
 use stator_core::clocks::judge::{Judgement, Offset, Verdict};
 use stator_formats::FormatLevel;
 use stator_replication::NodeId;
-use stator_volume::checked_clock::Known;
+use stator_volume::checked_clock::{APART_MAX, Known};
 use tokio::time::{Instant, sleep};
 
 use super::Health;
@@ -25,8 +25,10 @@ const COMPARE_EVERY: Duration = Duration::from_secs(2);
 const FIRST_EVERY: Duration = Duration::from_millis(100);
 /// After this long without any answer a node goes by its own clock.
 const FIRST_WITHIN: Duration = Duration::from_secs(3);
-/// The response timeout. It bounds the measurement error to half its value.
-const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+/// The response timeout of the first comparison, for which the node's start waits.
+const FIRST_ANSWER_WITHIN: Duration = Duration::from_secs(1);
+/// That of later ones. It is long, because they also measure the round trip of a link that has become slow.
+const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 /// Nodes that are asked in one comparison: enough for a judgement, and a bound for large clusters.
 const ASKED_AT_ONCE: usize = 8;
 
@@ -91,8 +93,12 @@ impl Health {
         let others: Vec<NodeId> = self.cluster.other_nodes().collect();
         let asked = others.iter().cycle().skip(turn % others.len().max(1));
         let asked = asked.take(others.len().min(ASKED_AT_ONCE));
+        let limit = self.cluster.clocks.held().map_or(FIRST_ANSWER_WITHIN, |_| ANSWER_WITHIN);
         let answers = asked.map(|node| async move {
-            let report = self.cluster.report_within(*node, ANSWER_WITHIN).await;
+            let report = self.cluster.report_within(*node, limit).await;
+            if let Some(theirs) = report.as_ref().and_then(|report| report.steady_millis) {
+                self.trust_if_confirmed(theirs);
+            }
             // Use the monotonic clock, because the wall clock may be stepped meanwhile.
             let took = u64::try_from(seen.elapsed().as_millis()).unwrap_or(u64::MAX);
             let before = millis(seen.millis());
@@ -108,6 +114,14 @@ impl Health {
                 .into_iter()
                 .filter_map(|(node, _, offset)| Some((node, offset?)))
                 .collect(),
+        }
+    }
+
+    /// Trusts this node's time after a jump, if a peer whose clock has not jumped has just shown the same.
+    fn trust_if_confirmed(&self, steady_millis: u64) {
+        let now_millis = self.cluster.now_millis();
+        if Duration::from_millis(now_millis.abs_diff(steady_millis)) <= APART_MAX {
+            self.cluster.trust_time(now_millis);
         }
     }
 

@@ -64,12 +64,18 @@ impl Health {
             Some((*node, self.cluster.report_within(*node, ROUND).await?.vitals))
         });
         let answers = join_all(answers).await.into_iter().flatten().collect();
+        let links = self.cluster.replication.links();
+        let waited = asked.iter().map(|node| self.cluster.time_for(*node, ROUND)).max();
+        let heard = asked.iter().filter(|node| !self.cluster.reach.is_silent(**node));
+        let round_trip = heard.filter_map(|node| links.to(*node).round_trip()).min();
         let sync = self.cluster.replication.sync_times().take_mean();
         Round {
             at: began - self.opened_at,
             asked,
             answers,
             sync,
+            round_trip,
+            took: began.elapsed().min(waited.unwrap_or(ROUND)),
             suspicions: self.cluster.engine.suspicions(),
         }
     }
@@ -103,7 +109,7 @@ impl Health {
         of_keys.or_else(|| self.fitness.lock().trouble())
     }
 
-    /// Whether another node has just answered that it is fit to lead.
+    /// Whether another node has just answered that it is fitter to lead than an unfit one like this.
     pub(crate) fn is_fit(&self, node: NodeId) -> bool {
         self.fitness.lock().is_fit(node)
     }
@@ -111,6 +117,8 @@ impl Health {
     /// Returns what this node tells its peers about its disk, its links and its fitness to lead.
     pub fn vitals(&self) -> Vitals {
         let is_unfit = self.trouble().is_some();
-        Vitals { is_unfit, ..self.fitness.lock().vitals() }
+        let judged = self.fitness.lock().vitals();
+        let has_key = self.cluster.catalog.missing_master_key().is_none();
+        Vitals { is_unfit, is_recovering: judged.is_recovering && has_key, ..judged }
     }
 }

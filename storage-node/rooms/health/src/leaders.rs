@@ -194,7 +194,9 @@ impl Health {
                 tracing::debug!(%problem, group = group.id().0, "leadership handover failed");
             }
             let asked = Instant::now();
-            while !is_gone() && asked.elapsed() < HANDOVER_TIMEOUT / 4 {
+            while !is_gone()
+                && asked.elapsed() < self.cluster.time_for(next.node, HANDOVER_TIMEOUT / 4)
+            {
                 sleep(Duration::from_millis(5)).await;
             }
         }

@@ -3,6 +3,7 @@
 mod clocks;
 mod disks;
 pub mod fitness;
+mod jumps;
 mod leaders;
 pub mod metrics;
 mod obstacle;
@@ -33,6 +34,7 @@ impl Room for Health {
     fn start(self: Arc<Self>) {
         self.cluster.run("follow disks", &self, async |room| room.follow_disks().await);
         self.cluster.run("compare clocks", &self, async |room| room.compare_clocks().await);
+        self.cluster.run("watch for jumps", &self, async |room| room.watch_for_jumps().await);
         self.cluster.run("watch fitness", &self, async |room| room.watch_fitness().await);
         self.cluster.run("spread leaders", &self, async |room| room.spread_leaders().await);
     }

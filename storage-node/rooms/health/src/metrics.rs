@@ -10,6 +10,10 @@ use prometheus_client::registry::Registry;
 const CLOCK_AHEAD: &str = "clock_ahead_seconds";
 /// Whether that is too much, or no majority agrees on the time: `stator_clock_suspect`.
 const CLOCK_SUSPECT: &str = "clock_suspect";
+/// `stator_clock_jumped`.
+const CLOCK_JUMPED: &str = "clock_jumped";
+/// `stator_timestamps_ahead_seconds`.
+const TIMESTAMPS_AHEAD: &str = "timestamps_ahead_seconds";
 /// `stator_unfit_to_lead{cause}`.
 const UNFIT_TO_LEAD: &str = "unfit_to_lead";
 
@@ -18,6 +22,8 @@ const UNFIT_TO_LEAD: &str = "unfit_to_lead";
 pub struct HealthMetrics {
     clock_ahead: Gauge<f64, AtomicU64>,
     clock_suspect: Gauge<i64, AtomicI64>,
+    clock_jumped: Gauge,
+    timestamps_ahead: Gauge,
     unfit: Family<[(&'static str, &'static str); 1], Gauge>,
 }
 
@@ -36,6 +42,16 @@ impl HealthMetrics {
             metrics.clock_suspect.clone(),
         );
         registry.register(
+            CLOCK_JUMPED,
+            "1 while expiry and retention wait, because the clock of this node has jumped forward and nobody has confirmed the new time",
+            metrics.clock_jumped.clone(),
+        );
+        registry.register(
+            TIMESTAMPS_AHEAD,
+            "How far the timestamps of the groups that this node leads lie in the future; 0 up to ten seconds",
+            metrics.timestamps_ahead.clone(),
+        );
+        registry.register(
             UNFIT_TO_LEAD,
             "1 while this node avoids leadership because of its disk, the network, a pause, damaged data or a missing master key",
             metrics.unfit.clone(),
@@ -50,6 +66,11 @@ impl HealthMetrics {
         let millis = i32::try_from(bounded).unwrap_or_default();
         self.clock_ahead.set(f64::from(millis) / 1_000.0);
         self.clock_suspect.set(i64::from(is_suspect));
+    }
+
+    pub(super) fn clock_watched(&self, has_jumped: bool, timestamps_ahead_seconds: u64) {
+        self.clock_jumped.set(i64::from(has_jumped));
+        self.timestamps_ahead.set(i64::try_from(timestamps_ahead_seconds).unwrap_or(i64::MAX));
     }
 
     pub(super) fn unfit_to_lead(&self, cause: &'static str, is_unfit: bool) {

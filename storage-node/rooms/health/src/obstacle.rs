@@ -1,5 +1,6 @@
 //! What keeps a node from serving: a failed disk, groups without a leader, a wrong clock, a volume that was rolled back.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use stator_admin_api::NodeCause;
@@ -10,6 +11,9 @@ use super::Health;
 
 /// After this long, every request that has waited for the disk has failed.
 const HANGS_AFTER: Duration = Duration::from_secs(5);
+
+/// By then a leader that nobody can call has handed its groups over.
+const CUT_OFF_AFTER: Duration = Duration::from_secs(5);
 
 /// The availability of a group that this node needs.
 #[derive(Debug, Clone, Copy)]
@@ -83,11 +87,35 @@ impl Health {
             extent: Extent::Final,
         });
         // On a tie, the later entry wins.
-
-        let obstacles =
-            [self.cluster.clocks.obstacle(), of_keys, rollback, of_groups, self.hanging_disk()];
+        let obstacles = [
+            self.cluster.clocks.obstacle(),
+            of_keys,
+            rollback,
+            of_groups,
+            self.unreached_leaders(),
+            self.hanging_disk(),
+        ];
         let obstacles = obstacles.into_iter().flatten();
         obstacles.max_by_key(|obstacle| obstacle.extent)
+    }
+
+    /// Returns an obstacle if this node hears leaders that it cannot call, so that it cannot pass requests to them.
+    fn unreached_leaders(&self) -> Option<Obstacle> {
+        let silent = self.cluster.reach.silent_for(CUT_OFF_AFTER);
+        let groups = self.cluster.groups.all();
+        let leaders = groups.values().filter_map(|local| local.replica.leader());
+        let (unreached, reached): (BTreeSet<_>, BTreeSet<_>) =
+            leaders.partition(|leader| silent.contains(leader));
+        let names: Vec<String> =
+            unreached.iter().map(|leader| self.cluster.name_of(*leader)).collect();
+        (!names.is_empty()).then(|| Obstacle {
+            reason: format!(
+                "this node cannot call {}, whose groups it follows",
+                names.join(" or ")
+            ),
+            cause: NodeCause::CutOff,
+            extent: if reached.is_empty() { Extent::Whole } else { Extent::Part },
+        })
     }
 
     /// Returns an obstacle if a sync has been waiting for longer than [`HANGS_AFTER`].

@@ -223,7 +223,9 @@ impl Step<'_> {
             let (key, value) = entry?;
             size += value.len();
             keys.push(key);
-            if keys.len() >= STEP_ITEMS_MAX || size >= STEP_SIZE_BYTES_MAX {
+            if keys.len() >= STEP_ITEMS_MAX
+                || size >= self.indexes.cluster.batch_bytes(STEP_SIZE_BYTES_MAX)
+            {
                 break;
             }
         }

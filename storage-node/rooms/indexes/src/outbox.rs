@@ -242,7 +242,9 @@ impl Indexes {
             let record =
                 OutboxRecord::decode(&value).map_err(|problem| EngineError::Io(problem.into()))?;
             records.push((position, record));
-            if records.len() >= BATCH_RECORDS_MAX || size >= BATCH_SIZE_BYTES_MAX {
+            if records.len() >= BATCH_RECORDS_MAX
+                || size >= self.cluster.batch_bytes(BATCH_SIZE_BYTES_MAX)
+            {
                 break;
             }
         }

@@ -9,34 +9,25 @@
 //!
 //! A crash may come between any two steps. If the process ends before it has written its id, it joins again and gets another one.
 
+use std::time::Duration;
+
+use stator_admin_api::Stranger;
 use stator_catalog::message::{ControlOperation, decode, encode};
+use stator_core::addresses::OwnAddress;
 use stator_core::routing::REQUEST_TIMEOUT;
 use stator_formats::FormatLevel;
 use stator_kit::task::boxed;
 use stator_model::error::ApiError;
-use stator_volume::identity::bootstrap::{Admission, Applicant, Seat};
+use stator_replication::NodeId;
+use stator_volume::identity::bootstrap::{Admission, Applicant, Seat, standing_of};
 use tokio::time::Instant;
 
 use super::Membership;
 use super::join_plan::seat_of;
 use super::node_plan::NodeOrder;
 
-/// What a node's flags say about where others reach it.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct OwnAddress {
-    /// The explicitly advertised address.
-    pub advertised: Option<String>,
-    /// Its own entry in `--peers`. It may be one that only this machine can use, so it counts only for a node that has joined with it.
-    pub listed: Option<String>,
-}
-
-impl OwnAddress {
-    /// Returns the address to store in the catalog. `held` is the one stored now.
-    fn wanted(&self, held: Option<&String>) -> Option<String> {
-        let listed = self.listed.as_ref().filter(|_| held.is_some());
-        self.advertised.as_ref().or(listed).or(held).cloned()
-    }
-}
+/// An applicant waits for six seconds.
+const CALL_BACK_WITHIN: Duration = Duration::from_secs(1);
 
 impl Membership {
     /// Answers a process with an empty volume that wants to be a node.
@@ -50,7 +41,10 @@ impl Membership {
         match seat_of(&state, cluster, applicant) {
             Ok(Some(seat)) => return self.grant(seat),
             Ok(None) => {}
-            Err(refused) => return Admission::Refused(in_words(refused)),
+            Err(refused) => {
+                self.note_if_elsewhere(applicant).await;
+                return Admission::Refused(in_words(refused));
+            }
         }
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         let joined =
@@ -70,6 +64,42 @@ impl Membership {
                     .to_owned(),
             ),
         }
+    }
+
+    /// Notes an applicant that has a member's name, but does not answer at that member's address.
+    async fn note_if_elsewhere(&self, applicant: &Applicant) {
+        let Applicant { name, address, token, .. } = applicant;
+        let Some(node) = self.cluster.node_named(name) else { return };
+        if self.cluster.reach.addresses.book.get(node).as_ref() == Some(address) {
+            return;
+        }
+        let deadline = Instant::now() + self.cluster.time_for(node, CALL_BACK_WITHIN);
+        let standing = standing_of(&*self.cluster.transport, node, deadline).await;
+        if standing.and_then(|standing| standing.token) != Some(*token) {
+            let (name, address) = (name.clone(), Some(address.clone()));
+            self.cluster.reach.strangers.note(Stranger {
+                name,
+                address,
+                host: None,
+                has_empty_volume: true,
+            });
+        }
+    }
+
+    /// Writes the address of another node to the catalog.
+    ///
+    /// # Errors
+    /// The reason for the refusal, or a 500 if no leader was reached.
+    #[boxed]
+    pub async fn record_address(&self, node_id: NodeId, address: &str) -> Result<(), ApiError> {
+        let state = self.cluster.catalog.current();
+        let held =
+            state.nodes.get(&node_id).filter(|_| state.formats.level >= FormatLevel::MEMBERS);
+        let Some(held) = held else { return Ok(()) };
+        let (name, rack) = (held.name.clone(), held.rack.clone());
+        let order = NodeOrder { node_id, name, rack, address: Some(address.to_owned()) };
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        self.cluster.control(ControlOperation::UpdateNode, encode(&order), deadline).await.map(drop)
     }
 
     fn grant(&self, seat: Seat) -> Admission {

@@ -21,18 +21,18 @@ use stator_formats::{FormatLevel, needs_level};
 use stator_kit::task::boxed;
 use stator_model::error::ApiError;
 use stator_replication::{GroupId, NodeId};
-use stator_volume::identity::bootstrap::{Standing, standing_of};
+use stator_volume::identity::bootstrap::{DetailsAnswer, Standing, details_of, standing_of};
 use tokio::time::Instant;
 
 use super::Membership;
 use super::replace_plan::{ReplaceOrder, finished_replacement};
 
 /// How long the node may take to tell its token.
-const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+const ASK_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Membership {
     /// Replaces the node `name`, whose volume is lost, by a new one of that name. Returns when the catalog has it. The new node
-    /// then gets its replicas.
+    /// then gets its replicas. It runs at `address`, or else at the address of its predecessor.
     ///
     /// # Errors
     /// A human-readable reason. Nothing has changed, unless the deadline passed.
@@ -40,6 +40,7 @@ impl Membership {
     pub async fn replace_node(
         &self,
         name: &str,
+        address: Option<&str>,
         deadline: Instant,
     ) -> Result<ReplaceNodeResponse, ApiError> {
         let Some(node) = self.cluster.node_named(name) else {
@@ -60,10 +61,29 @@ impl Membership {
                 standing_of(&*self.cluster.transport, node, Instant::now() + ASK_TIMEOUT).await,
             ),
         };
-        let token = token_of(name, standing).map_err(ApiError::validation)?;
+        let token = match (address, standing, self.cluster.reach.strangers.applicant_for(name)) {
+            (Some(address), Some(None), _) => self.token_at(name, address).await?,
+            (None, Some(None), Some(address)) => {
+                return Err(ApiError::validation(format!(
+                    "{name} does not answer at its address. A process with an empty volume asks for that name from {address}; if that \
+                     is its new machine, add --address {address}"
+                )));
+            }
+            (Some(address), Some(Some(_)), _)
+                if self.cluster.reach.addresses.book.get(node).as_deref() != Some(address) =>
+            {
+                return Err(ApiError::validation(format!(
+                    "A process still answers at the present address of {name}. Stop it first, or leave out --address"
+                )));
+            }
+            (_, standing, _) => token_of(name, standing).map_err(ApiError::validation)?,
+        };
         let status = self.cluster.cluster_status().await;
         let unfinished = unfinished(&self.cluster.catalog.current()).map(|(_, name)| name);
         check_replicas(&status, unfinished.as_deref()).map_err(ApiError::validation)?;
+        if let Some(address) = address {
+            self.record_address(node, address).await?;
+        }
         let order = ReplaceOrder { name: name.to_owned(), token };
         let answer =
             self.cluster.control(ControlOperation::ReplaceNode, encode(&order), deadline).await?;
@@ -75,6 +95,23 @@ impl Membership {
             tracing::debug!("the local catalog does not show the new node yet");
         }
         Ok(answer)
+    }
+
+    /// Returns the token of the process `name` that runs with an empty volume at `address`.
+    async fn token_at(&self, name: &str, address: &str) -> Result<u128, ApiError> {
+        let (at, transport) =
+            (self.cluster.reach.addresses.book.contact(address), &*self.cluster.transport);
+        let deadline = Instant::now() + ASK_TIMEOUT;
+        let (standing, details) =
+            tokio::join!(standing_of(transport, at, deadline), details_of(transport, at, deadline));
+        match details {
+            DetailsAnswer::Said(details) if details.name != name => {
+                Err(format!("The process at {address} is {}, not {name}", details.name))
+            }
+            DetailsAnswer::Silent => Err(format!("No node answers at {address}")),
+            _ => token_of(name, Some(standing)),
+        }
+        .map_err(ApiError::validation)
     }
 
     /// Marks a replacement finished once the new node votes in all groups of its predecessor. The
@@ -168,8 +205,8 @@ fn check_replicas(status: &ClusterStatus, unfinished: Option<&str>) -> Result<()
     }
     Err(format!(
         "A majority of the volumes of these replica groups is lost: {}. The remaining replica may be missing writes, so no node is \
-         replaced. If one of the volumes still exists, start its node with it. Otherwise restore the \
-         tables from the backup store into a new cluster: `stator recover`",
+         replaced. If one of the volumes still exists, start its node with it. Otherwise continue from the remaining \
+         volume with `stator choose-state`, or restore the tables from the backup store into a new cluster: `stator recover`",
         lost.join(", ")
     ))
 }

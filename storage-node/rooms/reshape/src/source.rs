@@ -131,7 +131,9 @@ impl Reshaper {
         marks: Vec<(PartitionId, ChangePosition)>,
         deadline: Instant,
     ) -> Result<(), Refusal> {
-        let entries = migration.unsent.next(&*self.cluster.engine)?;
+        let size_bytes_max =
+            self.cluster.batch_bytes(stator_group::migration::PARCEL_SIZE_BYTES_MAX);
+        let entries = migration.unsent.next(&*self.cluster.engine, size_bytes_max)?;
         migration.parcels += 1;
         let parcel =
             ItemParcel { migration: migration.id, number: migration.parcels, entries, marks };
@@ -160,7 +162,7 @@ impl Reshaper {
         }
         let in_place = row.successors.iter().filter(|_| row.target().is_none());
         let fence = leader.fence(row.sources.iter().chain(in_place.clone()));
-        let until = deadline.min(Instant::now() + FENCED_MAX);
+        let until = deadline.min(self.cluster.deadline_after(FENCED_MAX, 4));
         let marks = match self.empty_sources(leader, &reshape, migration, until).await {
             Ok(marks) => marks,
             // Another attempt at once would stop the writes again.

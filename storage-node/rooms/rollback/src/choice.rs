@@ -1,8 +1,8 @@
-//! `choose-state`: continues a cluster after a rollback that no refill can repair.
+//! `choose-state`: continues a cluster after a rollback that no refill can repair, or from the last volumes that are left.
 //!
 //! 1. The node that was asked surveys all volumes and makes a [`plan`]. A refusal here has changed nothing.
 //! 2. All nodes pause, durably, and report again. Their logs stand still now, and the plan is made again.
-//! 3. The choice spreads like any knowledge. Each node that has paused for it saves it and restarts.
+//! 3. Nodes with empty volumes get their old ids, with the choice. It spreads like any knowledge. Each node that has paused for it saves it and restarts.
 //!
 //! If the command is interrupted before step 3, the nodes stay paused until it runs again.
 
@@ -11,18 +11,32 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use stator_admin_api::{ChooseStateRequest, ChooseStateResponse};
+use stator_catalog::rows::NodeRow;
+use stator_core::addresses::Addresses;
 use stator_kit::task::boxed;
 use stator_model::error::ApiError;
 use stator_replication::NodeId;
-use stator_volume::identity::bootstrap::LineageAnswer;
+use stator_volume::identity::bootstrap::{
+    DetailsAnswer, LineageAnswer, Reseating, Seat, details_of, reseat, standing_of,
+};
+use tokio::time::Instant;
 
+use super::file::first_contents;
 use super::guard::RollbackGuard;
 use super::plan::{Replica, Survey, plan};
-use super::record::{Cause, Knowledge};
+use super::record::{Cause, Choice, Knowledge, Record};
 use super::{Question, Reply, Rollbacks};
 
 /// Three rounds fit within the timeout of admin API clients.
 const ROUND_WITHIN: Duration = Duration::from_secs(3);
+
+/// A node whose process runs with an empty volume.
+struct Vacancy {
+    node: NodeRow,
+    /// The id under which the address book has the process.
+    at: NodeId,
+    token: u128,
+}
 
 impl Rollbacks {
     /// Makes all nodes restart from one state. Returns when they have been told.
@@ -35,21 +49,67 @@ impl Rollbacks {
         request: &ChooseStateRequest,
     ) -> Result<ChooseStateResponse, ApiError> {
         let id = self.cluster.random.next_u64();
-        let surveys = self.survey_volumes(None).await?;
-        plan(&surveys, request, id).map_err(ApiError::validation)?;
+        let (surveys, vacancies) = tokio::join!(self.survey_volumes(None), self.vacancies());
+        let vacant = vacancies.iter().map(|it| (it.node.node_id, it.node.name.clone())).collect();
+        plan(&surveys?, &vacant, request, id).map_err(ApiError::validation)?;
         let surveys = self.survey_volumes(Some(id)).await?;
-        let (choice, response) = plan(&surveys, request, id).map_err(|reason| {
+        let (choice, response) = plan(&surveys, &vacant, request, id).map_err(|reason| {
             ApiError::validation(format!(
                 "{reason}. The nodes stay paused until this command succeeds"
             ))
         })?;
         tracing::warn!(?response.kept, ?response.discarded, "continuing from a chosen state");
+        let reseated = vacancies.iter().map(|vacancy| self.reseat(vacancy, &choice));
+        join_all(Vec::from_iter(reseated)).await.into_iter().collect::<Result<(), _>>()?;
         let announcement = Question::Exchange(Knowledge { choice, ..Knowledge::default() });
         let tell = |node| self.ask_about_volumes(node, announcement.clone(), ROUND_WITHIN);
         // This node comes last, because it restarts.
         let mut told = join_all(self.cluster.other_nodes().map(tell)).await;
         told.push(tell(self.cluster.node_id()).await);
         Ok(response)
+    }
+
+    /// Finds the nodes that run with an empty volume, at their addresses or at those in `--peers`.
+    async fn vacancies(&self) -> Vec<Vacancy> {
+        let (Addresses { book, listed, .. }, transport) =
+            (&self.cluster.reach.addresses, &*self.cluster.transport);
+        let deadline = Instant::now() + ROUND_WITHIN;
+        let find = |node: NodeRow| async move {
+            let elsewhere = listed.get(&node.name).map(|address| book.contact(address));
+            let ask = |at| async move {
+                let (standing, details) = tokio::join!(
+                    standing_of(transport, at, deadline),
+                    details_of(transport, at, deadline)
+                );
+                let DetailsAnswer::Said(details) = details else { return None };
+                Some((at, details.name, standing?.token))
+            };
+            let answers = join_all([node.node_id].into_iter().chain(elsewhere).map(ask)).await;
+            let (at, _, token) =
+                answers.into_iter().flatten().find(|(_, name, _)| *name == node.name)?;
+            Some(Vacancy { node, at, token: token? })
+        };
+        let others =
+            self.cluster.nodes().into_iter().filter(|node| node.node_id != self.cluster.node_id());
+        join_all(Vec::from_iter(others.map(find))).await.into_iter().flatten().collect()
+    }
+
+    async fn reseat(&self, vacancy: &Vacancy, choice: &Choice) -> Result<(), ApiError> {
+        let Vacancy { node: NodeRow { node_id, incarnation, name, .. }, at, token } = vacancy;
+        let mut record = Record::new(*node_id);
+        record.knowledge.choice = choice.clone();
+        let order = Reseating {
+            seat: Seat { node_id: *node_id, incarnation: *incarnation, token: Some(*token) },
+            level: self.cluster.volume_level(),
+            founding: self.cluster.identity.founding.clone(),
+            lineage: first_contents(record),
+        };
+        let deadline = Instant::now() + ROUND_WITHIN;
+        reseat(&*self.cluster.transport, *at, order, deadline).await.map_err(|reason| {
+            ApiError::validation(format!(
+                "{name} has not taken the chosen state: {reason}. The nodes stay paused until this command succeeds"
+            ))
+        })
     }
 
     /// Asks all nodes about their volumes. With `pause_for`, each first pauses for that choice.
@@ -105,6 +165,7 @@ impl Rollbacks {
         };
         for group in self.cluster.replication.groups() {
             let Some(end) = group.log_end() else { continue };
+            survey.changed_millis = survey.changed_millis.max(Some(group.last_hlc().millis()));
             // Sync first: this log's end may become the floor. If a crash then truncated the only
             // log that reaches it, no candidate could be elected.
             group.sync_log().await.ok()?;

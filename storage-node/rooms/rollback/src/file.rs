@@ -27,8 +27,9 @@ pub trait RecordStore: Send + Sync {
 }
 
 /// Keeps the record in the file `lineage` of a volume's directory.
-pub(super) struct RecordFile {
-    pub(super) directory: PathBuf,
+pub struct RecordFile {
+    /// The volume.
+    pub directory: PathBuf,
 }
 
 /// What the file holds: the record, and what shows a clone or an older log.
@@ -39,6 +40,11 @@ struct Contents {
     record: Record,
     /// Peers assume that the version in `record` describes the log, so the log must not be older.
     log: Option<SyncedBatch>,
+}
+
+/// Returns the contents of the file for an empty volume that begins with `record`.
+pub(super) fn first_contents(record: Record) -> String {
+    serde_json::to_string(&Contents { created: None, record, log: None }).unwrap_or_default()
 }
 
 impl RecordFile {

@@ -3,7 +3,7 @@
 //! Invariant: a version of this volume is in [`RollbackGuard::knowledge`] only after it was synced. So no crash makes the volume older
 //! than a peer knows it to be.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -24,7 +24,9 @@ pub struct RollbackGuard {
     /// The last saved record. A writer of the file holds this lock.
     saved: Mutex<Record>,
     /// The random id of this process in the volume's lineage.
-    run: u64,
+    pub(crate) run: u64,
+    /// The peers that have last said that they do not reach this process at its member's address.
+    pub(crate) unreached_by: Mutex<BTreeSet<NodeId>>,
     /// The peers that an unconfirmed volume waits for, or what the refill of an outdated one waits for.
     pub(crate) waits_for: Mutex<Option<String>>,
     /// Signals a version that the peers have not heard of.
@@ -63,6 +65,7 @@ impl RollbackGuard {
             saved: Mutex::new(record.clone()),
             record: Mutex::new(record),
             run,
+            unreached_by: Mutex::default(),
             waits_for: Mutex::default(),
             advanced: Notify::new(),
             restart,

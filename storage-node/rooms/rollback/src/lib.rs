@@ -5,6 +5,7 @@
 //!
 //! An outdated node is refilled like a damaged one ([`stator_scrub`]). If that is not safe, a person makes a [`choice`].
 
+mod callers;
 mod choice;
 pub mod file;
 pub mod guard;
@@ -13,23 +14,28 @@ mod plan;
 pub mod record;
 mod report;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::StreamExt as _;
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
 use serde::{Deserialize, Serialize};
 use stator_core::Cluster;
+use stator_core::addresses::Addresses;
 use stator_core::routing::REQUEST_TIMEOUT;
 use stator_health::Health;
 use stator_kit::task::boxed;
+use stator_membership::Membership;
 use stator_replication::{GroupId, LogFinding, NodeId, TermAndIndex};
 use stator_scrub::Scrubber;
 use stator_scrub::repair::RUNS_FOR_MIN;
-use stator_volume::identity::bootstrap::{LineageAnswer, ask_lineage};
-use tokio::time::{Instant, sleep, timeout};
+use stator_volume::identity::bootstrap::{LineageAnswer, ask_lineage, hex_id};
+use tokio::time::{Instant, sleep, sleep_until};
 
+use self::callers::{Caller, Callers};
 use self::guard::RollbackGuard;
 use self::plan::Survey;
 use self::record::{Cause, Knowledge, Verdict};
@@ -42,7 +48,9 @@ const ADVANCE_EVERY: Duration = Duration::from_secs(1);
 const EXCHANGE_EVERY: Duration = Duration::from_secs(5);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// A peer that does not answer delays the start of a node by this much.
-const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+const FIRST_ANSWER_WITHIN: Duration = Duration::from_secs(1);
+/// Later a peer has time to call back at an old address, and then at a new one.
+const ANSWER_WITHIN: Duration = Duration::from_secs(8);
 /// Peers in one exchange. In a larger cluster they take turns.
 const ASKED_AT_ONCE: usize = 4;
 
@@ -51,6 +59,11 @@ const ASKED_AT_ONCE: usize = 4;
 struct Envelope {
     cluster_id: u128,
     question: Question,
+    #[serde(default)]
+    from: Option<Caller>,
+    /// The sender wants to know who answers at an address. It is not called back.
+    #[serde(default)]
+    is_call_back: bool,
 }
 
 /// What a node asks a peer about volumes.
@@ -71,13 +84,23 @@ enum Question {
 /// A peer's answer to a [`Question`].
 #[derive(Debug, Serialize, Deserialize)]
 enum Reply {
-    /// `is_serving`: all groups of the peer have leaders.
-    Exchange {
-        knowledge: Knowledge,
-        is_serving: bool,
-    },
+    Exchange(Exchanged),
     MayRefill(Result<(), String>),
     Survey(Survey),
+}
+
+/// A peer's side of an exchange.
+#[derive(Debug, Serialize, Deserialize)]
+struct Exchanged {
+    knowledge: Knowledge,
+    /// All groups of the peer have leaders.
+    is_serving: bool,
+    /// The id of the process that answers. Release 0.3 leaves it out.
+    #[serde(default)]
+    run: Option<u64>,
+    /// The peer has not reached the asking process at its member's address.
+    #[serde(default)]
+    is_stranger: bool,
 }
 
 /// The room that compares the versions of volumes with peers, and recovers from a rollback.
@@ -85,6 +108,8 @@ pub struct Rollbacks {
     cluster: Arc<Cluster>,
     health: Arc<Health>,
     scrubber: Arc<Scrubber>,
+    membership: Arc<Membership>,
+    callers: Callers,
     /// Empty until [`Self::start_rollback_guard`].
     pub guard: OnceLock<Arc<RollbackGuard>>,
     opened_at: Instant,
@@ -96,11 +121,14 @@ impl Rollbacks {
         cluster: &Arc<Cluster>,
         health: &Arc<Health>,
         scrubber: &Arc<Scrubber>,
+        membership: &Arc<Membership>,
     ) -> Arc<Self> {
         Arc::new(Self {
             cluster: Arc::clone(cluster),
             health: Arc::clone(health),
             scrubber: Arc::clone(scrubber),
+            membership: Arc::clone(membership),
+            callers: Callers::default(),
             guard: OnceLock::new(),
             opened_at: Instant::now(),
         })
@@ -130,6 +158,7 @@ impl Rollbacks {
                 tokio::join!(
                     exchanges,
                     room.keep_saving(&guard, logs),
+                    room.keep_recording_addresses(),
                     room.await_refill(&guard, has_peers)
                 )
             };
@@ -144,10 +173,16 @@ impl Rollbacks {
             Ok(Envelope { cluster_id, .. })
                 if cluster_id != self.cluster.identity.founding.cluster_id =>
             {
+                if self.callers.is_new_cluster(cluster_id) {
+                    tracing::warn!(
+                        cluster_id = hex_id(cluster_id),
+                        "a node of another cluster calls this one; check its volume and its --peers"
+                    );
+                }
                 LineageAnswer::NoVolume
             }
-            Ok(Envelope { question, .. }) => {
-                let reply = self.reply_about_volumes(question).await;
+            Ok(envelope) => {
+                let reply = self.reply_to_caller(envelope).await;
                 let reply = reply.and_then(|reply| serde_json::to_string(&reply).ok());
                 reply.map_or(LineageAnswer::Silent, LineageAnswer::Said)
             }
@@ -156,15 +191,55 @@ impl Rollbacks {
         answer.into_bytes()
     }
 
+    /// Answers a stranger too, so that it can judge its own volume. But nothing that a stranger says has an effect here.
+    async fn reply_to_caller(&self, envelope: Envelope) -> Option<Reply> {
+        let (guard, Envelope { question, from, is_call_back, .. }) = (self.guard.get()?, envelope);
+        let is_member = match (&from, &question) {
+            // The announcement of a choice. Its id shows that it comes from the node that has paused this one.
+            (_, Question::Exchange(theirs)) if theirs.node_id == NodeId::default() => {
+                guard.with_record(|record| record.paused_for == Some(theirs.choice.id))
+            }
+            (Some(caller), _) if is_call_back => self.is_known(caller),
+            (Some(caller), _) => self.is_member(guard, caller).await,
+            // Release 0.3 cannot be told from its copy. So only what answers at its address counts.
+            (None, Question::Exchange(theirs)) => {
+                let is_listed = self.cluster.other_nodes().any(|node| node == theirs.node_id);
+                if is_listed && let Some(answer) = self.call_back(guard, theirs.node_id).await {
+                    self.meet_member(guard, &answer);
+                }
+                !is_listed
+            }
+            (None, _) => true,
+        };
+        match question {
+            _ if is_member => self.reply_about_volumes(question).await,
+            Question::Exchange(_) => {
+                let is_stranger = !is_call_back;
+                Some(Reply::Exchange(Exchanged { is_stranger, ..self.own_side(guard) }))
+            }
+            Question::MayRefill { name, .. } => Some(Reply::MayRefill(Err(format!(
+                "this process does not answer at the address of {name}, so it does not take that node's place"
+            )))),
+            Question::Survey { .. } => None,
+        }
+    }
+
+    fn own_side(&self, guard: &RollbackGuard) -> Exchanged {
+        Exchanged {
+            knowledge: guard.knowledge(),
+            is_serving: self.health.obstacle_with(self.as_obstacle()).is_none(),
+            run: Some(guard.run),
+            is_stranger: false,
+        }
+    }
+
+    /// Answers a member, or this node itself.
     async fn reply_about_volumes(&self, question: Question) -> Option<Reply> {
         let guard = self.guard.get()?;
         Some(match question {
             Question::Exchange(theirs) => {
                 self.meet(guard, &theirs);
-                Reply::Exchange {
-                    knowledge: guard.knowledge(),
-                    is_serving: self.health.obstacle_with(self.as_obstacle()).is_none(),
-                }
+                Reply::Exchange(self.own_side(guard))
             }
             Question::MayRefill { name, since_millis } => {
                 // A node that is excluded from Raft has a stale catalog.
@@ -189,7 +264,21 @@ impl Rollbacks {
         if peer == self.cluster.node_id() {
             return self.reply_about_volumes(question).await.ok_or(LineageAnswer::Silent);
         }
-        let envelope = Envelope { cluster_id: self.cluster.identity.founding.cluster_id, question };
+        self.send(peer, self.envelope(question), limit).await
+    }
+
+    fn envelope(&self, question: Question) -> Envelope {
+        let cluster_id = self.cluster.identity.founding.cluster_id;
+        let from = self.guard.get().map(|guard| self.as_caller(guard));
+        Envelope { cluster_id, question, from, is_call_back: false }
+    }
+
+    async fn send(
+        &self,
+        peer: NodeId,
+        envelope: Envelope,
+        limit: Duration,
+    ) -> Result<Reply, LineageAnswer> {
         let question = serde_json::to_string(&envelope).unwrap_or_default();
         match ask_lineage(&*self.cluster.transport, peer, question, Instant::now() + limit).await {
             LineageAnswer::Said(json) => {
@@ -207,28 +296,47 @@ impl Rollbacks {
         }
     }
 
-    /// Compares knowledge with `peers`. Returns those that have answered, and whether each is serving.
-    async fn exchange(&self, guard: &RollbackGuard, peers: Vec<NodeId>) -> BTreeMap<NodeId, bool> {
-        let ours = &guard.knowledge();
-        let exchanges = peers.into_iter().map(|peer| async move {
-            let question = Question::Exchange(ours.clone());
-            match self.ask_about_volumes(peer, question, ANSWER_WITHIN).await {
-                Ok(Reply::Exchange { knowledge, is_serving }) => {
-                    self.meet(guard, &knowledge);
-                    if knowledge.node_id != peer {
-                        // Its successor has answered.
-                        guard.gate().unblock(peer);
-                    }
-                    Some((peer, is_serving))
-                }
-                Err(LineageAnswer::NoVolume | LineageAnswer::OlderRelease) => {
+    /// Merges what the process at a member's address has answered.
+    fn meet_member(&self, guard: &RollbackGuard, answer: &Exchanged) {
+        self.callers.note_answer(answer);
+        let peer = answer.knowledge.node_id;
+        let mut unreached_by = guard.unreached_by.lock();
+        if answer.is_stranger {
+            // Another process may have this node's id, so this one must not send the peer votes or entries.
+            unreached_by.insert(peer);
+            guard.with_record(|record| record.meet(&answer.knowledge, self.cluster.now_millis()));
+        } else {
+            unreached_by.remove(&peer);
+            self.meet(guard, &answer.knowledge);
+        }
+    }
+
+    /// Compares knowledge with `peer`. Returns whether it is serving; `None` if it has not answered.
+    async fn exchange(&self, guard: &RollbackGuard, peer: NodeId, limit: Duration) -> Option<bool> {
+        match self.ask_about_volumes(peer, Question::Exchange(guard.knowledge()), limit).await {
+            Ok(Reply::Exchange(answer)) => {
+                self.meet_member(guard, &answer);
+                if answer.knowledge.node_id != peer {
+                    // Its successor has answered.
                     guard.gate().unblock(peer);
-                    Some((peer, false))
                 }
-                Ok(_) | Err(_) => None,
+                Some(answer.is_serving)
             }
-        });
-        join_all(exchanges).await.into_iter().flatten().collect()
+            Err(LineageAnswer::NoVolume | LineageAnswer::OlderRelease) => {
+                guard.gate().unblock(peer);
+                Some(false)
+            }
+            Ok(_) | Err(_) => None,
+        }
+    }
+
+    /// Compares knowledge with `peer`, and looks for it at other addresses unless it serves at the present one.
+    async fn exchange_or_find(&self, guard: &RollbackGuard, peer: NodeId) -> Option<bool> {
+        let is_serving = self.exchange(guard, peer, ANSWER_WITHIN).await;
+        if is_serving != Some(true) && self.call_back(guard, peer).await.is_none() {
+            self.look_elsewhere(guard, peer).await;
+        }
+        is_serving
     }
 
     fn blocked_peers(&self, guard: &RollbackGuard) -> Vec<NodeId> {
@@ -237,8 +345,16 @@ impl Rollbacks {
 
     /// Asks all peers once. A volume that is known to be a clone waits for all of them, unless the cluster serves without it.
     async fn check_at_start(&self, guard: &RollbackGuard) {
-        loop {
-            let answers = self.exchange(guard, self.cluster.other_nodes().collect()).await;
+        for is_first in [true].into_iter().chain(std::iter::repeat(false)) {
+            let ask = |peer| async move {
+                let is_serving = match is_first {
+                    true => self.exchange(guard, peer, FIRST_ANSWER_WITHIN).await,
+                    false => self.exchange_or_find(guard, peer).await,
+                };
+                Some((peer, is_serving?))
+            };
+            let answers = join_all(Vec::from_iter(self.cluster.other_nodes().map(ask))).await;
+            let answers: BTreeMap<NodeId, bool> = answers.into_iter().flatten().collect();
             let is_served = answers.values().any(|is_serving| *is_serving);
             let mut silent = self.blocked_peers(guard);
             // A peer whose own volume is outdated stays blocked, although it has answered.
@@ -255,19 +371,33 @@ impl Rollbacks {
         }
     }
 
+    /// A peer that is slow to answer delays no exchange with the others.
     async fn keep_exchanging(&self, guard: &RollbackGuard) {
-        let mut turn = 0;
+        let (mut turn, mut asked, mut running) = (0, BTreeSet::new(), FuturesUnordered::new());
         loop {
-            let is_settled = self.blocked_peers(guard).is_empty() && !guard.gate().is_closed();
-            let pause = if is_settled { EXCHANGE_EVERY } else { RETRY_AFTER };
-            let _elapsed = timeout(pause, guard.advanced.notified()).await;
+            let is_settled = self.blocked_peers(guard).is_empty()
+                && !guard.gate().is_closed()
+                && self.is_served();
+            let due = Instant::now() + if is_settled { EXCHANGE_EVERY } else { RETRY_AFTER };
+            loop {
+                tokio::select! {
+                    biased;
+                    Some(peer) = running.next() => { asked.remove(&peer); }
+                    () = guard.advanced.notified() => break,
+                    () = sleep_until(due) => break,
+                }
+            }
             let others: Vec<NodeId> = self.cluster.other_nodes().collect();
-            let mut peers = self.blocked_peers(guard);
-            peers.extend(others.iter().cycle().skip(turn).take(ASKED_AT_ONCE));
-            peers.sort_unstable();
-            peers.dedup();
+            let in_turn = others.iter().copied().cycle().skip(turn).take(ASKED_AT_ONCE);
+            for peer in self.blocked_peers(guard).into_iter().chain(in_turn) {
+                if asked.insert(peer) {
+                    running.push(async move {
+                        self.exchange_or_find(guard, peer).await;
+                        peer
+                    });
+                }
+            }
             turn = (turn + ASKED_AT_ONCE) % others.len().max(1);
-            self.exchange(guard, peers).await;
         }
     }
 
@@ -376,7 +506,11 @@ impl Rollbacks {
         let (name, since_millis) = (self.cluster.identity.name.clone(), verdict.found_at_millis);
         let question = Question::MayRefill { name, since_millis };
         let mut answer = Err("no other node is in service".to_owned());
-        for peer in self.cluster.other_nodes().collect::<Vec<_>>() {
+        // An outdated catalog may lack the nodes that serve now.
+        let Addresses { book, listed, .. } = &self.cluster.reach.addresses;
+        let listed = listed.iter().filter(|(name, _)| self.cluster.node_named(name).is_none());
+        let listed = listed.map(|(_, address)| book.contact(address));
+        for peer in self.cluster.other_nodes().chain(listed).collect::<Vec<_>>() {
             let reply = self.ask_about_volumes(peer, question.clone(), REQUEST_TIMEOUT * 2).await;
             if let Ok(Reply::MayRefill(said)) = reply {
                 answer = said;

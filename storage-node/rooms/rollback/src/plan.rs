@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use stator_admin_api::{ChooseStateRequest, ChooseStateResponse};
+use stator_model::operations::stream_label;
 use stator_replication::{GroupId, NodeId, TermAndIndex};
 
 use super::record::{Choice, Knowledge};
@@ -22,6 +23,8 @@ pub(super) struct Survey {
     pub(super) groups: BTreeSet<u32>,
     /// By group. Empty replicas are left out.
     pub(super) replicas: BTreeMap<u32, Replica>,
+    /// The newest timestamp of its groups, in milliseconds since 1970. Release 0.3 leaves it out.
+    pub(super) changed_millis: Option<u64>,
 }
 
 /// The end of one replica's log, and the voters of its group.
@@ -44,16 +47,20 @@ impl Survey {
     }
 }
 
-/// The choice with this `id`, for the nodes that have answered.
+/// The choice with this `id`, for the nodes that have answered. The `vacant` ones run with empty volumes, and get their old ids.
 ///
 /// # Errors
 /// A sentence for the operator that says why no plan exists.
 pub(super) fn plan(
     surveys: &[Survey],
+    vacant: &BTreeMap<NodeId, String>,
     request: &ChooseStateRequest,
     id: u64,
 ) -> Result<(Choice, ChooseStateResponse), String> {
-    if !surveys.iter().any(|survey| survey.stays_out) && !lacks_chosen_state(surveys) {
+    if !surveys.iter().any(|survey| survey.stays_out)
+        && !lacks_chosen_state(surveys)
+        && !lacks_majority(surveys)
+    {
         return Err("No node that answers has a rolled-back volume, so there is nothing to choose"
             .to_owned());
     }
@@ -73,20 +80,30 @@ pub(super) fn plan(
     let catalog_of =
         |survey: &&&Survey| survey.replicas.get(&GroupId::META.0).map(|meta| meta.last);
     let catalog = kept.iter().max_by_key(catalog_of).ok_or("No node has data")?;
-    let answered: BTreeSet<NodeId> = surveys.iter().map(Survey::id).collect();
+    let answered: BTreeSet<NodeId> =
+        surveys.iter().map(Survey::id).chain(vacant.keys().copied()).collect();
     let silent = catalog.nodes.iter().filter(|(node, _)| !answered.contains(node));
     let silent: Vec<String> = silent.map(|(_, name)| name.clone()).collect();
     for group in &catalog.groups {
         let voters = &newest.get(group).ok_or_else(|| no_replica(*group, &kept))?.voters;
         if voters.intersection(&answered).count() * 2 <= voters.len() {
             return Err(format!(
-                "Replica group {group} has no majority among the nodes that answer; start the others"
+                "Replica group {group} has no majority among the nodes that answer; start the others. Start a node whose volume is lost or damaged with an empty one"
             ));
         }
     }
     let kept_ids: BTreeSet<NodeId> = kept.iter().map(|survey| survey.id()).collect();
     let others: Vec<&Survey> =
         surveys.iter().filter(|survey| !kept_ids.contains(&survey.id())).collect();
+    let vacant: Vec<String> = vacant.values().cloned().collect();
+    if !request.discard && !vacant.is_empty() {
+        return Err(format!(
+            "The volumes of {} are empty, and acknowledged writes that only they had would be lost. The cluster would continue from {}. If \
+             those volumes are lost for good, add --discard",
+            [vacant, silent].concat().join(", "),
+            described(&kept)
+        ));
+    }
     if !request.discard && !silent.is_empty() {
         return Err(format!(
             "No answer from {}, whose data may be newer. Start all nodes, or add --discard to give that data up",
@@ -114,8 +131,28 @@ pub(super) fn plan(
     };
     Ok((
         choice,
-        ChooseStateResponse { kept: names(&kept), discarded: [names(&others), silent].concat() },
+        ChooseStateResponse {
+            kept: names(&kept),
+            discarded: [names(&others), vacant, silent].concat(),
+        },
     ))
+}
+
+/// Whether these nodes are no majority of some group.
+fn lacks_majority(surveys: &[Survey]) -> bool {
+    let present: BTreeSet<NodeId> = surveys.iter().map(Survey::id).collect();
+    let is_lacking = |replica: &&Replica| {
+        replica.voters.intersection(&present).count() * 2 <= replica.voters.len()
+    };
+    newest_voters(&Vec::from_iter(surveys)).values().any(is_lacking)
+}
+
+/// Names the nodes of one history, with its amount of writes and the time of its last change.
+fn described(surveys: &[&Survey]) -> String {
+    let entries: u64 = newest_voters(surveys).values().map(|replica| replica.last.1).sum();
+    let changed = surveys.iter().filter_map(|survey| survey.changed_millis).max();
+    let changed = changed.map(|millis| format!(", last changed {} UTC", stream_label(millis)));
+    format!("{} ({entries} log entries{})", names(surveys).join(", "), changed.unwrap_or_default())
 }
 
 /// Whether some group can elect no leader among these nodes, because none of them has reached the floor of the last choice.
@@ -147,9 +184,11 @@ fn one_history<'s>(surveys: &'s [Survey], chosen: Option<&str>) -> Result<Vec<&'
             let rest: Vec<&Survey> =
                 kept.iter().copied().filter(|other| !other.shares_history_with(first)).collect();
             return Err(format!(
-                "The cluster has two histories: that of {}, and that of {}. Name a node of the history to keep",
+                "The cluster has two histories: that of {}, and that of {}. Name a node of the history to keep: {}, or {}",
                 names(&rest).join(", "),
-                names(&others).join(", ")
+                names(&others).join(", "),
+                described(&rest),
+                described(&others)
             ));
         }
     }
@@ -192,6 +231,7 @@ mod tests {
         let replica = |index| Replica { last: (1, index), voters: [1, 2, 3].map(NodeId).into() };
         let survey = |(node_id, ends): (u64, &[u64])| Survey {
             name: format!("n{node_id}"),
+            changed_millis: None,
             stays_out: node_id == 1,
             knowledge: Knowledge { node_id: NodeId(node_id), ..Knowledge::default() },
             nodes: (1..=4).map(|node| (NodeId(node), format!("n{node}"))).collect(),
@@ -204,7 +244,12 @@ mod tests {
 
     /// The floors and the discarded nodes, or the refusal.
     fn outcome(surveys: &[Survey], node: Option<&str>, discard: bool) -> String {
-        match plan(surveys, &ChooseStateRequest { node: node.map(str::to_owned), discard }, 9) {
+        match plan(
+            surveys,
+            &BTreeMap::new(),
+            &ChooseStateRequest { node: node.map(str::to_owned), discard },
+            9,
+        ) {
             Ok((choice, said)) => {
                 format!("{:?} {:?}", Vec::from_iter(choice.floors.values()), said.discarded)
             }

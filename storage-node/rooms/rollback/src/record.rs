@@ -103,6 +103,16 @@ impl Knowledge {
         self.lineages.iter().find(is_forked).map(|(node, _)| *node)
     }
 
+    /// Whether nothing in this knowledge shows that the volume of `peer` is outdated, or has another history.
+    pub(crate) fn takes_for_current(&self, peer: &Self) -> bool {
+        match peer.choice.rank().cmp(&self.choice.rank()) {
+            Ordering::Equal => {
+                self.fork_with(peer).is_none() && !self.is_ahead_of(peer, peer.node_id)
+            }
+            order => order == Ordering::Greater,
+        }
+    }
+
     /// Whether this has a later state of the volume of `node` than `other`.
     pub fn is_ahead_of(&self, other: &Self, node: NodeId) -> bool {
         let none = Lineage::default();

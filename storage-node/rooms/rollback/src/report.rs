@@ -71,12 +71,23 @@ impl Rollbacks {
         }
     }
 
-    /// Returns the final obstacle to serving that a rollback causes. `None` unless the node stays out.
+    /// Returns the final obstacle to serving that a rollback or a wrong address causes. `None` unless the node stays out.
     pub fn as_obstacle(&self) -> Option<Obstacle> {
-        self.rollback().map(|(_, reason)| Obstacle {
-            reason,
-            cause: NodeCause::Other,
-            extent: Extent::Final,
+        let reason = self.rollback().map(|(_, reason)| reason).or_else(|| self.as_stranger())?;
+        Some(Obstacle { reason, cause: NodeCause::Other, extent: Extent::Final })
+    }
+
+    /// Says why this node takes no part, if its peers take it for a stranger.
+    fn as_stranger(&self) -> Option<String> {
+        let guard = self.guard.get()?;
+        let peer = *guard.unreached_by.lock().first()?;
+        let is_out = self.cluster.other_nodes().all(|node| guard.gate().is_blocked(node));
+        is_out.then(|| {
+            let (peer, name) = (self.cluster.name_of(peer), &self.cluster.identity.name);
+            format!(
+                "{peer} does not reach this process at the address of {name}. If it is a copy, stop it. If {name} has moved, stop the old \
+                 process, and name the new address in --address"
+            )
         })
     }
 }

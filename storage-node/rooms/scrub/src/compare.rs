@@ -102,7 +102,7 @@ async fn meet(
     log_index: u64,
     start: &PieceStart,
 ) -> Option<(Sight, Vec<Sight>)> {
-    let deadline = Instant::now() + MEETING_TIMEOUT;
+    let deadline = scrubber.cluster.deadline_after(MEETING_TIMEOUT, 3);
     let ask = |voter: &NodeId| {
         let request = ScrubRequest::Digest {
             group: replica.id(),

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use stator_admin_api::{ClusterStatus, NodeState, NodeStatus, ReplaceNodeResponse};
+use stator_admin_api::{ClusterStatus, NodeState, NodeStatus, ReplaceNodeResponse, Stranger};
 use stator_catalog::message::{ControlOperation, encode};
 use stator_core::routing::REQUEST_TIMEOUT;
 use stator_formats::FormatLevel;
@@ -20,7 +20,7 @@ use stator_kit::task::boxed;
 use stator_membership::replace_plan::ReplaceOrder;
 use stator_membership::replacement::unfinished;
 use stator_replication::{GroupId, NodeId};
-use stator_volume::identity::bootstrap::{Admission, Renewal, Seat};
+use stator_volume::identity::bootstrap::{Admission, DetailsAnswer, Renewal, Seat, details_of};
 use tokio::time::Instant;
 
 use super::Scrubber;
@@ -30,6 +30,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The minimum uptime before a node restarts again for a repair that its last start did not
 /// achieve.
 pub const RUNS_FOR_MIN: Duration = Duration::from_secs(30);
+const CALL_BACK_WITHIN: Duration = Duration::from_secs(2);
 const NO_REPLICA: &str = "restore its tables from a backup";
 
 /// Why a node may not discard its data yet.
@@ -92,7 +93,31 @@ impl Scrubber {
         }
     }
 
-    /// Answers a damaged node that asks to discard its data. `Later` means that only checks are
+    /// Answers a process that asks to discard its data. Only the one at the member's address may take that member's place.
+    #[boxed]
+    pub async fn answer_renewal(&self, renewal: &Renewal) -> Admission {
+        let Renewal { name, token, .. } = renewal;
+        let Some(node) = self.cluster.node_named(name) else {
+            return self.renew_node(renewal).await;
+        };
+        let deadline = Instant::now() + self.cluster.time_for(node, CALL_BACK_WITHIN);
+        match details_of(&*self.cluster.transport, node, deadline).await {
+            DetailsAnswer::Said(details) if details.renewal_token == Some(*token) => {}
+            DetailsAnswer::OlderRelease => {}
+            DetailsAnswer::Said(_) | DetailsAnswer::Silent => {
+                self.cluster
+                    .reach
+                    .strangers
+                    .note(Stranger { name: name.clone(), ..Stranger::default() });
+                return Admission::Refused(format!(
+                    "this process does not answer at the address of {name}, so it does not take that node's place"
+                ));
+            }
+        }
+        self.renew_node(renewal).await
+    }
+
+    /// Answers a damaged member that asks to discard its data. `Later` means that only checks are
     /// missing.
     #[boxed]
     pub async fn renew_node(&self, renewal: &Renewal) -> Admission {

@@ -7,7 +7,6 @@ use stator_admin_api::ProcessMetrics;
 use stator_catalog::message::{DataAnswer, DataRequest};
 use stator_kit::task::boxed;
 use stator_replication::NodeId;
-use tokio::time::Instant;
 
 use super::Status;
 
@@ -28,7 +27,11 @@ impl Status {
         if node == self.cluster.node_id() {
             return Ok(self.own_metrics());
         }
-        match self.cluster.call(node, &DataRequest::Metrics, Instant::now() + ASK_TIMEOUT).await {
+        match self
+            .cluster
+            .call(node, &DataRequest::Metrics, self.cluster.deadline_after(ASK_TIMEOUT, 2))
+            .await
+        {
             Ok(DataAnswer::Metrics(text)) => Ok(text),
             _ => Err("the node does not answer, or runs an older version".to_owned()),
         }

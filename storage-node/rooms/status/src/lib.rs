@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prometheus_client::registry::Registry;
-use stator_admin_api::{GroupStatus, NodeState, NodeStatus, VoterStatus};
+use stator_admin_api::{GroupStatus, NodeState, NodeStatus, Stranger, VoterStatus};
 use stator_archive::Archive;
 use stator_backups::Backups;
 use stator_catalog::message::report::NodeReport;
@@ -111,12 +111,26 @@ impl Status {
             scrub: self.scrubber.state().map(|scrub| scrub.status()),
             rollback: self.rollbacks.rollback().map(|(rollback, _)| rollback),
             lacks_chosen_state: self.rollbacks.lacks_chosen_state(),
+            clock_jump: self.cluster.awaited_clock_jump(),
+            timestamps_ahead_seconds: self.health.timestamps_ahead_seconds(),
+            strangers: self.strangers(),
             replicas: replicas_of(
                 self.cluster.node_id(),
                 &self.cluster.voters_of_groups(),
                 &BTreeMap::new(),
             ),
         }
+    }
+
+    /// The strangers that keep calling, without a new machine that has got its member's address since.
+    fn strangers(&self) -> Vec<Stranger> {
+        let mut strangers = self.cluster.reach.strangers.reported();
+        strangers.retain(|stranger| {
+            let member = self.cluster.node_named(&stranger.name);
+            let address = member.and_then(|node| self.cluster.reach.addresses.book.get(node));
+            !(stranger.has_empty_volume && stranger.address == address)
+        });
+        strangers
     }
 
     /// Returns [`Self::node_report`] as JSON, which is how peers receive it.
@@ -142,6 +156,7 @@ impl Status {
             led: led.iter().map(|status| self.group_status(status, &stalled)).collect(),
             holds: self.cluster.replication.held_groups(),
             clock_millis: Some(self.cluster.clock.wall_millis()),
+            steady_millis: self.cluster.steady_millis(),
             vitals: Some(self.health.vitals()),
             master_keys: self.cluster.catalog.key_source().master_key_ids(),
             backup_store: self.archive.store_state.report(),

@@ -148,7 +148,7 @@ impl Streams {
     /// Returns the time before which stream records cannot be read any more.
     pub fn stream_horizon_millis(&self) -> u64 {
         let kept = u64::try_from(self.upkeep.stream_retention.as_millis()).unwrap_or(u64::MAX);
-        self.cluster.now_millis().saturating_sub(kept)
+        self.cluster.retention_millis().saturating_sub(kept)
     }
 
     /// Returns the time before which stream records are removed. 0, which removes nothing, while the time is in doubt.

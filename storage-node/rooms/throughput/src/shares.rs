@@ -10,7 +10,7 @@ use futures::future::join_all;
 use stator_catalog::message::{Refusal, ThroughputMessage};
 use stator_replication::GroupId;
 use stator_throttle::Share;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::Throughput;
 
@@ -62,7 +62,7 @@ impl Throughput {
 
     async fn ask_shares(&self, message: ThroughputMessage) {
         let asked_at = self.throttle_now();
-        match self.cluster.route(&message, Instant::now() + REPORT_TIMEOUT).await {
+        match self.cluster.route(&message, self.cluster.deadline_after(REPORT_TIMEOUT, 2)).await {
             Ok(shares) => {
                 let now = self.throttle_now();
                 self.throttle.accept(&message.requests, &shares, asked_at, now);

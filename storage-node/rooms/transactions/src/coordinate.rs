@@ -283,7 +283,7 @@ impl Transactions {
 
     /// Frees the locks of an attempt. Participants that do not answer now ask for the decision later.
     async fn abort(&self, attempt: Attempt, groups: &ByGroup) {
-        let deadline = Instant::now() + ABORT_WITHIN;
+        let deadline = self.cluster.deadline_after(ABORT_WITHIN, 3);
         let groups: Vec<GroupId> = groups.keys().copied().collect();
         if self.finish(&groups, attempt, Outcome::Aborted, deadline).await.is_err() {
             tracing::debug!(

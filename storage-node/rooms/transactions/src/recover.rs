@@ -122,7 +122,7 @@ impl Transactions {
         attempt: Attempt,
         coordinator: GroupId,
     ) -> Result<(), Refusal> {
-        let deadline = Instant::now() + ASK_WITHIN;
+        let deadline = self.cluster.deadline_after(ASK_WITHIN, 3);
         let question = OutcomeMessage { coordinator, attempt, deadline_millis: 0 };
         let outcome = match self.cluster.catalog.current().has_ended(coordinator) {
             // It has ended after all groups had carried out its commits.
@@ -173,7 +173,9 @@ impl Transactions {
         if changes.is_empty() {
             return Ok(more);
         }
-        leader.log_own(LogTarget::GROUP, changes, Instant::now() + ASK_WITHIN).await?;
+        leader
+            .log_own(LogTarget::GROUP, changes, self.cluster.deadline_after(ASK_WITHIN, 3))
+            .await?;
         Ok(more)
     }
 
@@ -194,7 +196,7 @@ impl Transactions {
             .filter_map(|(_, record)| record.as_ref())
             .flat_map(|record| record.participants.iter().copied())
             .collect();
-        let deadline = Instant::now() + ASK_WITHIN;
+        let deadline = self.cluster.deadline_after(ASK_WITHIN, 3);
         let state = self.cluster.catalog.current();
         let (ended, groups): (Vec<GroupId>, Vec<GroupId>) =
             groups.into_iter().partition(|group| state.has_ended(*group));

@@ -1,6 +1,7 @@
 //! Turns export, import and bulk put requests into orders for the leader of the meta group.
 
 use bytes::Bytes;
+use stator_backups::window::cut_at;
 use stator_catalog::message::ControlOperation;
 use stator_catalog::rows::{ClusterRow, TransferKind, TransferRow};
 use stator_formats::message::encode;
@@ -53,7 +54,11 @@ impl Transfers {
             Some(time) => self.backups.window_at(&table, Some(time)).await?,
             None => self.backups.continuous_backups(&table).await.recovery,
         };
-        let now = seconds(now);
+        let newest_millis = self.backups.newest_millis(&table).await;
+        if let Some(to) = incremental.export_to_time.filter(|_| recovery.is_some()) {
+            self.backups.refuse_blurred(cut_at(to).millis(), newest_millis).await?;
+        }
+        let now = seconds(newest_millis);
         let recovery = recovery.map(|mut recovery| {
             // Without a window, only the current time can be exported. The export then waits for the first copy.
             recovery.earliest.get_or_insert(now);

@@ -14,14 +14,19 @@ use tonic::body::Body;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::{Code, Status};
 
+use super::watched::Watched;
 use super::{Inner, UNKNOWN, in_time, lost, not_sent};
 use crate::codec::RawCodec;
 use crate::{
     CLUSTER_HEADER, MESSAGE_SIZE_BYTES_MAX, NODE_HEADER, NodeId, Service, Socket, TransportError,
 };
 
-/// Pings find a connection whose other end is gone within twice this time.
-const PING_INTERVAL: Duration = Duration::from_secs(3);
+/// Pings make the peer of an idle connection say something.
+const PING_INTERVAL: Duration = Duration::from_secs(2);
+/// A connection ends after this time without a sign of its peer.
+const SILENCE_MAX: Duration = Duration::from_secs(6);
+/// Only a bound: on a slow link a ping waits behind the data.
+const PING_TIMEOUT: Duration = Duration::from_secs(120);
 /// Bytes in flight on one stream and on one connection. A block of a snapshot fits into the window of a stream.
 const STREAM_WINDOW_BYTES: u32 = 2 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
@@ -97,12 +102,12 @@ impl Inner {
             http2::Builder::new(self.owner.background_executor("rpc stream"))
                 .timer(TokioTimer::new())
                 .keep_alive_interval(PING_INTERVAL)
-                .keep_alive_timeout(PING_INTERVAL)
+                .keep_alive_timeout(PING_TIMEOUT)
                 // Beside a stream, this connection is mostly idle. Otherwise only the next large call would find a dead peer.
                 .keep_alive_while_idle(true)
                 .initial_stream_window_size(STREAM_WINDOW_BYTES)
                 .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-                .handshake(TokioIo::new(stream))
+                .handshake(TokioIo::new(Watched::new(stream, SILENCE_MAX)))
                 .await
                 .map_err(|error| error.to_string())?;
         self.owner.spawn_background("rpc connection", async move {

@@ -33,10 +33,7 @@ struct Callee {
 }
 
 /// During a shutdown, running calls finish and new ones are refused.
-pub(crate) async fn answer_calls(
-    mut socket: Socket,
-    server: Arc<Server>,
-) -> io::Result<()> {
+pub(crate) async fn answer_calls(mut socket: Socket, server: Arc<Server>) -> io::Result<()> {
     let cluster = tokio::time::timeout(HANDSHAKE_TIMEOUT, read_preface(&mut socket)).await??;
     let shutdown = server.owner.token();
     let permits = Arc::new(Semaphore::new(CALLS_MAX.into()));

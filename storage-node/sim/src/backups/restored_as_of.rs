@@ -71,7 +71,7 @@ const SOON: Duration = Duration::from_secs(120);
 const CHANGES: usize = 8;
 
 /// Items by their `pk`, and their `sk` if they have one.
-pub(super) type Items = BTreeMap<String, Item>;
+pub(crate) type Items = BTreeMap<String, Item>;
 /// The versions of each item by their timestamps. `None`: it was removed.
 pub(super) type Versions = BTreeMap<String, BTreeMap<Hlc, Option<Item>>>;
 
@@ -199,7 +199,7 @@ impl Kind {
 }
 
 /// Reads a table from files.
-pub(super) async fn read(
+pub(crate) async fn read(
     nodes: &TestNodes,
     table: &Table,
     source: &Source,
@@ -208,7 +208,8 @@ pub(super) async fn read(
     let mut items = Items::new();
     for files in &source.partitions {
         let merge = |scratch| Merge::until(keys.clone(), source.cut, scratch);
-        let read = nodes.nodes[0].backups.read_partition(source, files, merge, Taken::default());
+        let node = nodes.running().remove(0);
+        let read = node.backups.read_partition(source, files, merge, Taken::default());
         items.extend(read.await.map_err(|obstacle| Failure(format!("{obstacle:?}")))?);
     }
     Ok(items)

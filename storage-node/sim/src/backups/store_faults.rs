@@ -103,7 +103,7 @@ pub(super) async fn control(
 }
 
 /// Makes a backup of `orders`, and waits for it.
-pub(super) async fn back_up(nodes: &TestNodes, name: &str) -> Arc<BackupRow> {
+pub(crate) async fn back_up(nodes: &TestNodes, name: &str) -> Arc<BackupRow> {
     control(
         nodes,
         ControlOperation::CreateBackup,

@@ -194,7 +194,12 @@ fn a_peer_reads_no_table_that_does_not_list_it() {
                 "b-1",
                 TABLE,
                 state.digest,
-                Ask::Changes { cursors: cursors.clone(), echoes: true, waits: false },
+                Ask::Changes {
+                    cursors: cursors.clone(),
+                    echoes: true,
+                    waits: false,
+                    size_bytes_max: None,
+                },
             )
             .await;
         }

@@ -1,9 +1,10 @@
 //! The machines of [`TestNodes`]: processes start on them and crash, new ones join, and volumes get lost.
 //!
-//! The questions by which a real process finds its identity (`identity/bootstrap`) are left out.
+//! The questions by which a real process finds its identity (`identity/bootstrap`) are left out, except in [`super::places`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use futures::FutureExt as _;
@@ -11,6 +12,7 @@ use parking_lot::Mutex;
 use stator_admin_api::ReplaceNodeResponse;
 use stator_backups::second_store::state::SecondStoreOptions;
 use stator_catalog::message::{ControlOperation, encode};
+use stator_core::addresses::Addresses;
 use stator_core::options::Upkeep;
 use stator_core::routing::REQUEST_TIMEOUT;
 use stator_database::{Database, DatabaseMetrics, DatabaseOptions};
@@ -32,6 +34,7 @@ use stator_scrub::state::Scrub;
 use stator_tables::unsupported::UnsupportedSettings;
 use stator_throttle::Throttling;
 use stator_volume::checked_clock::CheckedClock;
+use stator_volume::clock_file::ClockFile;
 use stator_volume::disk::{Disk, DiskMetrics};
 use stator_volume::identity::bootstrap::{Admission, Applicant};
 use stator_volume::identity::{Founding, VolumeIdentity, group_configs};
@@ -40,14 +43,20 @@ use tokio::time::{Instant, sleep};
 
 use super::rollbacks::{Guarding, StoredRecord};
 use super::wires::Wire;
-use super::{GROUPS, SOON, Surroundings, TestNodes};
+use super::{Deployment, GROUPS, SOON, Surroundings, TestNodes};
+
+type Guards = (Arc<RollbackGuard>, Arc<Scrub>);
 
 /// All machines, and what they have in common.
 pub(super) struct Site {
     surroundings: Surroundings,
     level: FormatLevel,
     upkeep: Upkeep,
-    founding: Founding,
+    pub(super) founding: Founding,
+    /// By the names of the nodes.
+    pub(super) places: Mutex<BTreeMap<String, Deployment>>,
+    /// How many milliseconds the clock of each machine is ahead.
+    clock_errors: Mutex<BTreeMap<String, Arc<AtomicI64>>>,
     began: Instant,
     /// By the id of the node whose volume each has.
     pub(super) machines: Mutex<BTreeMap<NodeId, Machine>>,
@@ -65,6 +74,8 @@ pub(super) struct Machine {
     engine: Arc<RecordingEngine>,
     log: LossyDirectory,
     pub(super) record: Arc<StoredRecord>,
+    /// For the small files that are not simulated. A snapshot shares it with its original.
+    pub(super) directory: Arc<TempDir>,
 }
 
 impl Machine {
@@ -83,12 +94,18 @@ impl Machine {
 struct SimulatedClock {
     started: Instant,
     ahead: Duration,
+    error_millis: Arc<AtomicI64>,
 }
 
 impl WallClock for SimulatedClock {
     fn now(&self) -> SystemTime {
         let epoch = SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000);
-        epoch + self.ahead + self.started.elapsed()
+        let (time, error) = (
+            epoch + self.ahead + self.started.elapsed(),
+            self.error_millis.load(Ordering::Relaxed),
+        );
+        let by = Duration::from_millis(error.unsigned_abs());
+        if error < 0 { time - by } else { time + by }
     }
 }
 
@@ -110,6 +127,8 @@ impl Site {
             metrics,
             directories,
             keys: Mutex::default(),
+            places: Mutex::default(),
+            clock_errors: Mutex::default(),
         }
     }
 
@@ -121,7 +140,13 @@ impl Site {
                 (Arc::new(machine.engine.copy(written)), machine.log.durable_copy());
             copy.machines.lock().insert(
                 *node,
-                Machine { engine, log, record: machine.record.copy(), ..machine.clone() },
+                Machine {
+                    engine,
+                    log,
+                    record: machine.record.copy(),
+                    directory: Arc::new(tempfile::tempdir().unwrap()),
+                    ..machine.clone()
+                },
             );
         }
         Self { began: self.began, ..copy }
@@ -131,11 +156,16 @@ impl Site {
         self.machines.lock().keys().copied().collect()
     }
 
-    fn clock(&self, node: NodeId) -> Arc<CheckedClock> {
+    pub(super) fn clock_error(&self, machine: &str) -> Arc<AtomicI64> {
+        Arc::clone(self.clock_errors.lock().entry(machine.to_owned()).or_default())
+    }
+
+    fn clock(&self, node: NodeId, machine: &str) -> Arc<CheckedClock> {
         let seconds =
             if self.surroundings.clocks_differ { 3_u64.saturating_sub(node.0) } else { 0 };
         let clock = SimulatedClock {
             started: self.began,
+            error_millis: self.clock_error(machine),
             ahead: Duration::from_secs(seconds) + self.surroundings.clock_ahead,
         };
         Arc::new(CheckedClock::new(Arc::new(clock)))
@@ -191,6 +221,7 @@ impl TestNodes {
         let mut dead = Vec::new();
         for node in nodes {
             let Some(process) = self.wires.serving.lock().remove(node) else { continue };
+            self.wires.unlisten(&process);
             process.cluster.tasks.token().cancel();
             // The next process gets copies, so this one cannot touch them while it ends.
             let mut machines = self.site.machines.lock();
@@ -292,16 +323,21 @@ impl TestNodes {
             level: *level,
         };
         let (engine, log) = (Arc::new(RecordingEngine::new(&self.written)), LossyDirectory::new());
-        let machine =
-            Machine { identity, rack: rack.to_owned(), engine, log, record: Arc::default() };
+        let machine = Machine {
+            identity,
+            rack: rack.to_owned(),
+            engine,
+            log,
+            record: Arc::default(),
+            directory: Arc::new(tempfile::tempdir().unwrap()),
+        };
         self.site.machines.lock().insert(node_id, machine);
         node_id
     }
 
     /// What a process reads before it opens its engine, if the nodes guard against rollbacks.
-    fn open_guard(&self, node: NodeId) -> Option<(Arc<RollbackGuard>, Arc<Scrub>)> {
-        let mut machines = self.site.machines.lock();
-        let machine = machines.get_mut(&node).unwrap();
+    pub(super) fn guard_of(&self, machine: &mut Machine) -> Option<Guards> {
+        let node = machine.identity.node_id;
         match self.site.surroundings.guarding {
             Guarding::Off => return None,
             Guarding::On => {}
@@ -322,18 +358,47 @@ impl TestNodes {
 
     /// Starts a process that answers other nodes, and does no work of its own yet.
     async fn open(&self, node_id: NodeId) -> Arc<Database> {
-        let (site, owner) = (&self.site, TaskOwner::new("node"));
-        let guard = self.open_guard(node_id);
-        let Machine { identity, rack, engine, log, .. } = site.machines.lock()[&node_id].clone();
-        let (clock, metrics) = (site.clock(node_id), ReplicationMetrics::default());
-        site.metrics.lock().push(metrics.clone());
-        let transport: Arc<dyn Transport> = Arc::new(Wire {
-            from: node_id,
-            travel: site.surroundings.travel,
+        let guard = self.guard_of(self.site.machines.lock().get_mut(&node_id).unwrap());
+        let machine = self.site.machines.lock()[&node_id].clone();
+        let place = self.place_of(&machine.identity.name);
+        let process = self.open_machine(machine, guard, &place).await;
+        self.wires.serving.lock().insert(node_id, Arc::clone(&process));
+        process
+    }
+
+    /// Returns the way of a process to the others. It ends with `owner`.
+    pub(super) fn wire(
+        &self,
+        from: NodeId,
+        place: &Deployment,
+        addresses: &Addresses,
+        owner: &TaskOwner,
+    ) -> Arc<dyn Transport> {
+        Arc::new(Wire {
+            from,
+            machine: place.machine.clone(),
+            book: self.site.surroundings.has_addresses.then(|| addresses.book.clone()),
+            travel: self.site.surroundings.travel,
             wires: Arc::clone(&self.wires),
             random: Arc::clone(&self.random),
             ended: owner.token(),
-        });
+        })
+    }
+
+    pub(super) async fn open_machine(
+        &self,
+        machine: Machine,
+        guard: Option<Guards>,
+        place: &Deployment,
+    ) -> Arc<Database> {
+        let (site, owner, node_id) = (&self.site, TaskOwner::new("node"), machine.identity.node_id);
+        let Machine { identity, rack, engine, log, .. } = machine.clone();
+        let (clock, metrics) = (site.clock(node_id, &place.machine), ReplicationMetrics::default());
+        site.metrics.lock().push(metrics.clone());
+        let has_addresses = site.surroundings.has_addresses;
+        let addresses =
+            if has_addresses { place.addresses(&identity.name) } else { Addresses::default() };
+        let transport = self.wire(node_id, place, &addresses, &owner);
         let options = ReplicationOptions {
             node_id,
             groups: group_configs(&identity),
@@ -360,6 +425,8 @@ impl TestNodes {
             disk: Disk::new(None, DiskMetrics::default()),
             replication: started.await.unwrap(),
             transport,
+            addresses,
+            clock_file: ClockFile::of(machine.directory.path()),
             clock,
             random: self.random.clone(),
             tasks: owner,
@@ -383,11 +450,13 @@ impl TestNodes {
             registry: Arc::default(),
         });
         let process = opened.unwrap();
+        if has_addresses {
+            self.listen(&process, &machine, place);
+        }
         if let Some((guard, scrub)) = guard {
             process.scrubber.start_scrub(scrub, true);
             process.rollbacks.start_rollback_guard(guard, true);
         }
-        self.wires.serving.lock().insert(node_id, Arc::clone(&process));
         process
     }
 }

@@ -54,7 +54,7 @@ impl RecordStore for StoredRecord {
     }
 }
 
-pub(crate) struct Snapshot(Machine);
+pub(crate) struct Snapshot(pub(super) Machine);
 
 impl TestNodes {
     /// What a power cut at this moment would leave of a volume. Its node may be running.

@@ -1,6 +1,7 @@
 //! The simulated network between [`super::TestNodes`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -11,25 +12,42 @@ use parking_lot::Mutex;
 use stator_database::Database;
 use stator_kit::rng::{RandomSource as _, SeededRandom};
 use stator_replication::NodeId;
-use stator_replication::rpc::{RpcError, Service, Transport, TransportError};
-use stator_volume::identity::bootstrap::lineage_question_in;
+use stator_replication::rpc::{AddressBook, RpcError, Service, Transport, TransportError};
+use stator_volume::identity::Bootstrap;
+use stator_volume::identity::bootstrap::{applicant_in, lineage_question_in};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+use super::lines::Lines;
 use super::simulation::record;
 
 #[derive(Default)]
 pub(super) struct Wires {
     pub(super) serving: Mutex<BTreeMap<NodeId, Arc<Database>>>,
+    /// By address, if the nodes have addresses.
+    pub(super) listeners: Mutex<BTreeMap<String, Listener>>,
+    pub(super) lines: Lines,
     pub(super) raft_calls: AtomicU64,
     cut_off: Mutex<BTreeSet<NodeId>>,
     /// Calls that get no answer: from, to.
     cut_calls: Mutex<BTreeSet<(NodeId, NodeId)>>,
 }
 
+/// The process at an address.
+#[derive(Clone)]
+pub(super) struct Listener {
+    pub(super) machine: String,
+    pub(super) bootstrap: Arc<Bootstrap>,
+    /// `None` while its volume is empty.
+    pub(super) database: Option<Arc<Database>>,
+}
+
 /// The way of one process to the others.
 pub(super) struct Wire {
     pub(super) from: NodeId,
+    pub(super) machine: String,
+    /// `None` if calls go straight to the node with the id.
+    pub(super) book: Option<AddressBook>,
     /// The fastest way of a message.
     pub(super) travel: Duration,
     pub(super) wires: Arc<Wires>,
@@ -48,7 +66,13 @@ impl Wires {
     }
 
     pub(super) fn take_all(&self) -> Vec<Arc<Database>> {
+        self.listeners.lock().clear();
         std::mem::take(&mut *self.serving.lock()).into_values().collect()
+    }
+
+    pub(super) fn unlisten(&self, process: &Arc<Database>) {
+        let is_it = |other: &Arc<Database>| Arc::ptr_eq(other, process);
+        self.listeners.lock().retain(|_, listener| !listener.database.as_ref().is_some_and(is_it));
     }
 
     fn connects(&self, from: NodeId, to: NodeId) -> bool {
@@ -67,6 +91,66 @@ fn set<T: Ord>(all: &mut BTreeSet<T>, one: T, is_in: bool) {
     }
 }
 
+/// Answers a call as the RPC port of a member does.
+async fn answer(
+    node: Arc<Database>,
+    bootstrap: Option<Arc<Bootstrap>>,
+    (to, service, payload): (NodeId, Service, Bytes),
+) -> Result<Bytes, RpcError> {
+    match service {
+        Service::Raft | Service::Data if to != node.cluster.node_id() => {
+            Err(RpcError::Refused("the call is meant for another node".to_owned()))
+        }
+        Service::Raft => node.cluster.replication.handle_rpc(payload).await,
+        Service::Data => node.handle(payload).await,
+        Service::Bootstrap => match (lineage_question_in(&payload), applicant_in(&payload)) {
+            (Some(question), _) => Ok(node.rollbacks.answer_about_volumes(&question).await),
+            (_, Some(applicant)) => Ok(node.membership.admit_node(&applicant).await.into_bytes()),
+            _ => bootstrap
+                .map(|bootstrap| bootstrap.answer(&payload))
+                .ok_or_else(|| RpcError::Refused("not simulated".to_owned())),
+        },
+    }
+}
+
+/// Has a member answer a call, which goes on without its caller.
+async fn deliver(
+    node: Arc<Database>,
+    bootstrap: Option<Arc<Bootstrap>>,
+    call: (NodeId, Service, Bytes),
+) -> Result<Bytes, RpcError> {
+    let owner = node.cluster.tasks.clone();
+    let answered = owner.spawn_with_result("call", answer(node, bootstrap, call)).await;
+    let answered = answered.ok().filter(|_| !owner.token().is_cancelled());
+    answered.unwrap_or(Err(RpcError::Failed("stopped".to_owned())))
+}
+
+impl Wires {
+    /// Carries a call over the lines to the process at `address`, and its answer back. A machine without a process is silent.
+    async fn call_address(
+        &self,
+        machine: &str,
+        address: &str,
+        call: (NodeId, Service, Bytes),
+    ) -> Result<Bytes, RpcError> {
+        let listening = || self.listeners.lock().get(address).cloned();
+        let Some(Listener { machine: far, .. }) = listening() else { return pending().await };
+        self.lines.carry(machine, &far, call.2.len()).await;
+        let is_dropped =
+            self.lines.of(machine).drops_outgoing_calls || self.lines.of(&far).drops_incoming_calls;
+        let Some(Listener { bootstrap, database, .. }) = listening().filter(|_| !is_dropped) else {
+            return pending().await;
+        };
+        let answer = match (database, call.1) {
+            (Some(node), _) => deliver(node, Some(bootstrap), call).await,
+            (None, Service::Bootstrap) => Ok(bootstrap.answer(&call.2)),
+            (None, _) => Err(RpcError::Refused("this node is not part of a cluster".to_owned())),
+        };
+        self.lines.carry(&far, machine, answer.as_ref().map_or(0, Bytes::len)).await;
+        if self.lines.of(machine).drops_incoming_answers { pending().await } else { answer }
+    }
+}
+
 impl Transport for Wire {
     fn call(
         &self,
@@ -82,33 +166,23 @@ impl Transport for Wire {
         let travel = || self.travel + self.random.jitter(self.travel * 8);
         let (there, back) = (travel(), travel());
         let lost = move || TransportError::Lost { to, reason: "cut off".to_owned() };
+        let (machine, address) =
+            (self.machine.clone(), self.book.as_ref().map(|book| book.get(to).unwrap_or_default()));
         Box::pin(async move {
             let answered = async {
                 sleep(there).await;
-                let serving = wires.serving.lock().get(&to).cloned();
-                let Some(node) = serving.filter(|_| is_sent && wires.connects(from, to)) else {
-                    return std::future::pending().await;
+                let (serving, call) =
+                    (wires.serving.lock().get(&to).cloned(), (to, service, payload));
+                let answer = match (address, serving) {
+                    _ if !is_sent || !wires.connects(from, to) => pending().await,
+                    (Some(address), _) => wires.call_address(&machine, &address, call).await,
+                    (None, Some(node)) => deliver(node, None, call).await,
+                    (None, None) => pending().await,
                 };
-                let owner = node.cluster.tasks.clone();
-                // A call goes on without its caller.
-                let answer = owner.spawn_with_result("call", async move {
-                    match service {
-                        Service::Raft => node.cluster.replication.handle_rpc(payload).await,
-                        Service::Data => node.handle(payload).await,
-                        Service::Bootstrap => match lineage_question_in(&payload) {
-                            Some(question) => {
-                                Ok(node.rollbacks.answer_about_volumes(&question).await)
-                            }
-                            None => Err(RpcError::Refused("not simulated".to_owned())),
-                        },
-                    }
-                });
-                let answer = answer.await.ok().filter(|_| !owner.token().is_cancelled());
-                let answer = answer.unwrap_or(Err(RpcError::Failed("stopped".to_owned())));
                 record(to, from, answer.as_deref().unwrap_or_default());
                 sleep(back).await;
                 if !wires.connects(from, to) {
-                    return std::future::pending().await;
+                    return pending().await;
                 }
                 answer.map_err(|problem| match problem {
                     RpcError::Refused(reason) => TransportError::NotSent { to, reason },

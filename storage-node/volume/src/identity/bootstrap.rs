@@ -19,11 +19,13 @@
 //! The plan comes with the format level at which the cluster begins. The first identity file already names that level, so a
 //! program that does not know the level never opens the volume.
 
+mod details;
 mod founding;
 mod joining;
 mod lineage;
 mod peers;
 mod renewal;
+mod reseating;
 mod seats;
 
 use std::path::PathBuf;
@@ -42,10 +44,12 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+pub use self::details::{Details, DetailsAnswer, details_of};
 pub use self::joining::{Admission, Applicant, applicant_in, lost_volume};
 pub use self::lineage::{LineageAnswer, ask_lineage, lineage_question_in};
 use self::peers::{Answer, Ask};
 pub use self::renewal::{Renewal, renewal_in};
+pub use self::reseating::{Reseating, reseat};
 pub use self::seats::{
     Retirement, Seat, Seats, Standing, Tenure, standing_of, standing_or_problem,
 };
@@ -117,6 +121,8 @@ pub struct Bootstrap {
     outcome: watch::Sender<Outcome>,
     /// A random number that identifies this process when it asks to join. It is never stored, so a restart makes another one.
     token: OnceLock<u128>,
+    /// Present while this process asks to give up its damaged data.
+    renewal_token: Mutex<Option<u128>>,
     /// Which node has which name. `None` until this node has the catalog.
     seats: Mutex<Option<Seats>>,
     departure: CancellationToken,
@@ -155,6 +161,7 @@ impl Bootstrap {
             is_retired,
             outcome: watch::channel(outcome).0,
             token: OnceLock::new(),
+            renewal_token: Mutex::default(),
             seats: Mutex::default(),
             departure: CancellationToken::new(),
         }))
@@ -168,6 +175,11 @@ impl Bootstrap {
     /// This node's failure domain.
     pub fn rack(&self) -> &str {
         &self.options.rack
+    }
+
+    /// Whether the volume belongs to a cluster that has begun.
+    pub fn is_member(&self) -> bool {
+        self.volume.lock().as_ref().is_some_and(|identity| identity.complete)
     }
 
     /// Returns a watch on how far the node is on its way to an identity.
@@ -191,6 +203,8 @@ impl Bootstrap {
             Ok(Ask::Renew(_)) => Answer::Refused(format!("{} is starting", self.options.name)),
             Ok(Ask::Address(node)) => self.answer_address(node),
             Ok(Ask::Lineage(_)) => self.answer_lineage(),
+            Ok(Ask::Details) => self.answer_details(),
+            Ok(Ask::Reseat(order)) => self.answer_reseating(order),
             Err(problem) => Answer::Refused(problem.to_string()),
         };
         encode(&answer)

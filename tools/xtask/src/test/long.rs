@@ -21,13 +21,14 @@ const SEEDS: &[(&str, &str)] = &[
     ("STATOR_RESTORE_SEEDS", "24"),
     ("STATOR_STORE_SEEDS", "80"),
     ("STATOR_GLOBAL_SEEDS", "12"),
+    ("STATOR_WORLD_SEEDS", "24"),
     ("STATOR_CACHE_MODEL_SEEDS", "100"),
     ("STATOR_SIM_NODES", "15"),
     ("STATOR_PLACEMENT_NODES", "30"),
 ];
 const SEEDED_TESTS: &str = "test(/_caught$/) | test(three_nodes_keep_their_promises) | test(the_invariants_hold) \
     | test(no_write_is_lost_or_made_twice) | test(restored_as_of::) | test(store_faults::) | test(model_test::) | test(placement::) \
-    | test(regions_converge_and)";
+    | test(regions_converge_and) | test(in_every_world)";
 
 const ENDURANCE: &[(&str, &str)] = &[
     ("STATOR_RECOVERED_TABLES", "2000"),
@@ -116,7 +117,8 @@ pub(super) fn remainder() -> Result<()> {
     let mut cluster = pytest("conformance", "remainder-cluster")?;
     cluster.arg("--cluster").args(SLOW_ON_A_CLUSTER);
     let mut tools = tools::tests(&junit::file("remainder-tools"))?;
-    tools.args(["-m", "long"]);
+    let [first_release, ..] = upgrade::RELEASES;
+    tools.args(["-m", "long"]).env("STATOR_FIRST_RELEASE", upgrade::release(first_release)?);
     // The array runs all three, also after a failure.
     [rust, cluster, tools].map(|mut tests| run(&mut tests)).into_iter().collect()
 }

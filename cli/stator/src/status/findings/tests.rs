@@ -132,8 +132,68 @@ fn a_group_with_a_majority_and_no_leader_is_electing() {
 fn a_group_that_waits_for_the_chosen_state_names_the_way_on_without_it() {
     let mut seen = seen(&[("/groups/0/leader", Value::Null)]);
     seen.cluster.as_mut().unwrap().nodes[0].lacks_chosen_state = true;
-    let remedy = "give up the writes that only it had: stator choose-state --discard";
-    check(&seen, &[(Error, "without a leader (0)", remedy)]);
+    check(&seen, &[(Error, "without a leader (0)", "wait until all nodes have restarted")]);
+    seen.cluster.as_mut().unwrap().nodes.iter_mut().for_each(|node| node.lacks_chosen_state = true);
+    check(&seen, &[(Error, "without a leader (0)", "stator choose-state --discard")]);
+}
+
+/// The status in which `b` has this cause, and lags in one group.
+fn with_cause(cause: &str, state: &str, changes: &[(&str, Value)]) -> Seen {
+    let of_b = [
+        ("/nodes/1/state", json!(state)),
+        ("/nodes/1/reason", json!("why")),
+        ("/groups/1/voters/1/caughtUp", json!(false)),
+    ];
+    let mut seen = seen(&[&of_b, changes].concat());
+    seen.cluster.as_mut().unwrap().nodes[1].cause = serde_json::from_value(json!(cause)).unwrap();
+    seen
+}
+
+#[test]
+fn a_node_that_cannot_catch_up_is_not_said_to() {
+    let starting = |cause| with_cause(cause, "Bootstrapping", &[]);
+    check(&starting("OtherCluster"), &[(Warning, "b: why", "with its own volume")]);
+    check(&starting("Damaged"), &[(Warning, "b: why", "read its log")]);
+    let mut asked = starting("Starting");
+    let cluster = asked.cluster.as_mut().unwrap();
+    (cluster.cluster_id, cluster.nodes) = (String::new(), vec![cluster.nodes.remove(1)]);
+    check(&asked, &[(Error, "b is a member, but does not serve yet", "wait")]);
+}
+
+#[test]
+fn without_a_majority_of_volumes_the_remedy_is_neither_an_election_nor_a_replacement() {
+    let lost = [("/groups/0/leader", Value::Null), ("/nodes/2/state", json!("NotVoting"))];
+    let of_c = (Warning, "c does not vote", "cannot be replaced without a majority");
+    let damaged = with_cause("Damaged", "Bootstrapping", &lost);
+    check(
+        &damaged,
+        &[(Error, "without a leader", "start b with empty ones"), (Warning, "b: why", ""), of_c],
+    );
+    let outdated = [&lost[..], &[("/nodes/1/rollback", json!("Outdated"))]].concat();
+    let outdated = with_cause("Other", "Bootstrapping", &outdated);
+    let of_b = (Warning, "b neither votes nor serves", "choose a state");
+    check(&outdated, &[(Error, "without a leader", "stator choose-state"), of_b, of_c]);
+}
+
+#[test]
+fn each_problem_of_backups_has_its_own_remedy() {
+    let warnings =
+        json!({"warnings": ["new", "short", "late"], "warningKinds": ["NewHistory", "Window"]});
+    let remedies = [
+        ("new", "record the new location"),
+        ("short", "copied again"),
+        ("late", "backup-store check"),
+    ];
+    check(
+        &seen(&[("/backupStore", warnings)]),
+        &remedies.map(|(what, remedy)| (Warning, what, remedy)),
+    );
+    let old =
+        [("/backupStore", json!({"problem": "level 2 is needed"})), ("/formatLevel", json!(1))];
+    check(
+        &seen(&old),
+        &[(Warning, "backups are unavailable", "stator raise-formats"), (Note, "level 1", "")],
+    );
 }
 
 #[test]

@@ -23,7 +23,7 @@ struct Script {
 }
 
 impl Follower for Script {
-    async fn append(&self, append: &Append, _heartbeat_timeout: Duration) -> Answer {
+    async fn append(&self, append: &Append) -> Answer {
         let number = self.sent.lock().len();
         self.sent.lock().push((self.now(), append.entries.len() as u64));
         sleep(Duration::from_millis(ROUND_TRIP_MILLIS)).await;
@@ -95,7 +95,7 @@ impl Script {
         });
         // Raft's stream stays open while it has nothing to send.
         let appends = appends.chain(stream::pending()).take_until(script.reach(Some(1_000)));
-        let acknowledged = send(script, Box::pin(appends), Duration::ZERO)
+        let acknowledged = send(script, Box::pin(appends))
             .map(|result| (script.now(), result.unwrap().map_or(0, |end| end.unwrap().index)))
             .collect()
             .await;

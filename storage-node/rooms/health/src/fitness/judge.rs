@@ -18,6 +18,8 @@ const FIRST_ROUNDS: u32 = 5;
 /// A disk is slow if a sync takes this long, and [`SLOWER_BY`] times as long as on another node.
 const SLOW_SYNC_MILLIS: u64 = 100;
 const SLOWER_BY: u64 = 4;
+/// A node is far away if its nearest peer is this far, and [`SLOWER_BY`] times as far as that of another node.
+const SLOW_ROUND_TRIP_MILLIS: u64 = 250;
 /// A round that starts this late indicates a process pause, during which peers may have elected new
 /// leaders.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -31,7 +33,7 @@ const PROBATION: Duration = Duration::from_secs(600);
 pub enum UnfitReason {
     /// The node's disk syncs much more slowly than those of other nodes.
     Disk,
-    /// Calls between the node and its peers fail.
+    /// Calls between the node and its peers fail, or take much longer than those between the others.
     Network,
     /// The node's process was paused, so its peers may have elected other leaders.
     Pause,
@@ -59,7 +61,7 @@ impl UnfitReason {
     pub fn text(self) -> &'static str {
         match self {
             Self::Disk => "its disk is much slower than those of other nodes",
-            Self::Network => "calls between it and other nodes fail",
+            Self::Network => "calls between it and other nodes fail or are slow",
             Self::Pause => "its process was paused for more than a second",
             Self::Damage => "it has failed to read some of its data",
             Self::MasterKey => "it lacks the master key",
@@ -76,6 +78,10 @@ pub(crate) struct Round {
     /// Older versions answer without vitals.
     pub(crate) answers: BTreeMap<NodeId, Option<Vitals>>,
     pub(crate) sync: Option<Duration>,
+    /// The round trip to the nearest peer that answers.
+    pub(crate) round_trip: Option<Duration>,
+    /// How long the node has waited for the answers. On a slow network that exceeds [`ROUND`].
+    pub(crate) took: Duration,
     /// The engine's count of suspected corruptions since the node started.
     pub(crate) suspicions: u64,
 }
@@ -87,8 +93,11 @@ pub(crate) struct Judge {
     own: Vitals,
     /// The peers' vitals from the last round.
     others: BTreeMap<NodeId, Vitals>,
-    last_round: Option<Duration>,
+    /// When the next round should begin.
+    next_round: Option<Duration>,
     slow_rounds: u32,
+    /// Consecutive rounds in which this node was far from its peers.
+    far_rounds: u32,
     /// The engine's count in the last round.
     suspicions: u64,
     /// A node that has never reached another is not cut off: it may be the first of its cluster.
@@ -128,13 +137,18 @@ impl Judge {
         self.episode.filter(|_| self.own.is_unfit).map(|episode| episode.trouble)
     }
 
+    /// Whether `node` should lead in place of this one. A node whose trouble has ended beats one whose trouble goes on.
     pub(crate) fn is_fit(&self, node: NodeId) -> bool {
-        self.others.get(&node).is_some_and(|vitals| !vitals.is_unfit)
+        let is_troubled = self.own.is_unfit && !self.own.is_recovering;
+        let fits = |vitals: &Vitals| !vitals.is_unfit || (is_troubled && vitals.is_recovering);
+        self.others.get(&node).is_some_and(fits)
     }
 
     /// Adds the observations of a round, and judges the node again.
     pub(crate) fn take(&mut self, round: Round) {
-        let Round { at, asked, answers, sync, suspicions } = round;
+        let Round { at, asked, answers, sync, round_trip, took, suspicions } = round;
+        self.own.round_trip_millis =
+            round_trip.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
         let was_cut_off = self.is_cut_off();
         let missed = |node: NodeId| {
             let before = self.own.missed.get(&node).copied().unwrap_or(0);
@@ -152,22 +166,55 @@ impl Judge {
         if let Some(sync) = sync {
             self.take_sync(u64::try_from(sync.as_millis()).unwrap_or(u64::MAX));
         }
-        let before = self.last_round.replace(at);
-        let was_paused = before.is_some_and(|before| at >= before + ROUND + PAUSE_MIN);
+        let due = self.next_round.replace(at + took.max(ROUND));
+        let was_paused = due.is_some_and(|due| at >= due + PAUSE_MIN);
         if was_paused {
             // As after a start, the others have missed this node for another reason than the network.
             self.own.rounds = 0;
         }
+        // When all links become slow, a leader measures that some rounds before its followers.
+        self.far_rounds = if self.is_far() { self.far_rounds.saturating_add(1) } else { 0 };
         let found = [
             (std::mem::replace(&mut self.suspicions, suspicions) < suspicions, UnfitReason::Damage),
             (was_paused, UnfitReason::Pause),
             (sync.is_some() && self.slow_rounds >= ROUNDS_IN_A_ROW, UnfitReason::Disk),
-            (self.is_cut_off() || self.has_worse_links(), UnfitReason::Network),
+            (
+                self.is_cut_off() || self.has_worse_links() || self.far_rounds > FIRST_ROUNDS,
+                UnfitReason::Network,
+            ),
         ];
-        if let Some((_, trouble)) = found.into_iter().find(|(is_found, _)| *is_found) {
+        let found = found.into_iter().find(|(is_found, _)| *is_found).map(|(_, trouble)| trouble);
+        self.own.calm_rounds = match found {
+            Some(UnfitReason::Network | UnfitReason::Pause) => Some(0),
+            _ => self.own.calm_rounds.map(|rounds| rounds.saturating_add(1)),
+        };
+        if let Some(trouble) = found {
             self.episode = Some(Episode { trouble, last_seen: at, rest: self.rest_after(at) });
+        } else if self.has_shared_trouble() {
+            self.episode = None;
         }
         self.own.is_unfit = self.episode.is_some_and(|episode| at < episode.ends());
+        self.own.is_recovering = self.own.is_unfit && found.is_none() && self.slow_rounds == 0;
+    }
+
+    /// Whether the peers had a cut or a pause at the same time as this node, so that it was not this node's fault.
+    fn has_shared_trouble(&self) -> bool {
+        let is_recent =
+            |vitals: &Vitals| vitals.calm_rounds.is_some_and(|calm| calm <= FIRST_ROUNDS);
+        let trouble = self.episode.map(|episode| episode.trouble);
+        matches!(trouble, Some(UnfitReason::Network | UnfitReason::Pause))
+            && !self.others.is_empty()
+            && self.others.values().chain([&self.own]).all(is_recent)
+    }
+
+    /// Whether all peers are far from this node, and some of them near each other.
+    fn is_far(&self) -> bool {
+        let nearest = self.others.values().filter_map(|other| other.round_trip_millis).min();
+        self.own.round_trip_millis.zip(nearest).is_some_and(|(own, nearest)| {
+            // A single peer measures the same link as this node, only at another time.
+            self.others.len() > 1
+                && own >= SLOW_ROUND_TRIP_MILLIS.max(nearest.saturating_mul(SLOWER_BY))
+        })
     }
 
     fn take_sync(&mut self, millis: u64) {

@@ -145,7 +145,7 @@ impl Bootstrap {
     }
 
     /// Makes the volume that of the node on the seat, durably.
-    fn take_seat(
+    pub(super) fn take_seat(
         &self,
         seat: &Seat,
         level: FormatLevel,

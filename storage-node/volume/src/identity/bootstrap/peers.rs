@@ -12,10 +12,11 @@ use super::super::volume::Founding;
 use super::hex_id;
 use super::joining::Applicant;
 use super::renewal::Renewal;
+use super::reseating::Reseating;
 use super::seats::{Seat, Standing};
 
-/// How long one question to a peer may take.
-const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long one question to a peer may take. With a new connection under TLS that is four round trips.
+const ASK_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A question to a peer. Release 008d308 knows the first two; it answers [`Answer::Refused`] to the others, and does nothing.
 #[derive(Debug, Serialize, Deserialize)]
@@ -39,6 +40,10 @@ pub(super) enum Ask {
     Renew(Renewal),
     /// A question about the versions of volumes, in JSON.
     Lineage(String),
+    /// Tell what your volume is. Since release 0.4.
+    Details,
+    /// Take the id of a node whose volume is lost. Since release 0.4.
+    Reseat(Reseating),
 }
 
 /// A peer's answer to an [`Ask`].
@@ -65,6 +70,8 @@ pub(super) enum Answer {
     Address(String),
     /// The answer to `Lineage`, in JSON.
     Lineage(String),
+    /// The answer to `Details`, in JSON.
+    Details(String),
 }
 
 /// What a node tells its peers about itself, before it is part of a cluster and afterwards.

@@ -19,7 +19,7 @@ use stator_replication::NodeId;
 use stator_replication::rpc::Transport;
 use tokio::time::{Instant, sleep};
 
-use super::peers::{Answer, Ask, ask_until};
+use super::peers::{Answer, Ask, ask, ask_until};
 use super::seats::{Seat, Tenure};
 use super::{ASK_EVERY, Bootstrap, BootstrapError, Outcome, volume};
 use crate::identity::volume::VolumeIdentity;
@@ -75,6 +75,18 @@ impl Bootstrap {
         token: u128,
         transport: &dyn Transport,
     ) -> Result<bool, BootstrapError> {
+        *self.renewal_token.lock() = Some(token);
+        let renewed = self.ask_for_renewal(found_at_millis, token, transport).await;
+        *self.renewal_token.lock() = None;
+        renewed
+    }
+
+    async fn ask_for_renewal(
+        &self,
+        found_at_millis: u64,
+        token: u128,
+        transport: &dyn Transport,
+    ) -> Result<bool, BootstrapError> {
         let Some(old) = self.volume.lock().clone() else { return Ok(false) };
         let question = Ask::Renew(Renewal {
             cluster_id: old.founding.cluster_id,
@@ -105,6 +117,7 @@ impl Bootstrap {
                     _ => {}
                 }
             }
+            self.follow_demanded_level(&old, transport).await?;
             // A node that was replaced has nothing to go back to.
             if Instant::now() >= until
                 && !self.is_retired.load(Ordering::Relaxed)
@@ -116,6 +129,24 @@ impl Bootstrap {
             waits(&why);
             sleep(ASK_EVERY).await;
         }
+    }
+
+    /// Records the format level that the cluster demands. A repair needs level 2, and the raise waits for every volume.
+    async fn follow_demanded_level(
+        &self,
+        own: &VolumeIdentity,
+        transport: &dyn Transport,
+    ) -> Result<(), BootstrapError> {
+        for (peer, _) in self.others() {
+            if let Some(Answer::Seat { level, founding, .. }) =
+                ask(transport, peer, &Ask::Seat(own.name.clone())).await
+                && founding.cluster_id == own.founding.cluster_id
+                && level <= self.options.newest_level
+            {
+                return self.record_level(level);
+            }
+        }
+        Ok(())
     }
 
     /// Removes the mark that retired the volume's previous node, so that its new node can take part.

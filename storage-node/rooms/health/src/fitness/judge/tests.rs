@@ -37,6 +37,8 @@ impl World {
                 };
                 let answers = (0..).zip(said.clone().map(Some)).filter(|(to, _)| reaches(*to));
                 let round = Round {
+                    round_trip: None,
+                    took: Duration::ZERO,
                     at: self.at,
                     asked: (0..3).filter(|to| *to != me).map(NodeId).collect(),
                     answers: answers.map(|(node, vitals)| (NodeId(node), vitals)).collect(),

@@ -1,0 +1,52 @@
+//! The remedy of a finding, for programs.
+
+use serde::{Deserialize, Serialize};
+
+/// What an administrator does about a finding. The text of the remedy has the conditions, such as that a volume is really lost.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "camelCase")]
+pub enum Action {
+    /// Nothing: the problem ends by itself, or with the remedy of another finding.
+    Wait,
+    /// Start these nodes with their volumes.
+    Start {
+        /// The names of the nodes.
+        nodes: Vec<String>,
+    },
+    /// Put the volumes of these nodes aside, and start the nodes with empty ones.
+    StartEmpty {
+        /// The names of the nodes.
+        nodes: Vec<String>,
+    },
+    /// Stop the process that calls under this name from another address.
+    StopStranger {
+        /// The member's name.
+        node: String,
+    },
+    /// Run `replace-node`.
+    ReplaceNode {
+        /// The member's name.
+        node: String,
+        /// The value of `--address`.
+        address: Option<String>,
+    },
+    /// Run `choose-state`.
+    ChooseState {
+        /// Whether it needs `--discard`, and so may lose writes.
+        discard: bool,
+    },
+    /// Run `raise-formats`.
+    RaiseFormats,
+    /// Run `trust-clock` if the time is right, and correct the clocks otherwise.
+    TrustClock,
+    /// Correct the clocks.
+    SynchronizeClocks,
+    /// Repair the network.
+    RepairNetwork,
+    /// Run `backup-store check`.
+    CheckBackups,
+    /// Follow the text. An action of a later release is read as this one.
+    #[default]
+    #[serde(other)]
+    Other,
+}

@@ -1,0 +1,152 @@
+//! Findings about replica groups: those without a leader, and replicas that are behind.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Action, Commands, Finding, Severity};
+use crate::text::counted;
+use crate::{ClusterStatus, GroupStatus, NodeCause, NodeState, NodeStatus, Rollback};
+
+/// Whether a node takes no part in its groups.
+fn is_away(node: &NodeStatus) -> bool {
+    node.rollback.is_some()
+        || matches!(node.state, NodeState::Unreachable | NodeState::NotVoting)
+        || matches!(node.cause, Some(NodeCause::Damaged | NodeCause::OtherCluster))
+}
+
+/// Whether a node runs without the data that it had, and can only get it back from a majority.
+fn has_lost_data(node: &NodeStatus) -> bool {
+    node.state == NodeState::NotVoting
+        || node.cause == Some(NodeCause::Damaged)
+        || node.rollback == Some(Rollback::Outdated)
+}
+
+/// Returns the voters for which `is_out` holds, of those leaderless groups that have no majority without them.
+fn missing_majority(cluster: &ClusterStatus, is_out: fn(&NodeStatus) -> bool) -> Vec<&NodeStatus> {
+    let mut needed = BTreeMap::new();
+    for group in cluster.groups.iter().filter(|group| group.leader.is_none()) {
+        let out: Vec<&NodeStatus> = voters(cluster, group).filter(|node| is_out(node)).collect();
+        if out.len() * 2 >= group.voters.len().max(1) {
+            needed.extend(out.into_iter().map(|node| (&node.name, node)));
+        }
+    }
+    needed.into_values().collect()
+}
+
+fn voters<'a>(
+    cluster: &'a ClusterStatus,
+    group: &'a GroupStatus,
+) -> impl Iterator<Item = &'a NodeStatus> {
+    cluster.nodes.iter().filter(|node| group.voters.iter().any(|voter| voter.name == node.name))
+}
+
+fn names<'a>(nodes: impl IntoIterator<Item = &'a NodeStatus>) -> Vec<String> {
+    nodes.into_iter().map(|node| node.name.clone()).collect()
+}
+
+/// Whether only `choose-state` can give some group a leader again.
+pub(super) fn needs_way_out(cluster: &ClusterStatus) -> bool {
+    cluster.needs_state_choice || !missing_majority(cluster, has_lost_data).is_empty()
+}
+
+pub(super) fn of_groups(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
+    let (led, leaderless): (Vec<_>, Vec<_>) =
+        cluster.groups.iter().partition(|group| group.leader.is_some());
+    let mut found = Vec::new();
+    if !leaderless.is_empty() {
+        let ids: Vec<String> = leaderless.iter().map(|group| group.group_id.to_string()).collect();
+        let what = format!(
+            "{} without a leader ({}): writes and strongly consistent reads fail there",
+            counted(ids.len(), "replica group"),
+            ids.join(", ")
+        );
+        let (action, remedy) = remedy_without_leader(cluster, &leaderless, commands);
+        found.push(Severity::Error.finding(what, remedy).with(action));
+    }
+    // The finding about such a node says why it does not catch up.
+    let is_explained = |node: &&NodeStatus| {
+        is_away(node)
+            || node.cause == Some(NodeCause::Starting)
+            || node.scrub.as_ref().is_some_and(|scrub| scrub.damage.is_some())
+    };
+    let explained: BTreeSet<String> =
+        names(cluster.nodes.iter().filter(is_explained)).into_iter().collect();
+    let mut behind = BTreeMap::<&str, usize>::new();
+    for voter in led.iter().flat_map(|group| &group.voters) {
+        if !voter.caught_up && !explained.contains(&voter.name) {
+            *behind.entry(&voter.name).or_default() += 1;
+        }
+    }
+    found.extend(behind.into_iter().map(|(node, groups)| {
+        let what = format!("{node} is behind in {}", counted(groups, "replica group"));
+        let remedy = "it catches up automatically; stop no other node until then. If this persists, its disk or network is too slow";
+        Severity::Warning.finding(what, remedy).with(Action::Wait)
+    }));
+    let is_changing = |group: &&&GroupStatus| {
+        group.under_replicated && group.voters.iter().all(|voter| voter.caught_up)
+    };
+    let changing = led.iter().filter(is_changing).count();
+    if changing > 0 {
+        let what = format!(
+            "replicas of {} are being created or moved",
+            counted(changing, "replica group")
+        );
+        let remedy = "wait, and stop no node until then";
+        found.push(Severity::Warning.finding(what, remedy).with(Action::Wait));
+    }
+    found
+}
+
+fn remedy_without_leader(
+    cluster: &ClusterStatus,
+    leaderless: &[&GroupStatus],
+    Commands { stator, .. }: &Commands,
+) -> (Action, String) {
+    let silent = names(cluster.nodes.iter().filter(|node| node.state == NodeState::Unreachable));
+    let lost = missing_majority(cluster, has_lost_data);
+    let away = names(missing_majority(cluster, is_away));
+    let damaged = names(lost.iter().copied().filter(|node| node.cause == Some(NodeCause::Damaged)));
+    let all_lack_it = |group: &&GroupStatus| {
+        voters(cluster, group).all(|node| node.lacks_chosen_state || has_lost_data(node))
+    };
+    if cluster.needs_state_choice {
+        (Action::Wait, "choose a state first".to_owned())
+    } else if !damaged.is_empty() {
+        let remedy = format!(
+            "a majority of the volumes is damaged or lost. Put their files back if you can. Otherwise keep those volumes, start {} with \
+             empty ones, and run: {stator} choose-state",
+            damaged.join(" and ")
+        );
+        (Action::StartEmpty { nodes: damaged }, remedy)
+    } else if !lost.is_empty() {
+        let remedy = format!(
+            "{} have lost their data. If one of the volumes still exists, start its node with it. Otherwise continue from the remaining \
+             volume; this command first says what may be lost: {stator} choose-state",
+            names(lost).join(" and ")
+        );
+        (Action::ChooseState { discard: true }, remedy)
+    } else if leaderless.iter().any(all_lack_it) {
+        let remedy = format!(
+            "no node has the chosen state any more. Give up the writes that only that state had: {stator} choose-state --discard"
+        );
+        (Action::ChooseState { discard: true }, remedy)
+    } else if cluster.nodes.iter().any(|node| node.lacks_chosen_state) {
+        let remedy = "only a node with the chosen state can lead; wait until all nodes have restarted, and start those that do not. Start one whose volume is lost with an empty one";
+        (
+            if silent.is_empty() { Action::Wait } else { Action::Start { nodes: silent } },
+            remedy.to_owned(),
+        )
+    } else if cluster.nodes.iter().any(|node| node.rollback == Some(Rollback::Unconfirmed)) {
+        let remedy = "copied volumes wait for the other nodes; start them";
+        (Action::Start { nodes: silent }, remedy.to_owned())
+    } else if !away.is_empty() {
+        let mut remedy =
+            format!("a majority is missing: bring back {} with its volume", away.join(" or "));
+        if silent.len() > 1 && silent.len() + 1 == cluster.nodes.len() {
+            remedy += ". If they run, ask one of them: the node that you asked may be cut off";
+        }
+        (Action::Start { nodes: away }, remedy)
+    } else {
+        let remedy = "an election takes a few seconds. If this persists, check the network between the nodes";
+        (Action::Wait, remedy.to_owned())
+    }
+}

@@ -1,0 +1,49 @@
+//! How far away the majority of a group is, and whether it follows this leader.
+
+use std::time::Duration;
+
+use openraft::Instant as _;
+use openraft::async_runtime::watch::WatchReceiver as _;
+
+use super::GroupHandle;
+use crate::Timing;
+
+impl GroupHandle {
+    /// Returns the round trip within which a majority of the voters answers this node.
+    pub(crate) fn round_trip(&self) -> Duration {
+        let members = self.inner.raft.server_metrics().borrow_watched().membership_config.clone();
+        let peers = members.voter_ids().map(crate::NodeId).filter(|id| *id != self.inner.node);
+        self.inner.links.round_trip_of_majority(peers)
+    }
+
+    /// Whether a majority has answered a message that this leader sent within `limit`.
+    ///
+    /// Raft awaits one heartbeat at a time, so the newest answered one is up to two round trips old. The limit grows by that.
+    pub(super) fn is_followed_within(&self, limit: Duration) -> bool {
+        let followed = self.inner.raft.metrics().borrow_watched().last_quorum_acked;
+        let age = followed.map(|at| at.elapsed());
+        age.is_some_and(|age| age <= limit || age <= limit + self.round_trip() * 2)
+    }
+
+    /// Updates [`crate::backing::Backing`]. The timer of the heartbeats calls it.
+    pub(crate) fn check_backing(&self, timing: &Timing) {
+        // Until a new leader has applied its first entry, it refuses proposals anyway, and must not fall silent.
+        let is_lacking = self.leading_term().is_some_and(|term| {
+            let has_begun = self.inner.raft.metrics().borrow_watched().last_quorum_acked.is_some();
+            let is_new = !has_begun
+                && self.inner.progress.position().is_none_or(|applied| applied.term < term)
+                && self.inner.progress.voted_at().elapsed() < self.inner.silence_max;
+            !is_new
+                && !self.is_only_voter()
+                && !self.is_followed_within(timing.election_timeout_if_refused)
+        });
+        self.inner.backing.note(is_lacking);
+    }
+
+    /// Whether the group has no voter but this node.
+    pub(super) fn is_only_voter(&self) -> bool {
+        let metrics = self.inner.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.membership_config.voter_ids().all(|voter| voter == self.inner.node.0)
+    }
+}

@@ -1,0 +1,90 @@
+//! How long a leader waits for a follower's answer, on a link of any speed (ADR 0049).
+
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use tokio::time::sleep;
+
+use crate::rpc::Link;
+
+/// How long a follower may take to write and sync entries, beyond the time on the link.
+const DISK_TIME: Duration = Duration::from_secs(1);
+
+/// Returns how long a small call may take, and how long a peer that receives bulk data may be silent.
+pub(super) fn answer_time(link: &Link) -> Duration {
+    DISK_TIME + link.round_trip().unwrap_or_default() * 2
+}
+
+/// Repeats `call` at each `interval` without cancelling the earlier ones, and returns the first result.
+///
+/// So a late answer counts, and yet neither a lost heartbeat nor a long round trip makes the follower miss its leader. The calls
+/// have deadlines, which bounds their number.
+pub(super) async fn first_of_repeats<F: Future>(
+    interval: Duration,
+    call: impl Fn() -> F,
+) -> F::Output {
+    let mut first = std::pin::pin!(call());
+    let mut repeats = FuturesUnordered::new();
+    loop {
+        tokio::select! {
+            biased;
+            result = &mut first => return result,
+            Some(result) = repeats.next() => return result,
+            () = sleep(interval) => repeats.push(call()),
+        }
+    }
+}
+
+/// Waits until the peer has answered nothing, not even a heartbeat, for [`answer_time`].
+pub(super) async fn silence(link: &Link) {
+    loop {
+        let limit = answer_time(link);
+        sleep(limit).await;
+        if link.is_silent_for(limit) {
+            return;
+        }
+    }
+}
+
+/// Returns how many of the leading `sizes` fit into `limit`, at least one, and their sum.
+pub(super) fn fitting(sizes: impl Iterator<Item = usize>, limit: usize) -> (usize, usize) {
+    let (mut count, mut sum) = (0, 0);
+    for size in sizes {
+        if count > 0 && sum + size > limit {
+            break;
+        }
+        (count, sum) = (count + 1, sum + size);
+    }
+    (count, sum)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_late_answer_counts_and_a_lost_one_is_overtaken() {
+        for (lost, expected) in [(0, (1, 4)), (2, (3, 6))] {
+            let calls = Cell::new(0);
+            let call = || {
+                let number = calls.replace(calls.get() + 1) + 1;
+                let takes = Duration::from_millis(if number <= lost { 9_000 } else { 500 });
+                async move {
+                    sleep(takes).await;
+                    number
+                }
+            };
+            let answered = first_of_repeats(Duration::from_millis(150), call).await;
+            assert_eq!((answered, calls.get()), expected);
+        }
+    }
+
+    #[test]
+    fn the_first_entry_goes_whatever_its_size() {
+        assert_eq!(fitting([9, 1].into_iter(), 5), (1, 9));
+        assert_eq!(fitting([2, 3, 1].into_iter(), 5), (2, 5));
+    }
+}

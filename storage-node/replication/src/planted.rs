@@ -1,0 +1,31 @@
+//! Bugs that a test can plant, to show that a simulation finds them. No program contains them.
+
+/// A bug in how replication treats slow links.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Bug {
+    /// The answer to a heartbeat counts only within the interval of the heartbeats, and the leader never gives up.
+    LateAnswersDropped,
+    /// An append has one second, whatever its size.
+    FixedDeadline,
+}
+
+#[cfg(any(test, feature = "testing"))]
+thread_local! {
+    static PRESENT: std::cell::Cell<Option<Bug>> = const { std::cell::Cell::new(None) };
+}
+
+/// Plants a bug in all nodes of this thread, or takes it out.
+#[cfg(any(test, feature = "testing"))]
+pub fn set(bug: Option<Bug>) {
+    PRESENT.set(bug);
+}
+
+#[cfg(any(test, feature = "testing"))]
+pub(crate) fn has(bug: Bug) -> bool {
+    PRESENT.get() == Some(bug)
+}
+
+#[cfg(not(any(test, feature = "testing")))]
+pub(crate) const fn has(_bug: Bug) -> bool {
+    false
+}

@@ -1,0 +1,232 @@
+//! Invariant 12: a connected majority serves, and every connected replica catches up.
+//!
+//! As in TigerBeetle's liveness mode, a time of arbitrary faults comes first. Then two nodes get a network that the manual supports,
+//! and the third keeps its fault for good.
+
+use std::time::Duration;
+
+use stator_admin_api::{Action, NodeCause};
+use stator_kit::testing::assert_caught;
+use stator_replication::planted::{self, Bug};
+use stator_reshape::plan::Shape;
+use tokio::time::sleep;
+
+use super::{NAMES, Outcome, SECOND, World, seeds};
+use crate::harness::{Line, assert_repeats, simulate};
+
+/// After the last change of the world, requests succeed again within this time (docs/explanation/guarantees.md).
+const SERVES_AFTER: Duration = Duration::from_secs(30);
+const ITEM_BYTES: usize = 100_000;
+
+impl World {
+    /// Writes `megabytes` while the node `name` is stopped.
+    async fn leave_behind(&self, name: &str, megabytes: u32) {
+        self.stop_node(name).await;
+        sleep(SECOND * 3).await;
+        let other = self.nodes.any_node().await;
+        for _ in 0..megabytes * 10 {
+            self.put(&other, ITEM_BYTES).await.unwrap();
+        }
+    }
+
+    fn set_disk(&self, name: &str, millis: u64) {
+        self.node(name)
+            .cluster
+            .replication
+            .sync_times()
+            .simulate_delay(Duration::from_millis(millis));
+    }
+
+    fn draw_line(&self) -> Line {
+        let fault = self.draw(&[0, 0, 0, 1, 2, 3]);
+        Line {
+            drops_incoming_calls: fault == 1,
+            drops_outgoing_calls: fault == 2,
+            drops_incoming_answers: fault == 3,
+            ..Line::new(
+                self.draw(&[0, 200, 600, 1_000]),
+                self.draw(&[None, Some(20), Some(2), Some(1)]),
+            )
+        }
+    }
+}
+
+async fn history(seed: u64) -> Outcome {
+    let world = World::begin(seed).await;
+    let victim = world.draw(&NAMES);
+    let majority: Vec<&str> = NAMES.into_iter().filter(|name| *name != victim).collect();
+    let megabytes = world.draw(&[0, 2, 4]);
+    world.leave_behind(victim, megabytes).await;
+    world.nodes.set_line(victim, Line::new(0, Some(1)));
+    world.start_node(victim).await;
+    for _ in 0..world.draw(&[0, 2, 4]) {
+        NAMES.iter().for_each(|name| world.nodes.set_line(name, world.draw_line()));
+        drop(world.put(&*world.nodes.any_node().await, 100).await);
+        sleep(SECOND * world.draw(&[1, 3, 7])).await;
+    }
+
+    let supported =
+        Line::new(world.draw(&[0, 0, 130, 500]), world.draw(&[None, Some(20), Some(2)]));
+    let (line, disk_millis) = (world.draw_line(), world.draw(&[0, 0, 300]));
+    world.set_lines(supported);
+    world.nodes.set_line(victim, line);
+    world.set_disk(victim, disk_millis);
+    sleep(SERVES_AFTER).await;
+    let checked = async {
+        world.serves(&majority).await?;
+        if line.is_connected() {
+            // At one megabit, a megabyte takes eight seconds.
+            world.catches_up(majority[0], SECOND * (60 + 16 * megabytes)).await?;
+        }
+        world.set_lines(Line::default());
+        sleep(SECOND * 5).await;
+        world.is_whole().await
+    };
+    let outcome = checked.await;
+    world.nodes.stop().await;
+    outcome.map_err(|problem| {
+        format!("{problem}; the majority has {supported:?}, and {victim} {line:?}")
+    })
+}
+
+#[test]
+fn a_connected_majority_serves_in_every_world() {
+    let failed = seeds(4).filter_map(|seed| Some((seed, simulate(history(seed)).err()?)));
+    let failed = Vec::from_iter(failed);
+    assert!(failed.is_empty(), "{failed:#?}");
+}
+
+#[test]
+fn a_slow_world_depends_only_on_its_seed() {
+    assert_repeats(|| simulate(history(1)));
+}
+
+fn is_caught(bug: Bug, seed: u64) -> bool {
+    planted::set(Some(bug));
+    simulate(history(seed)).is_err()
+}
+
+#[test]
+fn a_leader_that_drops_late_answers_is_caught() {
+    assert_caught(0, 0..20, |seed| is_caught(Bug::LateAnswersDropped, seed));
+}
+
+#[test]
+fn a_fixed_deadline_for_appends_is_caught() {
+    assert_caught(0, 0..20, |seed| is_caught(Bug::FixedDeadline, seed));
+}
+
+#[test]
+fn all_nodes_serve_on_the_slowest_supported_network_and_survive_a_kill() {
+    simulate(async {
+        let world = World::begin(1).await;
+        world.set_lines(Line::new(500, Some(2)));
+        sleep(SECOND * 5).await;
+        world.serves(&NAMES).await.unwrap();
+        assert_eq!(world.problems(&world.node(NAMES[0])).await, []);
+        world.stop_node(NAMES[0]).await;
+        sleep(SECOND * 8).await;
+        world.serves(&NAMES[1..]).await.unwrap();
+        world.nodes.stop().await;
+    });
+}
+
+#[test]
+fn a_far_node_lets_the_near_ones_lead() {
+    simulate(async {
+        let world = World::begin(1).await;
+        world.nodes.set_line(NAMES[2], Line::new(1_000, None));
+        sleep(SERVES_AFTER).await;
+        let far = world.node(NAMES[2]);
+        assert!(far.cluster.groups.all().values().all(|local| !local.replica.leads()));
+        world.serves(&NAMES).await.unwrap();
+        world.nodes.stop().await;
+    });
+}
+
+#[test]
+fn a_leader_whose_answers_are_lost_gives_up() {
+    simulate(async {
+        let world = World::begin(1).await;
+        world.nodes.set_line(NAMES[2], Line { drops_incoming_answers: true, ..Line::default() });
+        sleep(SECOND * 6).await;
+        world.serves(&NAMES[..2]).await.unwrap();
+        world.nodes.stop().await;
+    });
+}
+
+#[test]
+fn a_backlog_crosses_a_thin_line_at_nearly_its_speed() {
+    simulate(async {
+        let world = World::begin(1).await;
+        world.leave_behind(NAMES[2], 10).await;
+        world.nodes.set_line(NAMES[2], Line::new(500, Some(2)));
+        world.start_node(NAMES[2]).await;
+        // Ten megabytes need 40 seconds.
+        world.catches_up(NAMES[0], SECOND * 70).await.unwrap();
+        world.nodes.stop().await;
+    });
+}
+
+#[test]
+fn a_partition_moves_on_the_slowest_supported_network() {
+    simulate(async {
+        let world = World::begin(1).await;
+        for _ in 0..60 {
+            world.put(&world.node(NAMES[0]), ITEM_BYTES).await.unwrap();
+        }
+        world.set_lines(Line::new(500, Some(2)));
+        sleep(SECOND * 5).await;
+        let (rows, node) = (&world.table.row.partitions, world.node(NAMES[0]));
+        world.nodes.begin_reshape("orders", 0, Shape::Move(rows[1].group_id)).await;
+        for seconds in 0.. {
+            sleep(SECOND).await;
+            if world.nodes.rests("orders") {
+                break;
+            }
+            assert!(seconds < 180, "the move does not end");
+        }
+        let moved = node.cluster.catalog.table("orders").unwrap();
+        assert_eq!(moved.row.partitions[0].group_id, rows[1].group_id);
+        world.set_lines(Line::default());
+        world.is_whole().await.unwrap();
+        world.nodes.stop().await;
+    });
+}
+
+#[test]
+fn after_a_cut_of_all_links_every_node_may_lead() {
+    simulate(async {
+        let world = World::begin(1).await;
+        world.set_lines(Line { drops_incoming_calls: true, ..Line::default() });
+        sleep(SECOND * 6).await;
+        world.set_lines(Line::default());
+        sleep(SECOND * 8).await;
+        assert_eq!(world.problems(&world.node(NAMES[0])).await, []);
+        world.nodes.set_line(NAMES[0], Line { drops_incoming_calls: true, ..Line::default() });
+        sleep(SECOND * 5).await;
+        world.serves(&NAMES[1..]).await.unwrap();
+        world.nodes.stop().await;
+    });
+}
+
+#[test]
+fn a_node_that_cannot_call_out_says_so_and_is_not_ready() {
+    simulate(async {
+        let world = World::begin(1).await;
+        world.nodes.set_line(NAMES[2], Line { drops_outgoing_calls: true, ..Line::default() });
+        sleep(SECOND * 12).await;
+        let cut_off = world.node(NAMES[2]);
+        let obstacle = cut_off.status.obstacle().unwrap();
+        assert_eq!(
+            (obstacle.cause, obstacle.extent),
+            (NodeCause::CutOff, stator_core::obstacle::Extent::Whole)
+        );
+        for asked in [cut_off, world.node(NAMES[0])] {
+            let first = world.problems(&asked).await.remove(0);
+            assert_eq!(first.action, Action::RepairNetwork, "{first:?}");
+            assert!(first.what.starts_with(NAMES[2]), "{first:?}");
+        }
+        world.nodes.stop().await;
+    });
+}

@@ -1,0 +1,68 @@
+//! How `choose-state` gives an empty volume the id of the node whose volume is lost (ADR 0035).
+//!
+//! Without a majority, the catalog cannot give the process a new id. The old id is safe here, because the process gets the choice
+//! with it: it votes only for a replica that has the chosen state. If the lost volume turns up, it has missed the choice and stays out.
+
+use serde::{Deserialize, Serialize};
+use stator_formats::FormatLevel;
+use stator_kit::task::boxed;
+use stator_replication::rpc::{NodeId, Transport};
+use tokio::time::Instant;
+
+use super::joining::Request;
+use super::peers::{Answer, Ask, ask_until};
+use super::seats::Seat;
+use super::{Bootstrap, Outcome};
+use crate::clock_file::replace;
+use crate::identity::volume::Founding;
+
+/// The order to a process with an empty volume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reseating {
+    /// The id and incarnation of the lost node, and the token of the process.
+    pub seat: Seat,
+    /// The level of formats that the volume has to demand of its program.
+    pub level: FormatLevel,
+    /// The cluster's founding plan.
+    pub founding: Founding,
+    /// The contents of the file `lineage`, with the choice.
+    pub lineage: String,
+}
+
+/// Sends the order to the process at the address of `node`.
+///
+/// # Errors
+/// Why the process has not confirmed it, for people.
+#[boxed]
+pub async fn reseat(
+    transport: &dyn Transport,
+    node: NodeId,
+    order: Reseating,
+    deadline: Instant,
+) -> Result<(), String> {
+    match ask_until(transport, node, &Ask::Reseat(order), deadline).await {
+        Some(Answer::Stored) => Ok(()),
+        Some(Answer::Refused(reason)) => Err(reason),
+        _ => Err("it does not answer".to_owned()),
+    }
+}
+
+impl Bootstrap {
+    /// Writes the choice, and then the identity. So the id never exists without the choice.
+    pub(super) fn answer_reseating(&self, order: Reseating) -> Answer {
+        let Reseating { seat, level, founding, lineage } = order;
+        let is_meant = seat.token.is_some() && seat.token == self.token.get().copied();
+        if !is_meant || self.volume.lock().is_some() {
+            return Answer::Refused("it has restarted, or its volume is not empty".to_owned());
+        }
+        if let Err(problem) = replace(&self.options.data_dir, "lineage", lineage.as_bytes()) {
+            return Answer::Refused(problem.to_string());
+        }
+        match self.take_seat(&seat, level, founding) {
+            Ok(Request::Granted) => Answer::Stored,
+            Ok(Request::Open(Outcome::NotVoting(reason))) => Answer::Refused(reason),
+            Ok(_) => Answer::Refused("it cannot take the id".to_owned()),
+            Err(problem) => Answer::Refused(problem.to_string()),
+        }
+    }
+}
